@@ -31,6 +31,9 @@ PRUNE := prune
 endif
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 
+# RocksDB is compiled in a few large units.
+export PATH := $(CURDIR)/scripts/unity:$(PATH)
+
 STEP := @scripts/step
 CARGO := cargo
 
