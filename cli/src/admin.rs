@@ -55,6 +55,9 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
                 println!("{}", to_json(&seen));
             } else {
                 print!("{}", to_text(&seen, ranges, metrics));
+                if certs_dir.is_none() {
+                    eprintln!("This cluster is open: it answers without a certificate.");
+                }
             }
             return Ok(0);
         }
@@ -67,6 +70,7 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
         AdminCommand::Rebalance(words) => ("REBALANCE", words),
         AdminCommand::Pause(words) => ("PAUSE", words),
         AdminCommand::Resume(words) => ("RESUME", words),
+        AdminCommand::Cancel(words) => ("CANCEL", words),
     };
     statement(&args.rpc_addr, verb, &words, certs_dir).await
 }

@@ -159,6 +159,9 @@ pub struct StartArgs {
     /// [default: one is made and printed]
     #[arg(long, env = "QUORATE_PASSWORD_FILE", value_name = "FILE")]
     pub password_file: Option<PathBuf>,
+    /// Add a line of JSON to this file for each login, change of definitions and denied statement
+    #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
+    pub audit_log: Option<PathBuf>,
     /// Join the cluster of these nodes: their rpc addresses, separated by commas
     #[arg(long, env = "QUORATE_JOIN", value_delimiter = ',')]
     pub join: Vec<String>,
@@ -245,10 +248,12 @@ pub enum AdminCommand {
     Recommission(Words),
     /// REBALANCE: make the nodes as even as the ranges allow
     Rebalance(Words),
-    /// PAUSE: moves; only replicas that are lost or leave are replaced
+    /// PAUSE: job N; or moves, so that only replicas that are lost or leave are replaced
     Pause(Words),
-    /// RESUME: moves
+    /// RESUME: job N, moves
     Resume(Words),
+    /// CANCEL: job N
+    Cancel(Words),
 }
 
 /// The rest of a statement, as in SQL.

@@ -39,6 +39,8 @@ pub struct StartConfig {
     pub still_open: bool,
     /// File with the first user's password.
     pub password_file: Option<PathBuf>,
+    /// Where logins, changes of definitions and denials are written down.
+    pub audit_log: Option<PathBuf>,
     /// Nodes to join.
     pub join: Vec<String>,
     /// Where the node stands.
@@ -111,6 +113,7 @@ struct File {
     #[serde(default)]
     still_open: bool,
     password_file: Option<PathBuf>,
+    audit_log: Option<PathBuf>,
     #[serde(default)]
     join: Vec<String>,
     locality: Option<String>,
@@ -180,6 +183,7 @@ impl StartConfig {
             certs_dir: args.certs_dir.or(file.certs_dir),
             still_open: args.still_open || file.still_open,
             password_file: args.password_file.or(file.password_file),
+            audit_log: args.audit_log.or(file.audit_log),
             join,
             locality: locality.map_err(|why: NoLocality| ConfigError::Invalid {
                 name: "locality",

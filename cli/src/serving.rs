@@ -9,9 +9,9 @@ use async_trait::async_trait;
 use quorate_gateway::{Gateway, catalog};
 use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_planner::kv::Span;
-use quorate_proto::Timestamp;
 use quorate_proto::tls::CertError;
 use quorate_proto::tls::incoming::Guests;
+use quorate_proto::{Timestamp, pb};
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
 use quorate_shard::node::{GatewayHook, Node, OpenError, Placement, server};
@@ -49,6 +49,9 @@ pub enum ServeError {
     /// or not be set.
     #[error("the first user has no password: {0}")]
     NotSet(String),
+    /// The audit log cannot be written.
+    #[error("the audit log {0} cannot be written: {1}")]
+    Audit(PathBuf, std::io::Error),
     /// The data folder or the cluster refuses.
     #[error("{0}")]
     Open(#[from] OpenError),
@@ -120,6 +123,10 @@ impl GatewayHook for Barrier {
         self.0.building().into_iter().map(|table| table.0).collect()
     }
 
+    fn jobs(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
+        self.0.jobs.answer(request)
+    }
+
     fn oldest_read(&self) -> Option<Timestamp> {
         self.0.oldest_read()
     }
@@ -176,6 +183,7 @@ impl Serving {
         let mut others = vec![
             process::spawn(gateway.catalog().clone().keep_fresh()),
             process::spawn(gateway.clone().take_back_abandoned()),
+            process::spawn(gateway.clone().fence_silent_nodes()),
         ];
         if let Some(listener) = listeners.http {
             let http = quorate_gateway::http::serve(listener, gateway.clone(), node.clone());

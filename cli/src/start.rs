@@ -60,6 +60,9 @@ pub async fn run(config: StartConfig) -> Result<(), ServeError> {
     if let Some(dir) = &config.certs_dir {
         tls::identify(Arc::new(Certs::of_node(dir)?.open_to_others(config.still_open)));
     }
+    if let Some(path) = &config.audit_log {
+        quorate_gateway::audit::write_to(path).map_err(|e| ServeError::Audit(path.clone(), e))?;
+    }
     let sql = listen("SQL", &config.sql_addr).await?;
     let rpc = listen("RPC", &config.rpc_addr).await?;
     let http = match &config.http_addr {
@@ -98,11 +101,15 @@ pub async fn run(config: StartConfig) -> Result<(), ServeError> {
     if let Some(bytes) = config.disk_reserve {
         node.reserve = Reserve::Bytes(bytes);
     }
-    let mut serving = Serving::start(node, Listeners { sql, rpc: Some(rpc), http }).await?;
+    let serving = Serving::start(node, Listeners { sql, rpc: Some(rpc), http }).await?;
     if config.bootstrap && config.certs_dir.is_some() {
         first_password(&serving, config.password_file.as_deref()).await?;
     }
     announce(&serving, &rpc_addr, http_addr.as_deref());
+    serve_until_stopped(serving).await
+}
+
+async fn serve_until_stopped(mut serving: Serving) -> Result<(), ServeError> {
     let node = serving.node.clone();
     let failed = tokio::select! {
         stopped = told_to_stop() => { stopped?; None }

@@ -1,9 +1,10 @@
-//! Indexes that nobody builds any more: their gateway died, or the outcome of a step was not
-//! known. They keep writers of their table away, so they are taken back.
+//! Changes of tables that nobody completes: their gateway died, or the outcome of a step was not
+//! known. Another gateway goes on with an index that is built beside writers. Other changes keep
+//! writers of their table away, so they are taken back.
 //!
-//! Taking one back is always safe: it happens only while the index is *building*, and a builder
-//! that lives after all finds that when it wants to finish. So it is enough to ask around whether
-//! somebody builds, and to believe of a silent node after a while that it does not.
+//! Both are always safe: two builders write the same entries, and one whose change was taken back
+//! finds that when it wants to finish. So it is enough to ask around whether somebody builds, and
+//! to believe of a silent node after a while that it does not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::schemas::SchemaOp;
-use quorate_planner::catalog::{DdlOp, TableDef, TableId, Work};
+use quorate_planner::catalog::{DdlOp, IndexState, TableDef, TableId, Work};
 
 use crate::Gateway;
 use crate::backup::{DeadRestores, Watch};
@@ -117,11 +118,30 @@ impl Gateway {
         let now = self.kv().clock().monotonic();
         for work in under_way {
             let since = orphans.entry(work).or_insert(now);
-            if self.is_abandoned(work.table(), since).await {
+            let state = self.index_state(work);
+            if matches!(state, Some(IndexState::DeleteOnly | IndexState::WriteOnly)) {
+                let is_due = now.saturating_sub(*since) >= ABANDONED_AFTER;
+                if is_due && self.is_built(work.table()).await != Some(true) {
+                    self.resume(work);
+                }
+            } else if self.is_abandoned(work.table(), since).await {
                 tracing::warn!(?work, "takes back an abandoned change of a table");
                 self.take_back(work).await;
             }
         }
+    }
+
+    /// Goes on with an index, beginning with the barrier for the version that is found (rule D1).
+    fn resume(self: &Arc<Self>, work: Work) {
+        tracing::warn!(?work, "goes on with an abandoned index");
+        let (gateway, building) = (self.clone(), self.begin_build(work.table()));
+        runtime::spawn(async move {
+            let version = gateway.catalog().current().version();
+            if let Err(error) = gateway.complete(version, work).await {
+                tracing::warn!(%error, ?work, "the index was taken back");
+            }
+            drop(building);
+        });
     }
 
     /// Drops the temporary objects of sessions whose node died. `seen`: since when each schema was

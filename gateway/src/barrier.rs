@@ -10,13 +10,15 @@
 //!    clock then. Every range refuses it once its transaction floor is raised to that (rule P6),
 //!    which waits until all other commits from before are past their retry deadlines.
 //!
-//! A node that has left the cluster is not asked: all others refuse its gateway. Step 3 is for its
-//! last commits, once.
+//! Step 3 is taken once for a node that stays away or has left: it is marked before, and not asked
+//! while the mark is there ([`crate::absences`]). The cluster takes that step by itself when a node
+//! has been silent for a while.
 //!
 //! A pause alone would not do in step 3: an entry of a leader that was cut off can be applied when
 //! its range has a majority again, however late.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +29,7 @@ use quorate_txn::config::TXN_FLOOR_LAG_MIN;
 use quorate_txn::keys;
 
 use crate::Gateway;
+use crate::absences::{self, ABSENCES_FORMAT};
 use crate::catalog::CATALOG_LEASE;
 use crate::kvclient::sender::Outgoing;
 use crate::runtime;
@@ -36,6 +39,10 @@ use crate::schema::RANGE_PATIENCE;
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Clocks that count time may drift apart by so much, in percent.
 const DRIFT_PERCENT: u32 = 10;
+
+/// A node that was silent for so long is fenced off, and how often that is looked at.
+const SILENT_MS: u64 = 5_000;
+const SILENT_LOOK: Duration = Duration::from_secs(5);
 
 /// Who has left the cluster.
 fn left(report: &pb::ReportResponse) -> BTreeSet<NodeId> {
@@ -62,25 +69,68 @@ impl Gateway {
     /// transactions may still commit.
     pub(crate) async fn barrier_everywhere(&self, version: u64) -> Result<(), SqlError> {
         let report = self.report().await?;
-        let left = left(&report);
-        let unfenced = left.iter().any(|node| !self.fenced.lock().contains(node));
-        let nodes = self.adopt_members(&report);
-        let asked = nodes.into_iter().map(|node| self.barrier_at(node, version));
+        let mut silent = &left(&report) - &*self.fenced.lock();
+        let mut nodes = self.adopt_members(&report);
+        let fenced = absences::fenced(self.kv(), &(&nodes | &silent)).await?;
+        (nodes, silent) = (&nodes - &fenced, &silent - &fenced);
+        let asked = nodes.iter().map(|node| self.barrier_at(*node, version));
         let here = runtime::within(BARRIER_TIMEOUT, self.catalog().barrier(version));
         let (there, here) = futures::join!(futures::future::join_all(asked), here);
         let here = matches!(here, Some(Ok(adopted)) if adopted >= version);
-        if here && !unfenced && there.iter().all(|ok| *ok) {
+        silent.extend(nodes.iter().zip(there).filter(|(_, ok)| !ok).map(|(node, _)| *node));
+        if here && silent.is_empty() {
             return Ok(());
         }
         tracing::warn!(version, "a gateway does not answer: the change waits and fences it off");
+        self.fence_off(&silent, &report).await
+    }
+
+    /// Step 3. Marks only spare later changes the wait: it is done also if they cannot be written.
+    async fn fence_off(
+        &self,
+        silent: &BTreeSet<NodeId>,
+        report: &pb::ReportResponse,
+    ) -> Result<(), SqlError> {
+        let marks = match report.format >= ABSENCES_FORMAT {
+            true => absences::mark(self.kv(), silent).await.unwrap_or_default(),
+            false => absences::Marks::new(),
+        };
         let clock = self.kv().clock();
         let lease = CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100;
         runtime::pause(lease + clock.max_offset()).await;
         let floor = clock.now();
         runtime::pause(TXN_FLOOR_LAG_MIN + clock.max_offset()).await;
         self.fence(floor).await?;
-        self.fenced.lock().extend(left);
+        self.fenced.lock().extend(left(report));
+        if let Err(error) = absences::confirm(self.kv(), &marks).await {
+            tracing::debug!(%error, "silent gateways will be fenced off once more");
+        }
         Ok(())
+    }
+
+    /// Fences silent nodes off before a schema change has to wait for that. It does not return.
+    pub async fn fence_silent_nodes(self: Arc<Self>) {
+        loop {
+            runtime::pause(SILENT_LOOK).await;
+            if let Err(error) = self.look_for_silent_nodes().await {
+                tracing::debug!(%error, "silent nodes are fenced off later");
+            }
+        }
+    }
+
+    /// One look. The first node that is up does the work.
+    async fn look_for_silent_nodes(&self) -> Result<(), SqlError> {
+        let report = self.report().await?;
+        let first = report.loads.iter().filter(|load| load.up).map(|load| load.node_id).min();
+        let silent = report.loads.iter().filter(|load| load.silent_ms >= SILENT_MS);
+        let silent: BTreeSet<_> =
+            silent.map(|load| NodeId(load.node_id)).chain(left(&report)).collect();
+        let is_own = first.map(NodeId) == self.connector().own();
+        if silent.is_empty() || !is_own || report.format < ABSENCES_FORMAT {
+            return Ok(());
+        }
+        let silent = &silent - &absences::fenced(self.kv(), &silent).await?;
+        if silent.is_empty() { Ok(()) } else { self.fence_off(&silent, &report).await }
     }
 
     /// Every node there is. The address book alone may not know yet of one that has just joined.

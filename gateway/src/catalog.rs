@@ -22,12 +22,13 @@ use quorate_planner::catalog::{CatalogSnapshot, TableDef, TableId, catalog_span,
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span};
 use quorate_proto::{Locality, Timestamp};
+use quorate_txn::injected_bugs::Bug;
 use tokio::sync::Notify;
 
 use crate::kvclient::errors::check_own_clock;
 use crate::kvclient::intent::Hold;
 use crate::kvclient::{KvClient, Txn};
-use crate::runtime;
+use crate::{absences, runtime};
 
 /// How long a copy is good for commits after it was known to be the newest.
 pub const CATALOG_LEASE: Duration = Duration::from_secs(6);
@@ -303,8 +304,14 @@ impl CatalogStore {
     }
 
     async fn read_anew(&self, asked: Duration) -> Result<(), SqlError> {
-        let txn = Txn::begin(self.kv.clone(), true);
-        let catalog = Arc::new(read(&txn).await?);
+        let catalog = loop {
+            let txn = Txn::begin(self.kv.clone(), true);
+            let catalog = read(&txn).await?;
+            // Rule N5: while its mark is there, nobody tells this gateway of changes.
+            if Bug::AbsenceUnheeded.is_injected() || !absences::remove_own(&txn).await? {
+                break Arc::new(catalog);
+            }
+        };
         let version = catalog.version();
         self.adopt(catalog);
         self.pins.lock().renew(version, asked + CATALOG_LEASE);

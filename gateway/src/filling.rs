@@ -19,7 +19,7 @@ use crate::Gateway;
 use crate::kvclient::Txn;
 use crate::kvclient::statement_info::StatementInfo;
 use crate::schema::ATTEMPTS_MAX;
-use crate::sequences;
+use crate::{jobs, sequences};
 
 /// Rows of one transaction that fills.
 const ROWS: u64 = 2_000;
@@ -97,6 +97,8 @@ impl Gateway {
         for index in building(&table, work) {
             match index.state {
                 IndexState::WriteOnly => self.fill_beside_writers(&catalog, &table, index).await?,
+                // Another builder was faster.
+                IndexState::Public | IndexState::Withdrawn => {}
                 _ => self.build_index(&catalog, &table, index).await?,
             }
         }
@@ -171,6 +173,7 @@ impl Gateway {
             self.kv().clone().commit(intent).await?;
         }
         txn.end();
+        jobs::step(page.rows.len()).await?;
         Ok(page.resume)
     }
 
@@ -186,6 +189,7 @@ impl Gateway {
             let request = ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) };
             let page = txn.scan(request).await?;
             left = page.resume;
+            jobs::step(page.rows.len()).await?;
             let reads: Arc<dyn KvTxn> = txn.clone();
             for entry in copying.entries(&page.rows, &reads, &session).await? {
                 txn.write(entry).map_err(cannot_be_unique)?;
@@ -211,6 +215,7 @@ impl Gateway {
             let request = ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) };
             let page = txn.scan(request).await?;
             left = page.resume;
+            jobs::step(page.rows.len()).await?;
             let reads: Arc<dyn KvTxn> = txn.clone();
             for entry in backfill.entries(Some(catalog), index, &page.rows, &reads).await? {
                 txn.write(entry)?;

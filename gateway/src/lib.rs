@@ -26,8 +26,10 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod abandoned;
+mod absences;
 pub mod activity;
 pub mod advisory;
+pub mod audit;
 pub mod backup;
 mod barrier;
 pub mod catalog;
@@ -37,6 +39,7 @@ mod databases;
 pub mod executor;
 mod filling;
 pub mod http;
+pub mod jobs;
 pub mod kvclient;
 pub mod loading;
 pub mod metrics;
@@ -88,6 +91,8 @@ pub struct Gateway {
     contended: contention::Contention,
     /// Nodes that have left, and whose last commits every range refuses.
     fenced: Mutex<BTreeSet<NodeId>>,
+    /// What it works on for long.
+    pub jobs: jobs::Jobs,
     /// When it began.
     pub began: Timestamp,
     /// Values that were taken for its sessions.
@@ -125,6 +130,7 @@ impl Gateway {
             builds: abandoned::Builds::default(),
             contended: contention::Contention::default(),
             fenced: Mutex::default(),
+            jobs: jobs::Jobs::default(),
             sequences: sequences::Sequences::default(),
             cancels: Arc::new(CancelRegistry::default()),
             hub: notify::Hub::default(),

@@ -15,8 +15,8 @@
 //! While a node of an older release is there, writers of the table are kept away instead
 //! (*building*), as they are by alterations that look at rows.
 //!
-//! A change that fails half-way (a duplicate, a lost node) takes the index back; if the gateway
-//! dies, another one does ([`crate::abandoned`]). Until then writers are told so.
+//! A change that fails half-way (a duplicate) or is canceled takes the index back. If the gateway
+//! dies, another one goes on with it ([`crate::abandoned`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +27,7 @@ use quorate_planner::catalog::operations::ROUNDED_FORMAT;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, TableId, Work};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_proto::Connector;
 use quorate_proto::pb::range_error::Kind;
@@ -56,6 +57,29 @@ const _: () = assert!(
     "who is told that a change is done, told or not, finds nobody who begins a commit without it"
 );
 
+/// Takes a change back whose statement is given up: others would complete it.
+struct Unfinished(Option<(Arc<Gateway>, Work)>);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let Some((gateway, work)) = self.0.take() {
+            runtime::spawn_if_running(async move { gateway.take_back(work).await });
+        }
+    }
+}
+
+/// What `SHOW JOBS` says of a change.
+fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
+    let Some(table) = catalog.table_by_id(work.table()) else { return String::new() };
+    let name = |name: &str| parts(name).1.to_owned();
+    match work {
+        Work::Index(_, id) if let Some(index) = table.index(id) => {
+            format!("CREATE INDEX {} ON {}", name(&index.name), name(&table.name))
+        }
+        _ => format!("ALTER TABLE {}", name(&table.name)),
+    }
+}
+
 impl Gateway {
     /// Carries out a schema change; returns notices for the client.
     ///
@@ -81,6 +105,9 @@ impl Gateway {
             // Nodes of older releases keep writers away.
             new.online = self.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
         }
+        if let DdlOp::DropIndex { names, .. } = &op {
+            self.withdraw(&op, DdlOp::Withdraw(names.clone()), home, role).await?;
+        }
         let change = self.commit_change_of(&op, home, role).await?;
         self.forget_sequences(&change.sequences).await;
         let mut notices = change.notices;
@@ -92,15 +119,46 @@ impl Gateway {
             notices.extend(self.tell_of(version, change.garbage, WORD_PATIENCE).await);
             return Ok(notices);
         };
-        let _building = self.begin_build(work.table());
-        match self.make_public(change.version, work).await {
-            Ok(late) => notices.extend(late),
-            Err(error) => {
-                self.take_back(work).await;
-                return Err(error);
-            }
-        }
+        notices.extend(self.complete(change.version, work).await?);
         Ok(notices)
+    }
+
+    /// The first step of a `DROP INDEX` that will succeed (rule D1).
+    async fn withdraw(
+        &self,
+        op: &DdlOp,
+        step: DdlOp,
+        home: Option<&Home>,
+        role: TableId,
+    ) -> Result<(), SqlError> {
+        let whole = self.catalog().refresh().await?;
+        let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
+        op.apply(&catalog, &mut || 0, self.kv().clock().now())?;
+        if self.has_format(step.format()).await? {
+            let change = self.commit_change_of(&step, home, role).await?;
+            self.tell_all(Some(change.version)).await?;
+        }
+        Ok(())
+    }
+
+    /// Completes a change that waits for its table's rows, as a job, or takes it back.
+    pub(crate) async fn complete(
+        self: &Arc<Self>,
+        version: u64,
+        work: Work,
+    ) -> Result<Option<SqlError>, SqlError> {
+        let _building = self.begin_build(work.table());
+        let mut unfinished = Unfinished(Some((self.clone(), work)));
+        let job = async {
+            let description = describe(&*self.catalog().refresh().await?, work);
+            self.as_job(description, self.make_public(version, work)).await
+        };
+        let ended = job.await;
+        if ended.is_err() {
+            self.take_back(work).await;
+        }
+        unfinished.0 = None;
+        ended
     }
 
     /// From a change that waits for the table's rows to one that holds.
@@ -109,8 +167,10 @@ impl Gateway {
         version: u64,
         work: Work,
     ) -> Result<Option<SqlError>, SqlError> {
-        self.barrier_everywhere(version).await?;
-        if self.is_delete_only(work) {
+        // Looked at before the barrier: another builder may take the step meanwhile.
+        let state = self.index_state(work);
+        self.barrier_everywhere(version.max(self.catalog().current().version())).await?;
+        if state == Some(IndexState::DeleteOnly) {
             let step = self.commit_change(&DdlOp::Advance(work)).await?;
             self.catalog().refresh().await?;
             self.barrier_everywhere(step.version).await?;
@@ -120,11 +180,10 @@ impl Gateway {
         Ok(self.tell_of(Some(done.version), done.garbage, WORD_PATIENCE).await)
     }
 
-    fn is_delete_only(&self, work: Work) -> bool {
-        let Work::Index(table, index) = work else { return false };
-        let catalog = self.catalog().current();
-        let found = catalog.table_by_id(table).and_then(|table| table.index(index));
-        found.is_some_and(|index| index.state == IndexState::DeleteOnly)
+    /// How far the index of some work has come.
+    pub(crate) fn index_state(&self, work: Work) -> Option<IndexState> {
+        let Work::Index(table, index) = work else { return None };
+        Some(self.catalog().current().table_by_id(table)?.index(index)?.state)
     }
 
     /// The change as a transaction on the catalog's rows; tried again when it meets another one.
@@ -152,6 +211,9 @@ impl Gateway {
             // Meanwhile a name may stand for something else.
             op.check_rights(&catalog, role)?;
             let mut change = op.apply(&catalog, &mut ids, self.kv().clock().now())?;
+            if let Some(format) = change.format_of_keys() {
+                self.check_format(format).await?;
+            }
             settle(&catalog, op.maker(&catalog, role)?, &mut change)?;
             change.writes = kept_in(catalog.home(), change.writes)?;
             if let DdlOp::Database(DatabaseOp::Create { name, template: Some(from), .. }) = op {

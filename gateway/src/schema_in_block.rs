@@ -183,6 +183,9 @@ impl Gateway {
         let mut ids = || next.next().unwrap_or(first);
         op.check_rights(&catalog, role)?;
         let mut change = op.apply(&catalog, &mut ids, self.kv().clock().now())?;
+        if let Some(format) = change.format_of_keys() {
+            self.check_format(format).await?;
+        }
         settle(&catalog, op.maker(&catalog, role)?, &mut change)?;
         change.writes = kept_in(home, change.writes)?;
         Ok((change, catalog))

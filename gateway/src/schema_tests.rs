@@ -17,14 +17,15 @@ use quorate_proto::pb::range_request::Body;
 use quorate_proto::{NodeId, Timestamp, TxnId, pb};
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
+use quorate_txn::injected_bugs::Bug;
 
 use crate::Gateway;
 use crate::abandoned::Orphans;
 use crate::catalog::{CATALOG_LEASE, read};
 use crate::kvclient::sender::{ATTEMPT_TIMEOUT, Failure, Outgoing};
 use crate::kvclient::{History, SqlSide, Txn};
-use crate::runtime;
 use crate::testing::{Book, FakeNode, FaultKind, TestClock};
+use crate::{absences, runtime};
 
 struct NoSql;
 
@@ -63,12 +64,22 @@ fn cluster(count: u64, known: &[u64]) -> Cluster {
     let node = |id| (id, FakeNode::new(clock.clone(), Arc::new(NoSql)));
     let nodes: BTreeMap<u64, Arc<FakeNode>> = (1..=count).map(node).collect();
     *nodes[&1].registered.lock() = (1..=count).collect();
+    let gateway = gateway_of(1, &nodes, known, clock);
+    Cluster { physical, nodes, gateway }
+}
+
+fn gateway_of(
+    own: u64,
+    nodes: &BTreeMap<u64, Arc<FakeNode>>,
+    known: &[u64],
+    clock: Arc<NodeClock>,
+) -> Arc<Gateway> {
     let book = Book {
+        own: Some(NodeId(own)),
         nodes: nodes.iter().map(|(id, node)| (NodeId(*id), node.clone())).collect(),
         known: Mutex::new(known.iter().map(|id| NodeId(*id)).collect()),
     };
-    let gateway = Gateway::new(Arc::new(book), clock.clone(), Bytes::new(), SAFE_POINT_LAG);
-    Cluster { physical, nodes, gateway }
+    Gateway::new(Arc::new(book), clock, Bytes::new(), SAFE_POINT_LAG)
 }
 
 fn ddl(sql: &str) -> DdlOp {
@@ -128,6 +139,8 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     cluster.nodes[&2].answers_barriers.store(false, Ordering::SeqCst);
     let start = cluster.gateway.kv().clock().now();
     cluster.gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    let away = [NodeId(2)].into();
+    assert_eq!(absences::fenced(cluster.gateway.kv(), &away).await.unwrap(), away);
     for key in ["a", "z"] {
         let key = Bytes::from([b"\x03", key.as_bytes()].concat());
         let commit = pb::CommitRequest {
@@ -149,6 +162,66 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     cluster.gateway.catalog().refresh().await.unwrap();
     let pin = cluster.gateway.catalog().pin();
     cluster.gateway.commit(&cluster.writer("a"), &pin).await.unwrap();
+}
+
+/// A node is fenced off after one change and misses the next; then it may commit again.
+/// Whether it is told of the third.
+async fn is_asked_after_its_absence() -> bool {
+    let cluster = cluster(2, &[1, 2]);
+    let away = &cluster.nodes[&2];
+    cluster.gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    let marks = absences::mark(cluster.gateway.kv(), &[NodeId(2)].into()).await.unwrap();
+    absences::confirm(cluster.gateway.kv(), &marks).await.unwrap();
+    cluster.gateway.change_schema(ddl("create table u (a int)")).await.unwrap();
+    assert!(!away.barriers.lock().contains(&2), "nobody waits for it a second time");
+    let back = gateway_of(2, &cluster.nodes, &[1], cluster.gateway.kv().clock().clone());
+    assert_eq!(back.catalog().refresh().await.unwrap().version(), 2);
+    back.catalog().pin().begin_commit().unwrap();
+    cluster.gateway.change_schema(ddl("create table v (a int)")).await.unwrap();
+    away.barriers.lock().contains(&3)
+}
+
+/// N5
+#[tokio::test]
+async fn a_gateway_that_is_fenced_off_is_not_asked_until_it_is_back() {
+    assert!(is_asked_after_its_absence().await);
+    Bug::AbsenceUnheeded.inject();
+    assert!(!is_asked_after_its_absence().await, "the planted mistake is found");
+}
+
+/// N5: it has had new rights since the first mark, which the fence for that mark does not end.
+#[tokio::test]
+async fn a_fence_does_not_count_for_a_later_mark() {
+    let cluster = cluster(2, &[1, 2]);
+    let (kv, nodes) = (cluster.gateway.kv(), [NodeId(2)].into());
+    let first = absences::mark(kv, &nodes).await.unwrap();
+    gateway_of(2, &cluster.nodes, &[1], kv.clock().clone()).catalog().refresh().await.unwrap();
+    let second = absences::mark(kv, &nodes).await.unwrap();
+    absences::confirm(kv, &first).await.unwrap();
+    assert!(absences::fenced(kv, &nodes).await.unwrap().is_empty());
+    absences::confirm(kv, &second).await.unwrap();
+    assert_eq!(absences::fenced(kv, &nodes).await.unwrap(), nodes);
+}
+
+/// D1
+#[tokio::test]
+async fn another_gateway_goes_on_with_an_index_whose_builder_died() {
+    let cluster = cluster(1, &[1]);
+    let gateway = &cluster.gateway;
+    gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    let DdlOp::CreateIndex(mut index) = ddl("create index i on t (a)") else { panic!() };
+    index.online = true;
+    cluster.change_and_die(&DdlOp::CreateIndex(index)).await;
+    gateway.catalog().refresh().await.unwrap();
+    let mut orphans = Orphans::new();
+    gateway.look_for_abandoned(&mut orphans).await;
+    cluster.physical.advance(Duration::from_secs(60));
+    gateway.look_for_abandoned(&mut orphans).await;
+    while !gateway.building().is_empty() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(cluster.building(), 0);
+    assert!(gateway.catalog().current().index("i").is_some());
 }
 
 /// What storage a table had can be told for as long as its rows are kept.
@@ -262,4 +335,25 @@ async fn an_index_that_nobody_builds_is_taken_back() {
     gateway.change_schema(ddl("create index on t (a)")).await.unwrap();
     assert_eq!(cluster.building(), 0, "it is public");
     assert!(gateway.building().is_empty());
+}
+
+/// D1: who still reads by an index must not meet rows of those who keep it no more.
+#[tokio::test]
+async fn an_index_is_dropped_in_two_steps_and_others_take_the_second() {
+    let cluster = cluster(1, &[1]);
+    let (gateway, barriers) = (&cluster.gateway, &cluster.nodes[&1].barriers);
+    for sql in ["create table t (a int)", "create index i on t (a)", "create index j on t (a)"] {
+        gateway.change_schema(ddl(sql)).await.unwrap();
+    }
+    barriers.lock().clear();
+    gateway.change_schema(ddl("drop index i, none")).await.unwrap_err();
+    gateway.change_schema(ddl("drop index i")).await.unwrap();
+    assert_eq!(barriers.lock().len(), 2);
+    cluster.change_and_die(&DdlOp::Withdraw(vec!["j".into()])).await;
+    assert!(!gateway.catalog().refresh().await.unwrap().index("j").unwrap().1.is_complete());
+    let mut orphans = Orphans::new();
+    gateway.look_for_abandoned(&mut orphans).await;
+    cluster.physical.advance(Duration::from_secs(60));
+    gateway.look_for_abandoned(&mut orphans).await;
+    assert!(gateway.catalog().current().index("j").is_none());
 }

@@ -714,6 +714,7 @@ impl FakeNode {
             node_request::Body::Join(_)
             | node_request::Body::Status(_)
             | node_request::Body::Standing(_)
+            | node_request::Body::Jobs(_)
             | node_request::Body::Moves(_)
             | node_request::Body::Ping(_) => node_response::Body::Error(invalid("not here")),
         }
@@ -737,6 +738,8 @@ impl Connector for OneNode {
 
 /// An address book of several nodes, which knows some of them only when it is told.
 pub struct Book {
+    /// Whose it is.
+    pub own: Option<NodeId>,
     /// All there are.
     pub nodes: BTreeMap<NodeId, Arc<FakeNode>>,
     /// Those it knows.
@@ -744,6 +747,10 @@ pub struct Book {
 }
 
 impl Connector for Book {
+    fn own(&self) -> Option<NodeId> {
+        self.own
+    }
+
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
         let known = self.known.lock().contains(&node);
         let node = self.nodes.get(&node).filter(|_| known)?;

@@ -60,6 +60,15 @@ states! {
     DATA_EXCEPTION = "22000", "a value that does not fit";
     UNTRANSLATABLE_CHARACTER = "22P05", "a character that an encoding lacks";
     ARRAY_SUBSCRIPT_ERROR = "2202E", "a place outside a value";
+    STRING_DATA_LENGTH_MISMATCH = "22026", "a bit string of another length";
+    INVALID_JSON_SUBSCRIPT = "22033", "a path asks for a place that an array has not";
+    NON_NUMERIC_JSON_ITEM = "22036", "a method of a path wants a number";
+    SINGLETON_JSON_ITEM_REQUIRED = "22038", "a path gives other than the one value wanted";
+    JSON_ARRAY_NOT_FOUND = "22039", "a path wants an array";
+    JSON_MEMBER_NOT_FOUND = "2203A", "a path asks for a key that is not there";
+    JSON_NUMBER_NOT_FOUND = "2203B", "a sign in a path wants a number";
+    JSON_OBJECT_NOT_FOUND = "2203C", "a path wants an object";
+    EXTERNAL_ROUTINE_EXCEPTION = "39000", "what a function of pgcrypto refuses";
     INVALID_TEXT_REPRESENTATION = "22P02", "text that is no value of the type";
     INVALID_BINARY_REPRESENTATION = "22P03", "bytes that are no value of the type";
     NOT_NULL_VIOLATION = "23502", "NULL in a NOT NULL column";

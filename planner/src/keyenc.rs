@@ -28,8 +28,9 @@ use datafusion::arrow::datatypes::{
 use datafusion::common::ScalarValue;
 
 use crate::error::{SqlError, SqlResult};
+use crate::types::array::PgArray;
 use crate::types::numeric::{Numeric, key_of};
-use crate::types::{Element, PgType, Simple, cell, text};
+use crate::types::{Element, PgType, cell, json, text};
 
 /// Marks a value.
 pub const NOT_NULL: u8 = 0x01;
@@ -141,6 +142,30 @@ impl<'a> Datum<'a> {
     }
 }
 
+impl Datum<'_> {
+    /// Its bytes; `XX000` if it has none.
+    pub fn bytes(&self) -> SqlResult<&[u8]> {
+        match self {
+            Datum::Bytes(bytes) => Ok(bytes),
+            other => Err(SqlError::internal(format!("{other:?} has no bytes"))),
+        }
+    }
+
+    /// The integer that it is; `XX000` if it is none.
+    pub fn int(&self) -> SqlResult<i64> {
+        match self {
+            Datum::Int(value) => Ok(*value),
+            other => Err(SqlError::internal(format!("{other:?} is no integer"))),
+        }
+    }
+}
+
+impl From<Vec<u8>> for Datum<'static> {
+    fn from(bytes: Vec<u8>) -> Self {
+        Datum::Bytes(Cow::Owned(bytes))
+    }
+}
+
 fn bytes(value: &[u8]) -> Datum<'_> {
     Datum::Bytes(Cow::Borrowed(value))
 }
@@ -148,15 +173,37 @@ fn bytes(value: &[u8]) -> Datum<'_> {
 /// Whether a column of this type can be part of a key.
 pub fn can_be_key(ty: PgType) -> bool {
     match ty.plain() {
-        PgType::Array(element) => {
-            let lossy = [Element::Numeric(None), Element::Simple(Simple::Citext)];
-            can_be_key(element.ty()) && !lossy.contains(&element)
-        }
-        PgType::Simple(own) => own.record().ordered,
-        ty => !matches!(
-            ty,
-            PgType::Interval | PgType::Unknown | PgType::Void | PgType::Json | PgType::Jsonb
-        ),
+        PgType::Array(element) => can_be_key(element.ty()),
+        PgType::Simple(own) => own.is_comparable(),
+        ty => !matches!(ty, PgType::Unknown | PgType::Void | PgType::Json),
+    }
+}
+
+/// Whether a key column of this type is made of other bytes than its value, [`sort_bytes`].
+pub fn has_sort_bytes(ty: PgType) -> bool {
+    match ty.plain() {
+        PgType::Array(element) => element == Element::Numeric(None) || has_sort_bytes(element.ty()),
+        PgType::Simple(own) => own.has_key(),
+        ty => matches!(ty, PgType::Interval | PgType::Jsonb),
+    }
+}
+
+/// Bytes that order as a value does, for types whose own bytes need not.
+pub fn sort_bytes(value: &Datum<'_>, ty: PgType) -> SqlResult<Vec<u8>> {
+    Ok(match (value, ty.plain()) {
+        (Datum::Interval(value), _) => (value.order() as u128 ^ 1 << 127).to_be_bytes().to_vec(),
+        (_, PgType::Jsonb) => json::key(value.bytes()?)?,
+        (_, PgType::Simple(own)) => own.key(value.bytes()?),
+        (_, PgType::Array(of)) => PgArray::from_bytes(value.bytes()?, of.ty())?.key(of.ty())?,
+        _ => value.bytes()?.to_vec(),
+    })
+}
+
+/// Appends what a part of an array, range or row is ordered by.
+pub fn encode_part(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
+    match matches!(value, Datum::Null) || can_be_key(ty) && !matches!(ty, PgType::Array(_)) {
+        true => encode(value, ty, out),
+        false => encode(&sort_bytes(value, ty)?.into(), PgType::Bytea, out),
     }
 }
 
@@ -171,7 +218,8 @@ pub fn key_type(ty: PgType) -> Option<DataType> {
     match ty {
         PgType::Numeric(None) => Some(DataType::Binary),
         PgType::Float4 | PgType::Float8 => Some(ty.arrow()),
-        PgType::Simple(Simple::Citext) => Some(DataType::Binary),
+        _ if ty.plain() == PgType::Interval => Some(DataType::Decimal128(38, 0)),
+        _ if has_sort_bytes(ty) => Some(DataType::Binary),
         _ => None,
     }
 }
@@ -184,7 +232,10 @@ pub fn encode_scalar(value: &ScalarValue, ty: PgType, out: &mut Vec<u8>) -> SqlR
             out.extend_from_slice(key);
             Ok(())
         }
-        (ScalarValue::Binary(Some(key)), PgType::Simple(_)) => {
+        (ScalarValue::Decimal128(Some(order), ..), _) if ty.plain() == PgType::Interval => {
+            encode(&bytes(&(*order as u128 ^ 1 << 127).to_be_bytes()), PgType::Bytea, out)
+        }
+        (ScalarValue::Binary(Some(key)), _) if has_sort_bytes(ty) => {
             out.push(NOT_NULL);
             put_bytes(key, out);
             Ok(())
@@ -250,6 +301,7 @@ pub fn encode(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()>
             let end = v.iter().rposition(|b| *b != b' ').map_or(0, |i| i + 1);
             put_bytes(&v[..end], out);
         }
+        _ if has_sort_bytes(ty) => put_bytes(&sort_bytes(value, ty)?, out),
         (
             PgType::Text
             | PgType::Varchar(_)
@@ -259,9 +311,7 @@ pub fn encode(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()>
             | PgType::Array(_),
             Datum::Bytes(v),
         ) => put_bytes(v, out),
-        (PgType::Simple(own), Datum::Bytes(v)) if own.record().ordered => {
-            put_bytes(&own.key(v), out);
-        }
+        (PgType::Simple(own), Datum::Bytes(v)) if own.is_comparable() => put_bytes(v, out),
         (PgType::Uuid, Datum::Bytes(v)) if v.len() == 16 => out.extend_from_slice(v),
         (ty, _) if !can_be_key(ty) => {
             return Err(SqlError::unsupported(format_args!("a key of type {ty}")));
@@ -351,7 +401,10 @@ pub fn decode(key: &[u8], ty: PgType) -> SqlResult<(Datum<'static>, &[u8])> {
             let (value, rest) = take_bytes(rest)?;
             (Datum::Bytes(Cow::Owned(checked_string(value, ty)?)), rest)
         }
-        PgType::Interval | PgType::Unknown | PgType::Void | PgType::Json | PgType::Jsonb => {
+        PgType::Interval | PgType::Jsonb => {
+            take_bytes(rest).map(|(key, rest)| (key.into(), rest))?
+        }
+        PgType::Unknown | PgType::Void | PgType::Json => {
             return Err(SqlError::corrupt("a key column of a type that cannot be one"));
         }
     })

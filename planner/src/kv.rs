@@ -51,6 +51,14 @@ pub trait KvTxn: Send + Sync + Debug {
         Ok(())
     }
 
+    /// A key that was read must still be there at the commit, whatever its value is then.
+    ///
+    /// # Errors
+    /// As [`KvTxn::keep`].
+    fn keep_present(&self, key: Bytes) -> Result<(), SqlError> {
+        self.keep(Span::new(key, Bytes::new()))
+    }
+
     /// Whether statements that change rows lock them first. One that is a transaction of its own
     /// need not: its commit follows at once.
     fn locks_before_writing(&self) -> bool {

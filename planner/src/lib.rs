@@ -25,6 +25,7 @@ pub mod exec;
 pub mod full_name;
 pub mod fulltext;
 pub mod infoschema;
+pub mod jsonpath;
 pub mod keyenc;
 pub mod kv;
 pub mod names;

@@ -89,13 +89,19 @@ pub fn primary_key_of_entry(
     value: &[u8],
 ) -> SqlResult<Bytes> {
     let values = index_columns(table, index, key, value)?;
-    primary_key(table, &|id| {
-        values
-            .iter()
-            .find(|(known, _)| *known == id)
-            .map(|(_, value)| value.clone())
-            .ok_or_else(|| corrupt("an index entry without a part of the key"))
-    })
+    let own = index.columns.len();
+    let any_null = values[..own].iter().any(|(_, value)| matches!(value, Datum::Null));
+    let all_in_key = !index.unique || (any_null && !index.nulls_equal);
+    let mut primary = table.index_prefix(IndexId::PRIMARY).to_vec();
+    for part in &table.primary().columns {
+        let at = values.iter().position(|(known, _)| *known == part.column);
+        let at = at.ok_or_else(|| corrupt("an index entry without a part of the key"))?;
+        let ty = column_type(table, part.column)?;
+        // Of some types a key has only what the value is sorted by.
+        let sorted = (all_in_key || at < own) && keyenc::has_sort_bytes(ty);
+        keyenc::encode(&values[at].1, if sorted { PgType::Bytea } else { ty }, &mut primary)?;
+    }
+    Ok(primary.into())
 }
 
 /// All columns an index entry holds: the index's own and the primary key's.

@@ -19,11 +19,35 @@ final class Jdbc {
     public static void main(String[] args) throws Exception {
         try (Connection db = DriverManager.getConnection(Checks.URL)) {
             Checks.check("types, also where results become binary", () -> types(db));
+            Checks.check("each type of types.txt", () -> eachType(db));
             Checks.check("batches and generated keys", () -> batches(db));
             Checks.check("transactions, savepoints and errors", () -> transactions(db));
             Checks.check("results read in parts", () -> parts(db));
             Checks.check("COPY", () -> copy(db));
             Checks.check("metadata", () -> metadata(db));
+        }
+    }
+
+    private static void eachType(Connection db) throws Exception {
+        db.createStatement().execute("SET timezone = 'UTC'; DROP TABLE IF EXISTS each_type;"
+            + "DROP TYPE IF EXISTS each_mood, each_pair, each_count");
+        for (String line : java.nio.file.Files.readAllLines(java.nio.file.Path.of("types.txt"))) {
+            if (line.startsWith("CREATE")) {
+                db.createStatement().execute(line);
+            }
+            String[] parts = line.replaceFirst("^!", "").split(" \\| ");
+            String sql = "SELECT v, v::text FROM (SELECT ?::" + parts[0] + " AS v) x";
+            try (PreparedStatement ask = db.prepareStatement(sql)) {
+                for (int time = 0; parts.length > 1 && time < 8; time++) {
+                    String text = parts[1 + time % (parts.length - 1)];
+                    ask.setObject(1, text, java.sql.Types.OTHER);
+                    ResultSet rows = ask.executeQuery();
+                    rows.next();
+                    Checks.equal(rows.getString(2), text);
+                    // The driver reads no amount of a thousand or more as an object.
+                    Objects.requireNonNull(parts[0].equals("money") ? rows.getString(1) : rows.getObject(1));
+                }
+            }
         }
     }
 

@@ -263,6 +263,7 @@ impl World {
         let mut checks = Vec::new();
         if self.rng.percent(25) {
             checks.push(pb::ReadCheck {
+                present: false,
                 start: keys[5].clone(),
                 end: Bytes::new(),
                 read_at: read_at.0,

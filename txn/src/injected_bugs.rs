@@ -99,6 +99,10 @@ pub enum Bug {
     LogCutTooFar,
     /// Nobody heeds which lives of a node it has heard of (N1).
     OlderCopyLetIn,
+    /// A gateway that was marked as absent goes on without removing its mark (N5).
+    AbsenceUnheeded,
+    /// The row that a new one refers to is not looked at again at the commit (K1).
+    ParentUnchecked,
     /// A range does not know what was read of one that it took over (L5).
     MergedReadsForgotten,
     /// A range takes over what another one was when it was asked before (L5).

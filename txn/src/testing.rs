@@ -113,6 +113,13 @@ impl StateView for MemView {
         Ok(self.latest.get(key).cloned())
     }
 
+    fn had_version_at(&self, key: &[u8], ts: Timestamp) -> Result<bool, ViewError> {
+        Ok(self
+            .history
+            .iter()
+            .any(|((own, end), found)| own == key && found.start <= ts && ts < *end))
+    }
+
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
         let key = Bytes::copy_from_slice(key);
         let all = (key.clone(), Timestamp::ZERO)..=(key, Timestamp::MAX);

@@ -105,7 +105,7 @@ fn remember(
     session: &mut Session,
 ) -> Result<(), ShellError> {
     let typed = typed.trim();
-    if typed.is_empty() {
+    if typed.is_empty() || has_secret(typed) {
         return Ok(());
     }
     let added = editor.add_history_entry(typed);
@@ -121,4 +121,26 @@ fn remember(
 
 fn input_error(error: ReadlineError) -> ShellError {
     ShellError::Input { name: "the terminal".to_owned(), source: std::io::Error::other(error) }
+}
+
+/// Whether a statement may have a password or a key, which no history keeps.
+fn has_secret(typed: &str) -> bool {
+    let typed = typed.to_lowercase();
+    let is_given = |word: &&str| {
+        let mut behind = typed.split(*word).skip(1).map(str::trim_start);
+        behind.any(|rest| rest.starts_with(['\'', '=', '$']) || rest.starts_with("e'"))
+    };
+    let in_url = typed.split("://").skip(1).filter_map(|rest| rest.split_once('@'));
+    ["password", "passphrase", "access_key"].iter().any(is_given)
+        || in_url.into_iter().any(|(user, _)| user.contains(':'))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn passwords_stay_out_of_the_history() {
+        assert!(super::has_secret("ALTER ROLE ann PASSWORD\n'apples';"));
+        assert!(super::has_secret("\\c postgres://ann:apples@localhost/shop"));
+        assert!(!super::has_secret("SELECT password FROM users;"));
+    }
 }

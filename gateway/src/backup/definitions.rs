@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use quorate_planner::catalog::defs::SchemaDef;
 use quorate_planner::catalog::defs::{Reads, ViewDef};
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::roles::{AccessDef, Attributes, FIRST, Grant, On, RoleDef};
+use quorate_planner::catalog::roles::{
+    AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings,
+};
 use quorate_planner::catalog::sequences::asks;
 use quorate_planner::catalog::{
     CatalogSnapshot, SequenceDef, SequenceState, TableDef, TableId, TypeDef, codec,
@@ -49,6 +51,25 @@ pub struct Definitions {
     /// and whose each object is, and who may do what with it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub access: Vec<AccessDef>,
+    /// What `ALTER SYSTEM` has set, from format 12 of the cluster on.
+    #[serde(default, skip_serializing_if = "SystemSettings::is_empty")]
+    pub system: SystemSettings,
+}
+
+/// These names of tables, and those of their partitions at any depth.
+pub(super) fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String> {
+    let mut names = names.to_vec();
+    let mut next: Vec<_> = all.iter().filter(|table| names.contains(&table.name)).collect();
+    while let Some(parent) = next.pop() {
+        for table in all {
+            let is_part = table.partition_of.as_ref().is_some_and(|of| of.parent == parent.id);
+            if is_part && !names.contains(&table.name) {
+                names.push(table.name.clone());
+                next.push(table);
+            }
+        }
+    }
+    names
 }
 
 /// The roles that are named with an object.
@@ -67,6 +88,7 @@ impl Definitions {
             && self.schemas.is_empty()
             && self.roles.is_empty()
             && self.access.is_empty()
+            && self.system.is_empty()
     }
 
     /// Leaves what these tables need.
@@ -105,6 +127,7 @@ impl Definitions {
         let named: Vec<TableId> = self.access.iter().flat_map(roles_in).collect();
         self.roles.retain(|role| named.contains(&role.id));
         self.disarm_roles();
+        self.system = SystemSettings::default();
     }
 
     /// How many ids they need in another cluster.
@@ -228,6 +251,11 @@ impl Definitions {
         objects: &BTreeMap<TableId, TableId>,
         new: &mut Self,
     ) {
+        if !self.system.is_empty() {
+            // What the cluster has set itself stays.
+            new.system = self.system.clone();
+            new.system.0.extend(catalog.access().system.0.clone());
+        }
         let mut now = BTreeMap::from([(FIRST, FIRST)]);
         let mut missing = Vec::new();
         for (role, id) in self.roles.iter().zip(ids) {
@@ -334,6 +362,9 @@ impl Definitions {
         for def in &self.access {
             writes.push(codec::put_access(def)?);
         }
+        if !self.system.is_empty() {
+            writes.push(codec::put_system(&self.system)?);
+        }
         Ok(writes)
     }
 }
@@ -359,6 +390,7 @@ impl Gateway {
         let roles = catalog.access().roles().filter(|role| role.id != FIRST);
         let roles = roles.map(|role| RoleDef::clone(role)).collect();
         let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
-        Ok(Definitions { types, sequences, views, schemas, roles, access })
+        let system = catalog.access().system.clone();
+        Ok(Definitions { types, sequences, views, schemas, roles, access, system })
     }
 }

@@ -102,7 +102,7 @@ impl Gateway {
             false => None,
         };
         let txn = self.settled_moment().await?;
-        self.export(txn, tables, store, base, wanted.history).await
+        self.as_job("BACKUP".into(), self.export(txn, tables, store, base, wanted.history)).await
     }
 
     /// The cluster's id, in hexadecimal.
@@ -124,7 +124,8 @@ impl Gateway {
         let catalog = read(&txn).await?;
         // Pages compare definitions with the copy here, which must not be the older one.
         self.newest_catalog().await?;
-        let definitions = chosen(&catalog, tables)?;
+        let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
+        let definitions = chosen(&catalog, &super::definitions::with_partitions(&all, tables))?;
         let mut others = self.definitions(&txn, &catalog).await?;
         if !tables.is_empty() {
             others.only_for(&definitions.iter().collect::<Vec<_>>());
@@ -306,12 +307,13 @@ impl Export {
         Box::pin(async move {
             let mut files = Vec::new();
             let mut run: Option<Run> = None;
-            let mut left = Some(part.span.clone());
+            let (mut left, mut read) = (Some(part.span.clone()), 0);
             while let Some(span) = left {
+                crate::jobs::step(read).await?;
                 let began = self.clock.monotonic();
                 let page = self.page(span, part.after).await?;
                 self.history_since.fetch_max(page.history_since.0, Ordering::Relaxed);
-                left = page.resume.clone();
+                (left, read) = (page.resume.clone(), page.rows.len());
                 let start = page.covered.start.clone();
                 // A file is all rows of its keys, or changes.
                 if run.as_ref().is_some_and(|run| run.changes == page.whole)
@@ -332,6 +334,7 @@ impl Export {
                 }
                 runtime::pause((self.clock.monotonic() - began).mul_f64(self.rest)).await;
             }
+            crate::jobs::step(read).await?;
             Ok((part.owner, files))
         })
     }

@@ -116,7 +116,7 @@ impl Gateway {
     }
 }
 
-/// Foreign keys refer to the restored tables, whose ids begin with `first`.
+/// Foreign keys and partitions refer to the restored tables, whose ids begin with `first`.
 fn refer_to_new(definitions: &mut [TableDef], before: &[TableId], first: u64) {
     for table in definitions {
         // What is not restored is not referred to any more.
@@ -125,6 +125,11 @@ fn refer_to_new(definitions: &mut [TableDef], before: &[TableId], first: u64) {
             let at = before.iter().position(|id| *id == key.parent).unwrap_or(0);
             key.parent = TableId(first + at as u64);
         }
+        table.partition_of = table.partition_of.take().and_then(|mut of| {
+            let at = before.iter().position(|id| *id == of.parent)?;
+            of.parent = TableId(first + at as u64);
+            Some(of)
+        });
     }
 }
 
@@ -169,6 +174,8 @@ fn choose(manifest: &mut Manifest, names: &[String]) -> Result<(), SqlError> {
         let message = format!("relation \"{missing}\" does not exist in the backup");
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
     }
+    let all: Vec<&TableDef> = manifest.tables.iter().map(|table| &table.definition).collect();
+    let names = super::definitions::with_partitions(&all, names);
     manifest.tables.retain(|table| names.contains(&table.definition.name));
     let left: Vec<&TableDef> = manifest.tables.iter().map(|table| &table.definition).collect();
     manifest.definitions.only_for(&left);
@@ -275,6 +282,7 @@ impl Import {
             writes.extend(rows.into_iter().map(|(key, value)| WriteOp::put(key, value)));
             self.commit(writes).await?;
             self.written.fetch_add(now.len() as u64, Ordering::Relaxed);
+            crate::jobs::step(now.len()).await?;
         }
         Ok(())
     }

@@ -770,3 +770,22 @@ async fn a_value_of_a_sequence_is_given_once_by_whichever_gateway() {
     one.ok("SELECT setval('t_id_seq', 10000)").await;
     assert_eq!(one.ok("INSERT INTO t (by) VALUES (3) RETURNING id").await, ["10001"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn composite_types_and_hash_partitions_come_back() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE TYPE mood AS ENUM ('sad'); CREATE TYPE pair AS (m mood, r int4range);
+        CREATE TABLE u (k jsonb PRIMARY KEY, p pair[], n money UNIQUE DEFERRABLE);
+        INSERT INTO u VALUES ('1', ARRAY['(sad,empty)'::pair], '1');
+        CREATE TABLE h (b int) PARTITION BY HASH (b);
+        CREATE TABLE h0 PARTITION OF h FOR VALUES WITH (MODULUS 1, REMAINDER 0)")
+        .await;
+    from.ok(&format!("BACKUP TABLE u, h INTO {url}")).await;
+    to.ok("CREATE TABLE other (a int)").await;
+    to.ok(&format!("RESTORE TABLE u, h FROM {url}")).await;
+    assert_eq!(to.ok("SELECT (p[1]).m = 'sad'::mood FROM u WHERE k = '1.0'").await, ["true"]);
+    let twice = to.refused("INSERT INTO u VALUES ('2', NULL, '1')").await;
+    assert_eq!(twice.sqlstate, SqlState::UNIQUE_VIOLATION);
+    to.ok("INSERT INTO h VALUES (7)").await;
+    assert_eq!(to.ok("SELECT b FROM h0").await, ["7"]);
+}

@@ -3,8 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::{Statement, StatementKind};
+
 use super::{Executor, Status, micros};
 use crate::activity::Activity;
+use crate::audit::Event;
 use crate::pg::cancel::Registration;
 
 impl Executor {
@@ -15,6 +19,33 @@ impl Executor {
         let now = micros(self.gateway.kv().clock().physical());
         self.activity.begins(address, &self.user, &self.database, now);
         self.name_application();
+    }
+
+    /// Writes the statement that ran last into the audit log.
+    pub(super) fn audit(&self, error: Option<&SqlError>) {
+        let seen = self.activity.row(self.backend_pid);
+        let (user, role, database) = (&self.user, &self.role_name(), &self.database);
+        let event =
+            Event { user, role, database, from: seen.address, statement: Some(&seen.text), error };
+        event.record(self.gateway.kv().clock().physical());
+    }
+
+    /// The same if it is about definitions, rights or the cluster. Denials of any statement are
+    /// written when the client is told.
+    pub(super) fn audit_command(&self, statement: &Statement, error: Option<&SqlError>) {
+        use StatementKind as Kind;
+        let is_audited = matches!(
+            statement.kind,
+            Kind::Ddl(_)
+                | Kind::Backup(_)
+                | Kind::Schedule(_)
+                | Kind::Cluster(_)
+                | Kind::SplitAt(..)
+                | Kind::UnsplitAt(..)
+        );
+        if is_audited && error.is_none_or(|e| e.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
+            self.audit(error);
+        }
     }
 
     /// What others see of it.

@@ -79,8 +79,9 @@ impl Executor {
                 self.outside_a_block("RESTORE")?;
                 self.check_may_write("RESTORE")?;
                 let upto = as_of.as_ref().map(|as_of| self.moment_of(as_of)).transpose()?;
-                let (summary, late) =
-                    self.gateway.restore(&self.in_whole(tables), url, upto).await?;
+                let tables = self.in_whole(tables);
+                let restore = self.gateway.restore(&tables, url, upto);
+                let (summary, late) = self.gateway.as_job("RESTORE".into(), restore).await?;
                 late.iter().for_each(|late| self.note(late));
                 ("RESTORE", vec![summary])
             }

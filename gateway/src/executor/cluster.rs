@@ -64,8 +64,11 @@ fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> 
         ClusterCommand::ShowNodes => &NODES,
         ClusterCommand::ShowRanges(_) => &RANGES,
         ClusterCommand::ShowMoves => &MOVES,
+        ClusterCommand::ShowJobs => &super::jobs::JOBS,
+        ClusterCommand::ShowSystem => &[("name", PgType::Text), ("setting", PgType::Text)],
         ClusterCommand::ExplainRebalance | ClusterCommand::Decommission { .. } => &MOVES[..PLANNED],
-        ClusterCommand::Rebalance
+        ClusterCommand::Rebalance(_)
+        | ClusterCommand::Job(..)
         | ClusterCommand::PauseMoves(_)
         | ClusterCommand::Relocate { .. }
         | ClusterCommand::TransferLeader { .. }
@@ -175,15 +178,12 @@ impl Executor {
                 let planned = moves.iter().filter(|moved| moved.state() == State::Planned);
                 ("EXPLAIN", planned.map(|moved| move_row(moved, PLANNED)).collect())
             }
-            ClusterCommand::Rebalance => {
-                self.may_change_the_cluster("REBALANCE")?;
-                let request = pb::MovesRequest { rebalance: true, ..pb::MovesRequest::default() };
-                if gateway.moves(request).await?.paused {
-                    let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
-                    return Err(SqlError::new(state, "moves are paused")
-                        .with_hint("RESUME MOVES lets replicas move again."));
-                }
-                return Ok(tag("REBALANCE"));
+            ClusterCommand::Rebalance(table) => return self.rebalance(table.as_ref()).await,
+            ClusterCommand::ShowJobs => ("SHOW", self.job_rows().await?),
+            ClusterCommand::Job(action, job) => return self.steer_job(*action, *job).await,
+            ClusterCommand::ShowSystem => {
+                let settings = self.catalog().access().system.0.clone().into_iter();
+                ("SHOW", settings.map(|(name, value)| vec![text(name), text(value)]).collect())
             }
             ClusterCommand::PauseMoves(pause) => return self.pause_moves(*pause).await,
             ClusterCommand::Relocate { range, nodes } => {
@@ -226,7 +226,31 @@ impl Executor {
         Ok(Outcome::Command { tag: String::from(done), rows })
     }
 
-    async fn pause_moves(&self, pause: bool) -> Result<Outcome, SqlError> {
+    async fn rebalance(&self, table: Option<&SplitTarget>) -> Result<Outcome, SqlError> {
+        self.may_change_the_cluster("REBALANCE")?;
+        let (start, end) = self.keys_of(&self.gateway.newest_catalog().await?, table)?;
+        let request = pb::MovesRequest { rebalance: true, start, end, ..Default::default() };
+        if self.gateway.moves(request).await?.paused {
+            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+            return Err(SqlError::new(state, "moves are paused")
+                .with_hint("RESUME MOVES lets replicas move again."));
+        }
+        Ok(tag("REBALANCE"))
+    }
+
+    /// Where the keys of a table or index begin and end; without one, all keys.
+    fn keys_of(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        of: Option<&SplitTarget>,
+    ) -> Result<(Bytes, Bytes), SqlError> {
+        let Some(target) = of else { return Ok(Default::default()) };
+        let prefix = key_prefix(&catalog.of(&self.home), target)?;
+        let end = quorate_txn::keys::prefix_end(&prefix);
+        Ok((prefix, end))
+    }
+
+    pub(super) async fn pause_moves(&self, pause: bool) -> Result<Outcome, SqlError> {
         let (verb, asked) = match pause {
             true => ("PAUSE", Pause::Pause),
             false => ("RESUME", Pause::Resume),
@@ -242,7 +266,7 @@ impl Executor {
         Ok(tag(verb))
     }
 
-    fn may_change_the_cluster(&self, what: &str) -> Result<(), SqlError> {
+    pub(super) fn may_change_the_cluster(&self, what: &str) -> Result<(), SqlError> {
         self.outside_a_block(what)?;
         self.check_may_write(what)
     }
@@ -262,14 +286,7 @@ impl Executor {
         of: Option<&SplitTarget>,
     ) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
         let catalog = self.gateway.newest_catalog().await?;
-        let (start, end) = match of {
-            None => (Bytes::new(), Bytes::new()),
-            Some(target) => {
-                let prefix = key_prefix(&catalog.of(&self.home), target)?;
-                let end = quorate_txn::keys::prefix_end(&prefix);
-                (prefix, end)
-            }
-        };
+        let (start, end) = self.keys_of(&catalog, of)?;
         let placed = self.gateway.placed_ranges(&start, &end).await?;
         Ok(placed.iter().map(|range| range_row(&catalog, range)).collect())
     }

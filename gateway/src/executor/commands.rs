@@ -124,6 +124,7 @@ impl Executor {
                 let message = format!("relation \"{name}\" does not exist");
                 SqlError::new(SqlState::UNDEFINED_TABLE, message)
             })?;
+            self.check_lock(found, lock.exclusive)?;
             if lock.exclusive {
                 let terms = self.terms(&Arc::from("LOCK TABLE"));
                 self.advisory.lock_table(found.id, terms, lock.nowait).await?;

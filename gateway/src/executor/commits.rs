@@ -2,6 +2,7 @@
 
 use quorate_planner::dml::deferred;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::local;
 use quorate_planner::parse::parse;
 
 use super::commands::tag;
@@ -84,12 +85,15 @@ impl Executor {
     ) -> Result<Outcome, SqlError> {
         let catalog = self.catalog();
         for name in names {
-            let keys = || catalog.tables().flat_map(|table| &table.foreign_keys);
-            let Some(key) = keys().find(|key| key.name == *name) else {
+            let keys = catalog.tables().flat_map(|table| &table.foreign_keys);
+            let keys = keys.map(|key| (key.name.as_str(), key.deferrable));
+            let indexes = catalog.tables().flat_map(|table| &table.indexes);
+            let indexes = indexes.map(|index| (local(&index.name), index.deferred.is_some()));
+            let Some((_, deferrable)) = keys.chain(indexes).find(|(own, _)| own == name) else {
                 let message = format!("constraint \"{name}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
             };
-            if !key.deferrable {
+            if !deferrable {
                 let message = format!("constraint \"{name}\" is not deferrable");
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }

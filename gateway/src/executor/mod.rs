@@ -24,6 +24,7 @@ mod copying;
 mod cursors;
 #[cfg(test)]
 mod implicit_tests;
+mod jobs;
 mod known;
 mod modes;
 mod named;
@@ -32,6 +33,8 @@ mod planning;
 mod ready;
 mod reports;
 mod rights;
+#[cfg(test)]
+mod rights_tests;
 mod rows;
 mod savepoints;
 mod schedules;
@@ -58,14 +61,13 @@ use quorate_planner::infoschema::names_of;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{ExecContext, Execution, Prepared, Settings};
-use quorate_planner::types::relations::{self, Names};
-use quorate_planner::types::{PgType, Style, style};
+use quorate_planner::types::{PgType, Style};
 use quorate_proto::Timestamp;
 
 pub use copying::{Copying, Incoming};
 pub use quorate_planner::plan::OutColumn;
 pub use ready::Ready;
-pub use rows::RowSource;
+pub use rows::{RowSource, Written};
 pub use settings::SessionSettings;
 
 use crate::Gateway;
@@ -138,7 +140,7 @@ enum State {
 
 /// What the client said of itself.
 pub struct Hello {
-    /// Who it says it is. Everybody is let in: see the limits in the docs.
+    /// Who it says it is.
     pub user: String,
     /// The database asked for; the user's name by default, as in Postgres.
     pub database: String,
@@ -208,23 +210,6 @@ pub struct Executor {
     listener: Option<Arc<Listener>>,
     /// The statement whose end is measured: its text and its fingerprint.
     running: Option<(Arc<str>, Arc<str>)>,
-}
-
-/// How values are written as text.
-pub struct Written {
-    style: Style,
-    /// What relations are called, if there are any.
-    names: Option<Names>,
-}
-
-impl Written {
-    /// Writes something so.
-    pub fn with<T>(&self, write: impl FnOnce() -> T) -> T {
-        match &self.names {
-            None => style::with(self.style, write),
-            Some(names) => relations::with(names.clone(), || style::with(self.style, write)),
-        }
-    }
 }
 
 impl Executor {
@@ -481,7 +466,9 @@ impl Executor {
         }
         let Some(described) = &ready.plan else {
             // In a box, as all that is rare: what a statement's execution holds is moved about.
-            return Box::pin(self.command(ready)).await;
+            let ended = Box::pin(self.command(ready)).await;
+            self.audit_command(statement, ended.as_ref().err());
+            return ended;
         };
         self.gateway.check_clock()?;
         if matches!(self.state, State::Idle) {

@@ -6,12 +6,14 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::grants::Issuer;
+use quorate_planner::catalog::hba::{HBA, Rules};
 use quorate_planner::catalog::may::{Need, check_needs, check_superuser};
-use quorate_planner::catalog::role_ops::NewPassword;
-use quorate_planner::catalog::roles::{FIRST, Rights, Sort, denied};
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableId};
+use quorate_planner::catalog::role_ops::{NewPassword, RoleOp};
+use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableDef, TableId};
 use quorate_planner::copy::{Copy, Of};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::parts;
 use quorate_planner::plan::Prepared;
 
 use super::settings::SessionSettings;
@@ -66,8 +68,8 @@ impl Becomes {
     }
 }
 
-/// A session begins with the settings of its role, then its client's. Those of the role that do not
-/// hold are left out, and returned.
+/// A session begins with the settings of the cluster, then of its role, then its client's. Stored
+/// ones that do not hold are left out, and returned.
 ///
 /// # Errors
 /// `42501` for a database that is not for the role, or a role that it may not become; `53300` if it
@@ -94,7 +96,8 @@ pub(super) fn begin(
     }
     let becomes = Becomes { catalog: catalog.clone(), own };
     let mut left_out = Vec::new();
-    for (name, value) in role.into_iter().flat_map(|role| &role.settings) {
+    let of_role = role.into_iter().flat_map(|role| &role.settings).map(|(name, to)| (name, to));
+    for (name, value) in access.system.0.iter().filter(|(name, _)| *name != HBA).chain(of_role) {
         let set = becomes.check(name, value).and_then(|()| settings.set_at_start(name, value));
         left_out.extend(set.err().map(|why| SqlError::new(SqlState::WARNING, why.message.clone())));
     }
@@ -140,6 +143,35 @@ impl Executor {
         check_needs(&self.catalog(), self.role(), &plan.needs)
     }
 
+    /// An error as the client is told it: without values of rows that its role may not read. A
+    /// denial goes into the audit log.
+    pub fn told_of(&self, error: &SqlError) -> SqlError {
+        if error.sqlstate == SqlState::INSUFFICIENT_PRIVILEGE {
+            self.audit(Some(error));
+        }
+        let (catalog, role, mut told) = (self.catalog(), self.role(), error.clone());
+        let access = catalog.access();
+        let quotes_rows = ["23", "40", "55P03", "57014"]
+            .iter()
+            .any(|class| error.sqlstate.code().starts_with(class));
+        if !quotes_rows || access.is_superuser(role) {
+            return told;
+        }
+        // An error that names no table may quote rows of any; one about a foreign key, of both.
+        let is_meant = |table: &&Arc<TableDef>| {
+            error.table.as_deref().is_none_or(|name| parts(name).1 == parts(&table.name).1)
+        };
+        let mut meant = catalog.tables().filter(is_meant).flat_map(|table| {
+            let keys = table.foreign_keys.iter();
+            let broken = keys.filter(|key| Some(&key.name) == error.constraint.as_ref());
+            broken.map(|key| key.parent).chain([table.id])
+        });
+        if !meant.all(|id| access.rights(role, On::Object(id), Sort::Table).has(Rights::SELECT)) {
+            told.detail = None;
+        }
+        told
+    }
+
     /// Whether the owner of a materialized view may read what its query does.
     ///
     /// # Errors
@@ -170,6 +202,20 @@ impl Executor {
         check_needs(&catalog, self.role(), &[need])
     }
 
+    /// Whether the role may lock a table: as a reader, or so that others wait.
+    ///
+    /// # Errors
+    /// `42501`
+    pub(super) fn check_lock(&self, table: &TableDef, exclusive: bool) -> Result<(), SqlError> {
+        let own = self.catalog().access().rights(self.role(), On::Object(table.id), Sort::Table);
+        let enough =
+            [Rights::UPDATE, Rights::DELETE, Rights::TRUNCATE, Rights::SELECT, Rights::INSERT];
+        match enough.iter().take(if exclusive { 3 } else { 5 }).any(|right| own.has(*right)) {
+            true => Ok(()),
+            false => Err(denied("table", parts(&table.name).1)),
+        }
+    }
+
     /// A change of the schema as this session says it: with the role that does it, and with what
     /// proves a password in the place of the password.
     ///
@@ -179,6 +225,12 @@ impl Executor {
         let catalog = self.catalog();
         let mut op = op.clone();
         match &mut op {
+            DdlOp::Role(RoleOp::SetForAll { setting: Some(name), value: Some(value) }) => {
+                match name == HBA {
+                    true => drop(Rules::parse(value)?),
+                    false => self.settings.clone().set_at_start(name, value)?,
+                }
+            }
             DdlOp::Role(role) => {
                 if let Some(password) = role.password()
                     && let NewPassword::Plain(plain) = password

@@ -11,7 +11,8 @@ use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use quorate_planner::error::SqlError;
-use quorate_planner::types::PgType;
+use quorate_planner::types::relations::{self, Names};
+use quorate_planner::types::{PgType, Style, style};
 use quorate_proto::Timestamp;
 
 use super::OutColumn;
@@ -188,4 +189,21 @@ pub fn typed_columns(columns: &[(&str, PgType)]) -> Arc<[OutColumn]> {
         column_no: 0,
     };
     columns.iter().map(column).collect()
+}
+
+/// How values are written as text.
+pub struct Written {
+    pub(super) style: Style,
+    /// What relations are called, if there are any.
+    pub(super) names: Option<Names>,
+}
+
+impl Written {
+    /// Writes something so.
+    pub fn with<T>(&self, write: impl FnOnce() -> T) -> T {
+        match &self.names {
+            None => style::with(self.style, write),
+            Some(names) => relations::with(names.clone(), || style::with(self.style, write)),
+        }
+    }
 }

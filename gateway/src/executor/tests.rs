@@ -20,11 +20,11 @@ use crate::runtime;
 use crate::sql_side::CatalogNames;
 use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
 
-fn gateway(node: &Arc<FakeNode>, clock: &Arc<NodeClock>) -> Arc<Gateway> {
+pub(super) fn gateway(node: &Arc<FakeNode>, clock: &Arc<NodeClock>) -> Arc<Gateway> {
     Gateway::new(Arc::new(OneNode(node.clone())), clock.clone(), Bytes::new(), SAFE_POINT_LAG)
 }
 
-fn session(gateway: &Arc<Gateway>) -> Executor {
+pub(super) fn session(gateway: &Arc<Gateway>) -> Executor {
     let hello = Hello {
         user: String::from("t"),
         database: gateway.database().to_owned(),
@@ -34,7 +34,7 @@ fn session(gateway: &Arc<Gateway>) -> Executor {
 }
 
 /// Runs a text; the number of rows of its last statement.
-async fn run(session: &mut Executor, text: &str) -> Result<usize, SqlError> {
+pub(super) async fn run(session: &mut Executor, text: &str) -> Result<usize, SqlError> {
     let mut count = 0;
     for statement in session.split(text)? {
         let ready = session.prepare(statement, &[]).await?;
@@ -459,4 +459,33 @@ async fn a_child_and_the_end_of_its_parent_never_both_commit() {
             }
         }
     }
+}
+
+/// K1: only the end of a parent counts.
+#[tokio::test]
+async fn changes_of_a_parent_do_not_refuse_its_children() {
+    let (.., gateway) = indexed().await;
+    let text = "CREATE TABLE p (id int PRIMARY KEY, n int); INSERT INTO p VALUES (1, 0); \
+        CREATE TABLE c (p int REFERENCES p)";
+    let (mut parent, mut child) = (session(&gateway), session(&gateway));
+    run(&mut parent, text).await.unwrap();
+    for level in ["READ COMMITTED", "REPEATABLE READ"] {
+        let insert = format!("BEGIN ISOLATION LEVEL {level}; INSERT INTO c VALUES (1)");
+        run(&mut child, &insert).await.unwrap();
+        run(&mut parent, "UPDATE p SET n = n + 1; BEGIN; UPDATE p SET n = n + 1").await.unwrap();
+        run(&mut child, "COMMIT").await.expect(level);
+        run(&mut parent, "COMMIT").await.expect(level);
+    }
+    assert_eq!(run(&mut child, "SELECT * FROM c").await, Ok(2));
+}
+
+/// K3: neither sees the other's row before it commits.
+#[tokio::test]
+async fn two_never_commit_one_value_of_a_deferrable_unique_constraint() {
+    let (.., gateway) = indexed().await;
+    let (mut a, mut b) = (session(&gateway), session(&gateway));
+    run(&mut a, "CREATE TABLE u (id int PRIMARY KEY, n int UNIQUE DEFERRABLE)").await.unwrap();
+    run(&mut a, "BEGIN; INSERT INTO u VALUES (1, 7)").await.unwrap();
+    run(&mut b, "BEGIN; INSERT INTO u VALUES (2, 7); COMMIT").await.unwrap();
+    assert_eq!(state_of(&mut a, "COMMIT").await, SqlState::SERIALIZATION_FAILURE);
 }

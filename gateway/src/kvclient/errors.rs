@@ -129,7 +129,12 @@ fn session(who: &pb::LockOwner) -> String {
 
 /// Who holds a lock or waits for one, for people.
 fn person(who: &pb::LockOwner) -> String {
-    format!("{} with: {}", session(who), who.statement)
+    // Where roles count, the values of another session are not for whoever meets it.
+    let statement = match quorate_proto::tls::own() {
+        Some(_) => quorate_planner::parse::fingerprint::without_values(&who.statement),
+        None => who.statement.clone(),
+    };
+    format!("{} with: {statement}", session(who))
 }
 
 fn people(who: &[pb::LockOwner]) -> String {

@@ -50,6 +50,8 @@ pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck
         // 0: the write itself has not read it.
         write.read_at = match write.read_at {
             0 => check.read_at,
+            // Whether it is there is up to the write.
+            at if check.present => at,
             at => at.min(check.read_at),
         };
         false
@@ -68,6 +70,7 @@ mod tests {
             ..pb::Write::default()
         };
         let check = |start: &'static str, end: &'static str, read_at| pb::ReadCheck {
+            present: false,
             start: Bytes::from(start),
             end: Bytes::from(end),
             read_at,

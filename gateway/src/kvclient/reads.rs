@@ -132,11 +132,13 @@ impl ReadSet {
     /// The checks that show everything unchanged since `read_at`.
     pub fn checks(&self, read_at: Timestamp) -> Vec<pb::ReadCheck> {
         let key = |key: &Bytes| pb::ReadCheck {
+            present: false,
             start: key.clone(),
             end: Bytes::new(),
             read_at: read_at.0,
         };
         let span = |(start, end): (&Bytes, &Bytes)| pb::ReadCheck {
+            present: false,
             start: start.clone(),
             end: end.clone(),
             read_at: read_at.0,
@@ -152,8 +154,8 @@ impl ReadSet {
 #[derive(Debug, Default)]
 pub struct LockedRows {
     checks: Vec<pb::ReadCheck>,
-    /// First and last of each.
-    keys: BTreeSet<(Bytes, Bytes)>,
+    /// First and last of each, and whether it only has to be there.
+    keys: BTreeSet<(Bytes, Bytes, bool)>,
     bytes: usize,
 }
 
@@ -165,9 +167,25 @@ impl LockedRows {
 
     /// The same of all keys of a span; without an end, of one.
     pub fn add_span(&mut self, start: Bytes, end: Bytes, read_at: Timestamp) {
-        if self.keys.insert((start.clone(), end.clone())) {
-            self.bytes += start.len() + end.len() + ENTRY_OVERHEAD;
-            self.checks.push(pb::ReadCheck { start, end, read_at: read_at.0 });
+        self.push(pb::ReadCheck { start, end, read_at: read_at.0, present: false });
+    }
+
+    /// A key that only has to be there (rule K1).
+    pub fn add_present(&mut self, start: Bytes, read_at: Timestamp) {
+        if !quorate_txn::injected_bugs::Bug::ParentUnchecked.is_injected() {
+            self.push(pb::ReadCheck {
+                start,
+                end: Bytes::new(),
+                read_at: read_at.0,
+                present: true,
+            });
+        }
+    }
+
+    fn push(&mut self, check: pb::ReadCheck) {
+        if self.keys.insert((check.start.clone(), check.end.clone(), check.present)) {
+            self.bytes += check.start.len() + check.end.len() + ENTRY_OVERHEAD;
+            self.checks.push(check);
         }
     }
 
@@ -180,7 +198,7 @@ impl LockedRows {
     pub fn truncate(&mut self, len: usize) {
         for check in self.checks.drain(len.min(self.checks.len())..) {
             self.bytes -= check.start.len() + check.end.len() + ENTRY_OVERHEAD;
-            self.keys.remove(&(check.start, check.end));
+            self.keys.remove(&(check.start, check.end, check.present));
         }
     }
 

@@ -740,6 +740,13 @@ impl KvTxn for Txn {
         check_size(own.buffer.bytes() + own.locked.bytes())
     }
 
+    fn keep_present(&self, key: Bytes) -> Result<(), SqlError> {
+        let read_at = self.read_ts();
+        let mut own = self.own.lock();
+        own.locked.add_present(key, read_at);
+        check_size(own.buffer.bytes() + own.locked.bytes())
+    }
+
     fn locks_before_writing(&self) -> bool {
         self.own.lock().locking
     }

@@ -1,5 +1,5 @@
 //! Who is let in. In a closed cluster a client encrypts, and proves who it is by a certificate of
-//! the cluster that has the role's name, or by the role's password.
+//! the cluster that has the role's name, or by the role's password, as the rules say.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -8,7 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pgwire::messages::startup::Authentication;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
-use quorate_planner::catalog::roles::{FIRST, FIRST_NAME, RoleDef};
+use quorate_planner::catalog::hba::{Client, HBA, Method, Rules};
+use quorate_planner::catalog::roles::{Access, FIRST, FIRST_NAME, RoleDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::NODE;
 use quorate_proto::tls::certs::BindingHash;
@@ -115,7 +116,10 @@ pub async fn check(
     let shown = wire.peer();
     let by_certificate =
         shown.as_deref() == Some(user) || shown.as_deref() == Some(NODE) && user == FIRST_NAME;
-    if !(by_certificate && role.is_some()) {
+    // `postgres` is another name of the first database.
+    let database = if hello.database == "postgres" { gateway.database() } else { &hello.database };
+    let client = Client { database, user, address: from };
+    if needs_password(catalog.access(), client, by_certificate && role.is_some())? {
         let now = gateway.kv().clock().monotonic();
         let valid = role.as_deref().filter(|role| !has_expired(gateway, role));
         let kept = valid.and_then(|role| role.password.as_deref());
@@ -131,6 +135,31 @@ pub async fn check(
     match &role {
         Some(role) => Ok(may_log_in(role)?),
         None => Err(refused(format!("role \"{user}\" does not exist")).into()),
+    }
+}
+
+/// Whether the rules ask a client for a password; an error if they do not let it in at all.
+fn needs_password(access: &Access, client: Client<'_>, certified: bool) -> Result<bool, SqlError> {
+    let Client { database, user, address } = client;
+    let method = match access.system.0.get(HBA) {
+        // No rule locks out who can mend the rules.
+        Some(_) if certified && user == FIRST_NAME => Method::Certificate,
+        Some(rules) => Rules::parse(rules)?.method(client, access),
+        None => Method::Either,
+    };
+    match method {
+        Method::Password => Ok(true),
+        Method::Either => Ok(!certified),
+        Method::Certificate if !certified => {
+            Err(refused(format!("certificate authentication failed for user \"{user}\"")))
+        }
+        Method::Trust | Method::Certificate => Ok(false),
+        Method::Reject => {
+            let host = address.map(|address| address.to_string()).unwrap_or_default();
+            Err(refused(format!(
+                "no hba rule admits host \"{host}\", user \"{user}\", database \"{database}\""
+            )))
+        }
     }
 }
 

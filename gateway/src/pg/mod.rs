@@ -7,6 +7,7 @@
 pub mod cancel;
 pub mod connection;
 mod encoding;
+mod lobby;
 pub mod login;
 pub mod reply;
 pub mod scram;
@@ -23,6 +24,7 @@ use quorate_proto::tls::{self, Link};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
+use crate::audit::Event;
 use crate::executor::{Hello, Notice, Status};
 use crate::session::Session;
 use crate::session::output::Answer;
@@ -31,6 +33,7 @@ use crate::stopping::Stage;
 use crate::{Gateway, runtime};
 
 use self::connection::Connection;
+use self::lobby::{Lobby, Seat};
 use self::login::Refusal;
 use self::wire::{Wire, WireError};
 
@@ -51,10 +54,11 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) {
 /// Accepts connections, for ever: while the node stops, a client may still cancel a statement, and
 /// others are told why they cannot be let in.
 async fn accept(gateway: &Arc<Gateway>, listener: &TcpListener, sessions: &TaskTracker) {
+    let lobby = Lobby::default();
     loop {
         match listener.accept().await {
-            Ok((socket, _)) => {
-                let session = serve_one(gateway.clone(), socket);
+            Ok((socket, from)) => {
+                let session = serve_one(gateway.clone(), socket, lobby.enter(from.ip()));
                 let session = async move {
                     if let Err(e) = session.await {
                         tracing::debug!(error = %e, "connection ended");
@@ -115,7 +119,16 @@ fn open_to_all() -> Notice {
     }
 }
 
-async fn serve_one(gateway: Arc<Gateway>, socket: TcpStream) -> Result<(), WireError> {
+async fn serve_one(
+    gateway: Arc<Gateway>,
+    socket: TcpStream,
+    seat: Option<Seat>,
+) -> Result<(), WireError> {
+    if seat.is_none() && !gateway.is_open() {
+        let error =
+            SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "too many clients are logging in");
+        return startup::turn_away(&mut Wire::new(Link::Plain(socket)), &error).await;
+    }
     let mut stopping = gateway.stop.stopping();
     let late = stopping.has_reached(Stage::Draining);
     socket.set_nodelay(true)?;
@@ -147,19 +160,23 @@ async fn serve_one(gateway: Arc<Gateway>, socket: TcpStream) -> Result<(), WireE
         return startup::turn_away(&mut wire, &error).await;
     }
     let login = login::check(&gateway, &mut wire, &hello, address.map(|from| from.ip()));
-    match runtime::within(STARTUP_TIMEOUT, login).await {
+    let (user, database) = (&hello.user.clone(), &hello.database.clone());
+    let opened = match runtime::within(STARTUP_TIMEOUT, login).await {
         None => return Ok(()),
-        Some(Ok(())) => {}
-        Some(Err(Refusal::Told(why))) => return startup::turn_away(&mut wire, &why).await,
+        Some(Ok(())) => Session::open(gateway.clone(), hello),
+        Some(Err(Refusal::Told(why))) => Err(why),
         Some(Err(Refusal::Lost(why))) => return Err(why),
-    }
-    let session = match Session::open(gateway.clone(), hello) {
+    };
+    drop(seat);
+    let error = opened.as_ref().err();
+    Event { user, role: user, database, from: address, statement: None, error }
+        .record(gateway.kv().clock().physical());
+    let mut session = match opened {
         Ok(session) => session,
         Err(e) => return startup::turn_away(&mut wire, &e).await,
     };
     let statuses = session.reported_settings();
     let registration = startup::welcome(&mut wire, &gateway.cancels, &statuses)?;
-    let mut session = session;
     session.registered(&registration, address);
     if gateway.is_open() && address.is_some_and(|from| !from.ip().is_loopback()) {
         wire.put(&reply::message(Answer::Notice(&open_to_all())))?;

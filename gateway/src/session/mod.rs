@@ -230,8 +230,9 @@ impl Session {
     /// Nobody takes the answers any more.
     pub fn report(&mut self, error: &SqlError, out: &mut impl Output) -> io::Result<()> {
         self.executor.statement_failed(error);
+        let told = self.executor.told_of(error);
         self.executor.fail();
-        out.put(Answer::Error(error))
+        out.put(Answer::Error(&told))
     }
 
     /// The last words. What is open is rolled back before, whether the client gets them or not, and

@@ -7,8 +7,8 @@ use quorate_proto::Timestamp;
 
 use super::change::{CatalogChange, Work};
 use super::codec::{
-    catalog_span, decode_catalog, put_access, put_role, put_schema, put_sequence, put_table,
-    put_type, put_version, put_view,
+    catalog_span, decode_catalog, put_access, put_role, put_schema, put_sequence, put_system,
+    put_table, put_type, put_version, put_view,
 };
 use super::operations::DdlOp;
 use super::snapshot::CatalogSnapshot;
@@ -23,6 +23,7 @@ pub fn after(catalog: &CatalogSnapshot, change: &CatalogChange) -> SqlResult<Cat
         None => drop(rows.remove(&write.key)),
     };
     put(put_version(catalog.version()));
+    put(put_system(&catalog.access().system)?);
     for table in catalog.tables() {
         put(put_table(table)?);
     }

@@ -66,17 +66,10 @@ pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
             let (name, to) = (object_name(name)?, last_name(index_name));
             DdlOp::RenameIndex { name, if_exists: false, to }
         }
-        Statement::CreateType { name, representation } => {
-            let labels = match representation {
-                Some(UserDefinedTypeRepresentation::Enum { labels }) => labels,
-                Some(UserDefinedTypeRepresentation::Composite { .. }) => {
-                    return Err(SqlError::unsupported("a composite type"));
-                }
-                _ => return Err(SqlError::unsupported("a type other than an enum or a domain")),
-            };
-            let labels = labels.iter().map(|label| label.value.clone()).collect();
-            DdlOp::CreateType { name: new_object_name(name)?, kind: NewKind::Enum(labels) }
-        }
+        Statement::CreateType { name, representation } => DdlOp::CreateType {
+            name: new_object_name(name)?,
+            kind: kind_of(representation.as_ref())?,
+        },
         Statement::AlterType(alter) => {
             let alteration = match &alter.operation {
                 AlterTypeOperation::Rename(to) => TypeAlteration::Rename(folded(&to.new_name)),
@@ -210,8 +203,9 @@ fn alteration(
             TableConstraint::PrimaryKey(key) => {
                 let columns = super::ddl_parse::plain_columns(&key.columns)?;
                 let name = key.name.as_ref().map(folded);
-                let nulls_equal = false;
-                Alteration::AddPrimaryKey(super::operations::NewKey { name, columns, nulls_equal })
+                let key =
+                    super::operations::NewKey { name, columns, nulls_equal: false, deferred: None };
+                Alteration::AddPrimaryKey(key)
             }
             TableConstraint::PrimaryKeyUsingIndex(own) => {
                 Alteration::UseIndex(use_index(own, true))
@@ -255,4 +249,19 @@ fn alter_column(column: String, op: &AlterColumnOperation) -> SqlResult<Alterati
 
 fn use_index(own: &ast::ConstraintUsingIndex, primary: bool) -> UseIndex {
     UseIndex { name: own.name.as_ref().map(folded), index: folded(&own.index_name), primary }
+}
+
+/// What `CREATE TYPE` makes.
+fn kind_of(representation: Option<&UserDefinedTypeRepresentation>) -> SqlResult<NewKind> {
+    match representation {
+        Some(UserDefinedTypeRepresentation::Enum { labels }) => {
+            Ok(NewKind::Enum(labels.iter().map(|label| label.value.clone()).collect()))
+        }
+        Some(UserDefinedTypeRepresentation::Composite { attributes }) => {
+            let fields =
+                attributes.iter().map(|own| Ok((folded(&own.name), new_type(&own.data_type)?)));
+            fields.collect::<SqlResult<_>>().map(NewKind::Composite)
+        }
+        _ => Err(SqlError::unsupported("a type other than an enum, a domain or a composite type")),
+    }
 }

@@ -8,7 +8,11 @@ use super::ddl::{changed, table_of};
 use super::defs::{CheckDef, IndexDef, IndexState, TableDef, TableId};
 use super::indexes;
 use super::snapshot::CatalogSnapshot;
-use crate::error::{SqlError, SqlResult};
+use crate::error::{SqlError, SqlResult, SqlState};
+
+fn taken_back() -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, "the index was dropped while it was built")
+}
 
 /// Nobody but one transaction block writes to the table from now on.
 pub(super) fn hold(
@@ -55,8 +59,11 @@ pub(super) fn advance(
         return Err(SqlError::internal("only an index has this step"));
     };
     let found = table.indexes.iter_mut().find(|index| index.id == id);
-    let found = found.filter(|index| index.state == IndexState::DeleteOnly);
-    let found = found.ok_or_else(|| SqlError::internal("the index to fill is gone"))?;
+    let found = found.ok_or_else(taken_back)?;
+    if found.state != IndexState::DeleteOnly {
+        // Another builder has taken the step.
+        return Ok(());
+    }
     found.state = IndexState::WriteOnly;
     changed(table, change)
 }
@@ -72,7 +79,8 @@ pub(super) fn finish(
     match work {
         Work::Index(_, index) => {
             let found = table.indexes.iter_mut().find(|i| i.id == index);
-            let found = found.ok_or_else(|| SqlError::internal("the index to finish is gone"))?;
+            let found = found.filter(|index| index.state != IndexState::Withdrawn);
+            let found = found.ok_or_else(taken_back)?;
             found.state = IndexState::Public;
         }
         Work::Table(_) => {
@@ -134,4 +142,23 @@ pub(super) fn take_back(
             None => Ok(()),
         },
     }
+}
+
+/// Readers stop using indexes before writers stop keeping them (rule D1).
+pub(super) fn withdraw(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let goes = |index: &IndexDef| {
+        let is_read = index.state == IndexState::Public && index.noted.is_none();
+        is_read && !index.constraint && names.contains(&index.name)
+    };
+    for table in catalog.tables().filter(|table| table.indexes.iter().any(goes)) {
+        let mut table = TableDef::clone(table);
+        let going = table.indexes.iter_mut().filter(|index| goes(index));
+        going.for_each(|index| index.state = IndexState::Withdrawn);
+        changed(table, change)?;
+    }
+    Ok(())
 }

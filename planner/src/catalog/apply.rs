@@ -142,6 +142,7 @@ impl DdlOp {
             DdlOp::RenameView { name, if_exists, to, .. } => {
                 views::rename(catalog, name, to, *if_exists, change)?;
             }
+            DdlOp::Withdraw(names) => alter_work::withdraw(catalog, names, change)?,
             DdlOp::Schema(op) => op.apply(catalog, TableId(ids()), change)?,
             DdlOp::Database(op) => op.apply(catalog, TableId(ids()), change)?,
             DdlOp::Role(op) => op.apply(catalog, TableId(ids()), change)?,

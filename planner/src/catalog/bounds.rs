@@ -13,6 +13,8 @@ pub enum Strategy {
     Range,
     /// `PARTITION BY LIST`
     List,
+    /// `PARTITION BY HASH`
+    Hash,
 }
 
 impl Strategy {
@@ -21,6 +23,7 @@ impl Strategy {
         match self {
             Self::Range => "RANGE",
             Self::List => "LIST",
+            Self::Hash => "HASH",
         }
     }
 }
@@ -52,6 +55,8 @@ pub enum Bound {
     Range(Vec<Edge>, Vec<Edge>),
     /// `FOR VALUES IN …`
     List(Vec<String>),
+    /// `FOR VALUES WITH (MODULUS …, REMAINDER …)`
+    Hash(u64, u64),
     /// `DEFAULT`: those that no other has.
     Default,
 }
@@ -130,6 +135,9 @@ impl Bound {
                     (false, _) => listed,
                 })
             }
+            Self::Hash(modulus, rest) => {
+                Some(format!("pg_row_hash({modulus}, {}) = {rest}", keys.join(", ")))
+            }
             Self::Default => None,
         }
     }
@@ -149,6 +157,9 @@ impl Bound {
                 format!("FOR VALUES FROM ({}) TO ({})", edges(from), edges(to))
             }
             Self::List(values) => format!("FOR VALUES IN ({})", values.join(", ")),
+            Self::Hash(modulus, rest) => {
+                format!("FOR VALUES WITH (modulus {modulus}, remainder {rest})")
+            }
             Self::Default => String::from("DEFAULT"),
         }
     }
@@ -171,7 +182,15 @@ impl Bound {
                 }
                 Ok(())
             }
-            (Self::List(_), Strategy::List) | (Self::Default, _) => Ok(()),
+            (Self::Hash(modulus, rest), Strategy::Hash) if rest >= modulus => {
+                wrong("remainder for hash partition must be less than modulus".into())
+            }
+            (Self::Default, Strategy::Hash) => {
+                wrong("a hash-partitioned table may not have a default partition".into())
+            }
+            (Self::Hash(..), Strategy::Hash)
+            | (Self::List(_), Strategy::List)
+            | (Self::Default, _) => Ok(()),
             _ => wrong(format!(
                 "invalid bound specification for a {} partition",
                 by.strategy.word().to_lowercase()

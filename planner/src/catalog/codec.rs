@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::decoded::table_in;
 use super::defs::{SchemaDef, SequenceDef, TableDef, TableId, ViewDef};
-use super::roles::{Access, AccessDef, On, RoleDef};
+use super::roles::{Access, AccessDef, On, RoleDef, SystemSettings};
 use super::snapshot::CatalogSnapshot;
 use super::user_types::TypeDef;
 use crate::error::{SqlError, SqlResult};
@@ -35,6 +35,8 @@ const SCHEMA_TAG: u8 = 0x05;
 const ROLE_TAG: u8 = 0x06;
 /// Under the class: what roles may do with an object.
 const ACCESS_TAG: u8 = 0x07;
+/// Under the class: the settings of `ALTER SYSTEM`.
+const SYSTEM_TAG: u8 = 0x08;
 /// Under that tag: the object is a relation, type or schema.
 const OF_OBJECT: u8 = 0;
 /// The first byte of every value.
@@ -108,6 +110,11 @@ pub fn role_key(id: TableId) -> Bytes {
 /// The write that keeps a role.
 pub fn put_role(def: &RoleDef) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(role_key(def.id), definition(def)?))
+}
+
+/// The write that keeps the settings of `ALTER SYSTEM`.
+pub fn put_system(settings: &SystemSettings) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(keys::system_key(CATALOG_CLASS, &[SYSTEM_TAG]), definition(settings)?))
 }
 
 /// The row of what roles may do with an object.
@@ -224,7 +231,7 @@ pub fn decode_version(value: Option<&[u8]>) -> SqlResult<u64> {
 pub fn decode_catalog<'a>(
     rows: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
 ) -> SqlResult<CatalogSnapshot> {
-    let mut version = 0;
+    let (mut version, mut system) = (0, SystemSettings::default());
     let (mut tables, mut types) = (Vec::new(), Vec::new());
     let (mut sequences, mut views, mut schemas) = (Vec::new(), Vec::new(), Vec::new());
     let (mut roles, mut access) = (Vec::new(), Vec::new());
@@ -242,12 +249,15 @@ pub fn decode_catalog<'a>(
             Some(&SCHEMA_TAG) => schemas.push(decode(value)?),
             Some(&ROLE_TAG) => roles.push(decode(value)?),
             Some(&ACCESS_TAG) => access.push(decode(value)?),
+            Some(&SYSTEM_TAG) => system = decode(value)?,
             _ => return Err(SqlError::corrupt("an unknown row in the catalog")),
         }
     }
     let catalog = CatalogSnapshot::new(version, tables)?.with_types(types)?;
     let catalog = catalog.with_sequences(sequences)?.with_views(views)?.with_schemas(schemas);
-    Ok(catalog.with_access(Access::new(roles, access)))
+    let mut access = Access::new(roles, access);
+    access.system = system;
+    Ok(catalog.with_access(access))
 }
 
 /// A table's definition from its row.

@@ -226,7 +226,7 @@ pub(super) fn column_def(
     }
     let inherited = of.as_ref().and_then(|def| match &def.kind {
         TypeKind::Domain(domain) => domain.default.clone(),
-        TypeKind::Enum(_) => None,
+        TypeKind::Enum(_) | TypeKind::Composite(_) => None,
     });
     Ok(ColumnDef {
         nullable: column.nullable,

@@ -121,11 +121,20 @@ pub fn pg_type(ty: &DataType) -> SqlResult<PgType> {
         DataType::Time(p, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
             ("timetz", p.iter().map(|p| *p as i64).collect())
         }
+        DataType::Bit(n) => ("bit", vec![n.unwrap_or(1) as i64]),
+        DataType::BitVarying(n) | DataType::VarBit(n) => {
+            ("varbit", n.iter().map(|n| *n as i64).collect())
+        }
         DataType::Regclass => ("regclass", vec![]),
         DataType::TsVector => ("tsvector", vec![]),
         DataType::TsQuery => ("tsquery", vec![]),
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
             // However many brackets there are, it is the same type.
+            if let DataType::Custom(name, _) = &**element
+                && object_name(name).is_ok_and(|name| super::user_types::has_constraints(&name))
+            {
+                return Err(SqlError::unsupported("an array of a domain"));
+            }
             return match pg_type(element)? {
                 array @ PgType::Array(_) => Ok(array),
                 element => array_of(element),
@@ -184,29 +193,12 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> SqlResult<PgType> {
     if let Some(found) = found {
         return Ok(found);
     }
-    const KNOWN: [&str; 17] = [
-        "serial",
-        "bigserial",
-        "smallserial",
-        "serial4",
-        "serial8",
-        "xml",
-        "money",
-        "point",
-        "regclass",
-        "bit",
-        "varbit",
-        "int4range",
-        "int8range",
-        "numrange",
-        "tsrange",
-        "tstzrange",
-        "daterange",
-    ];
+    const KNOWN: [&str; 7] =
+        ["serial", "bigserial", "smallserial", "serial4", "serial8", "xml", "point"];
     if KNOWN.contains(&last.as_str()) {
         return Err(SqlError::unsupported(format_args!("the type {last}")));
     }
-    match cast_target(&object_name(name)?)? {
+    match cast_target(&object_name(name)?) {
         Some(found) if modifiers.is_empty() => Ok(found),
         _ => Err(undefined()),
     }
@@ -341,7 +333,7 @@ fn partitioning(by: &ast::Expr) -> SqlResult<Partitioning> {
     let strategy = match call.name.to_string().to_lowercase().as_str() {
         "range" => Strategy::Range,
         "list" => Strategy::List,
-        "hash" => return Err(SqlError::unsupported("PARTITION BY HASH")),
+        "hash" => Strategy::Hash,
         other => {
             let message = format!("unrecognized partitioning strategy \"{other}\"");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
@@ -375,7 +367,7 @@ fn bound_of(bound: &ast::ForValues) -> SqlResult<Bound> {
         ast::ForValues::From { from, to } => {
             Bound::Range(from.iter().map(edge).collect(), to.iter().map(edge).collect())
         }
-        ast::ForValues::With { .. } => return Err(SqlError::unsupported("PARTITION BY HASH")),
+        ast::ForValues::With { modulus, remainder } => Bound::Hash(*modulus, *remainder),
     })
 }
 
@@ -434,8 +426,7 @@ pub(super) fn foreign_key(
         return Err(SqlError::unsupported("MATCH PARTIAL"));
     }
     let own = key.columns.iter().map(folded);
-    let how = key.characteristics.as_ref();
-    let deferred = how.is_some_and(|how| how.initially == Some(ast::DeferrableInitial::Deferred));
+    let deferred = deferral(key.characteristics.as_ref());
     Ok(NewForeignKey {
         name: key.name.as_ref().map(folded),
         columns: column.map_or_else(|| own.collect(), |column| vec![column.to_owned()]),
@@ -444,16 +435,23 @@ pub(super) fn foreign_key(
         on_delete: action(&key.on_delete),
         on_update: action(&key.on_update),
         full: key.match_kind == Some(ast::ConstraintReferenceMatchKind::Full),
-        deferrable: deferred || how.is_some_and(|how| how.deferrable == Some(true)),
-        deferred,
+        deferrable: deferred.is_some(),
+        deferred: deferred == Some(true),
     })
+}
+
+/// Of a constraint that can be deferred, whether it is unless a transaction says otherwise.
+fn deferral(how: Option<&ast::ConstraintCharacteristics>) -> Option<bool> {
+    let deferred = how?.initially == Some(ast::DeferrableInitial::Deferred);
+    (deferred || how?.deferrable == Some(true)).then_some(deferred)
 }
 
 /// A UNIQUE constraint.
 pub(super) fn new_key(key: &ast::UniqueConstraint) -> SqlResult<NewKey> {
     let nulls_equal = key.nulls_distinct == ast::NullsDistinctOption::NotDistinct;
     let name = key.name.as_ref().map(folded);
-    Ok(NewKey { name, columns: plain_columns(&key.columns)?, nulls_equal })
+    let deferred = deferral(key.characteristics.as_ref());
+    Ok(NewKey { name, columns: plain_columns(&key.columns)?, nulls_equal, deferred })
 }
 
 /// The constraints that stand among the columns of a table.
@@ -483,7 +481,7 @@ impl Keys {
                 format!("multiple primary keys for table \"{}\" are not allowed", self.table),
             ));
         }
-        self.primary = Some(NewKey { name, columns, nulls_equal: false });
+        self.primary = Some(NewKey { name, columns, nulls_equal: false, deferred: None });
         Ok(())
     }
 }
@@ -559,9 +557,8 @@ pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<
             }
             ColumnOption::PrimaryKey(_) => keys.primary(constraint, vec![name.clone()])?,
             ColumnOption::Unique(key) => {
-                let nulls_equal = key.nulls_distinct == ast::NullsDistinctOption::NotDistinct;
                 let columns = vec![name.clone()];
-                keys.uniques.push(NewKey { name: constraint, columns, nulls_equal });
+                keys.uniques.push(NewKey { name: constraint, columns, ..new_key(key)? });
             }
             ColumnOption::Generated {
                 generation_expr: Some(expr), generation_expr_mode, ..

@@ -56,6 +56,8 @@ pub enum IndexState {
     Public,
     /// Complete for all but the transaction that makes it, whose snapshot may be older. Not stored.
     Unread,
+    /// Writers still keep it, readers do not use it any more: it is being dropped.
+    Withdrawn,
 }
 
 /// A column's DEFAULT, as SQL text: it is parsed when an INSERT is planned.
@@ -251,6 +253,10 @@ pub struct IndexDef {
     /// `NULLS NOT DISTINCT`: two rows may not share NULLs either.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nulls_equal: bool,
+    /// Of a `UNIQUE … DEFERRABLE`: whether it is `INITIALLY DEFERRED`. Its entries are those of an
+    /// index that is not unique (rule K3).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deferred: Option<bool>,
     /// `USING hash`. Kept for the catalog's sake.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hash: bool,
@@ -260,10 +266,14 @@ pub struct IndexDef {
 }
 
 impl IndexDef {
-    /// Whether somebody is about to complete it.
+    /// Whether somebody is about to complete it, or its drop.
     pub fn is_being_built(&self) -> bool {
-        use IndexState::{Building, DeleteOnly, WriteOnly};
-        matches!(self.state, Building | DeleteOnly | WriteOnly)
+        !matches!(self.state, IndexState::Public | IndexState::Unread)
+    }
+
+    /// Whether no two rows have the same values in it once a transaction has committed.
+    pub fn is_declared_unique(&self) -> bool {
+        self.unique || self.deferred.is_some()
     }
 
     /// A complete index that rows may share values in.
@@ -280,6 +290,7 @@ impl IndexDef {
             predicate: None,
             include: Vec::new(),
             nulls_equal: false,
+            deferred: None,
             hash: false,
             noted: None,
         }

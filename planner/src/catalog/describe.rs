@@ -83,12 +83,16 @@ fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDes
         let column = table.part(part.column)?;
         let (value, after) = keyenc::decode(rest, column.ty).ok()?;
         rest = after;
-        let scalar = value.to_scalar(column.ty).ok()?;
+        // Some keys do not tell their values.
+        let shown = match keyenc::has_sort_bytes(column.ty) && column.ty.typname() != "citext" {
+            true => Some(String::from("…")),
+            false => text::to_text(&value.to_scalar(column.ty).ok()?, column.ty).ok()?,
+        };
         columns.push(match column.hidden {
             true => column.name.clone(),
             false => full_name::sql(&column.name),
         });
-        values.push(text::to_text(&scalar, column.ty).ok()?.unwrap_or_else(|| "null".into()));
+        values.push(shown.unwrap_or_else(|| "null".into()));
     }
     Some(KeyDescription { table: table.name.clone(), index: index.name.clone(), columns, values })
 }

@@ -283,8 +283,8 @@ pub(super) fn add_constraint(
     };
     let index = IndexDef::of(IndexId(table.next_index_id), name, key_columns(table, &key.columns)?);
     table.next_index_id += 1;
-    let nulls_equal = key.nulls_equal;
-    table.indexes.push(IndexDef { unique: true, constraint: true, nulls_equal, ..index });
+    let (nulls_equal, deferred, unique) = (key.nulls_equal, key.deferred, key.deferred.is_none());
+    table.indexes.push(IndexDef { unique, constraint: true, nulls_equal, deferred, ..index });
     Ok(())
 }
 

@@ -89,7 +89,12 @@ pub(super) fn parts(
         {
             let names = index.columns.iter().filter_map(|part| source.column(part.column));
             let columns = names.map(|column| column.name.clone()).collect();
-            let key = NewKey { name: None, columns, nulls_equal: index.nulls_equal };
+            let key = NewKey {
+                name: None,
+                columns,
+                nulls_equal: index.nulls_equal,
+                deferred: index.deferred,
+            };
             match source.is_primary_key(index) {
                 true if primary.is_none() => primary = Some(key),
                 _ => uniques.push(key),

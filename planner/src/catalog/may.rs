@@ -278,6 +278,7 @@ impl Checked<'_> {
             RoleOp::Alter { name, options } => self.changes_role(name, options),
             RoleOp::Rename(name, _) => self
                 .changes_role(name, &RoleOptions { create_db: Some(false), ..Default::default() }),
+            RoleOp::SetForAll { .. } => lacks("must be superuser to alter settings globally"),
             RoleOp::Set { name, .. } => self.changes_role(name, &RoleOptions::default()),
             RoleOp::Drop { names, .. } => {
                 let superuser = |name: &String| {
@@ -419,7 +420,7 @@ impl DdlOp {
             Self::RenameView { name, .. } | Self::Refresh { name, .. } => {
                 checked.owns(Sort::Table, name)
             }
-            Self::DropIndex { names, .. } => {
+            Self::DropIndex { names, .. } | Self::Withdraw(names) => {
                 names.iter().try_for_each(|name| checked.owns_index(name))
             }
             Self::RenameIndex { name, .. } => checked.owns_index(name),

@@ -40,6 +40,7 @@ pub mod describe;
 pub mod expressions;
 pub mod foreign_keys;
 pub mod grants;
+pub mod hba;
 mod index_parse;
 pub mod indexes;
 mod inherited;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::alter_table::Alteration;
-use super::bounds::{NewBound, Partitioning};
+use super::bounds::{NewBound, Partitioning, Strategy};
 pub use super::change::{CatalogChange, Work};
+use super::codec::{Definition, definition_in};
 use super::databases::DatabaseOp;
 use super::ddl::short_name;
 use super::defs::{CheckDef, DefaultExpr, TableId};
@@ -25,8 +26,9 @@ use super::user_types::{TypeDef, undefined_type};
 use super::views::{NewRelation, RelationKind};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::parts;
+use crate::keyenc::has_sort_bytes;
 use crate::types::array::array_of;
-use crate::types::{Element, PgType};
+use crate::types::{Element, PgType, Simple};
 
 /// A type as a statement names it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -146,6 +148,8 @@ pub struct NewKey {
     pub columns: Vec<String>,
     /// `NULLS NOT DISTINCT`
     pub nulls_equal: bool,
+    /// If it is `DEFERRABLE`: whether `INITIALLY DEFERRED`.
+    pub deferred: Option<bool>,
 }
 
 /// A statement that changes the catalog.
@@ -225,6 +229,8 @@ pub enum DdlOp {
     },
     /// Writers, who took entries of a new index away, add them from now on (rule D1).
     Advance(Work),
+    /// The first step of `DROP INDEX`: nobody reads by these any more.
+    Withdraw(Vec<String>),
     /// What rows had to be looked at for is complete.
     Finish(Work),
     /// It will not be completed; if it is complete already, that stays.
@@ -362,6 +368,9 @@ pub enum Commented {
 /// The format of the cluster from which on a type can be stored.
 fn format_of(ty: PgType) -> u32 {
     match ty {
+        PgType::Simple(own) | PgType::Array(Element::Simple(own)) if own > Simple::RegConfig => {
+            RANGE_FORMAT
+        }
         PgType::RegClass => PARTITION_FORMAT,
         PgType::Rounded(..) | PgType::Array(Element::Rounded(..)) => ROUNDED_FORMAT,
         PgType::Simple(_) | PgType::Array(Element::Simple(_)) => SCHEMA_FORMAT,
@@ -383,6 +392,9 @@ pub const PARTITION_FORMAT: u32 = 10;
 
 /// The format that knows roles and their rights.
 pub const ROLE_FORMAT: u32 = 11;
+
+/// The first with ranges, bit strings, composite types and the settings of `ALTER SYSTEM`.
+const RANGE_FORMAT: u32 = 12;
 
 /// The format that knows types with fewer digits of a second, databases, and indexes
 /// that are built beside writers.
@@ -460,6 +472,9 @@ impl DdlOp {
             }
             Self::Schema(_) => SCHEMA_FORMAT,
             Self::Database(_) => ROUNDED_FORMAT,
+            Self::Withdraw(_)
+            | Self::CreateType { kind: NewKind::Composite(_), .. }
+            | Self::Role(RoleOp::SetForAll { .. }) => RANGE_FORMAT,
             Self::Role(_) | Self::Access(_) => ROLE_FORMAT,
             Self::CreateIndex(new) if new.online => ROUNDED_FORMAT,
             Self::CreateIndex(new) if new.is_new() => COPY_FORMAT,
@@ -508,7 +523,7 @@ impl DdlOp {
             DdlOp::RenameView { .. } => "ALTER VIEW",
             DdlOp::Refresh { .. } => "REFRESH MATERIALIZED VIEW",
             DdlOp::CreateIndex(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => "CREATE INDEX",
-            DdlOp::DropIndex { .. } | DdlOp::TakeBack(_) => "DROP INDEX",
+            DdlOp::DropIndex { .. } | DdlOp::Withdraw(_) | DdlOp::TakeBack(_) => "DROP INDEX",
             DdlOp::Truncate { .. } => "TRUNCATE TABLE",
             DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
             DdlOp::Hold(_) | DdlOp::Load(_) => "ALTER TABLE",
@@ -618,4 +633,19 @@ impl DdlOp {
 fn of_column(column: &mut NewColumn) -> Option<&mut SequenceOptions> {
     let sequence = column.sequence.as_mut().filter(|own| own.identity.is_some());
     sequence.map(|sequence| &mut sequence.options)
+}
+
+impl CatalogChange {
+    /// The format that its keys need, if they are of a type or kind that older releases lack.
+    pub fn format_of_keys(&self) -> Option<u32> {
+        let is_new = |ty: PgType| has_sort_bytes(ty) && ty != PgType::Simple(Simple::Citext);
+        let needs = |write| {
+            let Ok(Some(Definition::Table(table))) = definition_in(write) else { return false };
+            let made = table.indexes.iter().flat_map(|index| &index.columns);
+            made.filter_map(|part| table.part(part.column)).any(|column| is_new(column.ty))
+                || table.indexes.iter().any(|index| index.deferred.is_some())
+                || table.partitioning.as_ref().is_some_and(|by| by.strategy == Strategy::Hash)
+        };
+        self.writes.iter().any(needs).then_some(RANGE_FORMAT)
+    }
 }

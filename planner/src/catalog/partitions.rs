@@ -24,7 +24,7 @@ impl Partitioning {
         let keys = table.indexes.iter().filter(|index| {
             // The row numbers of a table without a primary key are its storage's, not a promise.
             let numbers = index.columns.iter().any(|part| hidden(part.column));
-            !numbers && (index.unique || table.is_primary_key(index))
+            !numbers && (index.is_declared_unique() || table.is_primary_key(index))
         });
         for index in keys {
             let has = |name: &String| {
@@ -116,7 +116,17 @@ impl CatalogSnapshot {
                     local(&other.name)
                 ));
             }
-            if spans.iter().any(|own| of.spans.iter().any(|theirs| overlap(own, theirs))) {
+            let mut shares_hashes = false;
+            if let (Bound::Hash(a, of_a), Bound::Hash(b, of_b)) = (bound, &of.bound) {
+                if a.max(b) % a.min(b) != 0 {
+                    let rule = "must be a factor of the next larger modulus";
+                    return wrong(format!("every hash partition modulus {rule}"));
+                }
+                shares_hashes = of_a.abs_diff(*of_b) % a.min(b) == 0;
+            }
+            if shares_hashes
+                || spans.iter().any(|own| of.spans.iter().any(|theirs| overlap(own, theirs)))
+            {
                 return wrong(format!(
                     "partition \"{}\" would overlap partition \"{}\"",
                     local(&table.name),

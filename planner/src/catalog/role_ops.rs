@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::change::CatalogChange;
 use super::codec;
 use super::defs::TableId;
+use super::hba::HBA;
 use super::roles::{Access, Attributes, FIRST, Membership, RoleDef};
 use super::snapshot::CatalogSnapshot;
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -126,6 +127,13 @@ pub enum RoleOp {
         /// Its value.
         value: Option<String>,
     },
+    /// `ALTER SYSTEM SET` and `ALTER ROLE ALL SET`
+    SetForAll {
+        /// Which setting; `None`: all.
+        setting: Option<String>,
+        /// Its value; `None`: `RESET`
+        value: Option<String>,
+    },
     /// `DROP ROLE`
     Drop {
         /// Their names.
@@ -153,6 +161,7 @@ impl RoleOp {
             Self::Create { .. } => "CREATE ROLE",
             Self::Alter { .. } | Self::Rename(..) | Self::Set { .. } => "ALTER ROLE",
             Self::Drop { .. } => "DROP ROLE",
+            Self::SetForAll { .. } => "ALTER SYSTEM",
             Self::Members { revoke: true, .. } => "REVOKE ROLE",
             Self::Members { .. } => "GRANT ROLE",
         }
@@ -165,6 +174,7 @@ impl RoleOp {
                 member_of.iter_mut().chain(members.iter_mut().map(|(name, _)| name)).collect()
             }
             Self::Alter { name, .. } | Self::Rename(name, _) | Self::Set { name, .. } => vec![name],
+            Self::SetForAll { .. } => Vec::new(),
             Self::Drop { names, .. } => names.iter_mut().collect(),
             Self::Members { roles, members, .. } => roles.iter_mut().chain(members).collect(),
         }
@@ -215,6 +225,14 @@ impl RoleOp {
                 let set = setting.clone().zip(value.clone());
                 role.settings.extend(set);
                 put(&role, change)
+            }
+            Self::SetForAll { setting, value } => {
+                let mut system = access.system.clone();
+                // The rules for logins go only by their name.
+                system.0.retain(|own, _| setting.as_ref().map_or(own == HBA, |set| set != own));
+                system.0.extend(setting.clone().zip(value.clone()));
+                change.writes.push(codec::put_system(&system)?);
+                Ok(())
             }
             Self::Drop { names, if_exists } => {
                 for name in names {

@@ -279,6 +279,17 @@ static BEGINNING: LazyLock<Arc<RoleDef>> = LazyLock::new(|| {
     })
 });
 
+/// What `ALTER SYSTEM` has set, by name: the rules for logins, and what sessions begin with.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SystemSettings(pub BTreeMap<String, String>);
+
+impl SystemSettings {
+    /// Whether nothing is set.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 /// All roles, and all that was said of objects.
 ///
 /// # Invariants
@@ -288,6 +299,8 @@ pub struct Access {
     roles: BTreeMap<TableId, Arc<RoleDef>>,
     names: HashMap<String, TableId>,
     objects: BTreeMap<On, Arc<AccessDef>>,
+    /// What holds for all roles.
+    pub system: SystemSettings,
 }
 
 impl Default for Access {
@@ -303,7 +316,7 @@ impl Access {
         known.extend(roles.into_iter().map(|role| (role.id, Arc::new(role))));
         let objects = objects.into_iter().map(|def| (def.on, Arc::new(def))).collect();
         let names = known.values().map(|role| (role.name.clone(), role.id)).collect();
-        Self { roles: known, names, objects }
+        Self { roles: known, names, objects, system: SystemSettings::default() }
     }
 
     /// All roles, by id.
@@ -377,7 +390,12 @@ impl Access {
 
     /// Whether a role may become another.
     pub fn may_become(&self, who: TableId, other: TableId) -> bool {
-        self.is_superuser(who) || self.with_memberships(who, false).contains(&other)
+        self.is_superuser(who) || self.is_member(who, other)
+    }
+
+    /// Whether a role is another, or a member of it.
+    pub fn is_member(&self, who: TableId, other: TableId) -> bool {
+        self.with_memberships(who, false).contains(&other)
     }
 
     /// Whether a role has all rights of another.

@@ -15,6 +15,7 @@ use super::roles::{Access, On};
 use super::user_types::TypeDef;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::without_database;
+use crate::types::RowType;
 use crate::types::enums::name_domain;
 
 /// The catalog at one version. Cheap to clone, never changed.
@@ -176,6 +177,16 @@ impl CatalogSnapshot {
     /// A type that a user made, by name.
     pub fn user_type(&self, name: &str) -> Option<&Arc<TypeDef>> {
         self.types.values().find(|def| def.name == name)
+    }
+
+    /// A composite type by name, or that of the rows of a table or view.
+    pub fn row_type(&self, name: &str) -> Option<RowType> {
+        let columns: Vec<_> = match (self.table(name), self.view(name)) {
+            (Some(table), _) => table.visible_columns().collect(),
+            (_, Some(view)) => view.columns.iter().collect(),
+            _ => return RowType::in_type(self.user_type(name)?.ty()),
+        };
+        Some(RowType::anonymous(columns.iter().map(|own| (own.name.clone(), own.ty)).collect()))
     }
 
     /// Another one for each catalog that a plan can tell apart: a plan may show what it was made

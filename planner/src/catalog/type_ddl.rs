@@ -13,14 +13,18 @@ use super::user_types::{DomainDef, TypeDef, TypeKind, undefined_type};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name;
 use crate::kv::WriteOp;
+use crate::types::array::{array_of, element_of};
 use crate::types::enums::Side;
-use crate::types::{Element, EnumType, PgType};
+use crate::types::simple::composite::{RowDef, RowType};
+use crate::types::{EnumType, PgType};
 
 /// What a `CREATE TYPE` or `CREATE DOMAIN` makes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum NewKind {
     /// `ENUM`, with these labels.
     Enum(Vec<String>),
+    /// A composite type with these fields.
+    Composite(Vec<(String, NewType)>),
     /// A domain.
     Domain {
         /// What it is made of.
@@ -72,6 +76,7 @@ pub(super) fn create(
     taken(catalog, &name)?;
     let def = match kind {
         NewKind::Enum(labels) => TypeDef::of_labels(id, &name, labels)?,
+        NewKind::Composite(fields) => TypeDef::of_fields(id, &name, resolved(catalog, fields)?),
         NewKind::Domain { ty, nullable, default, checks } => {
             let (ty, of) = ty.resolve(catalog)?;
             if of.is_some_and(|of| of.domain().is_some()) {
@@ -126,7 +131,10 @@ pub(super) fn alter(
             }
             *own = EnumType::of(labels);
         }
-        TypeKind::Domain(_) => {
+        TypeKind::Composite(own) if matches!(alteration, TypeAlteration::Rename(_)) => {
+            *own = RowType::of(RowDef { name: def.name.clone(), ..own.def().clone() });
+        }
+        TypeKind::Domain(_) | TypeKind::Composite(_) => {
             if !matches!(alteration, TypeAlteration::Rename(_)) {
                 let message = format!("{name} is not an enum");
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -154,23 +162,11 @@ pub(super) fn alter(
     Ok(())
 }
 
-/// The type with the newer definition of an enumerated one; `None` if it is another type.
-fn newer(ty: PgType, own: EnumType) -> Option<PgType> {
-    let is_old = |old: EnumType| old.def().oid == own.def().oid;
-    match ty {
-        PgType::Enum(old) if is_old(old) => Some(PgType::Enum(own)),
-        PgType::Array(Element::Enum(old)) if is_old(old) => Some(PgType::Array(Element::Enum(own))),
-        _ => None,
-    }
-}
-
 impl TableDef {
     /// Gives the columns of a type another definition of it.
     pub fn replace_type(&mut self, old: &TypeDef, new: &TypeDef) {
         for column in self.columns.iter_mut().filter(|column| old.is_of(column)) {
-            if let (TypeKind::Enum(old), TypeKind::Enum(new)) = (&old.kind, &new.kind) {
-                column.ty = replaced(column.ty, *old, *new);
-            }
+            column.ty = replaced(column.ty, old, new.ty());
             if column.domain.is_some() {
                 (column.ty, column.domain) = (new.ty(), new.domain());
             }
@@ -182,7 +178,9 @@ impl TypeDef {
     /// Whether a column is of it.
     pub fn is_of(&self, column: &ColumnDef) -> bool {
         match self.kind {
-            TypeKind::Enum(own) => column.domain.is_none() && newer(column.ty, own).is_some(),
+            TypeKind::Enum(_) | TypeKind::Composite(_) => {
+                column.domain.is_none() && self.is_in(column.ty)
+            }
             TypeKind::Domain(_) => {
                 column.domain.as_ref().is_some_and(|used| used.oid == self.id.oid())
             }
@@ -192,23 +190,55 @@ impl TypeDef {
     /// A domain over another definition of a type that it may be made of.
     #[must_use]
     pub fn made_of(self, old: &Self, new: &Self) -> Self {
-        match (self.kind, &old.kind, &new.kind) {
-            (TypeKind::Domain(domain), TypeKind::Enum(old), TypeKind::Enum(new)) => {
-                let ty = replaced(domain.ty, *old, *new);
-                Self { kind: TypeKind::Domain(DomainDef { ty, ..domain }), ..self }
-            }
-            (kind, ..) => Self { kind, ..self },
-        }
+        let ty = replaced(self.ty(), old, new.ty());
+        let kind = match (self.kind, RowType::in_type(ty)) {
+            (TypeKind::Domain(domain), _) => TypeKind::Domain(DomainDef { ty, ..domain }),
+            (TypeKind::Composite(_), Some(row)) => TypeKind::Composite(row),
+            (kind, _) => kind,
+        };
+        Self { kind, ..self }
+    }
+
+    /// Whether a type is this one, or made of it.
+    fn is_in(&self, ty: PgType) -> bool {
+        let ty = element_of(ty).unwrap_or(ty);
+        let in_fields = |row: RowType| row.types().any(|field| self.is_in(field));
+        ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
     }
 }
 
-/// The type with another definition of an enumerated one.
-fn replaced(ty: PgType, old: EnumType, new: EnumType) -> PgType {
-    match (newer(ty, old), ty) {
-        (Some(_), PgType::Array(_)) => PgType::Array(Element::Enum(new)),
-        (Some(_), _) => PgType::Enum(new),
-        (None, ty) => ty,
+/// A type with another wherever it is made of an old one.
+fn replaced(ty: PgType, old: &TypeDef, new: PgType) -> PgType {
+    match (element_of(ty), RowType::in_type(ty)) {
+        _ if !old.is_in(ty) => ty,
+        (Some(element), _) => array_of(replaced(element, old, new)).unwrap_or(ty),
+        (_, Some(row)) if ty.oid() != old.id.oid() => {
+            let mut def = row.def().clone();
+            def.fields.iter_mut().for_each(|(_, field)| *field = replaced(*field, old, new));
+            RowType::of(def).ty()
+        }
+        _ => new,
     }
+}
+
+/// The fields of a new composite type.
+fn resolved(
+    catalog: &CatalogSnapshot,
+    fields: &[(String, NewType)],
+) -> SqlResult<Vec<(String, PgType)>> {
+    let mut all: Vec<(String, PgType)> = Vec::with_capacity(fields.len());
+    for (name, ty) in fields {
+        if all.iter().any(|(own, _)| own == name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        let (ty, of) = ty.resolve(catalog)?;
+        if of.is_some_and(|of| of.domain().is_some()) {
+            return Err(SqlError::unsupported("a domain as a field of a composite type"));
+        }
+        all.push((name.clone(), ty));
+    }
+    Ok(all)
 }
 
 /// How a `DROP TYPE` or `DROP DOMAIN` is meant.
@@ -274,11 +304,9 @@ fn uses_of(
         }
     }
     for other in catalog.types() {
-        if let (TypeKind::Domain(domain), TypeKind::Enum(own)) = (&other.kind, &def.kind)
-            && newer(domain.ty, *own).is_some()
-        {
+        if other.id != def.id && def.is_in(other.ty()) {
             if cascade {
-                return Err(SqlError::unsupported("CASCADE to a domain"));
+                return Err(SqlError::unsupported("CASCADE to another type"));
             }
             uses.push(format!("type {}", other.sql_name()));
         }

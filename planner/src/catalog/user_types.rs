@@ -1,4 +1,4 @@
-//! Types that users make: enumerated types and domains.
+//! Types that users make: enumerated types, domains and composite types.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,6 +7,7 @@ use super::named::looked_up;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name;
 use crate::types::enums::EnumDef;
+use crate::types::simple::composite::{RowDef, RowType};
 use crate::types::{EnumType, PgType};
 
 /// A type that a user made.
@@ -27,6 +28,8 @@ pub enum TypeKind {
     Enum(EnumType),
     /// `CREATE DOMAIN`
     Domain(DomainDef),
+    /// `AS (name type, …)`
+    Composite(RowType),
 }
 
 /// What a domain adds to the type it is made of.
@@ -48,6 +51,12 @@ fn array_oid(id: TableId) -> u32 {
 }
 
 impl TypeDef {
+    /// A composite type.
+    pub fn of_fields(id: TableId, name: &str, fields: Vec<(String, PgType)>) -> Self {
+        let def = RowDef { oids: (id.oid(), array_oid(id)), name: name.to_owned(), fields };
+        Self { id, name: name.to_owned(), kind: TypeKind::Composite(RowType::of(def)) }
+    }
+
     /// An enumerated type.
     ///
     /// # Errors
@@ -62,6 +71,7 @@ impl TypeDef {
         match &self.kind {
             TypeKind::Enum(own) => PgType::Enum(*own),
             TypeKind::Domain(domain) => domain.ty,
+            TypeKind::Composite(own) => own.ty(),
         }
     }
 
@@ -81,6 +91,9 @@ impl TypeDef {
                 TypeKind::Enum(EnumType::of(EnumDef { oid, array_oid, ..own.def().clone() }))
             }
             TypeKind::Domain(domain) => TypeKind::Domain(domain.clone()),
+            TypeKind::Composite(own) => {
+                return Self::of_fields(id, &self.name, own.def().fields.clone());
+            }
         };
         Self { id, name: self.name.clone(), kind }
     }
@@ -91,22 +104,15 @@ impl TypeDef {
     }
 }
 
-/// What a value is cast to by the full name of a user's type; `None` if there is no such type.
-///
-/// # Errors
-/// `0A000` for a domain that would refuse values.
-pub fn cast_target(name: &str) -> SqlResult<Option<PgType>> {
-    let target = looked_up(|catalog, _| {
-        let Some(def) = catalog.user_type(name) else { return Ok(None) };
-        match &def.kind {
-            TypeKind::Domain(domain) if !domain.nullable || !domain.checks.is_empty() => {
-                let what = format_args!("a cast to the domain {}, which has constraints,", name);
-                Err(SqlError::unsupported(what).with_hint(format!("Cast to {}.", domain.ty)))
-            }
-            _ => Ok(Some(def.ty())),
-        }
-    });
-    target.unwrap_or(Ok(None))
+/// The type that a cast to a user's type gives. A domain's constraints are checked around the cast.
+pub fn cast_target(name: &str) -> Option<PgType> {
+    looked_up(|catalog, _| catalog.user_type(name).map(|def| def.ty())).flatten()
+}
+
+/// Whether a name is that of a domain with constraints.
+pub fn has_constraints(name: &str) -> bool {
+    let domain = looked_up(|catalog, _| catalog.user_type(name)?.domain()).flatten();
+    domain.is_some_and(|domain| !domain.nullable || !domain.checks.is_empty())
 }
 
 /// `42704`

@@ -138,7 +138,9 @@ impl CopyIn {
     /// Whether its rows cannot be kept back from readers until all are there: those that they refer
     /// to might go, and partitions would show theirs one by one.
     pub fn refers(&self) -> bool {
-        !self.table.foreign_keys.is_empty() || self.table.partitioning.is_some()
+        !self.table.foreign_keys.is_empty()
+            || self.table.partitioning.is_some()
+            || self.table.indexes.iter().any(|index| index.deferred.is_some())
     }
 
     /// How many columns the file has.

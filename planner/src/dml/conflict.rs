@@ -136,6 +136,14 @@ fn rename_excluded(expr: &mut Expr, table: &TableDef) -> SqlResult<()> {
         }
 
         fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
+            // In `excluded.a[1]` the first two names are a column.
+            if let Expr::CompoundFieldAccess { root, access_chain } = expr
+                && let Expr::Identifier(table) = &**root
+                && let Some(ast::AccessExpr::Dot(Expr::Identifier(column))) = access_chain.first()
+            {
+                **root = Expr::CompoundIdentifier(vec![table.clone(), column.clone()]);
+                access_chain.remove(0);
+            }
             // Both rows have all the columns.
             if let Expr::Identifier(ident) = expr
                 && self.1 == 0

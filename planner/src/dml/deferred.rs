@@ -3,8 +3,6 @@
 //! A statement that breaks one leaves a note. At the commit it counts only what is there then: if
 //! the row that is referred to is still missing, no row may refer to it.
 
-use bytes::Bytes;
-
 use super::foreign::{key_of, missing_parent, planned, scalars, span_of, still_referred};
 use super::run::DmlContext;
 use crate::catalog::defs::Action;
@@ -22,6 +20,7 @@ pub async fn check(deferred: &Deferred, context: &DmlContext) -> SqlResult<()> {
     let mut known = Vec::with_capacity(all.len());
     for later in &all {
         let Some(child) = context.catalog.table_by_id(later.child) else { continue };
+        super::unique::check(child, later, context).await?;
         let key = child.foreign_keys.iter().find(|key| key.name == later.key);
         let Some(key) = key else { continue };
         if deferred.waits(key) && context.session.deferred.is_some() {
@@ -36,7 +35,7 @@ pub async fn check(deferred: &Deferred, context: &DmlContext) -> SqlResult<()> {
         let found = context.txn.get(keys).await?;
         for ((later, child, key, parent, wanted), found) in some.iter().zip(found) {
             if found.is_some() {
-                context.txn.keep(Span::new(wanted.clone(), Bytes::new()))?;
+                context.txn.keep_present(wanted.clone())?;
                 continue;
             }
             let (start, end) = span_of(child, key, &later.values)?;

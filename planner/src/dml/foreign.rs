@@ -73,11 +73,13 @@ type Wanted = BTreeMap<(usize, Bytes), Vec<Datum<'static>>>;
 #[derive(Debug, Default)]
 pub struct Touched {
     wanted: Wanted,
+    /// New values of unique constraints that can be deferred.
+    unique: Vec<Later>,
     /// The foreign key, the values that are gone, and those in their place.
     gone: Vec<(usize, Vec<Datum<'static>>, Option<Vec<Datum<'static>>>)>,
 }
 
-fn values(
+pub(super) fn values(
     table: &TableDef,
     batch: &RecordBatch,
     row: usize,
@@ -113,6 +115,7 @@ impl Touched {
     pub fn add(&mut self, more: Self) {
         self.wanted.extend(more.wanted);
         self.gone.extend(more.gone);
+        self.unique.extend(more.unique);
     }
 
     /// A row is written.
@@ -123,6 +126,7 @@ impl Touched {
         batch: &RecordBatch,
         row: usize,
     ) -> SqlResult<()> {
+        super::unique::note(table, batch, row, &mut self.unique)?;
         for (i, (key, parent)) in references.parents.iter().enumerate() {
             let values = values(table, batch, row, &key.columns)?;
             let nulls = values.iter().filter(|value| matches!(value, Datum::Null)).count();
@@ -164,6 +168,13 @@ impl Touched {
     /// `CASCADE` and its kind changes with it.
     pub async fn settle(self, plan: &DmlPlan, context: &DmlContext) -> SqlResult<()> {
         let (references, table, txn) = (&plan.references, &plan.table, &context.txn);
+        for note in self.unique {
+            if Box::pin(super::unique::check(table, &note, context)).await?
+                && let Some(deferred) = &context.session.deferred
+            {
+                deferred.add(note);
+            }
+        }
         let wanted: Vec<_> = self.wanted.iter().collect();
         for some in wanted.chunks(GETS_PER_REQUEST) {
             let keys = some.iter().map(|((_, key), _)| key.clone()).collect();
@@ -180,7 +191,7 @@ impl Touched {
                     }
                     return Err(missing_parent(table, of, parent, values));
                 }
-                txn.keep(Span::new(key.clone(), Bytes::new()))?;
+                txn.keep_present(key.clone())?;
             }
         }
         let mut plans: HashMap<usize, Planned> = HashMap::new();
@@ -349,7 +360,7 @@ impl Planned {
 }
 
 /// `(a, b)=(1, 2)`
-fn shown(table: &TableDef, columns: &[ColumnId], values: &[Datum<'static>]) -> String {
+pub(super) fn shown(table: &TableDef, columns: &[ColumnId], values: &[Datum<'static>]) -> String {
     let columns: Vec<_> = columns.iter().filter_map(|id| table.column(*id)).collect();
     let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
     let texts = columns.iter().zip(values).map(|(column, value)| {

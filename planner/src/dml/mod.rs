@@ -24,6 +24,7 @@ pub mod foreign;
 pub mod parts;
 pub mod plan;
 pub mod run;
+pub(crate) mod unique;
 pub mod write;
 
 use std::ops::Deref;

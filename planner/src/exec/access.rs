@@ -23,7 +23,7 @@ use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use quorate_txn::keys::prefix_end;
 
 use super::run::{ParameterUdf, RunState, Slot};
-use crate::catalog::bounds::overlap;
+use crate::catalog::bounds::{self, overlap};
 use crate::catalog::defs::IndexColumn;
 use crate::catalog::{ColumnDef, ColumnId, IndexDef, IndexId, IndexState, TableDef};
 use crate::error::{SqlError, SqlResult};
@@ -540,7 +540,7 @@ pub struct Pruning(AccessPath);
 impl Pruning {
     /// What the conditions of a query say about the keys that a partition is chosen by, if they do.
     pub fn new(table: &TableDef, parts: &Parts, conjuncts: &[Expr]) -> Option<Self> {
-        let of = table.partition_of.as_ref().filter(|of| !of.spans.is_empty())?;
+        let of = table.partition_of.as_ref().filter(|of| of.bound != bounds::Bound::Default)?;
         let part = |id: &ColumnId| IndexColumn::of(*id);
         let index =
             IndexDef { columns: of.columns.iter().map(part).collect(), ..table.primary().clone() };
@@ -558,6 +558,12 @@ impl Pruning {
         let KeySet::Spans(wanted) = self.0.keys_behind(vec![0], &columns, state)? else {
             return Ok(false);
         };
+        if let bounds::Bound::Hash(modulus, rest) = of.bound {
+            let is_elsewhere = |span: &Span| {
+                hash_of(&span.start[1..], &columns).is_ok_and(|hash| hash % modulus != rest)
+            };
+            return Ok(self.0.equal.len() == columns.len() && wanted.iter().all(is_elsewhere));
+        }
         let behind = |key: &Vec<u8>| [&[0], key.as_slice()].concat();
         let own: Vec<_> = of.spans.iter().map(|(from, to)| (behind(from), behind(to))).collect();
         let meets = |span: &Span| {
@@ -566,6 +572,17 @@ impl Pruning {
         };
         Ok(!wanted.iter().any(meets))
     }
+}
+
+/// The hash of the values of these columns in a key.
+fn hash_of(mut key: &[u8], columns: &[&ColumnDef]) -> SqlResult<u64> {
+    let mut values = Vec::with_capacity(columns.len());
+    for column in columns {
+        let (value, rest) = keyenc::decode(key, column.ty)?;
+        values.push(value);
+        key = rest;
+    }
+    crate::types::hash::of_keys(values.iter().zip(columns.iter().map(|column| column.ty)))
 }
 
 /// All keys that start with `prefix`.

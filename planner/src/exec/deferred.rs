@@ -9,9 +9,9 @@ use crate::keyenc::Datum;
 /// What a statement has left to look at.
 #[derive(Debug, Clone)]
 pub struct Later {
-    /// The table that refers.
+    /// The table that has the constraint.
     pub child: TableId,
-    /// The name of the foreign key.
+    /// The name of the foreign key or unique constraint.
     pub key: String,
     /// The values that are referred to.
     pub values: Vec<Datum<'static>>,
@@ -39,9 +39,14 @@ impl Deferred {
 
     /// Whether a foreign key is looked at later.
     pub fn waits(&self, key: &ForeignKeyDef) -> bool {
+        key.deferrable && self.defers(&key.name, key.deferred)
+    }
+
+    /// The same of any constraint that can be deferred.
+    pub fn defers(&self, constraint: &str, initially: bool) -> bool {
         let said = self.said.lock();
-        let own = said.iter().rev().find(|(name, _)| name.as_ref().is_none_or(|n| *n == key.name));
-        key.deferrable && own.map_or(key.deferred, |(_, deferred)| *deferred)
+        let own = said.iter().rev().find(|(name, _)| name.as_ref().is_none_or(|n| n == constraint));
+        own.map_or(initially, |(_, deferred)| *deferred)
     }
 
     /// Leaves something for later.

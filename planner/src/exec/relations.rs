@@ -37,7 +37,7 @@ impl Asked<'_> {
             let name = || full_name::sql_with_schema(&def.name);
             if def.id.oid() == oid {
                 return Ok(name());
-            } else if array == oid && matches!(def.kind, TypeKind::Enum(_)) {
+            } else if array == oid && !matches!(def.kind, TypeKind::Domain(_)) {
                 return Ok(name() + "[]");
             }
         }

@@ -99,8 +99,38 @@ impl Asked<'_> {
         Ok(found.map(|on| (on, sort)))
     }
 
+    /// What a role was granted on a column of a table, by its name or number, or on any.
+    fn of_columns(
+        &self,
+        who: TableId,
+        table: TableId,
+        column: Option<Named<'_>>,
+    ) -> SqlResult<Rights> {
+        let Some(def) = self.catalog.table_by_id(table) else { return Ok(Rights::default()) };
+        let meant = (1..).zip(def.visible_columns()).filter(|(number, own)| match column {
+            Some(Named::Oid(wanted)) => wanted == *number,
+            Some(Named::Text(name)) => name == own.name,
+            None => true,
+        });
+        let rights = meant.map(|(_, own)| self.catalog.access().column_rights(who, table, own.id));
+        match (rights.reduce(Rights::and), &column) {
+            (None, Some(Named::Text(name))) => {
+                let message =
+                    format!("column \"{name}\" of relation \"{}\" does not exist", def.name);
+                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
+            }
+            (rights, _) => Ok(rights.unwrap_or_default()),
+        }
+    }
+
     /// Whether a role has one of the rights in a list.
-    fn has(&self, who: TableId, on: Option<(On, Sort)>, list: &str) -> SqlResult<bool> {
+    fn has(
+        &self,
+        who: TableId,
+        on: Option<(On, Sort)>,
+        of_columns: Rights,
+        list: &str,
+    ) -> SqlResult<bool> {
         let mut any = false;
         for wanted in list.split(',') {
             let wanted = wanted.trim().to_uppercase();
@@ -118,7 +148,7 @@ impl Asked<'_> {
             any |= match on {
                 None => !option && Rights::SELECT.and(Rights::USAGE).has(*right),
                 Some((on, sort)) if option => access.options(who, on, sort).has(*right),
-                Some((on, sort)) => access.rights(who, on, sort).has(*right),
+                Some((on, sort)) => access.rights(who, on, sort).and(of_columns).has(*right),
             };
         }
         Ok(any)
@@ -158,8 +188,11 @@ pub(super) fn call(
         if !given(row) {
             return Ok(None);
         }
+        let mut args: Vec<&ArrayRef> = args.iter().collect();
+        let column =
+            (name == "has_column_privilege").then(|| named(args.remove(args.len() - 2), row));
         // Without a role it is about the session's own.
-        let (who, what, list) = match args {
+        let (who, what, list) = match args[..] {
             [what, list] => (asked.own, what, list),
             [who, what, list] => (asked.role(&named(who, row))?, what, list),
             _ => return Err(SqlError::internal("a right of too few arguments")),
@@ -173,7 +206,13 @@ pub(super) fn call(
             }));
         }
         let on = asked.object(name, &what)?;
-        asked.has(who, on, list).map(Some)
+        let of_columns = match on {
+            Some((On::Object(table), _)) if name.contains("column") => {
+                asked.of_columns(who, table, column)?
+            }
+            _ => Rights::default(),
+        };
+        asked.has(who, on, of_columns, list).map(Some)
     };
     let answers = (0..rows).map(answer).collect::<SqlResult<Vec<_>>>()?;
     Ok(Arc::new(BooleanArray::from(answers)))

@@ -10,7 +10,7 @@ use crate::catalog::defs::Reads;
 use crate::catalog::expressions::literals_of;
 use crate::catalog::foreign_keys::key_index;
 use crate::full_name;
-use crate::types::PgType::{self, Bool, Byte, Int4, Name, Oid, Text};
+use crate::types::PgType::{Bool, Byte, Int4, Name, Oid, Text};
 
 pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     match name {
@@ -91,7 +91,7 @@ fn dependencies(about: &About<'_>) -> Relation {
         let own = (relation, table.id.oid());
         for (i, column) in table.visible_columns().enumerate() {
             let ty = column.domain.as_ref().map_or(column.ty.oid(), |domain| domain.oid);
-            if column.domain.is_some() || matches!(column.ty, PgType::Enum(_)) {
+            if column.domain.is_some() || column.ty.is_of_a_user() {
                 add(own, (types, ty), 0, "n");
             }
             let Some(value) = column.default.as_ref().filter(|_| column.identity.is_none()) else {
@@ -117,7 +117,7 @@ fn dependencies(about: &About<'_>) -> Relation {
         }
     }
     for def in about.catalog.types() {
-        if let Some(domain) = base_of(def).filter(|own| matches!(own.ty, PgType::Enum(_))) {
+        if let Some(domain) = base_of(def).filter(|own| own.ty.is_of_a_user()) {
             add((types, def.id.oid()), (types, domain.ty.oid()), 0, "n");
         }
     }

@@ -41,6 +41,9 @@ pub(super) fn names(typname: &str, kind: &str, base: &str) -> [ScalarValue; 4] {
     let (reads, writes) = match kind {
         "d" => ("domain", base),
         "e" => ("enum", "enum"),
+        "c" => ("record", "record"),
+        "r" => ("range", "range"),
+        "m" => ("multirange", "multirange"),
         _ if typname.starts_with('_') => ("array", "array"),
         _ => (typname, typname),
     };

@@ -82,8 +82,8 @@ fn constraints(about: &About<'_>) -> Relation {
             text(&index.name),
             oid(PUBLIC_OID),
             text(if table.is_primary_key(index) { "p" } else { "u" }),
-            boolean(false),
-            boolean(false),
+            boolean(index.deferred.is_some()),
+            boolean(index.deferred == Some(true)),
             boolean(true),
             oid(table.id.oid()),
             oid(0),
@@ -382,7 +382,10 @@ pub(super) fn definitions(about: &About<'_>, bare: bool) -> Relation {
             (false, true) => "UNIQUE NULLS NOT DISTINCT",
             (false, false) => "UNIQUE",
         };
-        let definition = format!("{word} ({})", names.join(", "));
+        let when = index.deferred.map_or("", |deferred| {
+            if deferred { " DEFERRABLE INITIALLY DEFERRED" } else { " DEFERRABLE" }
+        });
+        let definition = format!("{word} ({}){when}", names.join(", "));
         out.push(vec![oid(constraint_oid(table, index)), text("constraint"), text(definition)]);
     }
     for table in about.catalog.tables() {

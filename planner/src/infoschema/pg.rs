@@ -4,13 +4,13 @@ use datafusion::common::ScalarValue;
 
 use super::layout::OWNER_OID;
 use super::parts::DEFAULT_COLLATION;
-use super::user_types::{base_of, type_oid};
+use super::user_types::{base_of, composites, kind_of, type_oid};
 use super::{
     About, INT2_VECTOR, OID_VECTOR, Relation, TEXTS, boolean, float, int, oid, small, text, texts,
     vector,
 };
 use super::{io_functions, roles};
-use crate::catalog::bounds::{Bound, Strategy};
+use crate::catalog::bounds::Bound;
 use crate::catalog::databases::DATABASE_OID;
 use crate::catalog::expressions::{quoted, without_brackets};
 use crate::catalog::foreign_keys::referring;
@@ -107,7 +107,8 @@ pub(super) fn part_shown(table: &TableDef, id: ColumnId) -> String {
 
 /// An index as `CREATE INDEX` would make it.
 pub(super) fn index_definition(table: &TableDef, index: &IndexDef) -> String {
-    let unique = if index.unique || index.id == IndexId::PRIMARY { "UNIQUE " } else { "" };
+    let unique =
+        if index.is_declared_unique() || index.id == IndexId::PRIMARY { "UNIQUE " } else { "" };
     let name = full_name::sql(full_name::local(&index.name));
     let of = full_name::sql_with_schema(&table.name);
     let on = format!("CREATE {unique}INDEX {name} ON {of}");
@@ -278,7 +279,7 @@ fn pg_partitioned_table(about: &About<'_>) -> Relation {
             partition.partition_of.as_ref().is_some_and(|of| of.bound == Bound::Default)
         };
         let default = about.catalog.partitions(table.id).find(of);
-        let strategy = if by.strategy == Strategy::Range { "r" } else { "l" };
+        let strategy = by.strategy.word()[..1].to_lowercase();
         out.push(vec![
             oid(table.id.oid()),
             text(strategy),
@@ -390,7 +391,6 @@ fn pg_class(about: &About<'_>) -> Relation {
         let (columns, checks, refers) = counts;
         let on = about.catalog.object(Sort::Table, name).ok();
         let owner = on.map_or_else(|| oid(OWNER_OID), |on| roles::owner(about, on));
-        let rights = on.map_or(ScalarValue::Null, |on| roles::rights(about, on));
         let named = || about.catalog.table(name).and_then(|table| table.materialized.as_ref());
         let of = about.catalog.table(name).filter(|_| matches!(kind, "r" | "p"));
         let of = of.and_then(|table| table.partition_of.as_ref());
@@ -423,16 +423,15 @@ fn pg_class(about: &About<'_>) -> Relation {
             boolean(false),
             boolean(!unfilled),
             text(if matches!(kind, "i" | "I") { "n" } else { "d" }),
-            rights,
+            on.map_or(ScalarValue::Null, |on| roles::rights(about, on)),
             options,
             of.map_or(ScalarValue::Null, |of| text(of.bound.sql())),
         ]);
     };
     for table in about.catalog.tables() {
-        let columns = table.visible_columns().count();
         let refers =
             !table.foreign_keys.is_empty() || referring(about.catalog, table.id).next().is_some();
-        let counts = (columns, table.checks.len(), refers);
+        let counts = (table.visible_columns().count(), table.checks.len(), refers);
         let kind = match table {
             table if table.materialized.is_some() => "m",
             table if table.partitioning.is_some() => "p",
@@ -444,6 +443,9 @@ fn pg_class(about: &About<'_>) -> Relation {
             let kind = if table.partitioning.is_some() { "I" } else { "i" };
             add(index_oid(table, index), &index.name, kind, counts, ScalarValue::Null);
         }
+    }
+    for (def, fields) in composites(about) {
+        add(def.id.oid(), &def.name, "c", (fields.len(), 0, false), ScalarValue::Null);
     }
     for view in about.catalog.views() {
         add(view.id.oid(), &view.name, "v", (view.columns.len(), 0, false), ScalarValue::Null);
@@ -483,7 +485,9 @@ fn pg_attribute(about: &About<'_>) -> Relation {
         ("attacl", TEXTS),
         ("attoptions", TEXTS),
     ]);
-    for (id, columns) in about.columns() {
+    let types = composites(about);
+    let fields = types.iter().map(|(def, fields)| (def.id, fields.iter().collect()));
+    for (id, columns) in about.columns().chain(fields) {
         for (i, column) in columns.into_iter().enumerate() {
             out.push(vec![
                 oid(id.oid()),
@@ -569,7 +573,7 @@ fn pg_index(about: &About<'_>) -> Relation {
                 oid(index_oid(table, index)),
                 oid(table.id.oid()),
                 count(index.columns.len() + index.include.len()),
-                boolean(index.unique || primary),
+                boolean(index.is_declared_unique() || primary),
                 boolean(primary),
                 boolean(index.state == crate::catalog::IndexState::Public),
                 vector(places, Int2),
@@ -699,7 +703,7 @@ fn pg_type(about: &About<'_>) -> Relation {
             oid(PG_CATALOG_OID),
             oid(OWNER_OID),
             small(ty.typlen()),
-            text("b"),
+            text(kind_of(ty)),
             oid(0),
             oid(element),
             oid(array),
@@ -712,7 +716,7 @@ fn pg_type(about: &About<'_>) -> Relation {
             ScalarValue::Null,
             text(storage_of(ty)),
         ];
-        row.extend(io_functions::names(ty.typname(), "b", ""));
+        row.extend(io_functions::names(ty.typname(), kind_of(ty), ""));
         out.push(row);
     }
     types_of_users(about, &mut out);
@@ -734,7 +738,7 @@ fn types_of_users(about: &About<'_>, out: &mut Relation) {
                 roles::owner(about, On::Object(def.id)),
                 small(ty.typlen()),
                 text(kind),
-                oid(0),
+                oid(if kind == "c" { id } else { 0 }),
                 oid(element),
                 oid(array),
                 oid(base),
@@ -749,7 +753,7 @@ fn types_of_users(about: &About<'_>, out: &mut Relation) {
             row.extend(functions);
             out.push(row);
         };
-        let kind = if domain.is_some() { "d" } else { "e" };
+        let kind = if domain.is_some() { "d" } else { kind_of(ty) };
         let of_array = array.map_or(0, Element::array_oid);
         add(ty, def.id.oid(), def.name.clone(), kind, 0, of_array);
         if let Some(array) = array {

@@ -6,7 +6,9 @@ use super::parts::{check_oid, constraint_oid, foreign_oid};
 use super::pg::{PG_CATALOG_OID, PUBLIC_OID, index_oid};
 use super::{About, Relation, float, int, oid, text};
 use crate::catalog::{ColumnDef, TypeDef, TypeKind};
-use crate::types::PgType::{Bool, Float4, Int4, Int8, Name, Oid, Text};
+use crate::types::PgType::{self, Bool, Float4, Int4, Int8, Name, Oid, Text};
+use crate::types::Simple;
+use crate::types::simple::range::Subtype;
 
 /// `pg_class`, `pg_constraint`: what a comment is on.
 const CLASS_TABLE: u32 = 1259;
@@ -15,6 +17,7 @@ const CONSTRAINT_TABLE: u32 = 2606;
 pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     Some(match name {
         "pg_enum" => labels(about),
+        "pg_range" => ranges(),
         "pg_description" => comments(about),
         "pg_sequence" => sequences(about),
         _ => return None,
@@ -123,13 +126,12 @@ pub(super) fn type_oid(column: &ColumnDef) -> u32 {
 
 /// `data_type`, `udt_schema`, `udt_name`, `domain_schema`, `domain_name` of a column.
 pub(super) fn names_of(column: &ColumnDef) -> [ScalarValue; 5] {
-    use crate::types::PgType;
     let shown = match column.ty {
-        PgType::Enum(_) => "USER-DEFINED",
+        ty if ty.is_of_a_user() => "USER-DEFINED",
         PgType::Array(own) if !own.is_vector() => "ARRAY",
         ty => ty.sql_name(),
     };
-    let schema = if matches!(column.ty, PgType::Enum(_)) { "public" } else { "pg_catalog" };
+    let schema = if column.ty.is_of_a_user() { "public" } else { "pg_catalog" };
     let (of, domain) = match &column.domain {
         Some(domain) => (text("public"), text(&domain.name)),
         None => (ScalarValue::Null, ScalarValue::Null),
@@ -141,6 +143,38 @@ pub(super) fn names_of(column: &ColumnDef) -> [ScalarValue; 5] {
 pub(super) fn base_of(def: &TypeDef) -> Option<&crate::catalog::user_types::DomainDef> {
     match &def.kind {
         TypeKind::Domain(domain) => Some(domain),
-        TypeKind::Enum(_) => None,
+        TypeKind::Enum(_) | TypeKind::Composite(_) => None,
     }
+}
+
+fn ranges() -> Relation {
+    let mut out = Relation::new(&[("rngtypid", Oid), ("rngsubtype", Oid), ("rngmultitypid", Oid)]);
+    for of in Subtype::ALL {
+        let [range, multi] = [Simple::Range(of), Simple::Multirange(of)].map(PgType::Simple);
+        out.push([range, of.ty(), multi].map(|ty| oid(ty.oid())).into());
+    }
+    out
+}
+
+/// `pg_type.typtype` of a type that is no domain.
+pub(super) fn kind_of(ty: PgType) -> &'static str {
+    match ty {
+        PgType::Enum(_) => "e",
+        PgType::Simple(Simple::Row(_)) => "c",
+        PgType::Simple(Simple::Range(_)) => "r",
+        PgType::Simple(Simple::Multirange(_)) => "m",
+        _ => "b",
+    }
+}
+
+/// Composite types with their fields as columns. Each is a relation, too, under the same oid.
+pub(super) fn composites<'a>(about: &About<'a>) -> Vec<(&'a TypeDef, Vec<ColumnDef>)> {
+    let columns = |def: &'a std::sync::Arc<TypeDef>| {
+        let TypeKind::Composite(own) = def.kind else { return None };
+        let column = |(id, (name, ty)): (u32, &(String, PgType))| {
+            ColumnDef::of(crate::catalog::ColumnId(id), name.clone(), *ty)
+        };
+        Some((&**def, (1..).zip(&own.def().fields).map(column).collect()))
+    };
+    about.catalog.types().filter_map(columns).collect()
 }

@@ -12,6 +12,7 @@ use super::Binder;
 use super::scope::{Level, Relation};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::folded;
+use crate::parse::values;
 use crate::semantics::aggregates;
 use crate::semantics::json::{JSON_LINE, JSON_OBJECT, JSON_PAIR, JSON_ROW, JSONB_OBJECT};
 
@@ -32,10 +33,14 @@ impl Binder<'_> {
         if let ControlFlow::Break(error) = VisitMut::visit(expr, &mut names) {
             return Err(error);
         }
-        match names.rows {
-            0 => Ok(()),
-            _ => Err(SqlError::unsupported("a whole row as a value")),
+        if names.rows == 0 {
+            return Ok(());
         }
+        let rows = ast::visit_expressions_mut(expr, |expr| match expr {
+            Expr::QualifiedWildcard(name, _) => step(names.whole_row(name).map(|row| *expr = row)),
+            _ => ControlFlow::Continue(()),
+        });
+        rows.break_value().map_or(Ok(()), Err)
     }
 }
 
@@ -137,11 +142,6 @@ fn join_name(expr: &mut Expr) {
     }
 }
 
-/// Whether only elements of arrays are taken out.
-fn is_subscripted(chain: &[ast::AccessExpr]) -> bool {
-    chain.iter().all(|access| matches!(access, ast::AccessExpr::Subscript(_)))
-}
-
 /// Goes through an expression. Subqueries are resolved as queries of their own.
 struct Expressions<'a, 'b, 'l> {
     binder: &'a Binder<'b>,
@@ -182,18 +182,15 @@ impl VisitorMut for Expressions<'_, '_, '_> {
         if self.depth == 0
             && let Expr::CompoundFieldAccess { root, access_chain } = expr
         {
-            match field_of(root, access_chain) {
-                Some(column) => *expr = column,
-                None if is_subscripted(access_chain) => {
-                    let slice = |access: &ast::AccessExpr| {
-                        matches!(access, ast::AccessExpr::Subscript(ast::Subscript::Slice { .. }))
-                    };
-                    if access_chain.len() > 1 && access_chain.iter().any(slice) {
-                        let what = "a slice of an array of several dimensions";
-                        return step(Err(SqlError::unsupported(what)));
-                    }
+            let is_table = |name: &Ident| matches!(self.level.column(&folded(name)), Ok(None));
+            if let Some(column) = field_of(root, access_chain, is_table) {
+                *expr = column;
+                return ControlFlow::Continue(());
+            }
+            for access in access_chain {
+                if let AccessExpr::Dot(field) = access {
+                    step(values::field_name(field).map(|name| *field = name))?;
                 }
-                None => return step(Err(SqlError::unsupported("a part of a value"))),
             }
         }
         ControlFlow::Continue(())
@@ -207,15 +204,15 @@ impl VisitorMut for Expressions<'_, '_, '_> {
             Expr::Identifier(name) => self.name(name),
             Expr::CompoundIdentifier(parts) => self.qualified(parts),
             Expr::IsNull(inner) => match self.row(inner) {
-                Some(row) => Ok(of_all(row, Expr::IsNull)),
+                Some(row) => Ok(of_all(row, true)),
                 None => return ControlFlow::Continue(()),
             },
             Expr::IsNotNull(inner) => match self.row(inner) {
-                Some(row) => Ok(of_all(row, Expr::IsNotNull)),
+                Some(row) => Ok(of_all(row, false)),
                 None => return ControlFlow::Continue(()),
             },
             Expr::Function(function) if function.name.to_string().eq_ignore_ascii_case("row") => {
-                Err(SqlError::unsupported("a row as a value"))
+                return step(values::to_call(expr));
             }
             Expr::Function(function) if let Some(parts) = object_of_pairs(function) => Ok(parts),
             Expr::Function(function) => {
@@ -223,7 +220,7 @@ impl VisitorMut for Expressions<'_, '_, '_> {
                     self.count_of_rows(function).and_then(|()| self.own_aggregate(function)),
                 );
             }
-            _ => return ControlFlow::Continue(()),
+            _ => return step(values::to_call(expr)),
         };
         step(read.map(|read| *expr = read))
     }
@@ -259,12 +256,12 @@ fn function_name(name: &str) -> &str {
 }
 
 /// `(table).column` is `table.column`.
-fn field_of(root: &Expr, chain: &[AccessExpr]) -> Option<Expr> {
+fn field_of(root: &Expr, chain: &[AccessExpr], is_table: impl Fn(&Ident) -> bool) -> Option<Expr> {
     let (Expr::Nested(table), [AccessExpr::Dot(Expr::Identifier(column))]) = (root, chain) else {
         return None;
     };
     match table.as_ref() {
-        Expr::Identifier(table) => {
+        Expr::Identifier(table) if is_table(table) => {
             Some(Expr::CompoundIdentifier(vec![table.clone(), column.clone()]))
         }
         _ => None,
@@ -272,8 +269,13 @@ fn field_of(root: &Expr, chain: &[AccessExpr]) -> Option<Expr> {
 }
 
 /// A condition on each column of a row.
-fn of_all(row: &Relation, condition: fn(Box<Expr>) -> Expr) -> Expr {
-    let each = row.columns.iter().map(|column| condition(Box::new(column.read.clone())));
+fn of_all(row: &Relation, null: bool) -> Expr {
+    // `IS NULL` would look into a column that is a row itself.
+    let each = row.columns.iter().map(|column| {
+        let nulls = crate::parse::rewrite::function("num_nulls", vec![column.read.clone()]);
+        let wanted = ast::Value::Number(u8::from(null).to_string(), false);
+        binary(nulls, BinaryOperator::Eq, Expr::value(wanted))
+    });
     let all = each.reduce(|all, one| binary(all, BinaryOperator::And, one));
     let all = all.unwrap_or_else(|| Expr::value(ast::Value::Boolean(true)));
     Expr::Nested(Box::new(all))
@@ -403,21 +405,36 @@ impl<'a> Expressions<'a, '_, '_> {
         let parts = row.columns.iter().flat_map(|column| [text(&column.name), column.read.clone()]);
         let parts = parts.map(|part| FunctionArg::Unnamed(FunctionArgExpr::Expr(part)));
         let json = call(object, FunctionArguments::List(list(parts.collect())));
+        Ok(Some(self.if_found(row, json)?))
+    }
+
+    /// The row of a table as a value.
+    fn whole_row(&self, name: &ObjectName) -> SqlResult<Expr> {
+        let row = self.relation_of(name).ok_or_else(|| SqlError::unsupported("this whole row"))?;
+        self.value_of(row)
+    }
+
+    fn value_of(&self, row: &Relation) -> SqlResult<Expr> {
+        let fields = row.columns.iter().map(|column| (column.name.clone(), column.read.clone()));
+        self.if_found(row, values::row(fields))
+    }
+
+    /// A row that an outer join has found none for is NULL.
+    fn if_found(&self, row: &Relation, result: Expr) -> SqlResult<Expr> {
         if !self.level.has_outer_joins() {
-            return Ok(Some(json));
+            return Ok(result);
         }
-        // A row that an outer join has found none for is NULL.
         let Some(at) = row.never_null else {
-            return Err(SqlError::unsupported(format_args!("{function} of whole rows here")));
+            return Err(SqlError::unsupported("a whole row that may be all NULL in an outer join"));
         };
-        let found = Expr::IsNotNull(Box::new(row.columns[at].read.clone()));
-        Ok(Some(Expr::Case {
+        let condition = Expr::IsNotNull(Box::new(row.columns[at].read.clone()));
+        Ok(Expr::Case {
             case_token: AttachedToken::empty(),
             end_token: AttachedToken::empty(),
             operand: None,
-            conditions: vec![ast::CaseWhen { condition: found, result: json }],
+            conditions: vec![ast::CaseWhen { condition, result }],
             else_result: None,
-        }))
+        })
     }
 
     /// `count(t)` counts the rows that are there.
@@ -437,7 +454,8 @@ impl<'a> Expressions<'a, '_, '_> {
         }
         let refused = || SqlError::unsupported(format_args!("{name} of whole rows"));
         if !name.eq_ignore_ascii_case("count") || list.duplicate_treatment.is_some() {
-            return Err(refused());
+            *arg = FunctionArgExpr::Expr(self.value_of(relation)?);
+            return Ok(());
         }
         *arg = match relation.never_null {
             Some(at) => FunctionArgExpr::Expr(relation.columns[at].read.clone()),

@@ -13,6 +13,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::folded;
 use crate::semantics::series::NAMES as SERIES;
 use crate::semantics::table::known;
+use crate::types::PgType;
 
 /// Functions whose rows are those of a relation of the catalog.
 const RELATIONS: &[&str] = &["pg_get_keywords"];
@@ -169,24 +170,19 @@ fn columns_like(base: &FunctionArg, catalog: &CatalogSnapshot) -> SqlResult<Vec<
         return Err(refused());
     }
     let name = crate::catalog::object_name(name)?;
-    let columns = match (catalog.table(&name), catalog.view(&name)) {
-        (Some(table), _) => table.visible_columns().collect::<Vec<_>>(),
-        (None, Some(view)) => view.columns.iter().collect(),
-        _ => {
-            let message = format!("type \"{name}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-        }
-    };
-    let column = |column: &&crate::catalog::ColumnDef| Wanted {
-        name: column.name.clone(),
-        ty: column.ty.to_string(),
-        kind: match column.ty {
-            crate::types::PgType::Json | crate::types::PgType::Jsonb => Kind::Json,
-            crate::types::PgType::Array(_) => Kind::Array,
+    let row = catalog.row_type(&name).ok_or_else(|| {
+        SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
+    })?;
+    let column = |(name, ty): &(String, PgType)| Wanted {
+        name: name.clone(),
+        ty: ty.to_string(),
+        kind: match ty {
+            PgType::Json | PgType::Jsonb => Kind::Json,
+            PgType::Array(_) => Kind::Array,
             _ => Kind::Plain,
         },
     };
-    Ok(columns.iter().map(column).collect())
+    Ok(row.def().fields.iter().map(column).collect())
 }
 
 /// The query that takes these columns out of a JSON, or out of each of a list.

@@ -95,6 +95,12 @@ impl Binder<'_> {
                 select.having = select.having.take().map(exprs::of_all_rows);
             }
             GroupByExpr::Expressions(exprs, _) => {
+                // `GROUP BY (a, b)` names two columns, not a row.
+                let apart = std::mem::take(exprs).into_iter().flat_map(|expr| match expr {
+                    Expr::Tuple(parts) if !parts.is_empty() => parts,
+                    expr => vec![expr],
+                });
+                exprs.extend(apart);
                 exprs.iter_mut().try_for_each(|expr| self.group(expr, &items, &level))?;
             }
             GroupByExpr::All(_) => {

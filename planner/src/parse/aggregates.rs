@@ -20,6 +20,8 @@ const NAMES: &[&str] = &[
     "min",
     "pg_first",
     "pg_single",
+    "range_agg",
+    "range_intersect_agg",
     "regr_avgx",
     "regr_avgy",
     "regr_count",

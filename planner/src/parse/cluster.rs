@@ -7,6 +7,17 @@ use super::reader::Reader;
 use super::split::SplitTarget;
 use crate::error::{SqlError, SqlResult, SqlState};
 
+/// What a job is told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobAction {
+    /// `PAUSE`
+    Pause,
+    /// `RESUME`
+    Resume,
+    /// `CANCEL`
+    Cancel,
+}
+
 /// A command about the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClusterCommand {
@@ -18,8 +29,14 @@ pub enum ClusterCommand {
     ShowMoves,
     /// `EXPLAIN REBALANCE`: what would be moved now.
     ExplainRebalance,
-    /// `REBALANCE`
-    Rebalance,
+    /// `REBALANCE [TABLE t]`
+    Rebalance(Option<SplitTarget>),
+    /// `SHOW JOBS`
+    ShowJobs,
+    /// `PAUSE JOB n`, `RESUME JOB n`, `CANCEL JOB n`
+    Job(JobAction, u64),
+    /// `SHOW SYSTEM`: what `ALTER SYSTEM` has set.
+    ShowSystem,
     /// `PAUSE MOVES`, `RESUME MOVES`: whether replicas move but for those that are lost or leave.
     PauseMoves(bool),
     /// `ALTER RANGE n RELOCATE TO (node, …)`
@@ -56,6 +73,12 @@ pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     }
     if r.take("moves") {
         return Ok(Some(ClusterCommand::ShowMoves));
+    }
+    if r.take("jobs") {
+        return Ok(Some(ClusterCommand::ShowJobs));
+    }
+    if r.tokens.len() == r.at + 1 && r.take("system") {
+        return Ok(Some(ClusterCommand::ShowSystem));
     }
     if !r.take("ranges") {
         return Ok(None);
@@ -107,7 +130,18 @@ pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
 /// A command that begins with this word; `None` if it is another statement.
 pub(super) fn command(r: &mut Reader<'_>, verb: &str) -> SqlResult<Option<ClusterCommand>> {
     match verb {
-        "rebalance" => return Ok(Some(ClusterCommand::Rebalance)),
+        "rebalance" => {
+            let table = r.take("table").then(|| r.object()).transpose()?;
+            return Ok(Some(ClusterCommand::Rebalance(table.map(SplitTarget::Table))));
+        }
+        "pause" | "resume" | "cancel" if r.take("job") => {
+            let action = match verb {
+                "pause" => JobAction::Pause,
+                "resume" => JobAction::Resume,
+                _ => JobAction::Cancel,
+            };
+            return Ok(Some(ClusterCommand::Job(action, number(r)?)));
+        }
         "pause" | "resume" if r.take("moves") => {
             return Ok(Some(ClusterCommand::PauseMoves(verb == "pause")));
         }
@@ -157,7 +191,10 @@ mod tests {
             ("SHOW RANGES FROM INDEX \"I\"", of(Some(index))),
             ("SHOW MOVES", ClusterCommand::ShowMoves),
             ("EXPLAIN REBALANCE", ClusterCommand::ExplainRebalance),
-            ("REBALANCE", ClusterCommand::Rebalance),
+            ("REBALANCE", ClusterCommand::Rebalance(None)),
+            ("REBALANCE TABLE t", ClusterCommand::Rebalance(Some(SplitTarget::Table("t".into())))),
+            ("SHOW JOBS", ClusterCommand::ShowJobs),
+            ("CANCEL JOB 7", ClusterCommand::Job(JobAction::Cancel, 7)),
             ("PAUSE MOVES", ClusterCommand::PauseMoves(true)),
             ("resume moves", ClusterCommand::PauseMoves(false)),
             (
@@ -196,7 +233,8 @@ mod tests {
             "DRAIN NODE -3",
             "SHOW RANGES FROM t",
             "SHOW NODES 3",
-            "REBALANCE TABLE t",
+            "REBALANCE TABLE",
+            "PAUSE JOB",
         ] {
             let error = parse(sql).expect_err(sql);
             assert_eq!(error.sqlstate, SqlState::SYNTAX_ERROR, "{sql}: {error:?}");

@@ -2,9 +2,11 @@
 
 use std::any::TypeId;
 
+use datafusion::sql::sqlparser::ast::{CastKind, Expr};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::Token;
 
 /// PostgreSQL's dialect. With any expression as the name of an argument (`json_object('a': 1)`,
 /// which we have not), sqlparser reads each argument of a call twice, the arguments within it four
@@ -63,6 +65,24 @@ impl Dialect for Postgres {
 
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         INNER.get_next_precedence(parser)
+    }
+
+    /// `inet '::1'`: sqlparser reads such literals only for the types that it knows.
+    fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+        let is_literal = word.keyword == Keyword::NoKeyword
+            && matches!(parser.peek_nth_token_ref(1).token, Token::SingleQuotedString(_));
+        is_literal.then(|| {
+            let data_type = parser.parse_data_type()?;
+            let expr = Box::new(Expr::Value(parser.parse_value()?));
+            Ok(Expr::Cast {
+                kind: CastKind::DoubleColon,
+                expr,
+                data_type,
+                array: false,
+                format: None,
+            })
+        })
     }
 
     fn prec_value(&self, prec: Precedence) -> u8 {

@@ -8,6 +8,7 @@ mod absent;
 pub mod aggregates;
 mod alter_more;
 mod asof;
+mod assignments;
 mod backups;
 mod blocks;
 mod calls;
@@ -54,6 +55,7 @@ pub(crate) mod subqueries;
 mod ties;
 pub mod tokens;
 mod txn_status;
+pub(crate) mod values;
 mod views;
 mod windows;
 
@@ -79,7 +81,7 @@ pub use asof::AsOf;
 pub use backups::BackupCommand;
 pub use blocks::{DoBlock, Handler, Step};
 pub use channels::ChannelCommand;
-pub use cluster::ClusterCommand;
+pub use cluster::{ClusterCommand, JobAction};
 pub use commands::{IsolationLevel, TxnModes};
 pub use cursors::{Declare, Direction, Fetch};
 pub use inference::Inference;
@@ -272,7 +274,11 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
     let text = match &kind {
         // Others see what a session runs.
         StatementKind::Ddl(DdlOp::Role(op)) if op.has_password() => {
-            Arc::from(format!("{} … PASSWORD (hidden)", op.tag()))
+            Arc::from(fingerprint::without_values(&text))
+        }
+        // A url may have a secret, and a block a password.
+        StatementKind::Backup(_) | StatementKind::Schedule(_) | StatementKind::Do(_) => {
+            Arc::from(fingerprint::without_values(&text))
         }
         _ => text,
     };
@@ -393,6 +399,7 @@ pub fn query_of_expressions(sql: &str) -> SqlResult<ast::Statement> {
     subqueries::rewrite(&mut query)?;
     subqueries::count_in_lists(&mut query)?;
     rewrite::calls_again(&mut query);
+    values::all_to_calls(&mut query)?;
     Ok(query)
 }
 
@@ -412,7 +419,7 @@ fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Parsed> {
     chains::check_subqueries(&statement)?;
     empty_catalog::forget_arrays(&mut statement);
     stand_ins::put(&mut statement);
-    rewrite::refuse_misread(&statement)?;
+
     rewrite::plain(&mut statement)?;
     // What was regrouped is a chain again.
     chains::balance(&mut statement);
@@ -453,7 +460,7 @@ fn without_overriding(tokens: &[TokenWithSpan]) -> (Cow<'_, [TokenWithSpan]>, bo
 }
 
 fn tree(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
-    let tokens = spelling::known(tokens::plain(tokens))?;
+    let tokens = assignments::to_calls(spelling::known(tokens::plain(tokens))?);
     let mut parser = Parser::new(&Postgres)
         .with_recursion_limit(DEPTH_MAX)
         .with_tokens_with_locations(tokens.clone());

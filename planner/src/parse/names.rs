@@ -70,8 +70,11 @@ fn figured(expr: &SqlExpr) -> Option<(String, bool)> {
         SqlExpr::Overlay { .. } => strong("overlay"),
         SqlExpr::AtTimeZone { .. } => strong("timezone"),
         SqlExpr::Subquery(query) => Some((first_column_name(&query.body), true)),
-        SqlExpr::CompoundFieldAccess { root, access_chain } => match access_chain.last() {
-            Some(ast::AccessExpr::Subscript(_)) => figured(root),
+        SqlExpr::CompoundFieldAccess { root, access_chain } => match access_chain
+            .iter()
+            .rfind(|part| matches!(part, ast::AccessExpr::Dot(_)))
+        {
+            None => figured(root),
             Some(ast::AccessExpr::Dot(SqlExpr::Identifier(field))) => Some((folded(field), true)),
             _ => None,
         },

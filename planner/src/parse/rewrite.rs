@@ -1,42 +1,14 @@
 //! Syntax that DataFusion does not take, put into syntax that it does: rows compared column by
-//! column, `FETCH FIRST`. And syntax that is refused, because it would be misunderstood.
+//! column, `FETCH FIRST`.
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator as Op, Expr, Visit, VisitMut, Visitor, VisitorMut,
-};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator as Op, Expr, VisitMut, VisitorMut};
 
 use crate::error::{SqlError, SqlResult};
 
-/// Refuses what sqlparser groups otherwise than PostgreSQL does, or DataFusion computes otherwise:
-/// it must not pass in silence.
-pub fn refuse_misread(statement: &ast::Statement) -> SqlResult<()> {
-    struct Misread;
-    impl Visitor for Misread {
-        type Break = &'static str;
-
-        fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<&'static str> {
-            match expr {
-                Expr::Value(value) => match &value.value {
-                    ast::Value::HexStringLiteral(_)
-                    | ast::Value::SingleQuotedByteStringLiteral(_) => {
-                        ControlFlow::Break("a bit string")
-                    }
-                    _ => ControlFlow::Continue(()),
-                },
-                _ => ControlFlow::Continue(()),
-            }
-        }
-    }
-    match Visit::visit(statement, &mut Misread) {
-        ControlFlow::Break(what) => Err(SqlError::unsupported(what)),
-        ControlFlow::Continue(()) => Ok(()),
-    }
-}
-
 /// Rewrites rows and `FETCH FIRST`.
-pub fn plain(statement: &mut ast::Statement) -> SqlResult<()> {
+pub fn plain(statement: &mut impl VisitMut) -> SqlResult<()> {
     struct Plain;
     impl VisitorMut for Plain {
         type Break = SqlError;
@@ -195,6 +167,12 @@ fn grammar(expr: &mut Expr) -> Option<Expr> {
             ast::Value::UnicodeStringLiteral(text) => {
                 Some(Expr::value(ast::Value::SingleQuotedString(text.clone())))
             }
+            ast::Value::HexStringLiteral(digits) => {
+                one_sided_call("pg_bits", text(&format!("x{digits}")))
+            }
+            ast::Value::SingleQuotedByteStringLiteral(digits) => {
+                one_sided_call("pg_bits", text(&format!("b{digits}")))
+            }
             _ => None,
         },
         Expr::UnaryOp { op, expr } => one_sided(op, expr),
@@ -209,23 +187,33 @@ fn grammar(expr: &mut Expr) -> Option<Expr> {
                 false => is,
             })
         }
-        Expr::Function(call) => {
-            super::ordered_sets::without_constants(call);
-            super::ordered_sets::as_array(call);
-            let name = call.name.to_string().to_lowercase();
-            if name == "normalize" {
-                form_as_text(call);
-            }
-            if let Some(rounded) = clock_with_digits(call, &name) {
-                return Some(rounded);
-            }
-            if let "bool_and" | "bool_or" | "every" = name.as_str() {
-                parameter_as_bool(call);
-            }
-            None
+        Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
+            let args = [expr, overlay_what, overlay_from].into_iter().chain(overlay_for);
+            Some(function("overlay", args.map(|arg| (**arg).clone()).collect()))
         }
+        Expr::Function(call) => special_call(call),
         _ => None,
     }
+}
+
+/// Calls whose arguments, or whose meaning, the grammar decides.
+fn special_call(call: &mut ast::Function) -> Option<Expr> {
+    super::ordered_sets::without_constants(call);
+    super::ordered_sets::as_array(call);
+    let name = call.name.to_string().to_lowercase();
+    if matches!(name.as_str(), "uuidv7" | "uuid_generate_v7") && arguments(call)?.is_empty() {
+        return Some(function("pg_uuid_at", vec![function("clock_timestamp", vec![])]));
+    }
+    if name == "normalize" {
+        form_as_text(call);
+    }
+    if let Some(rounded) = clock_with_digits(call, &name) {
+        return Some(rounded);
+    }
+    if let "bool_and" | "bool_or" | "every" = name.as_str() {
+        parameter_as_bool(call);
+    }
+    None
 }
 
 /// `INTERVAL '1' DAY`
@@ -348,9 +336,18 @@ fn one_sided(op: &ast::UnaryOperator, expr: &Expr) -> Option<Expr> {
         ast::UnaryOperator::Plus => "pg_plus",
         _ => return None,
     };
-    // An operator with a side that does not count: a call would give a column its name.
+    one_sided_call(name, expr.clone())
+}
+
+/// A call as an operator with a side that does not count: a call would give a column its name.
+fn one_sided_call(name: &str, arg: Expr) -> Option<Expr> {
     let op = Op::PGCustomBinaryOperator(vec![ONE_SIDED.to_owned(), name.to_owned()]);
-    Some(binary(Expr::value(ast::Value::Null), op, expr.clone()))
+    Some(binary(Expr::value(ast::Value::Null), op, arg))
+}
+
+/// A literal without a type.
+pub(crate) fn text(text: &str) -> Expr {
+    Expr::value(ast::Value::SingleQuotedString(text.to_owned()))
 }
 
 fn is_least(expr: &Expr) -> bool {
@@ -373,7 +370,7 @@ fn is_character(value: &ast::Value) -> bool {
     matches!(value, ast::Value::SingleQuotedString(text) if text.chars().count() == 1)
 }
 
-pub(super) fn function(name: &str, args: Vec<Expr>) -> Expr {
+pub(crate) fn function(name: &str, args: Vec<Expr>) -> Expr {
     let unnamed = |e| ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(e));
     Expr::Function(ast::Function {
         name: ast::ObjectName::from(vec![ast::Ident::new(name)]),
@@ -392,7 +389,7 @@ pub(super) fn function(name: &str, args: Vec<Expr>) -> Expr {
 }
 
 /// The columns of a row.
-pub(super) fn columns(expr: &Expr) -> Option<Vec<Expr>> {
+pub(crate) fn columns(expr: &Expr) -> Option<Vec<Expr>> {
     match expr {
         Expr::Tuple(columns) => Some(columns.clone()),
         Expr::Nested(inner) => columns(inner),

@@ -12,6 +12,12 @@ use crate::error::{SqlError, SqlResult};
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.
 pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
+    let for_all: [&[&str]; 3] = [&["system"], &["role", "all"], &["user", "all"]];
+    if verb == "alter" && for_all.iter().any(|words| r.take_all(words)) {
+        let (setting, value) = assignment(r)?.ok_or_else(|| r.error())?;
+        r.end()?;
+        return Ok(Some(DdlOp::Role(RoleOp::SetForAll { setting, value })));
+    }
     let user = r.take("user");
     if r.take("mapping") || !(user || r.take("role") || r.take("group")) {
         return Ok(None);
@@ -58,22 +64,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<RoleOp> {
     if r.take_all(&["in", "database"]) {
         return Err(SqlError::unsupported("settings of a role in one database"));
     }
-    if r.take("reset") {
-        let setting = if r.take("all") { None } else { Some(r.name()?) };
-        return Ok(RoleOp::Set { name, setting, value: None });
-    }
-    if r.take("set") {
-        let setting = Some(r.parts()?.join("."));
-        if !r.take("to") && !r.take_token(&Token::Eq) {
-            return Err(r.error());
-        }
-        if r.peek().is_none() {
-            return Err(r.error());
-        }
-        let rest = r.rest();
-        let text = r.text_of(rest).trim();
-        let text = text.strip_prefix('\'').and_then(|text| text.strip_suffix('\'')).unwrap_or(text);
-        let value = (!text.eq_ignore_ascii_case("default")).then(|| text.replace("''", "'"));
+    if let Some((setting, value)) = assignment(r)? {
         return Ok(RoleOp::Set { name, setting, value });
     }
     let (add, drop) = (r.take_all(&["add", "user"]), r.take_all(&["drop", "user"]));
@@ -92,6 +83,31 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<RoleOp> {
         option(r, &mut options)?;
     }
     Ok(RoleOp::Alter { name, options })
+}
+
+/// The setting and the value of a `SET` or `RESET`, if one follows.
+fn assignment(r: &mut Reader<'_>) -> SqlResult<Option<(Option<String>, Option<String>)>> {
+    if r.take("reset") {
+        let setting = if r.take("all") { None } else { Some(r.parts()?.join(".")) };
+        return Ok(Some((setting, None)));
+    }
+    if !r.take("set") {
+        return Ok(None);
+    }
+    let setting = Some(r.parts()?.join("."));
+    if !r.take("to") && !r.take_token(&Token::Eq) || r.peek().is_none() {
+        return Err(r.error());
+    }
+    if r.take("default") {
+        return Ok(Some((setting, None)));
+    }
+    let part = |token: &Token| match token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text.clone(),
+        Token::DollarQuotedString(text) => text.value.clone(),
+        Token::Comma => String::from(", "),
+        other => other.to_string(),
+    };
+    Ok(Some((setting, Some(r.rest().iter().map(|token| part(&token.token)).collect()))))
 }
 
 fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {

@@ -24,6 +24,11 @@ pub const ARRAY_ALIAS: &str = "quorate_array";
 /// Rewrites the conditions of a statement, then what is left anywhere else.
 pub(super) fn rewrite(statement: &mut Statement) -> SqlResult<()> {
     super::having::rewrite(statement)?;
+    conditions(statement)
+}
+
+/// The same for a part of a statement, but for its `HAVING`.
+pub(super) fn conditions(statement: &mut impl VisitMut) -> SqlResult<()> {
     struct Conditions;
     impl VisitorMut for Conditions {
         type Break = SqlError;

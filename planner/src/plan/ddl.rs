@@ -363,7 +363,9 @@ impl Planner {
         let own = not_null.chain(checks).chain(bound).map(|(condition, error)| {
             (format!("SELECT 1 FROM {name} WHERE NOT ({condition}) LIMIT 1"), error)
         });
-        for (sql, error) in own.chain(keys) {
+        for (sql, error) in
+            own.chain(keys).chain(dml::unique::duplicates(table)).collect::<Vec<_>>()
+        {
             let statement = crate::parse::parse(&sql)?.remove(0);
             let plan = self.prepare(&statement, catalog, &Settings::default(), &[])?;
             let context = ExecContext {

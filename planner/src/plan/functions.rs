@@ -137,8 +137,6 @@ fn constants() -> Vec<ConstantFunction> {
         constant("pg_encoding_to_char", text("UTF8"), any()),
         constant("pg_relation_is_publishable", yes(), any()),
         constant("pg_function_is_visible", yes(), any()),
-        constant("has_column_privilege", yes(), any()),
-        constant("has_any_column_privilege", yes(), any()),
         constant("pg_collation_is_visible", yes(), any()),
         constant("pg_opclass_is_visible", yes(), any()),
         // The planner does not know how large a table is.

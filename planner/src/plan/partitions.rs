@@ -102,6 +102,7 @@ pub(super) fn settle_bound(
     }
     match &mut new.bound {
         Bound::Default => {}
+        Bound::Hash(..) => types.into_iter().try_for_each(crate::types::hash::check)?,
         Bound::List(values) => {
             for value in values {
                 let mut key = Vec::new();

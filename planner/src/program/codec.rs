@@ -84,7 +84,7 @@ pub fn encode(filter: &Arc<dyn PhysicalExpr>) -> SqlResult<Option<Vec<u8>>> {
         if let Some(literal) = any.downcast_ref::<Literal>()
             && let ScalarValue::Utf8(Some(text)) = literal.value()
         {
-            known &= !is_tag(text);
+            known &= !is_tag(text) && !text.starts_with(crate::types::simple::composite::TAG);
         }
         if let Some(call) = any.downcast_ref::<ScalarFunctionExpr>() {
             let registered = FUNCTIONS.scalar_functions().get(call.fun().name());

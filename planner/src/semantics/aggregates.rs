@@ -14,7 +14,9 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Expr, Signature, Volatility,
 };
 
+use super::builtins::ranges::subtype_of;
 use super::evaluator::Arg;
+use super::folds::{self, Folded};
 use super::function::call;
 use super::sums::{DistinctSum, IntervalSum, Sum};
 use super::{coerce, compare, lists, ops, resolve, statistics, table};
@@ -24,7 +26,9 @@ use crate::types::array::array_of;
 use crate::types::{PgType, Simple};
 
 /// Names of our aggregates.
-pub const OURS: [&str; 10] = [
+pub const OURS: [&str; 12] = [
+    "range_agg",
+    "range_intersect_agg",
     "sum",
     "avg",
     "min",
@@ -100,6 +104,11 @@ fn result_type(name: &str, ty: PgType) -> SqlResult<PgType> {
     }
     Ok(match (name, ty) {
         ("pg_first" | "pg_single", ty) => ty,
+        ("sum", PgType::Simple(Simple::Money)) => ty,
+        ("range_agg", ty) if let Some(of) = subtype_of(ty) => {
+            PgType::Simple(Simple::Multirange(of))
+        }
+        ("range_intersect_agg", ty) if subtype_of(ty).is_some() => ty,
         ("sum", Int2 | Int4) => Int8,
         ("sum", Int8) => Numeric(Some((38, 0))),
         ("sum", Numeric(Some((_, s)))) => Numeric(Some((38, s))),
@@ -117,17 +126,13 @@ fn result_type(name: &str, ty: PgType) -> SqlResult<PgType> {
         ("min" | "max", PgType::Json | PgType::Jsonb) => return Err(undefined(name, ty)),
         ("min" | "max", PgType::Simple(Simple::Cidr)) => PgType::Simple(Simple::Inet),
         ("min" | "max", PgType::Simple(own))
-            if !matches!(own, Simple::Citext | Simple::Inet | Simple::TimeTz) =>
+            if !matches!(own, Simple::Citext | Simple::Inet | Simple::TimeTz | Simple::Money) =>
         {
             return Err(undefined(name, ty));
         }
-        ("min" | "max", PgType::Array(_)) => {
-            return Err(SqlError::unsupported(format_args!("{name} of arrays")));
-        }
+        ("min" | "max" | "array_agg", PgType::Array(_)) => ty.without_modifier(),
         ("array_agg", PgType::Unknown) => array_of(PgType::Text)?,
-        ("array_agg", PgType::Array(_)) => {
-            return Err(SqlError::unsupported("array_agg of arrays"));
-        }
+
         ("array_agg", ty) => array_of(ty.without_modifier())?,
         ("json_agg", _) => PgType::Json,
         ("jsonb_agg", _) => PgType::Jsonb,
@@ -162,7 +167,9 @@ pub fn arguments(
             let types: Vec<Arg> = types.iter().map(|ty| Arg { ty: *ty, literal: None }).collect();
             return Err(resolve::undefined_function(name, &types));
         }
-        if distinct && compare::needs_key(*first) {
+        let is_sum = matches!(name, "sum" | "avg");
+        if distinct && is_sum && (compare::needs_key(*first) || matches!(first, PgType::Simple(_)))
+        {
             return Err(SqlError::unsupported(format_args!("{name}(DISTINCT …) of {first}")));
         }
         return args
@@ -174,7 +181,9 @@ pub fn arguments(
                     coerce::convert(e, ty, PgType::Text, false)
                 }
                 // Digits are kept as they are, without limits.
-                ("array_agg", ty) => coerce::convert(e, ty, ty.without_modifier(), false),
+                ("array_agg", ty) | ("min" | "max", ty @ PgType::Array(_)) => {
+                    coerce::convert(e, ty, ty.without_modifier(), false)
+                }
                 _ => Ok(e),
             })
             .collect();
@@ -197,6 +206,9 @@ pub fn arguments(
             args.into_iter().zip(types).map(check).collect()
         }
         "bit_and" | "bit_or" | "bit_xor" => match types.iter().find(|t| !t.is_integer()) {
+            Some(PgType::Simple(Simple::Bit(_) | Simple::VarBit(_))) => {
+                Err(SqlError::unsupported(format_args!("{name} of bit strings")))
+            }
             Some(ty) => Err(undefined(name, *ty)),
             None => Ok(args),
         },
@@ -259,7 +271,9 @@ impl AggregateUDFImpl for PgAggregate {
         {
             return Ok(Arc::new(field.as_ref().clone().with_name(self.name).with_nullable(true)));
         }
-        if lists::is_one(self.name) || matches!(ty, PgType::Enum(_) | PgType::Simple(_)) {
+        if lists::is_one(self.name)
+            || matches!(ty, PgType::Enum(_) | PgType::Simple(_) | PgType::Array(_))
+        {
             return Ok(Arc::new(ty.field(self.name, true)));
         }
         Ok(Arc::new(Field::new(self.name, ty.arrow(), true)))
@@ -277,6 +291,9 @@ impl AggregateUDFImpl for PgAggregate {
         let ret = PgType::of_field(&args.return_field)?;
         let sum = |average| Sum::new(ty, ret, average);
         Ok(match self.name {
+            name if let Some(operator) = folds::operator(name, ret) => {
+                Box::new(Folded::new(operator, ret, false))
+            }
             "sum" | "avg" if ty == PgType::Interval => {
                 Box::new(IntervalSum::new(self.name == "avg"))
             }
@@ -312,7 +329,7 @@ impl AggregateUDFImpl for PgAggregate {
         let value = |ty: DataType| Arc::new(Field::new(format!("{}_state", args.name), ty, true));
         let count = Arc::new(Field::new(format!("{}_count", args.name), DataType::Int64, true));
         Ok(match self.name {
-            "sum" | "avg" => vec![
+            "sum" | "avg" if *args.return_field.data_type() != DataType::BinaryView => vec![
                 value(DataType::LargeBinary),
                 Arc::new(Field::new(format!("{}_float", args.name), DataType::Float64, true)),
                 count,
@@ -333,11 +350,13 @@ impl AggregateUDFImpl for PgAggregate {
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
+        let ret = PgType::of_field(&args.return_field)?;
+        if let Some(operator) = folds::operator(self.name, ret) {
+            return Ok(Box::new(Folded::new(operator, ret, true)));
+        }
         if !matches!(self.name, "min" | "max") {
             return self.accumulator(args);
         }
-        let ret = PgType::of_arrow(args.return_field.data_type())
-            .ok_or_else(|| SqlError::internal("an aggregate of an unknown type"))?;
         let best = Extreme { ret, greatest: self.name == "max", best: None };
         Ok(Box::new(SlidingExtreme { best, frame: VecDeque::new() }))
     }
@@ -485,6 +504,8 @@ pub(super) fn sort_key(
         out.push(1);
         let ty = PgType::of_arrow(array.data_type())
             .ok_or_else(|| SqlError::internal("a sort key of an unknown type"))?;
+        // Arrow does not tell arrays from other types that are in the order of their bytes.
+        let ty = if matches!(ty, PgType::Array(_)) { PgType::Bytea } else { ty };
         let mut bytes = ops::order_bytes(&value, ty)?;
         if *descending {
             bytes.iter_mut().for_each(|b| *b = !*b);

@@ -41,7 +41,9 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         ("pg_subscript", [name, _]) if name.ty == PgType::Name => {
             to(vec![PgType::Name, Int4], PgType::Byte)
         }
-        ("pg_slice", [array, _, _]) if is_array(array) => to(vec![array.ty, Int4, Int4], array.ty),
+        ("pg_slice", [array, bounds @ ..]) if is_array(array) && bounds.len() > 1 => {
+            to([vec![array.ty], vec![Int4; bounds.len()]].concat(), array.ty)
+        }
         ("pg_any" | "pg_all", [value, array, _]) => {
             let own = Arg { ty: element(array).unwrap_or(PgType::Unknown), literal: None };
             if !is_array(array) && array.ty != PgType::Unknown {

@@ -61,7 +61,7 @@ pub fn evaluator(name: &str) -> Option<Evaluator> {
     Some(match name {
         "pg_array" => build,
         "pg_subscript" => subscript,
-        "pg_slice" => slice,
+
         "pg_any" => |call, v| quantified(call, v, true),
         "pg_all" => |call, v| quantified(call, v, false),
         "pg_overlaps" => |call, v| {
@@ -182,31 +182,6 @@ fn subscript(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         at = at * *length as usize + within as usize;
     }
     Ok(array.items.swap_remove(at))
-}
-
-fn slice(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    let own = element(call.types[0])?;
-    let array = array(&v[0], call.types[0])?;
-    let (&[(length, lower), ref inner @ ..], Some(from), Some(upto)) =
-        (array.dimensions.as_slice(), int(&v[1]), int(&v[2]))
-    else {
-        return PgArray::of(vec![]).datum(own);
-    };
-    let last = i64::from(lower) + i64::from(length) - 1;
-    let (from, upto) = (i64::from(from.max(lower)), i64::from(upto).min(last));
-    let count = i32::try_from(upto - from + 1).unwrap_or(0);
-    if count <= 0 {
-        return PgArray::of(vec![]).datum(own);
-    }
-    // Of each dimension further in, all is kept.
-    let each: usize =
-        inner.iter().map(|(length, _)| usize::try_from(*length).unwrap_or(0)).product();
-    let inner = inner.iter().map(|(length, _)| (*length, 1));
-    let dimensions = std::iter::once((count, 1)).chain(inner).collect();
-    let first = usize::try_from(from - i64::from(lower)).unwrap_or(0) * each;
-    let count = usize::try_from(count).unwrap_or(0) * each;
-    let items = array.items.into_iter().skip(first).take(count).collect();
-    PgArray { dimensions, items }.datum(own)
 }
 
 /// How two values that are not NULL compare, by the bytes of their keys.

@@ -5,12 +5,13 @@
 
 use std::borrow::Cow;
 
+use super::builtins::{cast_bits, cast_money};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{Datum, owned};
 use crate::types::datetime::{self, DAY};
 use crate::types::numeric::{Numeric, out_of_range};
-use crate::types::simple::{network, zoned_time};
-use crate::types::{PgType, Simple, text, zone};
+use crate::types::simple::{money, network, zoned_time};
+use crate::types::{PgType, RowType, Simple, text, zone};
 
 /// How a cast came to be: each allows what the ones before allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,8 +45,16 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
             | (Simple::MacAddr, Simple::MacAddr8)
             | (Simple::MacAddr8, Simple::MacAddr) => Implicit,
             (Simple::Inet, Simple::Cidr | Simple::Citext) => Assignment,
+            (Simple::Bit(_), Simple::VarBit(_)) | (Simple::VarBit(_), Simple::Bit(_)) => Implicit,
+            (Simple::Range(a), Simple::Multirange(b)) if a == b => Explicit,
+            (Simple::Row(a), Simple::Row(b)) => return allowed_for_rows(a, b),
+            (Simple::Citext, _) | (_, Simple::Citext) => Explicit,
             _ => return None,
         },
+        (Int4 | Int8, PgType::Simple(Simple::Bit(_)))
+        | (PgType::Simple(Simple::Bit(_)), Int4 | Int8) => Explicit,
+        (Int4 | Int8 | Numeric(_), PgType::Simple(Simple::Money))
+        | (PgType::Simple(Simple::Money), Numeric(_)) => Assignment,
         (PgType::Time, PgType::Simple(Simple::TimeTz)) => Implicit,
         (PgType::Simple(Simple::TimeTz), PgType::Time) => Assignment,
         (TimestampTz, PgType::Simple(Simple::TimeTz)) => Assignment,
@@ -80,12 +89,37 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
     })
 }
 
+/// A row without a name becomes any whose fields take its own; its texts may be untyped literals.
+fn allowed_for_rows(from: RowType, to: RowType) -> Option<Context> {
+    let field = |(a, b): (PgType, PgType)| match allowed(a, b)? {
+        context if to.is_anonymous() => Some(context),
+        Context::Explicit if a != PgType::Text => Some(Context::Explicit),
+        _ => Some(Context::Implicit),
+    };
+    let is_open = from.is_anonymous() || from.def().oids == to.def().oids;
+    let least = (is_open && from.types().len() == to.types().len()).then_some(Context::Implicit)?;
+    from.types().zip(to.types()).try_fold(least, |all, types| Some(all.max(field(types)?)))
+}
+
+fn convert_row(row: &[u8], from: RowType, to: RowType, explicit: bool) -> SqlResult<Vec<u8>> {
+    let mut fields = from.unpack(row)?;
+    for (field, (a, b)) in fields.iter_mut().zip(from.types().zip(to.types())) {
+        if *field != Datum::Null && a != b {
+            *field = convert(field, a, b, explicit)?;
+        }
+    }
+    to.pack(&fields)
+}
+
 /// A value as its number; the types say how to read it.
 pub fn number(value: &Datum<'_>, ty: PgType) -> SqlResult<Numeric> {
     Ok(match (value, ty) {
         (Datum::Int(v), _) => Numeric::of_int(*v),
         (Datum::Decimal(v), PgType::Numeric(Some((_, s)))) => Numeric::of_decimal(*v, s),
         (Datum::Bytes(v), PgType::Numeric(None)) => Numeric::from_bytes(v)?,
+        (Datum::Bytes(v), PgType::Simple(Simple::Money)) => {
+            Numeric::of_decimal(money::cents(v)?.into(), 2)
+        }
         (Datum::Float8(v), _) => Numeric::of_f64(*v, 15)?,
         (Datum::Float4(v), _) => Numeric::of_f64(f64::from(*v), 6)?,
         (value, ty) => return Err(SqlError::internal(format!("{value:?} of {ty} is no number"))),
@@ -188,7 +222,14 @@ pub fn convert(
             let text = of_string(super::network::cast_text(value)?);
             convert(&text, Text, to, explicit)?
         }
+        (_, PgType::Simple(Simple::Bit(_) | Simple::VarBit(_)))
+        | (PgType::Simple(Simple::Bit(_)), Int4 | PgType::Int8) => cast_bits(value, to, explicit)?,
+        (_, PgType::Simple(Simple::Money)) if from.is_number() => cast_money(number(value, from)?)?,
+        (PgType::Simple(Simple::Row(from)), PgType::Simple(Simple::Row(to))) => {
+            convert_row(value.bytes()?, from, to, explicit)?.into()
+        }
         (PgType::Simple(from), PgType::Simple(to)) => between(value, from, to)?,
+        (Char(_), PgType::Simple(Simple::Citext)) => of_string(to_string(value, from)?),
         (_, Name) => of_string(text::cut_name(&to_string(value, from)?)),
         (_, Text | Unknown) => of_string(to_string(value, from)?),
         (_, Varchar(limit)) => of_string(fit_string(&to_string(value, from)?, limit, explicit)?),
@@ -247,6 +288,7 @@ fn between(value: &Datum<'_>, from: Simple, to: Simple) -> SqlResult<Datum<'stat
         (Simple::Inet | Simple::Cidr, Simple::Inet | Simple::Cidr) => {
             super::network::to_network(value, to)?
         }
+        (Simple::Range(_), Simple::Multirange(_)) => owned(value.clone()),
         (Simple::MacAddr, Simple::MacAddr8) => Datum::Bytes(Cow::Owned(network::longer_mac(bytes))),
         (Simple::MacAddr8, Simple::MacAddr) => match bytes.as_ref() {
             [a, b, c, 0xFF, 0xFE, d, e, f] => {

@@ -151,6 +151,8 @@ fn node(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
         Expr::IsNotUnknown(e) => {
             Expr::IsNotUnknown(Box::new(boolean(*e, "IS NOT UNKNOWN", schema)?))
         }
+        Expr::IsNull(row) if is_row(&row, schema) => row_is(*row, true),
+        Expr::IsNotNull(row) if is_row(&row, schema) => row_is(*row, false),
         Expr::Negative(inner) => our_call("pg_neg", vec![*inner], schema)?,
         Expr::Between(between) => range(between, schema)?,
         Expr::Case(case) => case_expr(case, schema)?,
@@ -180,6 +182,15 @@ fn node(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
         }
         other => other,
     })
+}
+
+fn is_row(expr: &Expr, schema: &DFSchema) -> bool {
+    arg(expr, schema).is_ok_and(|arg| matches!(arg.ty, PgType::Simple(Simple::Row(_))))
+}
+
+/// Whether all fields of a row are NULL, or none is.
+fn row_is(row: Expr, null: bool) -> Expr {
+    call("pg_row_is", vec![row, tagged(ScalarValue::Boolean(Some(null)), PgType::Bool)])
 }
 
 /// Literals as the SQL text has them: integers are as small as they can be from `integer` on.
@@ -265,9 +276,11 @@ fn is_kept_alike(from: PgType, to: PgType) -> bool {
     from.arrow() == to.arrow()
         && match (from, to) {
             (PgType::Array(_), _) | (_, PgType::Array(_)) => {
+                // Numbers with limits are kept otherwise than those without.
                 from.without_modifier() == to.without_modifier()
+                    && matches!(from, PgType::Array(crate::types::Element::Varchar(_)))
             }
-            (PgType::Simple(from), PgType::Simple(to)) => from == to,
+            (PgType::Simple(from), PgType::Simple(to)) => from.with_length(None) == to,
             (PgType::Json, PgType::Jsonb) => false,
             _ => true,
         }
@@ -538,9 +551,14 @@ fn coalesce(args: Vec<Expr>, resolved: &Resolved, schema: &DFSchema) -> SqlResul
     if values.is_empty() {
         return joined(last, ty, &told, schema);
     }
+    // A row of NULLs is there.
+    let is_there = |value: Expr| match ty {
+        PgType::Simple(Simple::Row(_)) => call("pg_key", vec![value]).is_not_null(),
+        _ => value.is_not_null(),
+    };
     let whens = values
         .into_iter()
-        .map(|value| (Box::new(value.clone().is_not_null()), Box::new(value)))
+        .map(|value| (Box::new(is_there(value.clone())), Box::new(value)))
         .collect();
     joined(Expr::Case(Case::new(None, whens, Some(Box::new(last)))), ty, &told, schema)
 }

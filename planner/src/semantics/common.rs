@@ -20,6 +20,7 @@ enum Category {
     User,
     Array,
     Enum,
+    Bits,
     Network,
     Pseudo,
     Unknown,
@@ -38,6 +39,8 @@ fn category(ty: PgType) -> Category {
             Kind::String => Category::String,
             Kind::Network => Category::Network,
             Kind::Time => Category::Time,
+            Kind::Bits => Category::Bits,
+            Kind::Own if own == Simple::Money => Category::Number,
             Kind::Own => Category::User,
         },
         PgType::Void => Category::Pseudo,
@@ -57,7 +60,7 @@ fn preferred(ty: PgType) -> bool {
             | PgType::Text
             | PgType::TimestampTz
             | PgType::Interval
-            | PgType::Simple(Simple::Inet)
+            | PgType::Simple(Simple::Inet | Simple::VarBit(_))
     )
 }
 

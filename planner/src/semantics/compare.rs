@@ -11,8 +11,8 @@ use super::function::{call, called};
 use super::{cast, resolve};
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::Datum;
+use crate::types::PgType;
 use crate::types::numeric::Numeric;
-use crate::types::{PgType, Simple};
 
 /// Whether an operator is `=`, `<>`, `<`, `<=`, `>` or `>=`.
 pub fn is_comparison(op: Operator) -> bool {
@@ -24,15 +24,7 @@ pub fn is_comparison(op: Operator) -> bool {
 pub fn needs_key(ty: PgType) -> bool {
     match ty {
         PgType::Array(element) => needs_key(element.ty()),
-        ty => matches!(
-            ty,
-            PgType::Numeric(None)
-                | PgType::Float4
-                | PgType::Float8
-                | PgType::Interval
-                | PgType::Jsonb
-                | PgType::Simple(Simple::Citext)
-        ),
+        ty => crate::keyenc::is_lossy(ty),
     }
 }
 

@@ -13,14 +13,14 @@ use super::coerce::{self, arg};
 use super::function::{call, called};
 use super::{aggregates, compare, resolve};
 use crate::error::{SqlError, SqlResult};
-use crate::types::{PgType, Simple};
+use crate::types::PgType;
 
 /// Whether the key of a type has another type than the value. (`char(n)` needs none: all values
 /// have the same length.)
 fn changes_type(ty: PgType) -> bool {
     let changes = matches!(ty, PgType::Numeric(None) | PgType::Interval | PgType::Char(None));
     changes
-        || matches!(ty, PgType::Jsonb | PgType::Simple(Simple::Citext))
+        || crate::keyenc::has_sort_bytes(ty)
         || (matches!(ty, PgType::Array(_)) && compare::needs_key(ty))
 }
 

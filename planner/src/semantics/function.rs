@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
     TypeSignature, Volatility,
 };
 
+use super::builtins::BUILTINS;
 use super::evaluator::{Arg, Call};
 use super::{ops, resolve, table};
 use crate::error::{SqlError, SqlResult};
@@ -147,7 +148,8 @@ impl ScalarUDFImpl for PgFunction {
         let field = resolved.ret.field(self.name, true);
         // Only a cast or a label tells the client of a modifier; all else is just of the type.
         let told = match self.name {
-            "pg_cast" | "pg_assign" | "pg_pad" => true,
+            "pg_cast" | "pg_assign" | "pg_pad" | "pg_field" | "pg_domain" => true,
+            _ if matches!(resolved.ret, PgType::Array(_)) => true,
             "pg_label" => !types.last().is_some_and(is_empty),
             _ => {
                 PgType::of_arrow(field.data_type()).map(|t| t.without_modifier())
@@ -193,9 +195,10 @@ fn reads_or_writes_text(name: &str) -> bool {
 }
 
 /// While it plans, DataFusion takes for text what begins with an untyped one, and small numbers for
-/// large ones, whose sums are `numeric`.
+/// large ones, whose sums are `numeric`. Of a `CASE` it knows only how Arrow holds it.
 fn is_a_guess(ty: PgType) -> bool {
     matches!(ty, PgType::Text | PgType::Int8 | PgType::Numeric(_))
+        || matches!(ty, PgType::Jsonb | PgType::Array(crate::types::Element::Text))
 }
 
 /// Whether a label takes labels off.
@@ -225,8 +228,10 @@ fn invoke(name: &'static str, call: &ScalarFunctionArgs) -> SqlResult<ColumnarVa
     }
     // NULL adds an element to an array, and nothing to it as an array.
     let lists = name == "pg_concat" && matches!(ret, PgType::Array(_));
-    let strict = table::is_strict(name) && !lists;
-    let eval = table::evaluator(name)?;
+    let (eval, strict) = match BUILTINS.find(name, &types) {
+        Some(own) => (own.eval, own.strict),
+        None => (table::evaluator(name)?, table::is_strict(name) && !lists),
+    };
     let mut builder = ColumnBuilder::new(ret, rows)?;
     let mut cells: Vec<Datum<'_>> = Vec::with_capacity(arrays.len());
     for row in 0..rows {

@@ -82,6 +82,9 @@ fn types_of_json(name: &str, args: &[Arg]) -> Option<Resolved> {
     let (fits, ret) = match name {
         JSON_OBJECT => (value.ty == Json, Json),
         JSONB_OBJECT => (value.ty == Json, Jsonb),
+        "row_to_json" if matches!(value.ty, PgType::Simple(crate::types::Simple::Row(_))) => {
+            return Some(Resolved { args: vec![value.ty], ret: Json });
+        }
         // CASE does not tell the two apart.
         "row_to_json" => (matches!(value.ty, Json | Jsonb), Json),
         _ => return None,
@@ -395,6 +398,15 @@ pub fn to_json(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
         let mut out = String::new();
         write_array(&array, 0, &mut 0, element, &mut out)?;
         return Ok(out);
+    }
+    if let Some(row) = crate::types::RowType::in_type(ty) {
+        let mut out = String::from("{");
+        for (field, (name, ty)) in row.unpack(value.bytes()?)?.iter().zip(&row.def().fields) {
+            out.extend((out.len() > 1).then_some(','));
+            write_string(name, &mut out);
+            out.extend([":", &to_json(field, ty.plain())?]);
+        }
+        return Ok(out + "}");
     }
     let text = cast::to_string(value, ty)?;
     let is_finite = |text: &str| !text.contains(['N', 'I']);

@@ -1,5 +1,7 @@
 //! `array_agg`, `json_agg` and `jsonb_agg`: all values of a group, NULL included.
 
+use std::collections::HashSet;
+
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::{Result as DfResult, ScalarValue};
 use datafusion::logical_expr::Accumulator;
@@ -7,11 +9,11 @@ use datafusion::logical_expr::Accumulator;
 use super::aggregates::sort_key;
 use super::cast::of_string;
 use super::json;
-use crate::error::{SqlError, SqlResult};
-use crate::keyenc::{Datum, owned};
+use crate::error::{SqlError, SqlResult, SqlState};
+use crate::keyenc::{Datum, encode_part, owned};
 use crate::row::{value_bytes, value_from};
-use crate::types::PgType;
 use crate::types::array::{PgArray, element_of};
+use crate::types::{PgType, Simple};
 
 /// Whether an aggregate is one of these.
 pub fn is_one(name: &str) -> bool {
@@ -30,12 +32,20 @@ pub struct Listed {
     /// Of each sort key: whether `DESC`, and whether NULLs come first.
     order: Vec<(bool, bool)>,
     items: Vec<Item>,
+    /// With `DISTINCT`: what they are compared by.
+    seen: HashSet<Vec<u8>>,
 }
 
 impl Listed {
     /// No value yet, of those of type `ty`.
     pub fn new(ty: PgType, ret: PgType, distinct: bool, order: Vec<(bool, bool)>) -> Self {
-        Self { ty, ret, distinct, order, items: Vec::new() }
+        Self { ty, ret, distinct, order, items: Vec::new(), seen: HashSet::new() }
+    }
+
+    fn is_new(&mut self, value: &Datum<'_>) -> SqlResult<bool> {
+        let mut key = Vec::new();
+        Ok(!self.distinct
+            || encode_part(value, self.ty, &mut key).map(|()| self.seen.insert(key))?)
     }
 
     fn update(&mut self, values: &[ArrayRef]) -> SqlResult<()> {
@@ -52,7 +62,7 @@ impl Listed {
                     Some(bytes)
                 }
             };
-            if self.distinct && self.items.iter().any(|(_, known)| *known == bytes) {
+            if !self.is_new(&value)? {
                 continue;
             }
             let key = match self.distinct && self.order.is_empty() {
@@ -76,14 +86,21 @@ impl Listed {
         };
         let values = self.items.iter().map(value).collect::<SqlResult<Vec<_>>>()?;
         if let Some(element) = element_of(self.ret) {
-            return PgArray::of(values).datum(element)?.to_scalar(self.ret);
+            let all = if element_of(self.ty).is_some() {
+                stacked(&values, element)?
+            } else {
+                PgArray::of(values)
+            };
+            return all.datum(element)?.to_scalar(self.ret);
         }
         let mut text = String::from("[");
         for (i, value) in values.iter().enumerate() {
             let value = json::to_json(value, self.ty)?;
             let line = value.strip_prefix(json::OWN_LINE);
             if i > 0 {
-                let own = line.is_some() || matches!(self.ty, PgType::Array(_));
+                let own = line.is_some()
+                    || value != "null"
+                        && matches!(self.ty, PgType::Array(_) | PgType::Simple(Simple::Row(_)));
                 text.push_str(if own { ", \n " } else { ", " });
             }
             text.push_str(line.unwrap_or(&value));
@@ -123,11 +140,36 @@ impl Accumulator for Listed {
             let items: Vec<Item> = serde_json::from_slice(&bytes)
                 .map_err(|error| SqlError::internal(format!("parts of a list: {error}")))?;
             for item in items {
-                if !(self.distinct && self.items.iter().any(|(_, known)| *known == item.1)) {
+                let value =
+                    item.1.as_ref().map_or(Ok(Datum::Null), |own| value_from(own, self.ty))?;
+                if self.is_new(&value)? {
                     self.items.push(item);
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Arrays of one shape as an array with one more dimension.
+fn stacked(arrays: &[Datum<'_>], element: PgType) -> SqlResult<PgArray> {
+    let refused = |state, which| Err(SqlError::new(state, format!("cannot accumulate {which}")));
+    let mut all = PgArray { dimensions: vec![(arrays.len() as i32, 1)], items: Vec::new() };
+    for array in arrays {
+        let Datum::Bytes(bytes) = array else {
+            return refused(SqlState::NULL_VALUE_NOT_ALLOWED, "null arrays");
+        };
+        let array = PgArray::from_bytes(bytes, element)?;
+        if all.items.is_empty() {
+            all.dimensions.extend(&array.dimensions);
+        }
+        if array.items.is_empty() || all.dimensions[1..] != array.dimensions {
+            return refused(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
+                "empty arrays, or of other dimensions",
+            );
+        }
+        all.items.extend(array.items);
+    }
+    Ok(all)
 }

@@ -15,6 +15,7 @@ pub mod aggregates;
 mod array_types;
 pub mod arrays;
 pub mod base64;
+mod builtins;
 pub mod bytes;
 pub mod cast;
 pub mod coerce;
@@ -25,6 +26,7 @@ pub mod distinct;
 mod enumerated;
 mod evaluator;
 pub mod fixed;
+mod folds;
 pub mod format;
 pub mod function;
 pub mod json;
@@ -39,12 +41,14 @@ mod ordered;
 pub mod patterns;
 pub mod plan;
 pub mod postgres;
+mod records;
 pub mod resolve;
 pub mod series;
 pub mod session;
 pub mod setops;
 pub mod statistics;
 pub mod strings;
+mod subscripts;
 pub mod sums;
 pub mod table;
 pub mod text_search;
@@ -157,6 +161,11 @@ fn function_of(op: &BinaryOperator) -> Option<&'static str> {
         BinaryOperator::QuestionAnd => "pg_json_has_all",
         BinaryOperator::PGOverlap => "pg_overlaps",
         BinaryOperator::AtAt => "pg_ts_match",
+        BinaryOperator::AtQuestion => "pg_path_exists",
+        BinaryOperator::AndLt => "pg_overleft",
+        BinaryOperator::AndGt => "pg_overright",
+        BinaryOperator::PGStartsWith => "starts_with",
+        BinaryOperator::Custom(symbol) if symbol == "-|-" => "pg_adjacent",
         BinaryOperator::LtDashGt => "pg_ts_phrase",
         BinaryOperator::Custom(symbol) if symbol == "<<=" => "pg_within",
         BinaryOperator::Custom(symbol) if symbol == ">>=" => "pg_around",

@@ -377,12 +377,7 @@ fn extreme(call: &Call<'_>, v: &[Datum<'_>], greatest: bool) -> SqlResult<Datum<
 /// Bytes that order as PostgreSQL orders the values of a type.
 pub fn order_bytes(value: &Datum<'_>, ty: PgType) -> SqlResult<Vec<u8>> {
     let mut key = Vec::new();
-    match value {
-        Datum::Interval(i) => {
-            keyenc::encode(&Datum::Decimal(i.order()), PgType::Numeric(Some((38, 0))), &mut key)?
-        }
-        value => keyenc::encode(value, ty, &mut key)?,
-    }
+    keyenc::encode_part(value, ty, &mut key)?;
     Ok(key)
 }
 

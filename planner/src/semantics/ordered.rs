@@ -47,6 +47,9 @@ pub fn evaluator(name: &str) -> Option<Evaluator> {
 
 fn values(call: &Call<'_>, v: &[Datum<'_>], at: usize) -> SqlResult<Vec<Datum<'static>>> {
     let own = element_of(call.types[at]).ok_or_else(|| SqlError::internal("an array expected"))?;
+    if super::arrays::array(&v[at], call.types[at])?.dimensions.len() > 1 {
+        return Err(SqlError::unsupported("an ordered set of arrays"));
+    }
     let mut values = elements(&v[at], own)?;
     values.retain(|value| !matches!(value, Datum::Null));
     Ok(values)

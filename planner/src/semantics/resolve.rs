@@ -4,12 +4,20 @@ use super::cast::allowed;
 use super::common::{Choice, choose, common_type};
 use super::evaluator::{Arg, Resolved};
 use super::table::{self, T};
-use super::{array_types, enumerated, json, json_edit, ordered};
+use super::{array_types, enumerated, json, json_edit, ordered, records, subscripts};
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::keyenc;
 use crate::types::{PgType, Simple};
 
 /// The types of a call of one of our functions, operators included.
 pub fn function(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
+    // Types with a record bring their own operators.
+    if args.iter().any(|arg| matches!(arg.ty, PgType::Simple(_)))
+        && let Choice::One(_) =
+            choose(args, !table::operator_symbol(name).is_empty(), table::overloads(name))
+    {
+        return overload(name, args);
+    }
     if let Some(resolved) = special(name, args)? {
         return Ok(resolved);
     }
@@ -132,9 +140,15 @@ pub fn nullif_type(a: &Arg, b: &Arg) -> SqlResult<PgType> {
 /// Functions of any types.
 fn by_rule(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     let all = |args: Vec<PgType>, ret| Ok(Some(Resolved { args, ret }));
-    for types in
-        [array_types::types, json::types, json_edit::types, ordered::types, enumerated::types]
-    {
+    for types in [
+        array_types::types,
+        json::types,
+        json_edit::types,
+        ordered::types,
+        enumerated::types,
+        records::types,
+        subscripts::types,
+    ] {
         if let Some(found) = types(name, args)? {
             return Ok(Some(found));
         }
@@ -182,7 +196,7 @@ fn by_rule(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         ("pg_key", [a]) => {
             let ret = match a.ty {
                 PgType::Numeric(_) | PgType::Jsonb | PgType::Array(_) => PgType::Bytea,
-                PgType::Simple(Simple::Citext) => PgType::Bytea,
+                PgType::Simple(own) if own.has_key() => PgType::Bytea,
                 PgType::Char(_) => PgType::Text,
                 PgType::Interval => PgType::Numeric(Some((38, 0))),
                 other => other,
@@ -299,7 +313,14 @@ fn arithmetic(name: &'static str, a: &Arg, b: &Arg) -> SqlResult<Resolved> {
         ("pg_sub", PgType::Jsonb, _) => {
             json::types(name, &[a.clone(), b.clone()])?.ok_or_else(fail)
         }
-        ("pg_sub", PgType::Time, PgType::Time) => to(Interval, Interval, Interval),
+        ("pg_sub", PgType::Time, PgType::Time | Unknown) | ("pg_sub", Unknown, PgType::Time) => {
+            to(PgType::Time, PgType::Time, Interval)
+        }
+        ("pg_add", PgType::Time, Unknown) => to(l, Interval, l),
+        ("pg_add", Unknown, PgType::Time) => to(Interval, r, r),
+        _ if super::postgres::has(op, &[a.clone(), b.clone()]) => {
+            Err(super::postgres::refusal(op, &[a.clone(), b.clone()]))
+        }
         _ => Err(fail()),
     }
 }
@@ -397,6 +418,9 @@ fn extract(name: &'static str, field: &Arg, value: &Arg) -> SqlResult<Resolved> 
         PgType::Unknown => return Err(not_unique(name, &[field.clone(), value.clone()])),
         t @ (PgType::Date | PgType::Timestamp | PgType::TimestampTz | PgType::Interval) => t,
         PgType::Time => PgType::Time,
+        PgType::Simple(Simple::TimeTz) => {
+            return Err(SqlError::unsupported(format_args!("{name} of timetz")));
+        }
         _ => return Err(undefined_function(name, &[field.clone(), value.clone()])),
     };
     if name == "date_part" {
@@ -414,13 +438,18 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
     };
     Ok(match (a.ty, b.ty) {
         (Unknown, Unknown) => Text,
-        (PgType::Json, _) | (_, PgType::Json) => {
+        (l, r)
+            if [l, r].iter().any(|ty| *ty != Unknown && !keyenc::can_be_key(*ty))
+                && l != PgType::Simple(Simple::RegConfig) =>
+        {
             return Err(undefined_operator(op, &[a.clone(), b.clone()]));
         }
         (Unknown, t) | (t, Unknown) if t != Void => match t {
             Varchar(_) => Text,
             PgType::Numeric(_) => PgType::Numeric(None),
             PgType::RegType | PgType::RegClass => Oid,
+            PgType::Simple(Simple::Cidr) => PgType::Simple(Simple::Inet),
+            PgType::Simple(_) | PgType::Array(_) => t.without_modifier(),
             t => t,
         },
         (l, r) if l.is_number() && r.is_number() => common_number(l, r),
@@ -446,6 +475,14 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
             return Err(undefined_operator(op, &[a.clone(), b.clone()]));
         }
         (l, r) if l == r && l != Void => l,
+        (PgType::Array(l), PgType::Array(r)) if same_type(l.ty(), r.ty()) => {
+            a.ty.without_modifier()
+        }
+        (PgType::Simple(_) | PgType::Time, PgType::Simple(_) | PgType::Time)
+            if let Ok(ty) = common_type(op, &[a.clone(), b.clone()]) =>
+        {
+            ty
+        }
         _ => return Err(undefined_operator(op, &[a.clone(), b.clone()])),
     })
 }
@@ -483,6 +520,7 @@ fn overload(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
         Choice::Several => return Err(not_unique(name, args)),
         Choice::None => {
             let sql_name = if op.is_empty() { table::sql_name(name) } else { op };
+            let sql_name = sql_name.trim_start_matches(super::builtins::ROWS_OF);
             if super::postgres::has(sql_name, args) {
                 return Err(super::postgres::refusal(sql_name, args));
             }

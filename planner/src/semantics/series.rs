@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     TableAlias, TableFactor,
 };
 
+use super::builtins::ROWS_OF;
 use super::coerce::{self, arg};
 use super::evaluator::Arg;
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -22,7 +23,8 @@ const MATCHES: &str = "regexp_matches";
 const SUBSCRIPTS: &str = "generate_subscripts";
 
 /// Functions that give rows.
-pub const NAMES: [&str; 12] = [
+pub const NAMES: [&str; 13] = [
+    "jsonb_path_query",
     NAME,
     SUBSCRIPTS,
     "regexp_split_to_table",
@@ -86,6 +88,13 @@ impl RelationPlanner for SeriesRelations {
         }
         for expr in &mut exprs {
             *expr = coerce::expression(std::mem::take(expr), &none)?.data;
+        }
+        let is_array = |expr| arg(expr, &none).is_ok_and(|arg| matches!(arg.ty, PgType::Array(_)));
+        if let Some(rows) = super::table::known(&format!("{ROWS_OF}{called}"))
+            && !exprs.iter().any(is_array)
+        {
+            let array = coerce::expression(super::raw_call(rows, exprs), &none)?.data;
+            (called, exprs) = ("unnest", vec![array]);
         }
         let column = match alias {
             Some(alias) => context.normalize_ident(alias.name.clone()),

@@ -82,6 +82,8 @@ pub const OF_RIGHTS: &[&str] = &[
     "has_database_privilege",
     "has_sequence_privilege",
     "has_type_privilege",
+    "has_column_privilege",
+    "has_any_column_privilege",
 ];
 
 /// Functions that tell of a relation.
@@ -117,6 +119,8 @@ pub const NAMES: &[&str] = &[
     "has_database_privilege",
     "has_sequence_privilege",
     "has_type_privilege",
+    "has_column_privilege",
+    "has_any_column_privilege",
     CANCEL,
     TERMINATE,
     OBJECT_OID,
@@ -195,7 +199,8 @@ pub fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (USER_BY_ID, 1) => vec![Oid],
         (NOTIFY, 2) => vec![Text, Text],
         (RESET_STATEMENTS | CLIENT_ENCODING, 0) => vec![],
-        (name, 2 | 3) if OF_RIGHTS.contains(&name) => {
+        ("has_column_privilege", 2) => return None,
+        (name, 2 | 3) | (name @ "has_column_privilege", 4) if OF_RIGHTS.contains(&name) => {
             let named = |arg: &Arg| match arg.ty {
                 ty if ty.is_oid() || ty.is_integer() => Oid,
                 _ => Text,
@@ -218,7 +223,13 @@ pub fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
             || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid()))
             || (*wanted == PgType::Float8 && arg.ty.is_number())
     };
-    let ret = match name {
+    args.iter().zip(&wanted).all(fits).then(|| Resolved { args: wanted, ret: result_type(name) })
+}
+
+fn result_type(name: &str) -> PgType {
+    use PgType::{Bool, Int8, Oid, Text};
+    let advisory = Function::named(name);
+    match name {
         _ if advisory.is_some_and(Function::answers) => Bool,
         _ if advisory.is_some() || name == NOTIFY || name == RESET_STATEMENTS => PgType::Void,
         TO_REGTYPE => PgType::by_name("regtype").unwrap_or(PgType::Oid),
@@ -229,8 +240,7 @@ pub fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         USER_BY_ID | CLIENT_ENCODING => PgType::Name,
         name if OF_RIGHTS.contains(&name) => Bool,
         _ => Text,
-    };
-    args.iter().zip(&wanted).all(fits).then_some(Resolved { args: wanted, ret })
+    }
 }
 
 /// What computes a function.

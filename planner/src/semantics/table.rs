@@ -4,10 +4,13 @@
 //! ([`EQUAL_AGGREGATES`], [`EQUAL_WINDOWS`], comparisons, `AND`, `OR`, `NOT`, `LIKE`, `CASE`) is
 //! refused: `0A000` if PostgreSQL has it ([`super::postgres`]), `42883` if it does not either.
 
+use std::sync::LazyLock;
+
+use super::builtins::BUILTINS;
 use super::evaluator::Evaluator;
 use super::{
     arrays, bytes, degrees, enumerated, format, json, json_edit, math, network, ops, ordered,
-    patterns, session, strings, text_search, time,
+    patterns, records, session, strings, subscripts, text_search, time,
 };
 use crate::error::{SqlError, SqlResult};
 use crate::types::{Element, PgType, Simple};
@@ -73,12 +76,15 @@ pub enum T {
     Tsq,
     /// `regconfig`
     Config,
+    /// Any other
+    Of(PgType),
 }
 
 impl T {
     /// The type without modifier.
     pub fn pg(self) -> PgType {
         match self {
+            T::Of(ty) => ty,
             T::Bool => PgType::Bool,
             T::I2 => PgType::Int2,
             T::I4 => PgType::Int4,
@@ -280,6 +286,19 @@ overloads! {
     "ts_rank_cd"(Reals, Tsv, Tsq) -> F4; "ts_rank_cd"(Reals, Tsv, Tsq, I4) -> F4;
 }
 
+/// Those of [`BUILTINS`].
+static DEFINED: LazyLock<Vec<Overload>> = LazyLock::new(|| {
+    let args = |types: &[PgType]| types.iter().copied().map(T::Of).collect::<Vec<_>>().leak();
+    BUILTINS
+        .all()
+        .map(|(name, own)| Overload { name, args: args(&own.args), ret: T::Of(own.ret) })
+        .collect()
+});
+
+fn all_overloads() -> impl Iterator<Item = &'static Overload> {
+    OVERLOADS.iter().chain(DEFINED.iter())
+}
+
 /// Operators and functions whose types follow a rule, see [`super::resolve`].
 const BY_RULE: &[&str] = &[
     "pg_cast",
@@ -372,8 +391,6 @@ pub const OUTSIDE: &[&str] = &[
     "pg_encoding_to_char",
     "pg_relation_is_publishable",
     "pg_function_is_visible",
-    "has_column_privilege",
-    "has_any_column_privilege",
     "pg_collation_is_visible",
     "pg_opclass_is_visible",
     "pg_table_size",
@@ -410,7 +427,7 @@ pub fn is_outside(name: &str) -> bool {
 
 /// Names of all functions of ours.
 pub fn names() -> Vec<&'static str> {
-    let mut names: Vec<_> = OVERLOADS.iter().map(|o| o.name).chain(by_rule()).collect();
+    let mut names: Vec<_> = all_overloads().map(|o| o.name).chain(by_rule()).collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -418,13 +435,14 @@ pub fn names() -> Vec<&'static str> {
 
 /// Our own name of a function, if it is one of ours.
 pub fn known(name: &str) -> Option<&'static str> {
-    OVERLOADS.iter().map(|o| o.name).chain(by_rule()).find(|known| *known == name)
+    all_overloads().map(|o| o.name).chain(by_rule()).find(|known| *known == name)
 }
 
 fn by_rule() -> impl Iterator<Item = &'static str> {
     {
         let more = arrays::NAMES.iter().chain(json::NAMES).chain(json_edit::NAMES);
         let more = more.chain(ordered::NAMES).chain(enumerated::NAMES);
+        let more = more.chain(records::NAMES).chain(subscripts::NAMES);
         BY_RULE.iter().chain(CASTS).chain(session::NAMES).chain(more).copied()
     }
 }
@@ -443,7 +461,7 @@ pub fn sql_name(name: &str) -> &str {
 /// The ways to call a function.
 pub fn overloads(name: &str) -> impl Iterator<Item = &'static Overload> + use<'_> {
     let name = sql_name(name);
-    OVERLOADS.iter().filter(move |o| o.name == name)
+    all_overloads().filter(move |o| o.name == name)
 }
 
 /// The operator a function stands for, as messages name it; empty for functions.
@@ -486,6 +504,10 @@ pub fn operator_symbol(name: &str) -> &'static str {
         "pg_around" => ">>=",
         "pg_ts_match" => "@@",
         "pg_ts_not" => "!!",
+        "pg_path_exists" => "@?",
+        "pg_overleft" => "&<",
+        "pg_overright" => "&>",
+        "pg_adjacent" => "-|-",
         "pg_ts_phrase" => "<->",
         _ => "",
     }
@@ -494,6 +516,7 @@ pub fn operator_symbol(name: &str) -> &'static str {
 /// Whether each call gives another value.
 pub fn is_volatile(name: &str) -> bool {
     matches!(name, "random" | "gen_random_uuid" | "uuid_generate_v4")
+        || matches!(name, "uuidv4" | "pg_uuid_at" | "gen_random_bytes" | "gen_salt")
         || session::NAMES.contains(&name)
 }
 
@@ -502,7 +525,8 @@ pub fn is_strict(name: &str) -> bool {
     if arrays::NOT_STRICT.contains(&name) || json::NOT_STRICT.contains(&name) {
         return false;
     }
-    if enumerated::NAMES.contains(&name) {
+    if [enumerated::NAMES, records::NAMES, subscripts::NAMES].iter().any(|own| own.contains(&name))
+    {
         return false;
     }
     !matches!(
@@ -541,5 +565,7 @@ pub fn evaluator(name: &str) -> SqlResult<Evaluator> {
         .or_else(|| ordered::evaluator(name))
         .or_else(|| enumerated::evaluator(name))
         .or_else(|| degrees::evaluator(name))
+        .or_else(|| records::evaluator(name))
+        .or_else(|| subscripts::evaluator(name))
         .ok_or_else(|| SqlError::internal(format!("{name} has no evaluator")))
 }

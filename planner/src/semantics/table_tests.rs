@@ -59,6 +59,7 @@ fn samples(ty: T) -> &'static [&'static str] {
         T::Tsv => &["'a:1A fat:2B,4 cat:5D b'::tsvector", "''::tsvector"],
         T::Tsq => &["'fat & cat'::tsquery", "'fat <-> (cat | a:*A)'::tsquery", "'!b'::tsquery"],
         T::Config => &["'english'::regconfig", "'simple'::regconfig"],
+        T::Of(_) => &[],
     }
 }
 

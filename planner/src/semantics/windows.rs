@@ -228,7 +228,8 @@ fn range_frame(frame: WindowFrame, by: PgType, key: &DataType) -> SqlResult<Wind
     };
     if free(&frame.start_bound) && free(&frame.end_bound) {
         // Without an offset the ends are ends of groups of equal rows, whatever their type.
-        let known = key.is_numeric() || key.is_string() || key.is_temporal() || key.is_null();
+        let dated = key.is_temporal() && !matches!(key, DataType::Time64(_));
+        let known = key.is_numeric() || key.is_string() || dated || key.is_null();
         return Ok(match known || *key == DataType::Boolean {
             true => frame,
             false => WindowFrame::new_bounds(

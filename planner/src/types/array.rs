@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use datafusion::common::ScalarValue;
 
 use super::element::Element;
-use super::{PgType, Simple, binary, text};
+use super::{PgType, binary, text};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
 use crate::row::{value_bytes, value_from};
@@ -34,15 +34,7 @@ fn corrupt() -> SqlError {
 
 /// Whether key columns do not tell everything of such elements, or cannot be made of them.
 fn is_kept_twice(element: PgType) -> bool {
-    !keyenc::can_be_key(element)
-        || matches!(
-            element,
-            PgType::Numeric(None)
-                | PgType::Float4
-                | PgType::Float8
-                | PgType::Char(None)
-                | PgType::Simple(Simple::Citext)
-        )
+    !keyenc::can_be_key(element) || keyenc::is_lossy(element) || element == PgType::Char(None)
 }
 
 impl PgArray {
@@ -57,19 +49,7 @@ impl PgArray {
     pub fn key(&self, element: PgType) -> SqlResult<Vec<u8>> {
         let mut out = Vec::new();
         for item in &self.items {
-            if keyenc::can_be_key(element) || matches!(item, Datum::Null) {
-                keyenc::encode(item, element, &mut out)?;
-                continue;
-            }
-            let mut bytes = Vec::new();
-            match (item, element) {
-                (Datum::Interval(value), _) => {
-                    bytes.extend_from_slice(&(value.order() as u128 ^ 1 << 127).to_be_bytes());
-                }
-                (Datum::Bytes(value), PgType::Jsonb) => bytes = super::json::key(value)?,
-                (item, _) => value_bytes(item, element, &mut bytes)?,
-            }
-            keyenc::encode(&Datum::Bytes(Cow::Owned(bytes)), PgType::Bytea, &mut out)?;
+            keyenc::encode_part(item, element, &mut out)?;
         }
         out.extend_from_slice(&[END, self.dimensions.len() as u8]);
         for (length, lower) in &self.dimensions {

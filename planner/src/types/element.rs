@@ -112,6 +112,7 @@ impl Element {
             Self::Numeric(_) => Self::Numeric(None),
             Self::Varchar(_) => Self::Varchar(None),
             Self::Char(_) => Self::Char(None),
+            Self::Simple(own) => Self::Simple(own.with_length(None)),
             Self::Rounded(moment, _) => Self::of(moment.ty()).unwrap_or(self),
             other => other,
         }

@@ -1,10 +1,7 @@
 //! JSON: reading, and the forms that `jsonb` has: its text, and bytes that order as its values do.
 
-use std::borrow::Cow;
-
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::keyenc::{self, Datum};
-use crate::types::PgType;
+
 use crate::types::numeric::Numeric;
 
 /// Arrays and objects within one another.
@@ -364,17 +361,17 @@ impl Json {
     }
 
     /// Appends bytes that order as PostgreSQL orders `jsonb`.
-    fn write_key(&self, outermost: bool, out: &mut Vec<u8>) -> SqlResult<()> {
+    fn write_key(&self, outermost: bool, out: &mut Vec<u8>) {
         let bytes = |text: &str, out: &mut Vec<u8>| {
-            let value = Datum::Bytes(Cow::Borrowed(text.as_bytes()));
-            keyenc::encode(&value, PgType::Text, out)
+            // No text of `jsonb` has a zero byte.
+            out.extend(text.bytes().chain([0]));
         };
         match self {
             Self::Array(items) if items.is_empty() && outermost => out.push(1),
             Self::Null => out.push(2),
             Self::String(value) => {
                 out.push(3);
-                bytes(value, out)?;
+                bytes(value, out);
             }
             Self::Number(value) => {
                 out.push(4);
@@ -384,25 +381,24 @@ impl Json {
             Self::Array(items) => {
                 out.push(6);
                 out.extend_from_slice(&(items.len() as u32).to_be_bytes());
-                items.iter().try_for_each(|item| item.value.write_key(false, out))?;
+                items.iter().for_each(|item| item.value.write_key(false, out));
             }
             Self::Object(pairs) => {
                 out.push(7);
                 out.extend_from_slice(&(pairs.len() as u32).to_be_bytes());
                 for (key, node) in pairs {
-                    bytes(key, out)?;
-                    node.value.write_key(false, out)?;
+                    bytes(key, out);
+                    node.value.write_key(false, out);
                 }
             }
         }
-        Ok(())
     }
 }
 
 /// What a `jsonb` text is compared by.
 pub fn key(text: &[u8]) -> SqlResult<Vec<u8>> {
     let mut out = Vec::new();
-    parse(string(text)?)?.value.write_key(true, &mut out)?;
+    parse(string(text)?)?.value.write_key(true, &mut out);
     Ok(out)
 }
 

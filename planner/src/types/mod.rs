@@ -35,6 +35,7 @@ pub mod digits;
 pub mod element;
 pub mod enums;
 mod fields;
+pub mod hash;
 pub mod intervals;
 pub mod json;
 pub mod letters;
@@ -59,6 +60,7 @@ pub use cell::{Format, encode_cell, parse_value};
 pub use element::Element;
 pub use enums::EnumType;
 pub use simple::Simple;
+pub use simple::composite::RowType;
 pub use style::Style;
 pub use zone::Zone;
 
@@ -276,7 +278,10 @@ impl PgType {
         let known = NAMES.iter().map(|(_, ty)| *ty).find(|ty| ty.oid() == oid);
         let simple = || simple::RECORDS.iter().find(|record| record.oids.0 == oid);
         let simple = || simple().map(|record| PgType::Simple(record.ty));
-        known.or_else(simple).or_else(array).or_else(|| EnumType::by_oid(oid))
+        known
+            .or_else(simple)
+            .or_else(array)
+            .or_else(|| EnumType::by_oid(oid).or(RowType::by_oid(oid)))
     }
 
     /// The type of a name in lower case, without modifier (`char` is `char(1)`).
@@ -298,6 +303,7 @@ impl PgType {
         let packed = match self {
             PgType::Numeric(Some((p, s))) => ((u32::from(*p)) << 16 | u32::from(*s as u8)) + 4,
             PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => n + 4,
+            PgType::Simple(own) if let Some(n) = own.length() => n,
             PgType::Array(element) => return element.ty().typmod(),
             PgType::Rounded(moment, digits) => return moment.typmod(*digits),
             _ => return -1,
@@ -490,7 +496,8 @@ impl PgType {
     pub fn tag(&self) -> String {
         match self {
             PgType::Enum(own) => own.tag(),
-            PgType::Array(Element::Enum(own)) => format!("{}[]", own.tag()),
+            PgType::Simple(Simple::Row(own)) => own.tag(),
+            PgType::Array(own) if !own.is_vector() => format!("{}[]", own.ty().tag()),
             other => other.to_string(),
         }
     }
@@ -499,6 +506,9 @@ impl PgType {
     pub fn parse_display(text: &str) -> Option<PgType> {
         if let Some(own) = EnumType::tagged(text) {
             return Some(PgType::Enum(own));
+        }
+        if let Some(own) = RowType::tagged(text) {
+            return Some(own.ty());
         }
         if let Some(element) = text.strip_suffix("[]") {
             return Element::of(Self::parse_display(element)?).map(PgType::Array);
@@ -540,6 +550,12 @@ impl PgType {
                 } else {
                     PgType::Varchar(Some(n))
                 }
+            }
+            (PgType::Simple(own @ (Simple::Bit(_) | Simple::VarBit(_))), [n]) => {
+                let (name, most) = (ty.typname(), simple::bits::BITS_MAX);
+                let n = u32::try_from(*n).ok().filter(|n| (1..=most).contains(n));
+                let wrong = || invalid(format!("length for type {name} must be from 1 to {most}"));
+                PgType::Simple(own.with_length(Some(n.ok_or_else(wrong)?)))
             }
             (ty, [digits]) if let Some(moment) = Moment::of(ty) => {
                 let many = |_| {
@@ -610,7 +626,12 @@ impl PgType {
     #[must_use]
     pub fn with_digits(&self, typmod: i64) -> PgType {
         let digits = u8::try_from(typmod & 0xFFFF).ok().filter(|_| typmod >= 0);
-        let rounded = |ty: PgType| Some(PgType::Rounded(Moment::of(ty)?, digits?));
+        let rounded = |ty: PgType| match (ty, Moment::of(ty)) {
+            (PgType::Simple(own), None) => {
+                Some(PgType::Simple(own.with_length(typmod.try_into().ok())))
+            }
+            (_, moment) => Some(PgType::Rounded(moment?, digits?)),
+        };
         let found = match self {
             PgType::Array(element) => {
                 rounded(element.ty()).and_then(Element::of).map(PgType::Array)
@@ -637,16 +658,27 @@ impl PgType {
             PgType::Varchar(_) => PgType::Varchar(None),
             PgType::Char(_) => PgType::Char(None),
             PgType::Array(element) => PgType::Array(element.without_modifier()),
+            PgType::Simple(own) => PgType::Simple(own.with_length(None)),
             other => other.plain(),
         }
     }
 }
 
 /// As `format_type` writes it: `numeric(12,2)`, `character varying(16)`, ….
+impl PgType {
+    /// Whether it is an enumerated or a composite type.
+    pub fn is_of_a_user(&self) -> bool {
+        matches!(self, PgType::Enum(_) | PgType::Simple(Simple::Row(_)))
+    }
+}
+
 impl fmt::Display for PgType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             PgType::Char(None) => f.write_str("bpchar"),
+            PgType::Simple(own) if let Some(n) = own.length() => {
+                write!(f, "{}({n})", self.sql_name())
+            }
             PgType::Numeric(Some((p, s))) => write!(f, "numeric({p},{s})"),
             PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => {
                 write!(f, "{}({n})", self.sql_name())

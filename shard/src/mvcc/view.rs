@@ -140,6 +140,10 @@ impl StateView for EngineView<'_> {
         self.decoded(Cf::Latest, key, |bytes| Version::decode(bytes).map_err(damaged("latest")))
     }
 
+    fn had_version_at(&self, key: &[u8], ts: Timestamp) -> Result<bool, ViewError> {
+        Ok(first_interval_after(self.snapshot, key, ts)?.is_some_and(|found| found.start <= ts))
+    }
+
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
         Ok(last_interval(self.snapshot, key)?.map(|interval| interval.end))
     }

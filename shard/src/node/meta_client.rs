@@ -296,6 +296,7 @@ impl Node {
             | Ask::Barrier(_)
             | Ask::Ping(_)
             | Ask::KeepLocks(_)
+            | Ask::Jobs(_)
             | Ask::ListLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
         }

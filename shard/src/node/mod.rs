@@ -188,6 +188,12 @@ pub trait GatewayHook: Send + Sync {
         Vec::new()
     }
 
+    /// The jobs of this node's gateway, after one of them was told what the request says.
+    fn jobs(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
+        let _ = request;
+        Vec::new()
+    }
+
     /// The oldest moment that a running transaction of this node's gateway reads.
     fn oldest_read(&self) -> Option<Timestamp> {
         None

@@ -42,8 +42,8 @@ pub(crate) struct Moves {
     merging: BTreeMap<RangeId, pb::RangeMove>,
     merged_until: BTreeMap<RangeId, Duration>,
     past: VecDeque<pb::RangeMove>,
-    /// Until nothing is left to be moved.
-    exactly: bool,
+    /// The keys that `REBALANCE` was said for, until nothing is left to be moved.
+    rebalancing: Option<KeySpan>,
 }
 
 impl Moves {
@@ -131,10 +131,7 @@ impl Node {
         self.moves.lock().since.get_or_insert(self.ranges.clock.monotonic());
         self.remove_who_left().await;
         let node = self.clone();
-        let decided = runtime::blocking(self.config.workers_as_tasks, move || {
-            let view = node.view()?;
-            Ok::<_, pb::RangeError>(placement::decide(&view))
-        });
+        let decided = runtime::blocking(self.config.workers_as_tasks, move || node.decide());
         let decided = match decided.await {
             Some(Ok(decided)) => decided,
             Some(Err(why)) => return tracing::debug!(why = why.message, "nothing is placed"),
@@ -142,7 +139,9 @@ impl Node {
         };
         if decided.is_empty() {
             let mut moves = self.moves.lock();
-            moves.exactly &= !moves.running.is_empty();
+            if moves.running.is_empty() {
+                moves.rebalancing = None;
+            }
         }
         for moved in decided {
             let mut now = told(&moved, State::Running);
@@ -209,6 +208,20 @@ impl Node {
         adopted.map_err(|error| error.message)
     }
 
+    /// What is to be begun now.
+    fn decide(&self) -> Result<Vec<Move>, pb::RangeError> {
+        let view = self.view()?;
+        let keys = self.moves.lock().rebalancing.clone();
+        let Some(keys) = keys.filter(|keys| !keys.end.is_empty()) else {
+            return Ok(placement::decide(&view));
+        };
+        let snapshot = self.ranges.engine.snapshot();
+        let routes = meta::routes(&*snapshot, &keys.start, &keys.end, usize::MAX);
+        let ranges = routes.map_err(errors::unavailable)?.into_iter();
+        let ranges = ranges.filter_map(|route| Some(RangeId(route.descriptor?.range_id)));
+        Ok(placement::spread(&view, &ranges.collect()))
+    }
+
     /// The cluster as it is known here.
     fn view(&self) -> Result<View, pb::RangeError> {
         let nodes = self.stored_nodes()?;
@@ -254,7 +267,7 @@ impl Node {
             ranges,
             running,
             per_node: MOVES_PER_NODE,
-            exactly: self.moves.lock().exactly,
+            exactly: self.moves.lock().rebalancing.is_some(),
             paused: self.settings()?.moves_paused,
         })
     }
@@ -421,11 +434,15 @@ impl Node {
             meta.replicate_own(command, Instant::now() + STEP_TIMEOUT).await?;
         }
         if request.rebalance && !moves_paused {
-            self.moves.lock().exactly = true;
+            let keys = KeySpan::new(request.start.clone(), request.end.clone());
+            self.moves.lock().rebalancing = Some(keys);
+        }
+        if request.cancel {
+            self.moves.lock().rebalancing = None;
         }
         let mut found = Vec::new();
         if request.planned {
-            let decided = placement::decide(&self.view()?);
+            let decided = self.decide()?;
             found.extend(decided.iter().map(|moved| told(moved, State::Planned)));
         }
         let moves = self.moves.lock();
@@ -433,7 +450,8 @@ impl Node {
         found.extend(moves.merging.values().cloned());
         found.extend(moves.past.iter().cloned());
         found.truncate(MOVES_TOLD);
-        Ok(Answer::Moves(pb::MovesResponse { moves: found, paused: moves_paused }))
+        let rebalancing = moves.rebalancing.is_some();
+        Ok(Answer::Moves(pb::MovesResponse { moves: found, paused: moves_paused, rebalancing }))
     }
 }
 

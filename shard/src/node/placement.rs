@@ -161,6 +161,19 @@ pub fn decide(view: &View) -> Vec<Move> {
     plan.moves
 }
 
+/// What is to be begun now so that these ranges are spread evenly, whatever else the nodes have.
+/// Repairs of any range come first.
+pub fn spread(view: &View, ranges: &BTreeSet<RangeId>) -> Vec<Move> {
+    let mut plan = Plan::new(view);
+    view.ranges.iter().for_each(|range| plan.repair(range));
+    if !plan.moves.is_empty() {
+        return plan.moves;
+    }
+    let mut part = View { exactly: true, ..view.clone() };
+    part.ranges.retain(|range| ranges.contains(&range.range));
+    decide(&part)
+}
+
 /// All moves that empty a node, one round after the other.
 pub fn emptying(view: &View, node: NodeId) -> Vec<Move> {
     let here = |range: &&RangeView| range.replicas.iter().any(|(at, _)| *at == node);

@@ -172,6 +172,10 @@ impl Node {
             }
             Some(Ask::Status(request)) => Ok(Answer::Status(self.status(request.ranges).await)),
             Some(Ask::Barrier(request)) => Ok(Answer::Barrier(self.barrier(&request).await)),
+            Some(Ask::Jobs(request)) => {
+                let jobs = self.gateway.get().map(|gateway| gateway.jobs(&request));
+                Ok(Answer::Jobs(pb::JobsResponse { jobs: jobs.unwrap_or_default() }))
+            }
             Some(Ask::KeepLocks(request)) => Ok(self.keep_locks(&request)),
             Some(Ask::ListLocks(request)) => Ok(self.list_locks(request)),
             Some(Ask::WriteFormat(request)) => {

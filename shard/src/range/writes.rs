@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::errors::{self, Outcome};
-use super::replica::{Core, Replica, floors_of, span_of};
+use super::replica::{Core, Replica, floors_of, format_of, span_of};
 use super::requests::Attempt;
 use crate::mvcc::EngineView;
 
@@ -42,6 +42,9 @@ type Admit<'a> = dyn Fn(
     + Send
     + Sync
     + 'a;
+
+/// The first format whose checks may ask for a key's presence alone.
+const PRESENCE_FORMAT: u32 = 12;
 
 impl Replica {
     pub(crate) async fn prepare(
@@ -69,9 +72,13 @@ impl Replica {
     pub(crate) async fn commit(
         self: &Arc<Self>,
         epoch: Option<pb::Epoch>,
-        request: pb::CommitRequest,
+        mut request: pb::CommitRequest,
         deadline: Instant,
     ) -> Outcome {
+        if !request.checks.is_empty() && format_of(&self.core.lock().state) < PRESENCE_FORMAT {
+            // Replicas of an older release would decide otherwise (rule N3).
+            request.checks.iter_mut().for_each(|check| check.present = false);
+        }
         self.check_disk(&request.writes)?;
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
         keys.extend(request.txn.as_ref().map(|txn| &txn.anchor));

@@ -3,6 +3,7 @@
 use crate::binary::{self, oid};
 use crate::wire::Reply;
 
+use super::more_types::FIRST_OWN_OID;
 use super::types::Type;
 
 /// SQLSTATE that stands for a connection that broke.
@@ -46,7 +47,10 @@ impl Answer {
             .columns
             .into_iter()
             .flatten()
-            .map(|column| Column { name: column.name, oid: column.oid })
+            .map(|column| Column {
+                name: column.name,
+                oid: if column.oid < FIRST_OWN_OID { column.oid } else { 0 },
+            })
             .collect();
         let text = |index: usize, bytes: &[u8]| {
             let oid = columns.get(index).map_or(0, |column| column.oid);
@@ -54,7 +58,7 @@ impl Answer {
                 return String::from_utf8_lossy(bytes).into_owned();
             }
             match oid {
-                oid::NAME => String::from_utf8_lossy(bytes).into_owned(),
+                oid::NAME | 0 => String::from_utf8_lossy(bytes).into_owned(),
                 _ => binary::to_text(oid, bytes).unwrap_or_else(|_| format!("{bytes:02x?}")),
             }
         };
@@ -135,7 +139,10 @@ impl Answer {
             self.columns.get(at).is_some_and(|c| matches!(c.oid, oid::FLOAT4 | oid::FLOAT8))
         };
         let rounded = |at: usize, text: &String| match text.parse::<f64>() {
-            Ok(value) if is_float(at) => format!("{value:.14e}"),
+            // The table after a change comes without its columns.
+            Ok(value) if is_float(at) || (self.columns.is_empty() && text.contains('.')) => {
+                format!("{value:.14e}")
+            }
             _ => text.clone(),
         };
         let row = |row: &Vec<Option<String>>| {
@@ -165,6 +172,8 @@ fn plain_value(oid: u32, text: &str) -> String {
             text.trim_end_matches('0').trim_end_matches('.').to_owned()
         }
         oid::FLOAT4 | oid::FLOAT8 if text == "-0" => "0".into(),
+        // `citext`
+        0 => text.to_lowercase(),
         oid::BPCHAR => text.trim_end_matches(' ').to_owned(),
         oid::INTERVAL => interval_micros(text).map_or(text.to_owned(), |micros| micros.to_string()),
         _ => text.to_owned(),
@@ -216,7 +225,7 @@ pub fn shortened(text: &str) -> String {
 
 /// The name of a type, or its number.
 pub fn type_name(oid: u32) -> String {
-    let known = Type::ALL.into_iter().find(|ty| ty.oid() == oid);
+    let known = Type::all().find(|ty| ty.oid() == oid);
     known.map_or_else(|| oid.to_string(), |ty| ty.sql().replace("(5)", ""))
 }
 

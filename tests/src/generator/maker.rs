@@ -7,7 +7,7 @@ use rand::{Rng, SeedableRng};
 use super::query::ALIASES;
 use super::schema::Table;
 use super::templates::{
-    AGGREGATES, COMPARISONS, EXTREMES, FIELDS, FUNCTIONS, OF_ANY_TYPE, WINDOWS, pool,
+    AGGREGATES, COMPARISONS, EXTREMES, FIELDS, FUNCTIONS, OF_ANY_TYPE, WINDOWS, functions_of, pool,
 };
 use super::tree::{Node, Role};
 use super::types::{Spelling, Type, Value};
@@ -152,7 +152,7 @@ impl<'a> Maker<'a> {
             self.subqueries -= 1;
             return self.subquery_value(ty, scope, depth - 1);
         }
-        let drawn = Drawn { t: ty, u: self.pick(&Type::ALL) };
+        let drawn = Drawn { t: ty, u: Type::draw(&mut self.rng) };
         if ty == Type::Bool && self.chance(50) {
             let template = self.pick(COMPARISONS);
             let drawn = Drawn { t: self.comparable(scope), u: drawn.u };
@@ -162,11 +162,9 @@ impl<'a> Maker<'a> {
             let template = self.pick(OF_ANY_TYPE);
             return self.fill(template, ty, &drawn, scope, depth - 1);
         }
-        let fitting: Vec<&str> =
-            FUNCTIONS.iter().filter(|(result, _)| *result == ty).map(|(_, text)| *text).collect();
-        match fitting.choose(&mut self.rng) {
+        match functions_of(ty).choose(&mut self.rng) {
             Some(&template) => {
-                let drawn = Drawn { t: self.pick(&Type::ALL), u: drawn.u };
+                let drawn = Drawn { t: Type::draw(&mut self.rng), u: drawn.u };
                 self.fill(template, ty, &drawn, scope, depth - 1)
             }
             None => self.leaf(ty, scope),
@@ -176,7 +174,7 @@ impl<'a> Maker<'a> {
     /// One call of one function on values: what it gives, and with which error, is compared
     /// exactly.
     pub fn probe(&mut self, scope: &Scope) -> Node {
-        let drawn = Drawn { t: self.pick(&Type::ALL), u: self.pick(&Type::ALL) };
+        let drawn = Drawn { t: Type::draw(&mut self.rng), u: Type::draw(&mut self.rng) };
         match self.rng.random_range(0..10) {
             0 => {
                 let template = self.pick(OF_ANY_TYPE);
@@ -185,6 +183,9 @@ impl<'a> Maker<'a> {
             1 | 2 => {
                 let template = self.pick(COMPARISONS);
                 self.fill(template, Type::Bool, &drawn, scope, 0)
+            }
+            3 | 4 if let Some(template) = functions_of(drawn.u).choose(&mut self.rng) => {
+                self.fill(template, drawn.u, &drawn, scope, 0)
             }
             _ => {
                 let (ty, template) = self.pick(FUNCTIONS);
@@ -197,7 +198,7 @@ impl<'a> Maker<'a> {
     fn comparable(&mut self, scope: &Scope) -> Type {
         match scope.fields.choose(&mut self.rng) {
             Some(field) => field.ty,
-            None => self.pick(&Type::ALL),
+            None => Type::draw(&mut self.rng),
         }
     }
 

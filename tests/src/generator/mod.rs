@@ -18,6 +18,7 @@
 pub mod answer;
 pub mod example;
 pub mod maker;
+pub mod more_types;
 pub mod options;
 pub mod pair;
 pub mod query;

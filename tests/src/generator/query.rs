@@ -218,7 +218,7 @@ impl Maker<'_> {
                 None => {
                     let ty = match scope.fields.choose(&mut self.rng) {
                         Some(field) if self.rng.random_bool(0.6) => field.ty,
-                        _ => self.pick(&Type::ALL),
+                        _ => Type::draw(&mut self.rng),
                     };
                     (self.expression(ty, scope, depth), ty)
                 }
@@ -352,7 +352,7 @@ impl Maker<'_> {
             let node = format!("generate_series(1, 3) AS {alias}(a)").into();
             return (node, scope_of(&alias, &[("a".into(), Type::Int4)]));
         }
-        let types = [self.pick(&Type::ALL), self.pick(&Type::ALL)];
+        let types = [Type::draw(&mut self.rng), Type::draw(&mut self.rng)];
         let rows: Vec<Node> = (0..3)
             .map(|_| {
                 let values: Vec<Node> = types.iter().map(|ty| self.value(*ty)).collect();
@@ -420,7 +420,7 @@ impl Maker<'_> {
             .fields
             .iter()
             .flat_map(|l| right.fields.iter().map(move |r| (l, r)))
-            .filter(|(l, r)| l.ty.family().contains(&r.ty))
+            .filter(|(l, r)| l.ty == r.ty || l.ty.family().contains(&r.ty))
             .collect();
         let is_wild = self.chance(12);
         let Some((l, r)) = pairs.choose(&mut self.rng).filter(|_| !is_wild) else {

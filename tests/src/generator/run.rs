@@ -74,6 +74,13 @@ impl Shared {
 
 /// Compares the servers; an error means that one of them cannot be reached.
 pub async fn run(setup: Setup) -> io::Result<Report> {
+    for url in [&setup.theirs, &setup.ours] {
+        let mut session = super::session::Session::new(url, Arc::default());
+        for sql in super::more_types::SET_UP {
+            // They may be there from an earlier run.
+            session.run(sql).await?;
+        }
+    }
     let binaries = Arc::new(binaries(&setup.theirs).await?);
     let shared = Shared {
         began: Instant::now(),

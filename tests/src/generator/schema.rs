@@ -7,6 +7,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
+use super::more_types::RECORDS;
 use super::tree::Node;
 use super::types::{Type, quoted};
 
@@ -87,6 +88,10 @@ fn table(name: &'static str, wild: bool, rng: &mut StdRng) -> Table {
             Column { name, ty, declared: ty.declared(rng), is_required: rng.random_bool(0.25) }
         })
         .collect();
+    for own in RECORDS.choose_multiple(rng, 2) {
+        let ty = Type::More(own);
+        columns.push(Column { name: own.slot, ty, declared: own.sql, is_required: false });
+    }
     let mut key = vec![columns.iter().position(|c| c.name == "a").expect("it was pushed")];
     if rng.random_bool(0.25) {
         key = vec![rng.random_range(0..columns.len())];

@@ -208,7 +208,7 @@ pub async fn binaries(url: &Url) -> io::Result<Binaries> {
     let mut client = WireClient::connect(url).await?;
     let session = Session::new(url, std::sync::Arc::default());
     let mut known = HashMap::new();
-    for ty in Type::ALL {
+    for ty in Type::all() {
         let texts = ty.values();
         let values = texts.iter().map(|text| format!("'{text}'::{}", ty.sql()));
         if matches!(ty, Type::Text | Type::Varchar | Type::Char) {

@@ -7,7 +7,14 @@
 //! names it in reports.
 
 use super::types::Type::{self, *};
-use super::values;
+use super::{more_types, values};
+
+/// The templates that give a type.
+pub fn functions_of(ty: Type) -> Vec<&'static str> {
+    let common = FUNCTIONS.iter().filter(|(own, _)| *own == ty).map(|(_, template)| template);
+    let more = more_types::FUNCTIONS.iter().filter(|(slot, _)| *slot == ty.slot());
+    common.chain(more.flat_map(|(_, templates)| *templates)).copied().collect()
+}
 
 /// Functions and operators by the type of their result.
 pub const FUNCTIONS: &[(Type, &str)] = &[
@@ -301,6 +308,8 @@ pub fn pool(slot: &str) -> Option<(Type, &'static [&'static str])> {
         "small" => (Int4, values::SMALL_NUMBERS),
         "count" => (Int4, values::COUNTS),
         "zone" => (Text, values::ZONES),
+        "path" => (Text, more_types::PATHS),
+        "query" => (Text, more_types::QUERIES),
         "like" => (Text, values::LIKE_PATTERNS),
         "regex" => (Text, values::REGULAR_EXPRESSIONS),
         "replacement" => (Text, values::REPLACEMENTS),
@@ -342,7 +351,8 @@ mod tests {
 
     #[test]
     fn every_slot_can_be_filled() {
-        let typed = FUNCTIONS.iter().chain(AGGREGATES).map(|(_, text)| *text);
+        let typed =
+            AGGREGATES.iter().map(|(_, text)| *text).chain(Type::all().flat_map(functions_of));
         let windows = WINDOWS.iter().map(|(_, text)| *text);
         let others = OF_ANY_TYPE.iter().chain(COMPARISONS).chain(EXTREMES).copied();
         for template in typed.chain(windows).chain(others) {

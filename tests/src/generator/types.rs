@@ -4,6 +4,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
+use super::more_types::{RECORDS, Record};
 use super::values;
 
 /// A type that PostgreSQL and Quorate both have.
@@ -41,6 +42,8 @@ pub enum Type {
     Interval,
     /// `uuid`
     Uuid,
+    /// One with a record.
+    More(&'static Record),
 }
 
 use Type::*;
@@ -50,7 +53,19 @@ const TAME: usize = 6;
 
 impl Type {
     /// Every type.
-    pub const ALL: [Type; 16] = [
+    pub fn all() -> impl Iterator<Item = Type> {
+        Self::COMMON.into_iter().chain(RECORDS.iter().map(More))
+    }
+
+    /// Any of them; mostly a common one.
+    pub fn draw(rng: &mut StdRng) -> Type {
+        match rng.random_bool(0.3) {
+            true => More(&RECORDS[rng.random_range(0..RECORDS.len())]),
+            false => Self::COMMON[rng.random_range(0..Self::COMMON.len())],
+        }
+    }
+
+    const COMMON: [Type; 16] = [
         Bool,
         Int2,
         Int4,
@@ -86,6 +101,7 @@ impl Type {
             Date => "date",
             Timestamp => "ts",
             Timestamptz => "tz",
+            More(own) => own.slot,
             Interval => "iv",
             Uuid => "uuid",
         }
@@ -93,7 +109,7 @@ impl Type {
 
     /// The type of that name in a template.
     pub fn of_slot(slot: &str) -> Option<Type> {
-        Type::ALL.into_iter().find(|ty| ty.slot() == slot)
+        Type::all().find(|ty| ty.slot() == slot)
     }
 
     /// Its name in a cast.
@@ -113,6 +129,7 @@ impl Type {
             Date => "date",
             Timestamp => "timestamp",
             Timestamptz => "timestamptz",
+            More(own) => own.sql,
             Interval => "interval",
             Uuid => "uuid",
         }
@@ -138,6 +155,7 @@ impl Type {
             Timestamptz => TIMESTAMPTZ,
             Interval => INTERVAL,
             Uuid => UUID,
+            More(own) => own.oid,
         }
     }
 
@@ -164,12 +182,13 @@ impl Type {
             Bytea => &[Bytea],
             Interval => &[Interval],
             Uuid => &[Uuid],
+            More(_) => &[],
         }
     }
 
     /// Another type of the same family, or the type itself.
     pub fn relative(self, rng: &mut StdRng) -> Type {
-        *self.family().choose(rng).expect("each family has a member")
+        *self.family().choose(rng).unwrap_or(&self)
     }
 
     /// Values of this type, the harmless ones first.
@@ -190,6 +209,7 @@ impl Type {
             Timestamptz => values::TIMESTAMPTZ,
             Interval => values::INTERVAL,
             Uuid => values::UUID,
+            More(own) => own.values,
         }
     }
 
@@ -254,7 +274,9 @@ impl Value {
         };
         match self.spelling {
             Spelling::Bare => self.constant(text),
-            Spelling::Prefix if self.ty != Char => format!("{} {}", self.ty.sql(), quoted(text)),
+            Spelling::Prefix if self.ty != Char && !self.ty.sql().ends_with(']') => {
+                format!("{} {}", self.ty.sql(), quoted(text))
+            }
             _ => format!("{}::{}", self.constant(text), self.ty.sql()),
         }
     }
@@ -296,7 +318,7 @@ mod tests {
 
     #[test]
     fn slots_name_their_types() {
-        for ty in Type::ALL {
+        for ty in Type::all() {
             assert_eq!(Type::of_slot(ty.slot()), Some(ty));
         }
         assert_eq!(Type::of_slot("small"), None);

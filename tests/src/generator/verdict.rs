@@ -252,7 +252,7 @@ fn judge_rows(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
 
 /// What two names tell of the reason why they differ; empty if nothing.
 fn names_differ(their: &str, our: &str) -> String {
-    let is_type = |name: &str| name == "bpchar" || Type::ALL.iter().any(|ty| ty.sql() == name);
+    let is_type = |name: &str| name == "bpchar" || Type::all().any(|ty| ty.sql() == name);
     match (their, our) {
         _ if our.starts_with(their) && their.len() == 63 => "not cut to 63 bytes".into(),
         _ if is_type(their) && is_type(our) => "named after another cast".into(),

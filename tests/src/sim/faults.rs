@@ -285,8 +285,9 @@ impl Faults {
     /// Replicas go to other machines, where there are more than a range needs.
     fn move_replicas(&mut self) {
         let Some((up, range)) = draw_led(&self.machines, &mut self.rng) else { return };
-        let mut node_ids: Vec<u64> = self.machines.iter().map(|m| m.number as u64).collect();
-        if node_ids.len() == range.replicas.len() {
+        let members = self.machines.iter().filter(|machine| !machine.has_left());
+        let mut node_ids: Vec<u64> = members.map(|m| m.number as u64).collect();
+        if node_ids.len() <= range.replicas.len() {
             return;
         }
         node_ids.remove(self.rng.random_range(0..node_ids.len()));

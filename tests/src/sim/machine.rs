@@ -110,6 +110,8 @@ struct State {
     last_reading: Timestamp,
     /// An older copy of the disk, which the next life gets.
     copy: Option<MemoryDisk>,
+    /// Its node has left the cluster, and is not started again.
+    has_left: bool,
 }
 
 impl Machine {
@@ -130,6 +132,7 @@ impl Machine {
             up: None,
             last_reading: Timestamp::ZERO,
             copy: None,
+            has_left: false,
         };
         Arc::new(Self {
             number,
@@ -146,6 +149,11 @@ impl Machine {
         self.state.lock().up.clone().filter(|up| !up.life.is_over())
     }
 
+    /// Whether its node has left the cluster.
+    pub fn has_left(&self) -> bool {
+        self.state.lock().has_left
+    }
+
     /// The life that runs, serving or starting.
     pub fn life(&self) -> Option<Arc<Life>> {
         self.state.lock().life.clone().filter(|life| !life.is_over())
@@ -159,7 +167,7 @@ impl Machine {
     /// Keeps a node running here: starts it, and starts it again after each crash.
     pub async fn keep_running(self: Arc<Self>, first: Start) {
         let mut how = first;
-        loop {
+        while !self.has_left() {
             let copy = self.state.lock().copy.take();
             if let Some(copy) = copy {
                 self.live_on_a_copy(copy).await;
@@ -197,7 +205,8 @@ impl Machine {
 
     /// Whether the older copy has had its life.
     pub fn is_on_its_own_disk(&self) -> bool {
-        self.state.lock().copy.is_none() && self.up().is_some()
+        let has_copy = self.state.lock().copy.is_some();
+        self.has_left() || !has_copy && self.up().is_some()
     }
 
     /// Rule N1: others know better, and the node must stop before it takes part.
@@ -247,10 +256,17 @@ impl Machine {
         gateway.kv().followers.ask_for(self.habits.follower_read_age);
         node.set_gateway(Arc::new(Barrier(gateway.clone())));
         let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());
+        let fences = runtime::spawn(gateway.clone().fence_silent_nodes());
         let up = Up { life: life.clone(), node: node.clone(), gateway };
         self.state.lock().up = Some(up);
         self.trace.event(format_args!("m{} serves", self.number));
-        let serving = runtime::unless(life.leave.cancelled(), node.failed());
+        let leaves = async {
+            if runtime::unless(life.leave.cancelled(), node.left()).await.is_some() {
+                self.trace.event(format_args!("m{} has left the cluster", self.number));
+                self.state.lock().has_left = true;
+            }
+        };
+        let serving = runtime::unless(leaves, node.failed());
         match runtime::unless(life.over.cancelled(), serving).await {
             Some(Some(why)) if !life.is_over() => {
                 self.trace.violation(format_args!("m{} stopped by itself: {why}", self.number));
@@ -265,6 +281,7 @@ impl Machine {
         }
         self.state.lock().up = None;
         fresh.abort();
+        fences.abort();
         node.kill().await;
     }
 

@@ -21,6 +21,7 @@ pub mod checks;
 pub mod client;
 pub mod clock;
 pub mod disk;
+mod families;
 pub mod faults;
 pub mod lists;
 pub mod machine;

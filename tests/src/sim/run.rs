@@ -12,6 +12,7 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::bank::{Bank, Figures};
+use super::client::Client;
 use super::clock::{FAST_PPM_MAX, OFFSET_MAX, SimClock};
 use super::disk::Habits;
 use super::faults::Faults;
@@ -20,10 +21,12 @@ use super::machine::Machine;
 use super::net::Net;
 use super::trace::Trace;
 use super::watch::COPIES;
-use super::{runtime, system, watch};
+use super::{families, runtime, system, watch};
 
 /// Clients that work on lists.
 const LIST_CLIENTS: usize = 2;
+/// Clients that work on parents and children.
+const FAMILY_CLIENTS: usize = 4;
 /// How long the cluster may take to come up, and to be well again after the faults.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// In so long something is acknowledged, whatever goes wrong.
@@ -49,9 +52,19 @@ impl Setup {
         self.seed % 4 == 2
     }
 
+    /// Whether there are rows with foreign keys: in one of five seeds.
+    fn has_families(&self) -> bool {
+        self.seed % 5 == 4
+    }
+
     /// Machines of the cluster: in one of three seeds not every range is on each.
     fn machines(&self) -> usize {
-        if self.seed % 3 == 1 { COPIES + 1 } else { COPIES }
+        if self.seed % 3 == 1 || self.leaver().is_some() { COPIES + 1 } else { COPIES }
+    }
+
+    /// In one of six seeds the last machine joins while clients work, and this one leaves.
+    fn leaver(&self) -> Option<usize> {
+        (self.seed % 6 == 3).then_some((self.seed / 6) as usize % COPIES)
     }
 }
 
@@ -91,9 +104,14 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
     let lists = Lists::new(&machines, &bank, rng.random(), trace);
     let load = Load { bank: bank.clone(), lists: lists.clone() };
     let life = async {
-        come_up(&machines, &load, trace).await?;
-        work(&setup, &mut rng, &machines, &net, &load, trace).await;
-        settle(&machines, &load, trace).await?;
+        let founders = machines.len() - usize::from(setup.leaver().is_some());
+        come_up(&machines[..founders], &load, trace).await?;
+        work(&setup, &mut rng, &machines, &net, &load, trace).await?;
+        let mut members = machines.clone();
+        if let Some(leaver) = setup.leaver().map(|at| members.remove(at)) {
+            until("the node has left", || leaver.has_left().then_some(())).await?;
+        }
+        settle(&members, &load, trace).await?;
         shows_something(&setup, &load)
     };
     let violated = async {
@@ -171,14 +189,32 @@ fn everywhere(machines: &[Arc<Machine>]) -> Option<()> {
     (watch::all_led(machines) && led.iter().all(whole)).then_some(())
 }
 
+async fn start(machine: &Arc<Machine>) -> Result<(), String> {
+    let start = match machine.number {
+        1 => Start::Bootstrap,
+        _ => Start::Join(vec![String::from("m1")]),
+    };
+    runtime::spawn(machine.clone().keep_running(start));
+    until("a node serves", || machine.up()).await.map(drop)
+}
+
+/// An operator tells a node to leave, through one machine after the other until it has.
+async fn decommission(leaver: Arc<Machine>, bank: Arc<Bank>, after: Duration) {
+    runtime::pause(after).await;
+    let command = format!("DECOMMISSION NODE {}", leaver.number);
+    for attempt in (0..).take_while(|_| !leaver.has_left()) {
+        if let Some(Ok(mut client)) = bank.up_from(attempt).as_ref().map(Client::connect)
+            && client.query(&command).await.is_ok()
+        {
+            return;
+        }
+        runtime::pause(Duration::from_millis(500)).await;
+    }
+}
+
 async fn come_up(machines: &[Arc<Machine>], load: &Load, trace: &Arc<Trace>) -> Result<(), String> {
     for machine in machines {
-        let start = match machine.number {
-            1 => Start::Bootstrap,
-            _ => Start::Join(vec![String::from("m1")]),
-        };
-        runtime::spawn(machine.clone().keep_running(start));
-        until("a node serves", || machine.up()).await?;
+        start(machine).await?;
     }
     until("every range is on three machines", || everywhere(machines)).await?;
     let up = machines[0].up().ok_or("the first node is gone")?;
@@ -196,14 +232,27 @@ async fn work(
     net: &Arc<Net>,
     load: &Load,
     trace: &Arc<Trace>,
-) {
+) -> Result<(), String> {
     let Load { bank, lists } = load;
+    let mut relatives = 0..0;
+    if setup.has_families() {
+        let up = machines[0].up().ok_or("the first node is gone")?;
+        families::open(&up).await.map_err(|why| format!("no parents and children: {why}"))?;
+        relatives = 0..FAMILY_CLIENTS;
+    }
     let clients = rng.random_range(2..=6);
     let mut tasks: Vec<_> =
         (1..=clients).map(|client| runtime::spawn(bank.clone().work(client))).collect();
     tasks.extend((0..2).map(|_| runtime::spawn(bank.clone().audit_on())));
     tasks.extend((0..2).map(|_| runtime::spawn(bank.clone().look_back_on(rng.random()))));
     tasks.extend((0..LIST_CLIENTS).map(|_| runtime::spawn(lists.clone().work())));
+    let relative = |_| runtime::spawn(families::work(bank.clone(), trace.clone(), rng.random()));
+    tasks.extend(relatives.map(relative));
+    if let Some(leaver) = setup.leaver() {
+        start(&machines[COPIES]).await?;
+        let after = setup.faults.mul_f64(rng.random_range(0.0..0.5));
+        runtime::spawn(decommission(machines[leaver].clone(), bank.clone(), after));
+    }
     let mut faults = Faults {
         machines: machines.to_vec(),
         net: net.clone(),
@@ -229,6 +278,7 @@ async fn work(
         // A panic has ended the process already.
         let _ = task.await;
     }
+    Ok(())
 }
 
 async fn answers(machine: &Arc<Machine>, load: &Load) -> bool {

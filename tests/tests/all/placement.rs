@@ -153,3 +153,51 @@ async fn all_nodes_may_have_other_addresses_when_they_come_back() {
     assert!(history.wrong_sums.is_empty());
     cluster.wait_until_replicated(PATIENCE).await;
 }
+
+/// The number of the newest job and the rows it has gone through, once it is in this state.
+async fn newest_job(client: &Client, state: &str) -> (i64, i64) {
+    let mut found = None;
+    wait_until_async(state, PATIENCE, async || {
+        let jobs = client.query("SHOW JOBS", &[]).await.unwrap_or_default();
+        let job = jobs.iter().find(|job| job.get::<_, &str>("description").starts_with("CREATE"));
+        let job = job.filter(|job| job.get::<_, &str>("state") == state);
+        found = job.map(|job| (job.get("job"), job.get("rows")));
+        found.is_some()
+    })
+    .await;
+    found.expect("it was waited for")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_is_paused_canceled_and_resumed_from_another_node() {
+    let _alone = cluster::alone().await;
+    let cluster = Cluster::three().await;
+    let builder = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let operator = bank::connect(&cluster.url(1)).await.expect("it answers");
+    let fill = "CREATE TABLE t (id int8 PRIMARY KEY, v int8);
+        INSERT INTO t SELECT i, i FROM generate_series(1, 2000) i";
+    builder.batch_execute(fill).await.expect("a table is filled");
+    for (verb, ends) in [("CANCEL", "canceled"), ("RESUME", "done")] {
+        // The job cannot end while a row is locked.
+        let holder = bank::connect(&cluster.url(2)).await.expect("it answers");
+        let lock = "BEGIN; SELECT 1 FROM t WHERE id = 1 FOR UPDATE";
+        holder.batch_execute(lock).await.expect("it is locked");
+        let steer = async {
+            let (job, _) = newest_job(&operator, "running").await;
+            operator.batch_execute(&format!("PAUSE JOB {job}")).await.expect("it is told");
+            holder.batch_execute("ROLLBACK").await.expect("it is let go");
+            let has_begun = async || newest_job(&operator, "paused").await.1 > 0;
+            wait_until_async("its first rows are done", PATIENCE, has_begun).await;
+            holder.batch_execute("UPDATE t SET v = -v WHERE id % 400 = 1").await.expect("writes");
+            assert!(newest_job(&operator, "paused").await.1 < 2000);
+            operator.batch_execute(&format!("{verb} JOB {job}")).await.expect("it is told");
+        };
+        let (built, ()) = tokio::join!(builder.batch_execute("CREATE INDEX i ON t (v)"), steer);
+        assert_eq!(built.is_err_and(|error| sqlstate(&error) == "57014"), verb == "CANCEL");
+        let (job, _) = newest_job(&operator, ends).await;
+        let late = operator.batch_execute(&format!("PAUSE JOB {job}")).await;
+        assert_eq!(sqlstate(&late.expect_err("it is over")), "55000");
+    }
+    let counted = operator.query_one("SELECT count(*) FROM t WHERE v > 0", &[]).await;
+    assert_eq!(counted.expect("it is read").get::<_, i64>(0), 2000);
+}

@@ -239,3 +239,52 @@ async fn an_open_cluster_is_closed_node_by_node() {
         assert_eq!(sql(&url, count).as_deref(), Ok("2"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_decide_who_logs_in_and_the_audit_log_tells() {
+    let _alone = cluster::alone().await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let log = folder.path().join("audit.json");
+    let args = [closing(), vec!["--audit-log".into(), log.display().to_string()]].concat();
+    let cluster = Cluster::start(Options { args, ..Options::default() }).await;
+    let url = |who: &str| cluster.url(0).replace("quorate@", &format!("{who}@"));
+    let certified = |who: &str| {
+        let file = certs().join(format!("client.{who}")).display().to_string();
+        format!("{}?sslcert={file}.crt&sslkey={file}.key", url(who))
+    };
+    let first = |query: &str| sql(&certified("quorate"), query).expect("no rule keeps it out");
+    first(
+        "CREATE ROLE staff; CREATE USER ann PASSWORD 'apples'; CREATE USER bob PASSWORD 'apples'",
+    );
+    first("CREATE USER cy PASSWORD 'apples' IN ROLE staff");
+    first(
+        "ALTER SYSTEM SET hba = $$
+        host all ann    all         cert
+        host all bob    192.0.2.0/24 trust
+        host all +staff 127.0.0.0/8 scram-sha-256$$",
+    );
+    let get_in = || {
+        let clients = [certified("ann"), url("ann:apples"), url("bob:apples"), url("cy:apples")];
+        clients.map(|url| sql(&url, "SELECT 1").is_ok())
+    };
+    assert_eq!(get_in(), [true, false, false, true]);
+    let backups = folder.path().join("backups").display().to_string();
+    first(&format!("BACKUP INTO 'file://{backups}'"));
+    first("ALTER SYSTEM RESET hba");
+    assert_eq!(get_in(), [true; 4]);
+    first(&format!("RESTORE FROM 'file://{backups}'"));
+    assert_eq!(get_in(), [true, false, false, true]);
+    sql(&url("cy:apples"), "DROP ROLE ann").expect_err("no right");
+
+    let written = fs::read_to_string(log).expect("the log");
+    assert!(!written.contains("apples"), "{written}");
+    for wanted in [
+        [r#""event":"login""#, r#""user":"bob""#, r#""allowed":false"#],
+        [r#""event":"login""#, r#""from":"127.0.0.1:"#, r#""allowed":true"#],
+        ["CREATE USER cy PASSWORD $1", r#""user":"quorate""#, r#""allowed":true"#],
+        ["DROP ROLE ann", r#""user":"cy""#, r#""allowed":false"#],
+    ] {
+        let has_all = |line: &str| wanted.iter().all(|part| line.contains(part));
+        assert!(written.lines().any(has_all), "{wanted:?} is not in {written}");
+    }
+}

@@ -180,6 +180,12 @@ pub fn test_reads(
     view: &dyn StateView,
 ) -> Result<Result<(), Refusal>, ViewError> {
     for check in checks {
+        if check.present {
+            match absence(own, check, upto, view)? {
+                Some(refusal) => return Ok(Err(refusal)),
+                None => continue,
+            }
+        }
         let span = Span::of_check(check);
         let read_at = Timestamp(check.read_at);
         if let Some(event) = view.first_event_after(&span, read_at, upto)? {
@@ -190,6 +196,26 @@ pub fn test_reads(
         }
     }
     Ok(Ok(()))
+}
+
+/// K1: why a key does not count as there at the commit. Nobody else may be deleting it.
+fn absence(
+    own: TxnId,
+    check: &pb::ReadCheck,
+    upto: Timestamp,
+    view: &dyn StateView,
+) -> Result<Option<Refusal>, ViewError> {
+    let key = &check.start;
+    let is_there = match view.latest(key)? {
+        Some(version) => version.commit_ts <= upto || view.had_version_at(key, upto)?,
+        None => false,
+    };
+    if !is_there {
+        let ended = view.newest_end(key)?.unwrap_or(upto);
+        return Ok(Some(conflict(key, ended, Timestamp(check.read_at))));
+    }
+    let deleting = view.lock(key)?.filter(|lock| lock.txn.id != own && lock.value.is_none());
+    Ok(deleting.map(|lock| locked(key, &lock)))
 }
 
 /// The assertion behind rising versions: the leader took `ts` above every event of the key (P1).

@@ -122,6 +122,11 @@ pub trait StateView {
     fn latest(&self, key: &[u8]) -> Result<Option<Version>, ViewError>;
     /// The greatest end among the history intervals of a key.
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError>;
+    /// Whether one of the history intervals of a key has this moment in it.
+    ///
+    /// # Errors
+    /// [`ViewError`].
+    fn had_version_at(&self, key: &[u8], ts: Timestamp) -> Result<bool, ViewError>;
     /// The lock at a key.
     fn lock(&self, key: &[u8]) -> Result<Option<Lock>, ViewError>;
     /// What is recorded of a transaction under a key.

@@ -101,6 +101,7 @@ impl Args {
         let (span, at) = text.split_once('@').ok_or("a check is span@read")?;
         let (start, end) = span.split_once("..").unwrap_or((span, ""));
         Ok(vec![pb::ReadCheck {
+            present: false,
             start: Bytes::copy_from_slice(start.as_bytes()),
             end: Bytes::copy_from_slice(end.as_bytes()),
             read_at: secs(at)?.0,

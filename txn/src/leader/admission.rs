@@ -16,7 +16,7 @@ use quorate_proto::{Timestamp, TxnId, pb};
 use super::row_locks::Mode;
 use super::{LeaderState, Ticket, WaitOn, Waiting, busy};
 use crate::apply::checks::{self, Standing};
-use crate::apply::{Floors, Span, StateView, ViewError, invalid, meta_of};
+use crate::apply::{Floors, StateView, ViewError, invalid, meta_of};
 use crate::config::MAX_CLOCK_OFFSET;
 use crate::injected_bugs::Bug;
 use crate::state::TxnMeta;
@@ -180,7 +180,7 @@ impl LeaderState {
         }
         let keys = candidate.writes.iter().map(|w| &w.key);
         // Before waiting: a retry whose verdict is known waits for nobody.
-        match checks::standing(&candidate.txn, keys.clone(), view)? {
+        match checks::standing(&candidate.txn, keys, view)? {
             Standing::Decided(_) if !candidate.prepares && Bug::VerdictOverlooked.is_injected() => {
             }
             Standing::Decided(verdict) => return Ok(Admission::Answer(decided(verdict.to_pb()))),
@@ -195,10 +195,10 @@ impl LeaderState {
         }
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
-        let keys = keys.cloned().collect();
+
         // The row locks of a transaction end with its one-range commit.
         let row_locks_end = candidate.lock_owner.filter(|_| !candidate.prepares);
-        self.table.take(ticket, candidate.txn.id, keys, row_locks_end);
+        self.table.take(ticket, candidate.txn.id, candidate.writes, row_locks_end);
         let admission = self.propose(ticket, candidate, floors, view, clock, command);
         if !matches!(admission, Ok(Admission::Propose { .. })) {
             self.release(ticket);
@@ -213,10 +213,7 @@ impl LeaderState {
             .iter()
             .find_map(|write| self.table.in_writers_way(&write.key, own))
             .or_else(|| {
-                candidate
-                    .checks
-                    .iter()
-                    .find_map(|check| self.table.in_checkers_way(&Span::of_check(check), own))
+                candidate.checks.iter().find_map(|check| self.table.in_checkers_way(check, own))
             })
     }
 

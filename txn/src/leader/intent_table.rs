@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use quorate_proto::{Timestamp, TxnId};
+use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::commit_hints::{DecidedLock, SEEN_THROUGH_MAX};
 use super::{Ticket, WaitOn, Waiting, Window};
@@ -18,10 +18,12 @@ use crate::state::{Lock, TxnMeta};
 struct Flight {
     ticket: Ticket,
     txn: TxnId,
+    deletes: bool,
 }
 
 #[derive(Debug)]
 struct Held {
+    deletes: bool,
     txn: TxnMeta,
     min_commit_ts: Timestamp,
     local_ts: Timestamp,
@@ -36,6 +38,11 @@ struct Entry {
 }
 
 impl Entry {
+    fn deletes(&self) -> bool {
+        self.flight.as_ref().is_some_and(|flight| flight.deletes)
+            || self.held.as_ref().is_some_and(|held| held.deletes)
+    }
+
     fn is_empty(&self) -> bool {
         self.flight.is_none() && self.held.is_none()
     }
@@ -76,6 +83,7 @@ impl LockTable {
     /// Mirrors a replicated lock.
     pub fn hold(&mut self, key: Bytes, lock: &Lock) {
         self.entries.entry(key).or_default().held = Some(Held {
+            deletes: lock.value.is_none(),
             txn: lock.txn.clone(),
             min_commit_ts: lock.min_commit_ts,
             local_ts: lock.local_ts,
@@ -117,8 +125,10 @@ impl LockTable {
     }
 
     /// What a checker meets in a span: a flight or a lock of somebody else.
-    pub fn in_checkers_way(&self, span: &Span, own: TxnId) -> Option<Waiting> {
-        self.span(span)
+    /// If the key only has to be there, one that deletes it (K1).
+    pub fn in_checkers_way(&self, check: &pb::ReadCheck, own: TxnId) -> Option<Waiting> {
+        self.span(&Span::of_check(check))
+            .filter(|(_, entry)| !check.present || entry.deletes())
             .filter(|(_, e)| e.flight.as_ref().is_none_or(|flight| flight.txn != own))
             .find_map(|(key, entry)| entry.in_writers_way(key, own))
     }
@@ -205,14 +215,15 @@ impl LockTable {
         &mut self,
         ticket: Ticket,
         txn: TxnId,
-        keys: Vec<Bytes>,
+        writes: &[pb::Write],
         row_locks_end: Option<TxnId>,
     ) {
-        for key in &keys {
-            let entry = self.entries.entry(key.clone()).or_default();
+        for write in writes {
+            let entry = self.entries.entry(write.key.clone()).or_default();
             assert!(entry.flight.is_none(), "one write in flight a key");
-            entry.flight = Some(Flight { ticket, txn });
+            entry.flight = Some(Flight { ticket, txn, deletes: write.delete });
         }
+        let keys = writes.iter().map(|write| write.key.clone()).collect();
         self.rides.insert(ticket, Ride { keys, ts: None, row_locks_end });
     }
 

@@ -142,7 +142,7 @@ impl LeaderState {
         let upto = Timestamp(request.upto);
         self.max_read_ts = self.max_read_ts.max(upto);
         for check in &request.checks {
-            match self.table.in_checkers_way(&Span::of_check(check), own) {
+            match self.table.in_checkers_way(check, own) {
                 Some(waiting) if waiting.ends_by_itself() => {
                     return Ok(ReadStart::Wait(waiting));
                 }

@@ -2,16 +2,24 @@
 //! bytes it is kept as, which order as the values do. A new one needs its line in [`RECORDS`], and
 //! the functions that take it in [`crate::semantics::table`].
 
+pub mod bits;
 mod citext;
+pub mod composite;
+pub mod money;
 pub mod network;
+mod parts;
+pub mod range;
 pub mod search;
 pub mod zoned_time;
 
 use serde::{Deserialize, Serialize};
 
+use self::composite::RowType;
+use self::range::Subtype;
 use super::PgType;
 use super::text::invalid;
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::jsonpath::Path;
 
 /// A type with a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,6 +42,20 @@ pub enum Simple {
     TsQuery,
     /// `regconfig`: a text search configuration, by its name
     RegConfig,
+    /// `bit(n)`
+    Bit(Option<u32>),
+    /// `bit varying(n)`
+    VarBit(Option<u32>),
+    /// `money`
+    Money,
+    /// `jsonpath`
+    JsonPath,
+    /// `int4range` and its kin
+    Range(Subtype),
+    /// `int4multirange` and its kin
+    Multirange(Subtype),
+    /// A composite type
+    Row(RowType),
 }
 
 /// Which types are converted among themselves before others are looked at.
@@ -45,6 +67,8 @@ pub enum Kind {
     Network,
     /// Dates and times
     Time,
+    /// Bit strings
+    Bits,
     /// All else
     Own,
 }
@@ -66,8 +90,34 @@ pub struct Record {
     pub length: i16,
     /// Its relatives.
     pub kind: Kind,
-    /// Whether its bytes order as PostgreSQL orders the values, so that it can be a key.
-    pub ordered: bool,
+    order: Order,
+    io: Io,
+}
+
+/// How values are compared.
+#[derive(Debug)]
+enum Order {
+    /// Not at all.
+    None,
+    /// By their bytes.
+    ByBytes,
+    /// By other bytes, of which the value cannot be made again.
+    ByKey(fn(&[u8]) -> Vec<u8>),
+}
+
+/// How values are read and written.
+#[derive(Debug)]
+enum Io {
+    /// By functions of the type.
+    Own(Functions),
+    /// By those of its bounds, and whether it has several spans.
+    Ranges(Subtype, bool),
+    /// By those of its fields.
+    Row(RowType),
+}
+
+#[derive(Debug)]
+struct Functions {
     /// The bytes of a text.
     parse: fn(&str) -> SqlResult<Vec<u8>>,
     /// The text of such bytes.
@@ -78,7 +128,27 @@ pub struct Record {
     send: fn(&[u8], &mut Vec<u8>) -> SqlResult<()>,
 }
 
-/// All of them.
+/// The record of a type of ranges or multiranges.
+macro_rules! ranges {
+    ($kind:ident, $of:ident, $name:literal, $oids:expr) => {
+        Record {
+            ty: Simple::$kind(Subtype::$of),
+            name: $name,
+            array: concat!("_", $name),
+            sql_names: ($name, concat!($name, "[]")),
+            oids: $oids,
+            length: -1,
+            kind: Kind::Own,
+            order: Order::ByKey(key_of_parts),
+            io: Io::Ranges(
+                Subtype::$of,
+                matches!(Simple::$kind(Subtype::$of), Simple::Multirange(_)),
+            ),
+        }
+    };
+}
+
+/// All that are there from the beginning.
 pub const RECORDS: &[Record] = &[
     Record {
         ty: Simple::Citext,
@@ -89,11 +159,13 @@ pub const RECORDS: &[Record] = &[
         oids: (9_900, 9_901),
         length: -1,
         kind: Kind::String,
-        ordered: true,
-        parse: citext::parse,
-        write: citext::write,
-        receive: citext::receive,
-        send: citext::write,
+        order: Order::ByKey(citext::key),
+        io: Io::Own(Functions {
+            parse: citext::parse,
+            write: citext::write,
+            receive: citext::receive,
+            send: citext::write,
+        }),
     },
     Record {
         ty: Simple::Inet,
@@ -103,11 +175,13 @@ pub const RECORDS: &[Record] = &[
         oids: (869, 1041),
         length: -1,
         kind: Kind::Network,
-        ordered: true,
-        parse: network::parse_inet,
-        write: network::write_inet,
-        receive: network::receive,
-        send: network::send_inet,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: network::parse_inet,
+            write: network::write_inet,
+            receive: network::receive,
+            send: network::send_inet,
+        }),
     },
     Record {
         ty: Simple::Cidr,
@@ -117,11 +191,13 @@ pub const RECORDS: &[Record] = &[
         oids: (650, 651),
         length: -1,
         kind: Kind::Network,
-        ordered: true,
-        parse: network::parse_cidr,
-        write: network::write_cidr,
-        receive: network::receive_cidr,
-        send: network::send_cidr,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: network::parse_cidr,
+            write: network::write_cidr,
+            receive: network::receive_cidr,
+            send: network::send_cidr,
+        }),
     },
     Record {
         ty: Simple::MacAddr,
@@ -131,11 +207,13 @@ pub const RECORDS: &[Record] = &[
         oids: (829, 1040),
         length: 6,
         kind: Kind::Own,
-        ordered: true,
-        parse: network::parse_mac,
-        write: network::write_mac,
-        receive: |bytes| (bytes.len() == 6).then(|| bytes.to_vec()),
-        send: plain,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: network::parse_mac,
+            write: network::write_mac,
+            receive: |bytes| (bytes.len() == 6).then(|| bytes.to_vec()),
+            send: plain,
+        }),
     },
     Record {
         ty: Simple::MacAddr8,
@@ -145,11 +223,13 @@ pub const RECORDS: &[Record] = &[
         oids: (774, 775),
         length: 8,
         kind: Kind::Own,
-        ordered: true,
-        parse: network::parse_mac8,
-        write: network::write_mac,
-        receive: |bytes| (bytes.len() == 8).then(|| bytes.to_vec()),
-        send: plain,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: network::parse_mac8,
+            write: network::write_mac,
+            receive: |bytes| (bytes.len() == 8).then(|| bytes.to_vec()),
+            send: plain,
+        }),
     },
     Record {
         ty: Simple::TimeTz,
@@ -159,11 +239,13 @@ pub const RECORDS: &[Record] = &[
         oids: (1266, 1270),
         length: 12,
         kind: Kind::Time,
-        ordered: true,
-        parse: zoned_time::parse,
-        write: zoned_time::write,
-        receive: zoned_time::receive,
-        send: zoned_time::send,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: zoned_time::parse,
+            write: zoned_time::write,
+            receive: zoned_time::receive,
+            send: zoned_time::send,
+        }),
     },
     Record {
         ty: Simple::TsVector,
@@ -173,11 +255,13 @@ pub const RECORDS: &[Record] = &[
         oids: (3614, 3643),
         length: -1,
         kind: Kind::Own,
-        ordered: false,
-        parse: search::parse_vector,
-        write: text,
-        receive: search::receive_vector,
-        send: search::send_vector,
+        order: Order::ByKey(search::vector_key),
+        io: Io::Own(Functions {
+            parse: search::parse_vector,
+            write: text,
+            receive: search::receive_vector,
+            send: search::send_vector,
+        }),
     },
     Record {
         ty: Simple::TsQuery,
@@ -187,11 +271,13 @@ pub const RECORDS: &[Record] = &[
         oids: (3615, 3645),
         length: -1,
         kind: Kind::Own,
-        ordered: false,
-        parse: search::parse_query,
-        write: text,
-        receive: search::receive_query,
-        send: search::send_query,
+        order: Order::ByKey(<[u8]>::to_vec),
+        io: Io::Own(Functions {
+            parse: search::parse_query,
+            write: text,
+            receive: search::receive_query,
+            send: search::send_query,
+        }),
     },
     Record {
         ty: Simple::RegConfig,
@@ -201,13 +287,97 @@ pub const RECORDS: &[Record] = &[
         oids: (3734, 3735),
         length: 4,
         kind: Kind::Own,
-        ordered: false,
-        parse: search::parse_config,
-        write: text,
-        receive: |bytes| search::parse_config(std::str::from_utf8(bytes).ok()?).ok(),
-        send: text,
+        order: Order::None,
+        io: Io::Own(Functions {
+            parse: search::parse_config,
+            write: text,
+            receive: |bytes| search::parse_config(std::str::from_utf8(bytes).ok()?).ok(),
+            send: text,
+        }),
     },
+    Record {
+        ty: Simple::Bit(None),
+        name: "bit",
+        array: "_bit",
+        sql_names: ("bit", "bit[]"),
+        oids: (1560, 1561),
+        length: -1,
+        kind: Kind::Bits,
+        order: Order::ByBytes,
+        io: BITS,
+    },
+    Record {
+        ty: Simple::VarBit(None),
+        name: "varbit",
+        array: "_varbit",
+        sql_names: ("bit varying", "bit varying[]"),
+        oids: (1562, 1563),
+        length: -1,
+        kind: Kind::Bits,
+        order: Order::ByBytes,
+        io: BITS,
+    },
+    Record {
+        ty: Simple::Money,
+        name: "money",
+        array: "_money",
+        sql_names: ("money", "money[]"),
+        oids: (790, 791),
+        length: 8,
+        kind: Kind::Own,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: money::parse,
+            write: money::write,
+            receive: money::receive,
+            send: money::send,
+        }),
+    },
+    Record {
+        ty: Simple::JsonPath,
+        name: "jsonpath",
+        array: "_jsonpath",
+        sql_names: ("jsonpath", "jsonpath[]"),
+        oids: (4072, 4073),
+        length: -1,
+        kind: Kind::Own,
+        order: Order::None,
+        io: Io::Own(Functions {
+            parse: parse_path,
+            write: text,
+            // A version comes first.
+            receive: |bytes| parse_path(std::str::from_utf8(bytes.strip_prefix(&[1])?).ok()?).ok(),
+            send: |bytes, out| plain(&[&[1], bytes].concat(), out),
+        }),
+    },
+    ranges!(Range, Int4, "int4range", (3904, 3905)),
+    ranges!(Range, Int8, "int8range", (3926, 3927)),
+    ranges!(Range, Numeric, "numrange", (3906, 3907)),
+    ranges!(Range, Timestamp, "tsrange", (3908, 3909)),
+    ranges!(Range, TimestampTz, "tstzrange", (3910, 3911)),
+    ranges!(Range, Date, "daterange", (3912, 3913)),
+    ranges!(Multirange, Int4, "int4multirange", (4451, 6150)),
+    ranges!(Multirange, Int8, "int8multirange", (4536, 6157)),
+    ranges!(Multirange, Numeric, "nummultirange", (4532, 6151)),
+    ranges!(Multirange, Timestamp, "tsmultirange", (4533, 6152)),
+    ranges!(Multirange, TimestampTz, "tstzmultirange", (4534, 6153)),
+    ranges!(Multirange, Date, "datemultirange", (4535, 6155)),
 ];
+
+const BITS: Io = Io::Own(Functions {
+    parse: bits::parse,
+    write: text,
+    receive: bits::receive,
+    send: bits::send,
+});
+
+fn parse_path(text: &str) -> SqlResult<Vec<u8>> {
+    Ok(Path::parse(text)?.to_string().into_bytes())
+}
+
+fn key_of_parts(bytes: &[u8]) -> Vec<u8> {
+    parts::split(bytes).0.to_vec()
+}
 
 fn plain(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     out.extend_from_slice(bytes);
@@ -222,7 +392,38 @@ fn text(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
 impl Simple {
     /// Its record.
     pub fn record(self) -> &'static Record {
-        RECORDS.iter().find(|record| record.ty == self).expect("each type has its record")
+        match self.with_length(None) {
+            Self::Row(own) => own.record(),
+            ty => RECORDS.iter().find(|record| record.ty == ty).expect("each type has its record"),
+        }
+    }
+
+    /// The length that it is declared with.
+    pub fn length(self) -> Option<u32> {
+        if let Self::Bit(length) | Self::VarBit(length) = self { length } else { None }
+    }
+
+    /// The same with another length, if it can have one.
+    #[must_use]
+    pub fn with_length(self, length: Option<u32>) -> Self {
+        match self {
+            Self::Bit(_) => Self::Bit(length),
+            Self::VarBit(_) => Self::VarBit(length),
+            other => other,
+        }
+    }
+
+    /// Whether values can be compared with each other.
+    pub fn is_comparable(self) -> bool {
+        match self {
+            Self::Row(own) => own.types().all(crate::keyenc::can_be_key),
+            _ => !matches!(self.record().order, Order::None),
+        }
+    }
+
+    /// Whether they are compared by a [key](Self::key) that differs from their bytes.
+    pub fn has_key(self) -> bool {
+        matches!(self.record().order, Order::ByKey(_))
     }
 
     /// The type of a name, in `pg_type` or in SQL.
@@ -236,7 +437,11 @@ impl Simple {
     /// # Errors
     /// What is wrong with it.
     pub fn parse(self, text: &str) -> SqlResult<Vec<u8>> {
-        (self.record().parse)(text)
+        match &self.record().io {
+            Io::Own(own) => bits::fit((own.parse)(text)?, self, false),
+            Io::Ranges(of, multi) => range::parse(*of, *multi, text),
+            Io::Row(own) => own.parse(text),
+        }
     }
 
     /// Appends the text of a value.
@@ -244,7 +449,11 @@ impl Simple {
     /// # Errors
     /// `XX001` for bytes that are none.
     pub fn write(self, bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
-        (self.record().write)(bytes, out)
+        match &self.record().io {
+            Io::Own(own) => (own.write)(bytes, out),
+            Io::Ranges(of, multi) => range::write(*of, *multi, bytes, out),
+            Io::Row(own) => own.write(bytes, out),
+        }
     }
 
     /// The bytes of what a client sent in binary.
@@ -252,7 +461,14 @@ impl Simple {
     /// # Errors
     /// `22P03`
     pub fn receive(self, bytes: &[u8]) -> SqlResult<Vec<u8>> {
-        (self.record().receive)(bytes).ok_or_else(|| {
+        let value = match &self.record().io {
+            Io::Own(own) => {
+                (own.receive)(bytes).map(|value| bits::fit(value, self, false)).transpose()?
+            }
+            Io::Ranges(of, multi) => range::receive(*of, *multi, bytes),
+            Io::Row(own) => own.receive(bytes),
+        };
+        value.ok_or_else(|| {
             let message =
                 format!("incorrect binary data format for type {}", self.record().sql_names.0);
             SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
@@ -264,13 +480,17 @@ impl Simple {
     /// # Errors
     /// As [`Simple::write`].
     pub fn send(self, bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
-        (self.record().send)(bytes, out)
+        match &self.record().io {
+            Io::Own(own) => (own.send)(bytes, out),
+            Io::Ranges(of, multi) => range::send(*of, *multi, bytes, out),
+            Io::Row(own) => own.send(bytes, out),
+        }
     }
 
-    /// What a value is compared by: its bytes but for `citext`.
+    /// What a value is compared by.
     pub fn key(self, bytes: &[u8]) -> Vec<u8> {
-        match self {
-            Self::Citext => citext::key(bytes),
+        match self.record().order {
+            Order::ByKey(key) => key(bytes),
             _ => bytes.to_vec(),
         }
     }

@@ -79,3 +79,22 @@ pub(super) fn send_query(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     query(bytes)?.to_binary(out);
     Ok(())
 }
+
+/// PostgreSQL's order of documents: by the size that it keeps them in, then entry by entry.
+pub(super) fn vector_key(bytes: &[u8]) -> Vec<u8> {
+    let vector = Vector::parse(&String::from_utf8_lossy(bytes)).unwrap_or_default();
+    let (mut size, mut entries) = (0, Vec::new());
+    for entry in vector.entries() {
+        size += 4 + entry.lexeme.len();
+        if !entry.places.is_empty() {
+            size = size.next_multiple_of(2) + 2 + 2 * entry.places.len();
+        }
+        entries.push(u8::from(entry.places.is_empty()));
+        entries.extend(entry.lexeme.bytes().chain([0, !(entry.places.len() as u8)]));
+        for (place, weight) in &entry.places {
+            entries.extend((!place).to_be_bytes().into_iter().chain([!(*weight as u8)]));
+        }
+    }
+    let sizes = [size, vector.entries().len()].map(|n| (n as u32).to_be_bytes());
+    [sizes.concat(), entries].concat()
+}

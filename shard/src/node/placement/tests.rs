@@ -246,3 +246,15 @@ fn while_moves_are_paused_only_what_is_lost_is_replaced() {
     world.view.paused = false;
     assert!(world.round());
 }
+
+#[test]
+fn the_ranges_of_one_table_are_spread_though_the_nodes_are_even() {
+    let mut world = World::with_nodes(1..=6);
+    (0..4).for_each(|_| world.range(8 * MIB, &[1, 2, 3]));
+    (0..4).for_each(|_| world.range(8 * MIB, &[4, 5, 6]));
+    assert_eq!(decide(&world.view), []);
+    let table = (1..=4).map(RangeId).collect();
+    let moves = spread(&world.view, &table);
+    assert_eq!(moves.len(), 4);
+    assert!(moves.iter().all(|moved| table.contains(&moved.range) && moved.to > Some(NodeId(3))));
+}

@@ -1,0 +1,79 @@
+//! The audit log: a line of JSON for each login, each statement that changes definitions, rights or
+//! the cluster, and each one that was denied.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use chrono::{DateTime, SecondsFormat};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::fingerprint::without_values;
+use quorate_proto::Timestamp;
+
+/// Characters of a name or a statement that are written.
+const SHOWN_MAX: usize = 4_096;
+
+/// The log of this process.
+static PATH: OnceLock<PathBuf> = OnceLock::new();
+
+/// Who did what, from where.
+#[derive(Debug, Clone, Copy)]
+pub struct Event<'a> {
+    /// The role that the client has named.
+    pub user: &'a str,
+    /// The role that it acts as.
+    pub role: &'a str,
+    /// Its database.
+    pub database: &'a str,
+    /// Where it is.
+    pub from: Option<SocketAddr>,
+    /// The statement; `None` for a login.
+    pub statement: Option<&'a str>,
+    /// Why it failed.
+    pub error: Option<&'a SqlError>,
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().append(true).create(true).mode(0o600).open(path)
+}
+
+/// From now on events are added to this file. It is opened for each, so it can be moved away.
+///
+/// # Errors
+/// It cannot be written.
+pub fn write_to(path: &Path) -> io::Result<()> {
+    open(path)?;
+    PATH.get_or_init(|| path.to_owned());
+    Ok(())
+}
+
+impl Event<'_> {
+    /// Adds it to the log, if there is one. Messages of errors stay out: they quote values.
+    pub fn record(&self, now: Timestamp) {
+        let Some(path) = PATH.get() else { return };
+        let cut = |text: &str| text.chars().take(SHOWN_MAX).collect::<String>();
+        let is_denial = |error: &SqlError| {
+            self.statement.is_none() || error.sqlstate == SqlState::INSUFFICIENT_PRIVILEGE
+        };
+        let time = DateTime::UNIX_EPOCH + now.to_duration();
+        let line = serde_json::json!({
+            "time": time.to_rfc3339_opts(SecondsFormat::Micros, true),
+            "event": if self.statement.is_some() { "statement" } else { "login" },
+            "user": cut(self.user),
+            "role": cut(self.role),
+            "database": cut(self.database),
+            "from": self.from,
+            "statement": self.statement.map(|text| cut(&without_values(text))),
+            "allowed": !self.error.is_some_and(is_denial),
+            "sqlstate": self.error.map_or("00000", |error| error.sqlstate.code()),
+        });
+        let written =
+            open(path).and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()));
+        if let Err(error) = written {
+            tracing::error!(%error, %line, "the audit log cannot be written");
+        }
+    }
+}

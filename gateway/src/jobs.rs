@@ -1,0 +1,134 @@
+//! Jobs: work that takes as long as tables are large, which operators see and steer.
+//!
+//! A job runs in one task of one gateway. Between two pieces of work it calls [`step`], where it
+//! waits while it is paused and fails once it is canceled; it holds no row locks there.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::pb::job::State;
+use quorate_proto::pb::{self, node_request, node_response};
+use tokio::sync::watch;
+
+use crate::Gateway;
+
+/// A job's number is that of its node times this, and a count.
+const PER_NODE: u64 = 1_000_000;
+/// Jobs that a node remembers, unless more of them run.
+const REMEMBERED: usize = 100;
+/// How long a node may take to tell its jobs.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Job = Arc<watch::Sender<pb::Job>>;
+
+tokio::task_local! {
+    static CURRENT: Job;
+}
+
+/// The jobs of one gateway, in the order in which they began.
+#[derive(Debug, Default)]
+pub struct Jobs(Mutex<BTreeMap<u64, Job>>);
+
+fn is_live(job: &pb::Job) -> bool {
+    matches!(job.state(), State::Running | State::Paused)
+}
+
+fn steer(job: &Job, wanted: State) {
+    job.send_modify(|job| {
+        if is_live(job) {
+            job.set_state(wanted);
+        }
+    });
+}
+
+impl Jobs {
+    /// All jobs, after one of them was told what the request says.
+    pub fn answer(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
+        let jobs = self.0.lock();
+        if let Some(job) = jobs.values().find(|job| job.borrow().job_id == request.job_id) {
+            steer(job, request.wanted());
+        }
+        jobs.values().map(|job| job.borrow().clone()).collect()
+    }
+
+    fn begin(&self, job: pb::Job) -> Running {
+        let mut jobs = self.0.lock();
+        let count = jobs.last_key_value().map_or(1, |(last, _)| last + 1);
+        let job_id = job.node_id * PER_NODE + count % PER_NODE;
+        let job = Arc::new(watch::Sender::new(pb::Job { job_id, ..job }));
+        jobs.retain(|own, job| own + REMEMBERED as u64 > count || is_live(&job.borrow()));
+        jobs.insert(count, job.clone());
+        Running(job)
+    }
+}
+
+/// A job whose statement is given up counts as canceled.
+struct Running(Job);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        steer(&self.0, State::Canceled);
+    }
+}
+
+/// The job of this task, if there is one, has gone through so many more rows.
+///
+/// # Errors
+/// `57014` if it was canceled.
+pub(crate) async fn step(rows: usize) -> Result<(), SqlError> {
+    let Ok(job) = CURRENT.try_with(Arc::clone) else { return Ok(()) };
+    job.send_modify(|job| job.rows += rows as u64);
+    let mut changes = job.subscribe();
+    let state = changes.wait_for(|job| job.state() != State::Paused).await.map(|job| job.state());
+    match state {
+        Ok(State::Running) => Ok(()),
+        _ => Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to CANCEL JOB")),
+    }
+}
+
+impl Gateway {
+    /// Does some work as a job.
+    pub(crate) async fn as_job<T>(
+        &self,
+        description: String,
+        work: impl Future<Output = Result<T, SqlError>>,
+    ) -> Result<T, SqlError> {
+        let node_id = self.connector().own().map_or(1, |node| node.0);
+        let began = self.kv().clock().physical().0;
+        let running =
+            self.jobs.begin(pb::Job { node_id, description, began, ..pb::Job::default() });
+        let ended = CURRENT.scope(running.0.clone(), Box::pin(work)).await;
+        running.0.send_modify(|job| match &ended {
+            Ok(_) => job.set_state(State::Done),
+            Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => {}
+            Err(error) => {
+                job.set_state(State::Failed);
+                job.error.clone_from(&error.message);
+            }
+        });
+        ended
+    }
+
+    /// The jobs of all nodes that answer, the newest first.
+    pub(crate) async fn all_jobs(
+        &self,
+        request: pb::JobsRequest,
+    ) -> Result<Vec<pb::Job>, SqlError> {
+        let sender = self.kv().sender();
+        let ask = async |node| {
+            let body = node_request::Body::Jobs(request);
+            let reply = sender.call(node, Vec::new(), Some(body), ANSWER_TIMEOUT).await;
+            match reply.ok()?.node?.body? {
+                node_response::Body::Jobs(answer) => Some(answer.jobs),
+                _ => None,
+            }
+        };
+        let told = futures::future::join_all(self.members().await?.into_iter().map(ask)).await;
+        let mut jobs: Vec<pb::Job> = told.into_iter().flatten().flatten().collect();
+        jobs.sort_by_key(|job| std::cmp::Reverse(job.began));
+        Ok(jobs)
+    }
+}

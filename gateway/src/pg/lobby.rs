@@ -1,0 +1,59 @@
+//! Connections whose clients have not logged in yet. They are counted, so that strangers cannot use
+//! up a node's sockets, and one address not the room of all.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+/// Connections that may wait for their login,
+const WAITING_MAX: usize = 2_000;
+/// and from one address: a large pool connects all at once.
+const WAITING_PER_ADDRESS_MAX: usize = 500;
+
+/// How many wait, by address.
+#[derive(Debug, Clone, Default)]
+pub struct Lobby(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
+
+/// One connection counts until this is dropped.
+#[derive(Debug)]
+pub struct Seat(Lobby, IpAddr);
+
+impl Lobby {
+    /// `None` if too many wait.
+    pub fn enter(&self, from: IpAddr) -> Option<Seat> {
+        let mut waiting = self.0.lock();
+        let (all, own) = (waiting.values().sum::<usize>(), waiting.get(&from).map_or(0, |n| *n));
+        (all < WAITING_MAX && own < WAITING_PER_ADDRESS_MAX).then(|| {
+            waiting.insert(from, own + 1);
+            Seat(self.clone(), from)
+        })
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        let mut waiting = self.0.0.lock();
+        if let Some(own) = waiting.remove(&self.1).filter(|own| *own > 1) {
+            waiting.insert(self.1, own - 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_address_leaves_room_for_others_and_all_are_bounded() {
+        let lobby = Lobby::default();
+        let fill = |last: u8| -> Vec<Seat> {
+            std::iter::from_fn(|| lobby.enter(IpAddr::from([127, 0, 0, last]))).collect()
+        };
+        let seats: Vec<_> = (1..=5).map(fill).collect();
+        assert_eq!(seats.iter().map(Vec::len).collect::<Vec<_>>(), [500, 500, 500, 500, 0]);
+        drop(seats);
+        assert!(lobby.0.lock().is_empty());
+    }
+}
