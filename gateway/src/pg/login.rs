@@ -24,6 +24,8 @@ use crate::{Gateway, runtime};
 /// The pause before the first failed attempt is answered; it doubles with each that follows.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How long a login to an open cluster waits for the node's first catalog.
+const CATALOG_WAIT: Duration = Duration::from_secs(10);
 /// A failure is forgotten after so long.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// Addresses and roles that failures are counted of; then the oldest are forgotten.
@@ -100,6 +102,9 @@ pub async fn check(
 ) -> Result<(), Refusal> {
     let user = hello.user.as_str();
     if gateway.is_open() {
+        // A node that has just started does not know roles and defaults yet. One that cannot learn
+        // them lets the client in all the same: its statements tell what is wrong.
+        let _ = runtime::within(CATALOG_WAIT, gateway.catalog().loaded()).await;
         let catalog = gateway.catalog().current();
         return match catalog.access().role_named(user) {
             Some(role) => may_log_in(role).map_err(Refusal::Told),

@@ -406,7 +406,7 @@ fn pg_class(about: &About<'_>) -> Relation {
             boolean(of.is_some()),
             text(if is_temporary(parts(name).0) { "t" } else { "p" }),
             oid(if matches!(kind, "i" | "I") { BTREE_OID } else { HEAP_OID }),
-            oid(0),
+            oid(if kind == "c" { id } else { 0 }),
             oid(0),
             oid(id),
             oid(0),

@@ -188,12 +188,10 @@ fn rows_can_be_counted_and_compared_with_null() {
 }
 
 #[test]
-fn rows_as_values_and_system_columns_are_refused() {
+fn a_row_is_a_value_and_system_columns_are_refused() {
     let db = db();
-    for sql in ["select t from t", "select count(ctid) from t", "select max(t) from t"] {
-        let answer = answer(&db, sql);
-        assert!(answer.starts_with("0A000"), "{sql}: {answer}");
-    }
+    assert_eq!(answer(&db, "select t from t"), "t: (1,10) (2,20)");
+    assert!(answer(&db, "select count(ctid) from t").starts_with("0A000"));
 }
 
 #[test]

@@ -274,6 +274,8 @@ impl PgType {
         if oid == 1042 {
             return Some(PgType::Char(None));
         }
+        // What `citext` and its array had before format 12.
+        let oid = if matches!(oid, 9_900 | 9_901) { oid + 6_000 } else { oid };
         let array = || Element::by_array_oid(oid).map(PgType::Array);
         let known = NAMES.iter().map(|(_, ty)| *ty).find(|ty| ty.oid() == oid);
         let simple = || simple::RECORDS.iter().find(|record| record.oids.0 == oid);

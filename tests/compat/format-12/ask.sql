@@ -6,4 +6,4 @@ select jsonb_path_query_first(tags, path) from booking order by id;
 update booking set place = 1;
 select tableoid::regclass::text, count(*) from dealt group by 1 order by 1;
 select n from dealt where n = 7;
-show lock_timeout;
+show system;

@@ -10,7 +10,7 @@ pub const SET_UP: [&str; 4] = [
 ];
 
 /// From here on oids differ from one server to the other; they count as 0.
-pub const FIRST_OWN_OID: u32 = 9_900;
+pub const FIRST_OWN_OID: u32 = 15_900;
 
 /// What the generator knows of a type.
 #[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

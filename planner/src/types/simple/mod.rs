@@ -156,7 +156,8 @@ pub const RECORDS: &[Record] = &[
         array: "_citext",
         sql_names: ("citext", "citext[]"),
         // An extension's types have other oids in each database: clients ask by the name.
-        oids: (9_900, 9_901),
+        // Drivers take a type below 10,000 for one that PostgreSQL has built in.
+        oids: (15_900, 15_901),
         length: -1,
         kind: Kind::String,
         order: Order::ByKey(citext::key),
