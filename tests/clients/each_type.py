@@ -44,6 +44,8 @@ def of_type(name, *texts):
             equal(db.execute(f"SELECT %s::{ty}", [text]).fetchone()[0] is None, text is None)
             in_binary(db, ty, text)
             value = await other.fetchval(f"SELECT $1::text::{ty}", text)
+            if isinstance(value, list):  # asyncpg would take its own records for inner arrays
+                value = [tuple(one) if isinstance(one, asyncpg.Record) else one for one in value]
             equal(await other.fetchval(f"SELECT $1::{ty}::text", value), text)
         await other.close()
         if ty == name:
