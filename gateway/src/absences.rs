@@ -11,27 +11,22 @@ use bytes::Bytes;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_proto::NodeId;
-use quorate_txn::keys;
 
+use crate::catalog::mark_key;
 use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 
 /// The first format whose gateways heed their marks.
 pub const ABSENCES_FORMAT: u32 = 12;
-/// The marks' part of the system keyspace.
-const CLASS: u8 = 0x48;
+
 /// A mark whose gateway is fenced off. Before, it is a number that tells it from later marks.
 const FENCED: &[u8] = b"fenced";
 
 /// Marks as they are stored.
 pub type Marks = BTreeMap<NodeId, Bytes>;
 
-fn key(node: NodeId) -> Bytes {
-    keys::system_key(CLASS, &node.0.to_be_bytes())
-}
-
 async fn read(txn: &Txn, nodes: &BTreeSet<NodeId>) -> Result<Marks, SqlError> {
-    let values = txn.get(nodes.iter().copied().map(key).collect()).await?;
+    let values = txn.get(nodes.iter().copied().map(mark_key).collect()).await?;
     Ok(nodes.iter().zip(values).filter_map(|(node, mark)| Some((*node, mark?))).collect())
 }
 
@@ -58,7 +53,7 @@ pub async fn mark(kv: &Arc<KvClient>, nodes: &BTreeSet<NodeId>) -> Result<Marks,
     let new = Bytes::copy_from_slice(&runtime::random_u128().to_be_bytes());
     for node in nodes {
         if *marks.entry(*node).or_insert_with(|| new.clone()) == new {
-            txn.write(WriteOp::put(key(*node), new.clone()))?;
+            txn.write(WriteOp::put(mark_key(*node), new.clone()))?;
         }
     }
     commit(&txn).await?;
@@ -70,19 +65,8 @@ pub async fn confirm(kv: &Arc<KvClient>, marks: &Marks) -> Result<(), SqlError> 
     let txn = Txn::begin(kv.clone(), true);
     for (node, mark) in read(&txn, &marks.keys().copied().collect()).await? {
         if mark != FENCED && marks.get(&node) == Some(&mark) {
-            txn.write(WriteOp::put(key(node), FENCED))?;
+            txn.write(WriteOp::put(mark_key(node), FENCED))?;
         }
     }
     commit(&txn).await
-}
-
-/// Whether this transaction sees a mark of its own gateway. If so, it has ended by removing it.
-pub async fn remove_own(txn: &Txn) -> Result<bool, SqlError> {
-    let Some(own) = txn.kv().sender().connector().own() else { return Ok(false) };
-    if read(txn, &BTreeSet::from([own])).await?.is_empty() {
-        return Ok(false);
-    }
-    txn.write(WriteOp::delete(key(own)))?;
-    commit(txn).await?;
-    Ok(true)
 }

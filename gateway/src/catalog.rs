@@ -20,15 +20,18 @@ use parking_lot::{Mutex, RwLock};
 use quorate_planner::catalog::databases::Home;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef, TableId, catalog_span, decode_catalog};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, ScanRequest, Span};
-use quorate_proto::{Locality, Timestamp};
+use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_proto::{Locality, NodeId, Timestamp};
 use quorate_txn::injected_bugs::Bug;
 use tokio::sync::Notify;
 
 use crate::kvclient::errors::check_own_clock;
 use crate::kvclient::intent::Hold;
 use crate::kvclient::{KvClient, Txn};
-use crate::{absences, runtime};
+use crate::runtime;
+
+/// The part of the system keyspace with the marks of [`crate::absences`].
+const MARKS_CLASS: u8 = 0x48;
 
 /// How long a copy is good for commits after it was known to be the newest.
 pub const CATALOG_LEASE: Duration = Duration::from_secs(6);
@@ -308,7 +311,7 @@ impl CatalogStore {
             let txn = Txn::begin(self.kv.clone(), true);
             let catalog = read(&txn).await?;
             // Rule N5: while its mark is there, nobody tells this gateway of changes.
-            if Bug::AbsenceUnheeded.is_injected() || !absences::remove_own(&txn).await? {
+            if Bug::AbsenceUnheeded.is_injected() || !remove_own_mark(&txn).await? {
                 break Arc::new(catalog);
             }
         };
@@ -432,4 +435,22 @@ pub async fn read(txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
         span = page.resume;
     }
     decode_catalog(rows.iter().map(|(key, value)| (key.as_ref(), value.as_ref())))
+}
+
+/// Where a gateway is marked as absent.
+pub(crate) fn mark_key(node: NodeId) -> bytes::Bytes {
+    quorate_txn::keys::system_key(MARKS_CLASS, &node.0.to_be_bytes())
+}
+
+/// Whether this transaction sees a mark of its own gateway. If so, it has ended by removing it.
+async fn remove_own_mark(txn: &Txn) -> Result<bool, SqlError> {
+    let Some(own) = txn.kv().sender().connector().own() else { return Ok(false) };
+    if txn.get(vec![mark_key(own)]).await?.iter().all(Option::is_none) {
+        return Ok(false);
+    }
+    txn.write(WriteOp::delete(mark_key(own)))?;
+    if let Some(intent) = txn.intent() {
+        txn.kv().clone().commit(intent).await?;
+    }
+    Ok(true)
 }

@@ -1,6 +1,6 @@
 //! Jobs: work that takes as long as tables are large, which operators see and steer.
 //!
-//! A job runs in one task of one gateway. Between two pieces of work it calls [`step`], where it
+//! A job runs in one task of one gateway. Between two pieces of work it calls `step`, where it
 //! waits while it is paused and fails once it is canceled; it holds no row locks there.
 
 use std::collections::BTreeMap;

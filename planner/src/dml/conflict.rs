@@ -104,6 +104,17 @@ fn both_rows(table: &TableDef) -> Schema {
     Schema::new(own.chain(excluded).collect::<Vec<_>>())
 }
 
+/// In `excluded.a[1]` the first two names are a column.
+fn join_column_name(expr: &mut Expr) {
+    if let Expr::CompoundFieldAccess { root, access_chain } = expr
+        && let Expr::Identifier(table) = &**root
+        && let Some(ast::AccessExpr::Dot(Expr::Identifier(column))) = access_chain.first()
+    {
+        **root = Expr::CompoundIdentifier(vec![table.clone(), column.clone()]);
+        access_chain.remove(0);
+    }
+}
+
 /// `excluded.a` as the column it is in [`both_rows`].
 fn rename_excluded(expr: &mut Expr, table: &TableDef) -> SqlResult<()> {
     struct Rename<'a>(&'a TableDef, usize);
@@ -136,14 +147,7 @@ fn rename_excluded(expr: &mut Expr, table: &TableDef) -> SqlResult<()> {
         }
 
         fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
-            // In `excluded.a[1]` the first two names are a column.
-            if let Expr::CompoundFieldAccess { root, access_chain } = expr
-                && let Expr::Identifier(table) = &**root
-                && let Some(ast::AccessExpr::Dot(Expr::Identifier(column))) = access_chain.first()
-            {
-                **root = Expr::CompoundIdentifier(vec![table.clone(), column.clone()]);
-                access_chain.remove(0);
-            }
+            join_column_name(expr);
             // Both rows have all the columns.
             if let Expr::Identifier(ident) = expr
                 && self.1 == 0
