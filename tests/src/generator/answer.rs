@@ -139,8 +139,7 @@ impl Answer {
             self.columns.get(at).is_some_and(|c| matches!(c.oid, oid::FLOAT4 | oid::FLOAT8))
         };
         let rounded = |at: usize, text: &String| match text.parse::<f64>() {
-            // The table after a change comes without its columns.
-            Ok(value) if is_float(at) || (self.columns.is_empty() && text.contains('.')) => {
+            Ok(value) if is_float(at) => {
                 format!("{value:.14e}")
             }
             _ => text.clone(),

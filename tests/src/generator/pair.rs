@@ -127,6 +127,7 @@ fn judge_case(case: &Case, theirs: Vec<Answer>, ours: Vec<Answer>) -> Outcome {
     let mut last = None;
     for (step, (theirs, ours)) in answers.enumerate() {
         let verdict = judge(&case.steps[step], &theirs, &ours);
+        let verdict = super::verdict::after(&case.steps[..step], verdict, &theirs, &ours);
         let is_over = verdict != Verdict::Same;
         last = Some(Outcome { step, verdict, theirs, ours });
         if is_over {

@@ -298,6 +298,14 @@ fn chooses(statement: &Node) -> bool {
     })
 }
 
+/// A verdict on rows that these statements have written, perhaps with results of the C library.
+pub fn after(earlier: &[Node], verdict: Verdict, theirs: &Answer, ours: &Answer) -> Verdict {
+    let is_near = matches!(verdict, Verdict::Differs(Kind::Rows, _))
+        && earlier.iter().any(calls_library)
+        && theirs.rounded_rows() == ours.rounded_rows();
+    if is_near { Verdict::Free(&LAST_DIGIT) } else { verdict }
+}
+
 /// Whether a function of the C library has a part in the result.
 fn calls_library(statement: &Node) -> bool {
     const FUNCTIONS: [&str; 4] = ["cbrt", "{sin|", "atan2", "({f8} ^"];
