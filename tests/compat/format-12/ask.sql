@@ -7,3 +7,4 @@ update booking set place = 1;
 select tableoid::regclass::text, count(*) from dealt group by 1 order by 1;
 select n from dealt where n = 7;
 show system;
+show lock_timeout;
