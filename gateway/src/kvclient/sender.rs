@@ -487,6 +487,10 @@ impl Sender {
     fn heal(&self, route: &Route, asked: NodeId, error: &pb::RangeError) {
         let mut cache = self.cache.lock();
         match &error.kind {
+            // It has no replica any more, and the others of this route may have none either.
+            Some(Kind::NotLeader(pb::NotLeader { leader_node_id: 0, descriptor: None })) => {
+                cache.forget(&route.range.start);
+            }
             Some(Kind::NotLeader(hint)) => {
                 if let Some(newer) = &hint.descriptor {
                     cache.insert(pb::RangeRoute {
@@ -625,7 +629,9 @@ mod tests {
                         leader_node_id: route.leader_node_id,
                         descriptor: route.descriptor.clone(),
                     };
-                    let kind = Kind::NotLeader(hint);
+                    let mut replicas = route.descriptor.iter().flat_map(|range| &range.replicas);
+                    let knows = replicas.any(|replica| replica.node_id == id.0);
+                    let kind = Kind::NotLeader(if knows { hint } else { pb::NotLeader::default() });
                     range_response::Body::Error(pb::RangeError::new(kind, "not the leader"))
                 }),
             };
@@ -756,6 +762,15 @@ mod tests {
         sender.cache.lock().forget(&request.key);
         assert!(skewed(sender.settle(request, patience).await));
         assert_eq!(sender.metrics.calls.load(Ordering::Relaxed), before);
+    }
+
+    #[tokio::test]
+    async fn a_route_whose_replicas_have_all_moved_is_located_anew() {
+        let (pair, sender, request) = pair_led_by_the_first(&[1]);
+        sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
+        *pair.route.lock() = route(&[2], 2);
+        sender.settle(request.clone(), Duration::ZERO).await.expect_err("it knows of nothing");
+        sender.settle(request, Duration::ZERO).await.expect("the second node leads");
     }
 
     /// The route was cached while the range had one replica, and that replica's node dies.
