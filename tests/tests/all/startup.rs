@@ -131,9 +131,10 @@ fn a_taken_port_is_named() {
 
 #[test]
 fn an_unreachable_seed_is_named() {
-    let unused = TcpListener::bind("127.0.0.1:0").expect("a port can be had");
+    // Nobody listens there, and the system cannot give the port to the node itself.
+    let unused = tokio::net::TcpSocket::new_v4().expect("a socket can be had");
+    unused.bind(([127, 0, 0, 1], 0).into()).expect("a port can be had");
     let addr = unused.local_addr().expect("it has an address").to_string();
-    drop(unused);
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let data = folder.path().join("data").display().to_string();
     let addrs = ["--sql-addr", "127.0.0.1:0", "--rpc-addr", "127.0.0.1:0"];
