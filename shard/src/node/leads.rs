@@ -40,7 +40,7 @@ fn votes(replica: &Replica, node: NodeId) -> bool {
 }
 
 impl Node {
-    /// One round: some leads go to those who use them, or else one to whom has few.
+    /// One round: some leads go to those who use them, or else to those who have few.
     pub(super) async fn place_leads(&self, leads: &mut Leads) {
         let settled = leads.settled(self.led());
         let (mut wanted, mut free) = (Vec::new(), Vec::new());
@@ -65,31 +65,34 @@ impl Node {
             }
         }
         if moved == 0 {
-            self.spread(&free, &live).await;
+            self.spread(free, &live).await;
         }
     }
 
-    /// Moves one of these leads to the live node that leads the fewest, if that makes the numbers
-    /// more even.
-    async fn spread(&self, free: &[Arc<Replica>], live: &[NodeId]) {
-        let led = self.led().len() as u64;
+    /// Moves some of these leads to the live nodes that lead the fewest, while that makes the
+    /// numbers more even.
+    async fn spread(&self, mut free: Vec<Arc<Replica>>, live: &[NodeId]) {
         let mut leaders: BTreeMap<NodeId, u64> = live.iter().map(|node| (*node, 0)).collect();
         for load in self.loads.lock().iter() {
             if let Some(count) = leaders.get_mut(&NodeId(load.node_id)) {
                 *count = load.leaders;
             }
         }
-        let mut targets: Vec<_> = leaders.into_iter().collect();
-        targets.sort_by_key(|(node, count)| (*count, *node));
-        for (node, count) in targets {
-            if led <= count + 1 {
-                return;
-            }
-            let Some(replica) = free.iter().rev().find(|replica| votes(replica, node)) else {
-                continue;
-            };
-            if self.still_takes_leads(node).await && self.move_lead(replica.range, node).await {
-                return;
+        let mut given = 0;
+        while given < LEADS_AT_ONCE as u64 {
+            // Others give to the same nodes meanwhile, so each further lead needs a wider gap.
+            let led = (self.led().len() as u64).saturating_sub(given);
+            let poorer = leaders.iter().filter(|(_, count)| **count + 1 < led);
+            let offers = poorer.filter_map(|(node, count)| {
+                Some((*count, *node, free.iter().rposition(|replica| votes(replica, *node))?))
+            });
+            let Some((count, node, at)) = offers.min() else { return };
+            if self.still_takes_leads(node).await && self.move_lead(free[at].range, node).await {
+                free.remove(at);
+                given += 1;
+                leaders.insert(node, count + 1);
+            } else {
+                leaders.remove(&node);
             }
         }
     }
