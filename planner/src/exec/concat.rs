@@ -135,11 +135,14 @@ impl PhysicalOptimizerRule for WithoutTasks {
                 let sort = SortExec::new(merge.expr().clone(), concat).with_fetch(merge.fetch());
                 return Ok(Transformed::yes(Arc::new(sort) as Arc<dyn ExecutionPlan>));
             }
-            // Whoever wants one partition and still has several gets them one after another.
+            // Whoever wants or gives one partition and still has several gets them one after
+            // another: it would read only the first.
+            let gives_one = node.output_partitioning().partition_count() == 1;
+            let gives_one = gives_one && node.downcast_ref::<ConcatExec>().is_none();
             let wanted = node.input_distribution_requirements();
             let single: Vec<bool> = wanted
                 .per_child_distributions()
-                .map(|d| matches!(d, Distribution::SinglePartition))
+                .map(|d| gives_one || matches!(d, Distribution::SinglePartition))
                 .collect();
             let children = node.children();
             let many = |i: usize, child: &Arc<dyn ExecutionPlan>| {

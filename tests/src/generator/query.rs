@@ -343,7 +343,20 @@ impl Maker<'_> {
             table.columns.iter().map(|column| (column.name.to_owned(), column.ty)).collect();
         let mut scope = scope_of(&alias, &columns);
         scope.identity = table.key.iter().map(|at| scope.fields[*at].node.clone()).collect();
-        (Node::Source(table.name, alias), scope)
+        let name = table.name;
+        (if self.chance(8) { self.halves(name, &alias) } else { Node::Source(name, alias) }, scope)
+    }
+
+    /// The rows of a table in two streams, as partitions give them.
+    fn halves(&mut self, table: &'static str, alias: &str) -> Node {
+        let parts = vec![
+            "(SELECT * FROM ".into(),
+            Node::Source(table, self.fresh(table)),
+            " WHERE a % 2 = 0 UNION ALL SELECT * FROM ".into(),
+            Node::Source(table, self.fresh(table)),
+            format!(" WHERE a % 2 = 0 IS NOT TRUE) AS {alias}").into(),
+        ];
+        Node::Tree(Role::Nested, "halves", parts)
     }
 
     fn values_list(&mut self) -> (Node, Scope) {
