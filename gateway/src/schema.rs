@@ -205,17 +205,7 @@ impl Gateway {
                 Some(home) => whole.of(home),
                 None => whole.clone(),
             };
-            let first = self.allocate_ids(IDS_PER_CHANGE).await?;
-            let mut next = first..first + IDS_PER_CHANGE;
-            let mut ids = || next.next().unwrap_or(first);
-            // Meanwhile a name may stand for something else.
-            op.check_rights(&catalog, role)?;
-            let mut change = op.apply(&catalog, &mut ids, self.kv().clock().now())?;
-            if let Some(format) = change.format_of_keys() {
-                self.check_format(format).await?;
-            }
-            settle(&catalog, op.maker(&catalog, role)?, &mut change)?;
-            change.writes = kept_in(catalog.home(), change.writes)?;
+            let mut change = self.apply(op, &catalog, role).await?;
             if let DdlOp::Database(DatabaseOp::Create { name, template: Some(from), .. }) = op {
                 change.writes.extend(self.copied_database(&txn, &whole, (from, name)).await?);
             }
@@ -233,6 +223,36 @@ impl Gateway {
             }
         }
         Err(last.unwrap_or_else(|| SqlError::internal("no attempt at the schema change")))
+    }
+
+    /// What a statement of a role does to a catalog, with ids that nothing else has.
+    pub(crate) async fn apply(
+        &self,
+        op: &DdlOp,
+        catalog: &CatalogSnapshot,
+        role: TableId,
+    ) -> Result<CatalogChange, SqlError> {
+        // Since it was planned, a name may stand for something else.
+        op.check_rights(catalog, role)?;
+        let mut count = IDS_PER_CHANGE;
+        let mut change = loop {
+            let (first, mut used) = (self.allocate_ids(count).await?, 0);
+            let mut ids = || {
+                used += 1;
+                first + used - 1
+            };
+            let change = op.apply(catalog, &mut ids, self.kv().clock().now())?;
+            if used <= count {
+                break change;
+            }
+            count = used;
+        };
+        if let Some(format) = change.format_of_keys() {
+            self.check_format(format).await?;
+        }
+        settle(catalog, op.maker(catalog, role)?, &mut change)?;
+        change.writes = kept_in(catalog.home(), change.writes)?;
+        Ok(change)
     }
 
     /// Ids nobody else gets.
@@ -390,5 +410,5 @@ pub(crate) async fn delete_all(kv: &Arc<KvClient>, span: Span) -> Result<(), Sql
     Ok(())
 }
 
-/// Ids one schema change may use: a table and its storage, for each table of the statement.
-pub(crate) const IDS_PER_CHANGE: u64 = 64;
+/// Ids that a schema change gets before it is known how many it needs.
+const IDS_PER_CHANGE: u64 = 64;

@@ -16,8 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use quorate_planner::catalog::databases::{Home, kept_in};
-use quorate_planner::catalog::grants::settle;
+use quorate_planner::catalog::databases::Home;
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, DdlOp, IndexId, TableId, Work, catalog_span,
 };
@@ -31,7 +30,6 @@ use crate::abandoned::Building;
 use crate::catalog::{Pin, overtaken, read};
 use crate::kvclient::Txn;
 use crate::runtime;
-use crate::schema::IDS_PER_CHANGE;
 
 /// Above every version of a stored catalog.
 const PRIVATE_VERSION: u64 = 1 << 62;
@@ -120,16 +118,15 @@ impl Gateway {
         op: &DdlOp,
         role: TableId,
     ) -> Result<(Vec<SqlError>, bool), SqlError> {
-        let first = self.allocate_ids(IDS_PER_CHANGE).await?;
         let mut txn = block.txn.clone();
         let home = block.pin.catalog().home().clone();
-        let mut change = self.apply_in_block(&txn, (op, role), first, &home).await?;
+        let mut change = self.apply_in_block(&txn, (op, role), &home).await?;
         if let Some(table) = change.0.work.map(Work::table)
             && !block.pending.made.contains(&table)
             && block.held.iter().all(|held| held.table != table)
         {
             txn = self.hold(&mut block, table).await?;
-            change = self.apply_in_block(&txn, (op, role), first, &home).await?;
+            change = self.apply_in_block(&txn, (op, role), &home).await?;
         } else if !block.held.is_empty() {
             txn = Arc::new(block.txn.seeing_now());
         }
@@ -145,7 +142,7 @@ impl Gateway {
             let built = Arc::new(read(&txn).await?);
             self.fill_in_block(&txn, &built.around(work.table()), work).await?;
             let now = self.kv().clock().now();
-            let done = DdlOp::Finish(work).apply(&built, &mut || first, now)?;
+            let done = DdlOp::Finish(work).apply(&built, &mut || 0, now)?;
             for write in &done.writes {
                 txn.write(write.clone())?;
             }
@@ -175,20 +172,11 @@ impl Gateway {
         &self,
         txn: &Txn,
         (op, role): (&DdlOp, TableId),
-        first: u64,
+
         home: &Home,
     ) -> Result<(CatalogChange, Arc<CatalogSnapshot>), SqlError> {
         let catalog = Arc::new(read(txn).await?).of(home);
-        let mut next = first..first + IDS_PER_CHANGE;
-        let mut ids = || next.next().unwrap_or(first);
-        op.check_rights(&catalog, role)?;
-        let mut change = op.apply(&catalog, &mut ids, self.kv().clock().now())?;
-        if let Some(format) = change.format_of_keys() {
-            self.check_format(format).await?;
-        }
-        settle(&catalog, op.maker(&catalog, role)?, &mut change)?;
-        change.writes = kept_in(home, change.writes)?;
-        Ok((change, catalog))
+        Ok((self.apply(op, &catalog, role).await?, catalog))
     }
 
     /// Keeps everybody else from writing to a table until the block ends; a handle of the

@@ -473,17 +473,14 @@ fn schema_error(error: &SchemaError) -> SqlError {
                 None => format!("column \"{}\" does not exist", field.name),
             },
         ),
-        SchemaError::AmbiguousReference { field } => SqlError::new(
-            SqlState::AMBIGUOUS_COLUMN,
-            format!("column reference \"{}\" is ambiguous", field.name),
-        ),
+        // Names that the client wrote were resolved before: these are DataFusion's own.
+        SchemaError::AmbiguousReference { .. } | SchemaError::DuplicateUnqualifiedField { .. } => {
+            SqlError::unsupported("a query with expressions that the planner cannot tell apart")
+                .with_hint("Compute them in a subquery, under names of their own.")
+        }
         SchemaError::DuplicateQualifiedField { qualifier, .. } => SqlError::new(
             SqlState::DUPLICATE_ALIAS,
             format!("table name \"{}\" specified more than once", qualifier.table()),
-        ),
-        SchemaError::DuplicateUnqualifiedField { name } => SqlError::new(
-            SqlState::DUPLICATE_COLUMN,
-            format!("column \"{name}\" specified more than once"),
         ),
     }
 }

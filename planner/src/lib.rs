@@ -37,6 +37,7 @@ pub mod row;
 pub mod semantics;
 pub mod testing;
 pub mod types;
+mod walk;
 
 #[cfg(test)]
 mod engine_tests;

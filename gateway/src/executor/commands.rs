@@ -147,13 +147,16 @@ impl Executor {
         let done = match op.fills() {
             Some(relation) => self.make_of_query(op, relation).await?,
             None => {
-                let ops = op.with_partitions(&self.catalog());
+                let ops = op.steps(&self.catalog())?;
                 if ops.len() > 1 && self.is_idle() {
                     // All of them, or none.
                     self.begin_implicit();
                 }
-                for op in &ops {
-                    self.change_schema(op).await?;
+                for step in &ops {
+                    if step.format() > op.format() {
+                        self.gateway.check_format(step.format()).await?;
+                    }
+                    self.change_schema(&self.issued(step)?).await?;
                 }
                 tag(op.tag())
             }

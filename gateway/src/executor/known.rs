@@ -159,6 +159,7 @@ pub(super) const TABLE: &[Known] = &[
     known("default_transaction_deferrable", Kind::Bool, "off"),
     known("default_transaction_isolation", ISOLATION, "repeatable read"),
     known("default_transaction_read_only", Kind::Bool, "off").reported(),
+    known("default_with_oids", Kind::Only("off"), "off"),
     idle("effective_cache_size", Kind::Memory(8), "4GB"),
     idle("effective_io_concurrency", Kind::Int(0, 1_000), "1"),
     idle("enable_async_append", Kind::Bool, "on"),

@@ -54,6 +54,9 @@ const DENIED: &str = "SELECT * FROM t
     ALTER TABLE t SET (replicas = 1)
     ALTER TABLE t ADD n int
     ALTER INDEX i RENAME TO n
+    ALTER TABLE i RENAME TO n
+    ALTER SEQUENCE s RENAME TO n
+    ALTER TYPE e SET SCHEMA public
     CREATE TYPE n AS ENUM ()
     ALTER TYPE e ADD VALUE 'y'
     DROP TYPE e
@@ -68,7 +71,7 @@ const DENIED: &str = "SELECT * FROM t
     COMMENT ON TABLE t IS ''";
 
 /// How many kinds [`guarded`] numbers.
-const GUARDED: usize = 34;
+const GUARDED: usize = 33;
 
 /// A number for each kind that reaches beyond its session. A new kind has to be put on one side.
 #[rustfmt::skip]
@@ -80,13 +83,13 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
         K::Backup(_) => 10, K::Schedule(_) => 11,
         K::Ddl(op) => match op {
             D::CreateTable { .. } => 12, D::DropTable { .. } => 13, D::CreateIndex(_) => 14,
-            D::CreateOf(_) => 15, D::DropView { .. } => 16, D::RenameView { .. } => 17,
+            D::CreateOf(_) => 15, D::DropView { .. } => 16, D::AlterRelation { .. } => 17,
             D::Refresh { .. } => 18, D::DropIndex { .. } => 19, D::Truncate { .. } => 20,
-            D::SetOptions { .. } => 21, D::AlterTable { .. } => 22, D::RenameIndex { .. } => 23,
+            D::SetOptions { .. } => 21, D::AlterTable { .. } => 22, D::Access(_) => 23,
             D::CreateType { .. } => 24, D::AlterType { .. } => 25, D::DropType { .. } => 26,
             D::CreateSequence { .. } => 27, D::AlterSequence { .. } => 28,
             D::DropSequence { .. } => 29, D::Schema(_) => 30, D::Database(_) => 31,
-            D::Role(_) => 32, D::Access(_) => 33, D::Comment { .. } => GUARDED,
+            D::Role(_) => 32, D::Comment { .. } => GUARDED,
             // No client can say these.
             D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
             D::Withdraw(_) => return None,

@@ -1,23 +1,23 @@
 //! `ALTER` statements, and those on types, from their syntax trees.
 
 use datafusion::sql::sqlparser::ast::{
-    self, AlterColumnOperation, AlterIndexOperation, AlterTableOperation,
-    AlterTypeAddValuePosition, AlterTypeOperation, ColumnOption, DataType, Ident, ObjectType,
-    RenameTableNameKind, Statement, TableConstraint, UserDefinedTypeRepresentation,
+    self, AlterColumnOperation, AlterTableOperation, AlterTypeAddValuePosition, AlterTypeOperation,
+    ColumnOption, DataType, Ident, RenameTableNameKind, Statement, TableConstraint,
+    UserDefinedTypeRepresentation,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::alter_table::Alteration;
 use super::ddl_parse::{
     Keys, default_of, folded, foreign_key, new_column, new_key, new_object_name, object_name,
-    pg_type,
+    pg_type, plain_key,
 };
 use super::defs::DefaultExpr;
 use super::expressions::columns_in;
 use super::named::{created, looked_up};
+use super::operations::Alteration;
 use super::operations::{DdlOp, NewCheck, NewSequence, NewType};
-use super::type_ddl::{DropMode, NewKind, TypeAlteration};
+use super::type_ddl::{NewKind, TypeAlteration};
 use super::use_index::UseIndex;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::dialect::Postgres;
@@ -61,11 +61,6 @@ pub(super) fn new_check(name: Option<&Ident>, expr: &ast::Expr) -> NewCheck {
 pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
     Ok(Some(match statement {
         Statement::AlterTable(alter) => alter_table(alter)?,
-        Statement::AlterIndex { name, operation } => {
-            let AlterIndexOperation::RenameIndex { index_name } = operation;
-            let (name, to) = (object_name(name)?, last_name(index_name));
-            DdlOp::RenameIndex { name, if_exists: false, to }
-        }
         Statement::CreateType { name, representation } => DdlOp::CreateType {
             name: new_object_name(name)?,
             kind: kind_of(representation.as_ref())?,
@@ -89,17 +84,7 @@ pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
                     }),
                 },
             };
-            DdlOp::AlterType { name: object_name(&alter.name)?, alteration }
-        }
-        Statement::Drop { object_type: ObjectType::Type, if_exists, names, cascade, .. } => {
-            let names = names.iter().map(object_name).collect::<SqlResult<_>>()?;
-            let mode = DropMode { if_exists: *if_exists, domain: false, cascade: *cascade };
-            DdlOp::DropType { names, mode }
-        }
-        Statement::DropDomain(drop) => {
-            let cascade = matches!(drop.drop_behavior, Some(ast::DropBehavior::Cascade));
-            let mode = DropMode { if_exists: drop.if_exists, domain: true, cascade };
-            DdlOp::DropType { names: vec![object_name(&drop.name)?], mode }
+            DdlOp::AlterType { name: object_name(&alter.name)?, alteration, domain: false }
         }
         _ => return Ok(None),
     }))
@@ -167,13 +152,16 @@ fn alteration(
     out: &mut Vec<Alteration>,
 ) -> SqlResult<()> {
     use AlterTableOperation as Op;
+    let cascades = |how: &Option<_>| *how == Some(ast::DropBehavior::Cascade);
     out.push(match operation {
         Op::AddColumn { if_not_exists, column_def, .. } => {
             let mut keys = Keys::of(table);
             let column = new_column(column_def, &mut keys)?;
             let if_not_exists = *if_not_exists;
             let (value, computed) = (None, false);
-            out.push(Alteration::AddColumn { if_not_exists, column, value, computed });
+            let unique = keys.uniques.len() + usize::from(keys.primary.is_some());
+            let constraints = unique + keys.checks.len() + keys.foreign.len();
+            out.push(Alteration::AddColumn { if_not_exists, column, value, computed, constraints });
             out.extend(keys.primary.map(Alteration::AddPrimaryKey));
             out.extend(keys.uniques.into_iter().map(Alteration::AddUnique));
             out.extend(keys.checks.into_iter().map(|check| Alteration::AddCheck(check, false)));
@@ -181,8 +169,10 @@ fn alteration(
             out.extend(foreign.map(|key| Alteration::AddForeignKey(key, false)));
             return Ok(());
         }
-        Op::DropColumn { column_names, if_exists, .. } => {
-            let drop = |name| Alteration::DropColumn { name: folded(name), if_exists: *if_exists };
+        Op::DropColumn { column_names, if_exists, drop_behavior, .. } => {
+            let (if_exists, cascade) = (*if_exists, || cascades(drop_behavior).then(Vec::new));
+            let drop =
+                |name| Alteration::DropColumn { name: folded(name), if_exists, cascade: cascade() };
             out.extend(column_names.iter().map(drop));
             return Ok(());
         }
@@ -201,11 +191,7 @@ fn alteration(
             }
             TableConstraint::Unique(key) => Alteration::AddUnique(new_key(key)?),
             TableConstraint::PrimaryKey(key) => {
-                let columns = super::ddl_parse::plain_columns(&key.columns)?;
-                let name = key.name.as_ref().map(folded);
-                let key =
-                    super::operations::NewKey { name, columns, nulls_equal: false, deferred: None };
-                Alteration::AddPrimaryKey(key)
+                Alteration::AddPrimaryKey(plain_key(key.name.as_ref(), &key.columns)?)
             }
             TableConstraint::PrimaryKeyUsingIndex(own) => {
                 Alteration::UseIndex(use_index(own, true))
@@ -217,11 +203,12 @@ fn alteration(
             other => return Err(SqlError::unsupported(format_args!("the constraint {other}"))),
         },
         Op::ValidateConstraint { name } => Alteration::Validate(folded(name)),
-        Op::DropConstraint { name, if_exists, .. } => {
-            Alteration::DropConstraint { name: folded(name), if_exists: *if_exists }
+        Op::DropConstraint { name, if_exists, drop_behavior } => {
+            let cascade = cascades(drop_behavior);
+            Alteration::DropConstraint { name: folded(name), if_exists: *if_exists, cascade }
         }
         Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op)?,
-        Op::OwnerTo { .. } | Op::ReplicaIdentity { .. } => Alteration::Nothing,
+        Op::ReplicaIdentity { .. } => Alteration::Nothing,
         other => return Err(SqlError::unsupported(format_args!("ALTER TABLE … {other}"))),
     });
     Ok(())

@@ -9,124 +9,40 @@
 //! computed) gives the table new storage, into which they are copied. Until that is done, readers
 //! go by the definition before ([`TableDef::readable`]).
 
-use serde::{Deserialize, Serialize};
-
-use super::bounds::NewBound;
 use super::change::{CatalogChange, Work};
-use super::ddl::{add_hidden_key, changed, column_def, count_by, missing, short_name};
-use super::defs::{
-    ColumnDef, ColumnId, DefaultExpr, IndexDef, IndexId, IndexState, TableDef, TableId,
-};
+use super::ddl::{add_hidden_key, changed, column_def, count_by, short_name};
+use super::defs::{ColumnDef, ColumnId, IndexDef, IndexId, IndexState, TableDef, TableId};
 use super::expressions::{columns_of, with_column_renamed};
 use super::foreign_keys::NewForeignKey;
-use super::indexes::add_constraint;
-use super::operations::{NewCheck, NewColumn, NewKey, NewSequence, NewType};
+use super::indexes::{add_constraint, check_type};
+use super::operations::{Alteration, NewCheck, NewColumn, NewKey, NewSequence, NewType};
 use super::partitions;
 use super::snapshot::CatalogSnapshot;
-use super::use_index::UseIndex;
 use super::{foreign_keys, schemas, sequences, views};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::{beside, local};
 use crate::types::DIGITS_MAX;
 use crate::types::PgType;
 
-/// One part of an `ALTER TABLE`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Alteration {
-    /// `ADD COLUMN`
-    AddColumn {
-        /// `IF NOT EXISTS`
-        if_not_exists: bool,
-        /// The column.
-        column: NewColumn,
-        /// What it has in rows that are there already: a stored value, found out when the
-        /// statement is planned.
-        value: Option<Vec<u8>>,
-        /// Its default is another value for each row.
-        computed: bool,
-    },
-    /// `DROP COLUMN`
-    DropColumn {
-        /// Its name.
-        name: String,
-        /// `IF EXISTS`
-        if_exists: bool,
-    },
-    /// `RENAME COLUMN`
-    RenameColumn(String, String),
-    /// `RENAME TO`
-    Rename(String),
-    /// `RENAME CONSTRAINT`
-    RenameConstraint(String, String),
-    /// `ALTER COLUMN … SET DEFAULT`, `DROP DEFAULT`
-    SetDefault(String, Option<DefaultExpr>),
-    /// `ALTER COLUMN … SET NOT NULL`, `DROP NOT NULL`: whether it may be NULL.
-    SetNullable(String, bool),
-    /// `ALTER COLUMN … TYPE`, and what follows `USING`.
-    SetType(String, NewType, Option<String>),
-    /// `ALTER COLUMN … DROP EXPRESSION`
-    DropExpression(String),
-    /// `ADD CONSTRAINT … CHECK`; `true`: `NOT VALID`.
-    AddCheck(NewCheck, bool),
-    /// `ADD CONSTRAINT … FOREIGN KEY`; `true`: `NOT VALID`.
-    AddForeignKey(NewForeignKey, bool),
-    /// `VALIDATE CONSTRAINT`
-    Validate(String),
-    /// `ALTER TABLE ONLY`: its partitions stay as they are.
-    Only,
-    /// `ATTACH PARTITION`, said of the partition: the table, and which of its rows.
-    Attach(String, NewBound),
-    /// `DETACH PARTITION`, said of the partition.
-    Detach,
-    /// Its rows must be within its bound, which has changed.
-    LookAtBound,
-    /// `ADD CONSTRAINT … UNIQUE`
-    AddUnique(NewKey),
-    /// `ADD CONSTRAINT … PRIMARY KEY`
-    AddPrimaryKey(NewKey),
-    /// `ADD CONSTRAINT … USING INDEX`
-    UseIndex(UseIndex),
-    /// `DROP CONSTRAINT`
-    DropConstraint {
-        /// Its name.
-        name: String,
-        /// `IF EXISTS`
-        if_exists: bool,
-    },
-    /// `ALTER COLUMN … ADD GENERATED … AS IDENTITY`
-    AddIdentity(String, NewSequence),
-    /// `ALTER COLUMN … DROP IDENTITY`; `true`: `IF EXISTS`.
-    DropIdentity(String, bool),
-    /// `SET SCHEMA`
-    SetSchema(String),
-    /// What means nothing here: `OWNER TO`, `REPLICA IDENTITY` and their kind.
-    Nothing,
-}
-
 /// `ALTER TABLE`
 pub(super) fn alter(
     catalog: &CatalogSnapshot,
-    name: &str,
-    (if_exists, alterations): (bool, &[Alteration]),
+    before: &TableDef,
+    alterations: &[Alteration],
     ids: &mut dyn FnMut() -> u64,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let Some(before) = catalog.table(name) else {
-        if let Some((_, index)) = catalog.index(name) {
-            let message = format!("\"{}\" is not a table", index.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
-        let is_other = catalog.view(name).is_some() || catalog.sequence(name).is_some();
-        if is_other && alterations.iter().all(|own| *own == Alteration::Nothing) {
-            return Ok(());
-        }
-        return missing("relation", name, if_exists, change);
-    };
     if before.before.is_some() {
-        return Err(under_way(name));
+        return Err(under_way(&before.name));
     }
     let mut table = TableDef::clone(before);
-    for alteration in alterations {
+    let mut alterations = alterations.iter();
+    while let Some(alteration) = alterations.next() {
+        if let Alteration::AddColumn { column, constraints, .. } = alteration
+            && table.column_named(&column.name).is_some()
+        {
+            alterations.by_ref().take(*constraints).for_each(drop);
+        }
         match alteration {
             Alteration::AddIdentity(column, sequence) => {
                 add_identity(catalog, &mut table, column, sequence, TableId(ids()), change)?;
@@ -146,7 +62,7 @@ pub(super) fn alter(
             alteration => alteration.apply(catalog, &mut table, change)?,
         }
     }
-    if table == **before {
+    if table == *before {
         return Ok(());
     }
     if must_copy(before, &table) {
@@ -246,7 +162,7 @@ impl Alteration {
             Self::AddColumn { column, computed, .. } => {
                 *computed || column.sequence.is_some() || column.generated.is_some()
             }
-            Self::AddUnique(key) => key.nulls_equal,
+            Self::AddUnique(key) => key.nulls_equal || !key.include.is_empty(),
             Self::SetType(..)
             | Self::DropExpression(_)
             | Self::AddPrimaryKey(_)
@@ -264,16 +180,21 @@ impl Alteration {
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         match self {
-            Self::AddColumn { if_not_exists, column, value, computed } => {
+            Self::AddColumn { if_not_exists, column, value, computed, .. } => {
                 let value = (value.as_deref(), *computed);
                 add_column(catalog, table, column, *if_not_exists, value, change)
             }
-            Self::DropColumn { name, if_exists } => {
+            Self::DropColumn { name, if_exists, .. } => {
                 partitions::refuse_key_change(table, name, "drop")?;
                 forget_column(catalog, table, name, change)?;
                 drop_column(catalog, table, name, *if_exists, change)
             }
-            Self::RenameColumn(from, to) => rename_column(table, from, &short_name(to)),
+            Self::RenameColumn(from, to) => {
+                let to = &short_name(to);
+                let relation = (table.id, table.name.as_str(), table.columns.as_slice());
+                views::follow_column(catalog, relation, (from, to), change)?;
+                rename_column(table, from, to)
+            }
             Self::Rename(to) => rename(catalog, table, to, change),
             Self::SetSchema(schema) => {
                 let from = table.name.clone();
@@ -289,7 +210,14 @@ impl Alteration {
             Self::SetNullable(name, nullable) => set_nullable(table, name, *nullable),
             Self::SetType(name, ty, using) => {
                 partitions::refuse_key_change(table, name, "alter")?;
-                set_type(catalog, table, name, ty, using.as_deref())
+                set_type(catalog, table, name, ty, using.as_deref())?;
+                let column = &table.columns[expect_column(table, name)?];
+                if column.identity.is_none() {
+                    return Ok(());
+                }
+                let mut alike = NewSequence::default();
+                alike.options.ty = Some(column.ty);
+                set_identity(catalog, table, name, &alike, change)
             }
             Self::DropExpression(name) => {
                 let at = expect_column(table, name)?;
@@ -299,6 +227,25 @@ impl Alteration {
             Self::DropIdentity(name, if_exists) => {
                 drop_identity(catalog, table, name, *if_exists, change)
             }
+            Self::SetIdentity(name, new) => set_identity(catalog, table, name, new, change),
+            Self::RetypeExpression(id, ty) => {
+                check_type(*ty)?;
+                table.computed.iter_mut().filter(|own| own.id == *id).for_each(|own| own.ty = *ty);
+                Ok(())
+            }
+            other => other.apply_to_constraints(catalog, table, change),
+        }
+    }
+
+    fn apply_to_constraints(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &mut TableDef,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        match self {
+            Self::SetDeferral(name, deferred) => set_deferral(table, name, *deferred),
+            Self::DisableTriggers => foreign_keys::refuse_to_disable(catalog, table),
             Self::AddCheck(check, not_valid) => {
                 let name = add_check(table, check, false)?;
                 table.valid_then.extend((!not_valid).then_some(name));
@@ -307,13 +254,14 @@ impl Alteration {
             Self::AddForeignKey(key, not_valid) => add_foreign_key(catalog, table, key, *not_valid),
             Self::Validate(name) => validate(table, name),
             Self::AddUnique(key) => {
-                add_constraint(catalog, table, key, (&key.columns.join("_"), "key"))?;
+                let columns = [&key.columns[..], &key.include].concat().join("_");
+                add_constraint(catalog, table, key, (&columns, "key"))?;
                 build_last(table);
                 Ok(())
             }
             Self::AddPrimaryKey(key) => add_primary_key(catalog, table, key),
             Self::UseIndex(own) => own.apply(catalog, table),
-            Self::DropConstraint { name, if_exists } => {
+            Self::DropConstraint { name, if_exists, .. } => {
                 refuse_dropped_key(catalog, table, name)?;
                 drop_constraint(catalog, table, name, *if_exists, change)
             }
@@ -322,7 +270,7 @@ impl Alteration {
                 partitions::change_bound(table, *self == Self::Detach);
                 Ok(())
             }
-            Self::AddIdentity(..) | Self::Only | Self::Nothing => Ok(()),
+            _ => Ok(()),
         }
     }
 }
@@ -407,6 +355,39 @@ fn add_identity(
     count_by(catalog, table, column, sequence, id, change)
 }
 
+fn set_deferral(table: &mut TableDef, name: &str, deferred: Option<bool>) -> SqlResult<()> {
+    if let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) {
+        (key.deferrable, key.deferred) = (deferred.is_some(), deferred == Some(true));
+        return Ok(());
+    }
+    if table.index_named(name).is_none() && table.checks.iter().all(|check| check.name != name) {
+        return Err(no_constraint(table, name));
+    }
+    let message = format!("constraint \"{name}\" is not a foreign key constraint");
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+}
+
+fn no_identity(table: &TableDef, name: &str) -> SqlError {
+    let of = &table.name;
+    let message = format!("column \"{name}\" of relation \"{of}\" is not an identity column");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}
+
+fn set_identity(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    name: &str,
+    new: &NewSequence,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let at = expect_column(table, name)?;
+    let always = table.columns[at].identity.ok_or_else(|| no_identity(table, name))?;
+    table.columns[at].identity = new.identity.or(Some(always));
+    let def = sequences::owned(catalog, table.id, Some(table.columns[at].id)).next();
+    let def = def.ok_or_else(|| SqlError::unsupported("altering an identity as it is added"))?;
+    sequences::alter(catalog, &def.name, false, &new.options, change)
+}
+
 fn drop_identity(
     catalog: &CatalogSnapshot,
     table: &mut TableDef,
@@ -416,13 +397,12 @@ fn drop_identity(
 ) -> SqlResult<()> {
     let at = expect_column(table, name)?;
     if table.columns[at].identity.take().is_none() {
-        let of = &table.name;
-        let message = format!("column \"{name}\" of relation \"{of}\" is not an identity column");
+        let error = no_identity(table, name);
         if !if_exists {
-            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
-            return Err(SqlError::new(state, message));
+            return Err(error);
         }
-        let skipped = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping");
+        let message = format!("{}, skipping", error.message);
+        let skipped = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
         change.notices.push(skipped);
         return Ok(());
     }
@@ -462,7 +442,7 @@ fn add_column(
     table.next_column_id += 1;
     let mut def = column_def(catalog, column, id)?;
     let conditions = def.domain.as_ref().is_some_and(|own| !own.nullable || !own.checks.is_empty());
-    if computed || conditions {
+    if computed || conditions || def.default != column.default {
         let default = def.default.as_ref().map_or("NULL", |default| &default.sql);
         table.fills.push((id, default.to_owned()));
     }
@@ -492,7 +472,7 @@ fn forget_column(
 }
 
 /// With it go the indexes and conditions that name it.
-pub(super) fn drop_column(
+pub(crate) fn drop_column(
     catalog: &CatalogSnapshot,
     table: &mut TableDef,
     name: &str,
@@ -525,7 +505,8 @@ pub(super) fn drop_column(
             .with_detail(detail.join("\n"))
             .with_hint("Drop the generated columns first."));
     }
-    if table.primary().columns.iter().any(|part| part.column == id) {
+    let primary = table.primary();
+    if primary.columns.iter().any(|part| part.column == id) || primary.include.contains(&id) {
         drop_primary(catalog, table);
     }
     let at = expect_column(table, name)?;
@@ -646,13 +627,10 @@ fn set_type(
         let detail = format!("Column \"{name}\" is used by generated column \"{}\".", other.name);
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
     }
-    if from != ty && table.computed.iter().any(|part| used(&part.name)) {
-        let what = "changing the type of a column that an index has in an expression";
-        return Err(SqlError::unsupported(what).with_hint("Drop the index, and make it again."));
-    }
+    let in_expression = from != ty && table.computed.iter().any(|part| used(&part.name));
     let free = domain.as_ref().is_none_or(|own| own.nullable && own.checks.is_empty());
     let in_key = table.indexes.iter().flat_map(|i| &i.columns).any(|part| part.column == id);
-    if using.is_some() || !free || !is_kept_alike(from, ty, in_key) {
+    if using.is_some() || !free || in_expression || !is_kept_alike(from, ty, in_key) {
         let same = || super::expressions::quoted(name);
         table.fills.retain(|(column, _)| *column != id);
         table.fills.push((id, using.map_or_else(same, str::to_owned)));
@@ -743,27 +721,4 @@ fn drop_constraint(
         }
         None => Err(no_constraint(table, name)),
     }
-}
-
-/// `ALTER INDEX … RENAME TO`
-pub(super) fn rename_index(
-    catalog: &CatalogSnapshot,
-    name: &str,
-    if_exists: bool,
-    to: &str,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let Some((table, index)) = catalog.index(name) else {
-        return missing("relation", name, if_exists, change);
-    };
-    let to = &beside(&table.name, to);
-    if catalog.is_taken(to) {
-        let message = format!("relation \"{to}\" already exists");
-        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-    }
-    let (mut table, id) = (TableDef::clone(table), index.id);
-    for index in table.indexes.iter_mut().filter(|index| index.id == id) {
-        to.clone_into(&mut index.name);
-    }
-    changed(table, change)
 }

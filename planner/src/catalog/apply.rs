@@ -3,13 +3,13 @@
 use quorate_proto::Timestamp;
 
 use super::change::CatalogChange;
-use super::ddl::{create_table, drop_table, restart_sequences, set_options, short_name, truncate};
+use super::ddl::{create_table, drop_table, restart_sequences, set_options, truncate};
 use super::defs::TableId;
 use super::operations::DdlOp;
 use super::snapshot::CatalogSnapshot;
 use super::{
-    alter_table, alter_work, codec, comments, foreign_keys, indexes, schemas, sequences, type_ddl,
-    views,
+    alter_relation, alter_table, alter_type, alter_work, codec, comments, foreign_keys, indexes,
+    schemas, sequences, type_ddl, views,
 };
 use crate::error::{SqlError, SqlResult};
 
@@ -62,10 +62,11 @@ impl DdlOp {
             }
             DdlOp::AlterTable { table, if_exists, alterations } => {
                 let how = (*if_exists, alterations.as_slice());
-                alter_table::alter(catalog, table, how, ids, &mut change)?;
+                alter_relation::alter(catalog, table, how, ids, &mut change)?;
             }
-            DdlOp::RenameIndex { name, if_exists, to } => {
-                alter_table::rename_index(catalog, name, *if_exists, &short_name(to), &mut change)?;
+            DdlOp::AlterRelation { tag, name, if_exists, alterations } => {
+                alter_relation::check_kind(catalog, name, tag)?;
+                alter_relation::alter(catalog, name, (*if_exists, alterations), ids, &mut change)?;
             }
             DdlOp::CreateOf(new) => new.create(catalog, ids, now, &mut change)?,
             DdlOp::Refresh { name, concurrently, with_data } => {
@@ -115,8 +116,8 @@ impl DdlOp {
                 let (id, _) = (TableId(ids()), ids());
                 type_ddl::create(catalog, name, kind, id, change)?;
             }
-            DdlOp::AlterType { name, alteration } => {
-                type_ddl::alter(catalog, name, alteration, change)?;
+            DdlOp::AlterType { name, alteration, domain } => {
+                alter_type::alter(catalog, (name, *domain), alteration, change)?;
             }
             DdlOp::DropType { names, mode } => {
                 for name in names {
@@ -127,9 +128,8 @@ impl DdlOp {
                 let id = TableId(ids());
                 sequences::create(catalog, name, *if_not_exists, options, id, change)?;
             }
-            DdlOp::AlterSequence { name, if_exists, options, rename } => {
-                let how = (options, rename.as_deref());
-                sequences::alter(catalog, name, *if_exists, how, change)?;
+            DdlOp::AlterSequence { name, if_exists, options } => {
+                sequences::alter(catalog, name, *if_exists, options, change)?;
             }
             DdlOp::DropSequence { names, if_exists, cascade } => {
                 for name in names {
@@ -138,9 +138,6 @@ impl DdlOp {
             }
             DdlOp::DropView { names, if_exists, cascade, materialized } => {
                 views::drop(catalog, names, (*if_exists, *cascade, *materialized), change)?;
-            }
-            DdlOp::RenameView { name, if_exists, to, .. } => {
-                views::rename(catalog, name, to, *if_exists, change)?;
             }
             DdlOp::Withdraw(names) => alter_work::withdraw(catalog, names, change)?,
             DdlOp::Schema(op) => op.apply(catalog, TableId(ids()), change)?,

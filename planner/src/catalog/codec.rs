@@ -9,7 +9,7 @@ use quorate_txn::keys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::decoded::table_in;
+use super::decoded::Decoded;
 use super::defs::{SchemaDef, SequenceDef, TableDef, TableId, ViewDef};
 use super::roles::{Access, AccessDef, On, RoleDef, SystemSettings};
 use super::snapshot::CatalogSnapshot;
@@ -231,6 +231,8 @@ pub fn decode_version(value: Option<&[u8]>) -> SqlResult<u64> {
 pub fn decode_catalog<'a>(
     rows: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
 ) -> SqlResult<CatalogSnapshot> {
+    static TABLES: Decoded<TableDef> = Decoded::new();
+    static SEQUENCES: Decoded<SequenceDef> = Decoded::new();
     let (mut version, mut system) = (0, SystemSettings::default());
     let (mut tables, mut types) = (Vec::new(), Vec::new());
     let (mut sequences, mut views, mut schemas) = (Vec::new(), Vec::new(), Vec::new());
@@ -240,11 +242,12 @@ pub fn decode_catalog<'a>(
         let rest = key
             .strip_prefix(prefix.as_ref())
             .ok_or_else(|| SqlError::corrupt("a row that is not of the catalog"))?;
+        let id = TableId(rest.last_chunk().map_or(0, |id| u64::from_be_bytes(*id)));
         match rest.first() {
             Some(&VERSION_TAG) => version = decode_version(Some(value))?,
-            Some(&TABLE_TAG) => tables.push(table_in(value)?),
+            Some(&TABLE_TAG) => tables.push(TABLES.of(id, value, sound_table)?),
             Some(&TYPE_TAG) => types.push(decode(value)?),
-            Some(&SEQUENCE_TAG) => sequences.push(decode(value)?),
+            Some(&SEQUENCE_TAG) => sequences.push(SEQUENCES.of(id, value, decode)?),
             Some(&VIEW_TAG) => views.push(decode(value)?),
             Some(&SCHEMA_TAG) => schemas.push(decode(value)?),
             Some(&ROLE_TAG) => roles.push(decode(value)?),
@@ -263,6 +266,15 @@ pub fn decode_catalog<'a>(
 /// A table's definition from its row.
 pub fn decode_table(value: &[u8]) -> SqlResult<TableDef> {
     decode(value)
+}
+
+/// The same, if it keeps the invariants of [`TableDef`].
+fn sound_table(value: &[u8]) -> SqlResult<TableDef> {
+    let table = decode_table(value)?;
+    table.check().map_err(|why| {
+        SqlError::corrupt(format!("the catalog is damaged: table {}: {why}", table.name))
+    })?;
+    Ok(table)
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> SqlResult<T> {

@@ -207,7 +207,7 @@ pub(super) fn new_table(
         None => add_hidden_key(catalog, &mut table),
     }
     for key in uniques {
-        let columns = key.columns.join("_");
+        let columns = [&key.columns[..], &key.include].concat().join("_");
         add_constraint(catalog, &mut table, key, (&columns, "key"))?;
     }
     Ok(table)
@@ -254,7 +254,9 @@ pub(super) fn add_hidden_key(catalog: &CatalogSnapshot, table: &mut TableDef) {
 }
 
 pub(super) fn taken(catalog: &CatalogSnapshot, table: &TableDef, name: &str) -> bool {
-    catalog.is_taken(name) || table.name == name || table.index_named(name).is_some()
+    // An index of the table may have been dropped by the same statement.
+    let was_own = catalog.index(name).is_some_and(|(of, _)| of.id == table.id);
+    (catalog.is_taken(name) && !was_own) || table.name == name || table.index_named(name).is_some()
 }
 
 /// Gives a column a sequence of its own, which its default asks.

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
     Ident, IndexColumn, ObjectName, ObjectType, Statement, TableConstraint, TimezoneInfo,
 };
 
+use datafusion::sql::sqlparser::ast::IntervalFields::{DayToSecond, HourToSecond, Second};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -23,9 +24,11 @@ use super::user_types::{cast_target, undefined_type};
 use super::{index_parse, named};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name;
+use crate::parse::ddl_spelling::{INCLUDED, NULLS_EQUAL};
 use crate::parse::dialect::Postgres;
 use crate::types::PgType;
 use crate::types::array::array_of;
+use crate::walk;
 
 /// An identifier as it is looked up: in lower case unless quoted.
 pub(super) fn folded(ident: &Ident) -> String {
@@ -110,9 +113,11 @@ pub fn pg_type(ty: &DataType) -> SqlResult<PgType> {
             ("timestamptz", p.iter().map(|p| *p as i64).collect())
         }
         DataType::Uuid => ("uuid", vec![]),
-        DataType::Interval { fields: None, precision } => {
-            ("interval", precision.iter().map(|p| *p as i64).collect())
-        }
+        // Fields before the last one limit no value.
+        DataType::Interval {
+            fields: None | Some(Second | HourToSecond | DayToSecond),
+            precision,
+        } => ("interval", precision.iter().map(|p| *p as i64).collect()),
         DataType::JSON => ("json", vec![]),
         DataType::JSONB => ("jsonb", vec![]),
         DataType::Time(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
@@ -198,8 +203,11 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> SqlResult<PgType> {
     if KNOWN.contains(&last.as_str()) {
         return Err(SqlError::unsupported(format_args!("the type {last}")));
     }
-    match cast_target(&object_name(name)?) {
+    let name = object_name(name)?;
+    let is_row = looked_up(|catalog, _| catalog.row_type(&name).is_some());
+    match cast_target(&name) {
         Some(found) if modifiers.is_empty() => Ok(found),
+        _ if is_row == Some(true) => Err(SqlError::unsupported("the type of a table's rows")),
         _ => Err(undefined()),
     }
 }
@@ -286,7 +294,7 @@ fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
     for constraint in &create.constraints {
         match constraint {
             TableConstraint::PrimaryKey(key) => {
-                keys.primary(key.name.as_ref().map(folded), plain_columns(&key.columns)?)?;
+                keys.primary(plain_key(key.name.as_ref(), &key.columns)?)?;
             }
             TableConstraint::Unique(key) => {
                 keys.uniques.push(new_key(key)?);
@@ -449,9 +457,8 @@ fn deferral(how: Option<&ast::ConstraintCharacteristics>) -> Option<bool> {
 /// A UNIQUE constraint.
 pub(super) fn new_key(key: &ast::UniqueConstraint) -> SqlResult<NewKey> {
     let nulls_equal = key.nulls_distinct == ast::NullsDistinctOption::NotDistinct;
-    let name = key.name.as_ref().map(folded);
     let deferred = deferral(key.characteristics.as_ref());
-    Ok(NewKey { name, columns: plain_columns(&key.columns)?, nulls_equal, deferred })
+    Ok(NewKey { nulls_equal, deferred, ..plain_key(key.name.as_ref(), &key.columns)? })
 }
 
 /// The constraints that stand among the columns of a table.
@@ -474,14 +481,14 @@ impl Keys {
         }
     }
 
-    fn primary(&mut self, name: Option<String>, columns: Vec<String>) -> SqlResult<()> {
+    fn primary(&mut self, key: NewKey) -> SqlResult<()> {
         if self.primary.is_some() {
             return Err(SqlError::new(
                 SqlState::INVALID_TABLE_DEFINITION,
                 format!("multiple primary keys for table \"{}\" are not allowed", self.table),
             ));
         }
-        self.primary = Some(NewKey { name, columns, nulls_equal: false, deferred: None });
+        self.primary = Some(key);
         Ok(())
     }
 }
@@ -495,7 +502,7 @@ pub(super) fn default_of(expr: &ast::Expr) -> DefaultExpr {
         let elsewhere = full_name::parts(&name).0 != full_name::PUBLIC && is_there == Some(true);
         elsewhere.then(|| full_name::sql(&name))
     });
-    let _: ControlFlow<()> = ast::visit_expressions_mut(&mut expr, |part| {
+    let _: ControlFlow<()> = walk::expressions_mut(&mut expr, |part| {
         if let ast::Expr::Function(call) = part
             && let [ast::ObjectNamePart::Identifier(name)] = call.name.0.as_mut_slice()
             && CLOCKS_AND_NAMES.iter().any(|word| name.value.eq_ignore_ascii_case(word))
@@ -555,7 +562,13 @@ pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<
             ColumnOption::Default(expr) => {
                 new.default = Some(default_of(expr));
             }
-            ColumnOption::PrimaryKey(_) => keys.primary(constraint, vec![name.clone()])?,
+            ColumnOption::PrimaryKey(_) => {
+                let columns = vec![name.clone()];
+                keys.primary(NewKey { columns, ..plain_key(option.name.as_ref(), &[])? })?;
+            }
+            ColumnOption::Comment(mark) if mark == NULLS_EQUAL => {
+                keys.uniques.last_mut().into_iter().for_each(|key| key.nulls_equal = true);
+            }
             ColumnOption::Unique(key) => {
                 let columns = vec![name.clone()];
                 keys.uniques.push(NewKey { name: constraint, columns, ..new_key(key)? });
@@ -591,11 +604,17 @@ pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<
     Ok(new)
 }
 
-/// The columns of a constraint.
-pub(super) fn plain_columns(columns: &[IndexColumn]) -> SqlResult<Vec<String>> {
-    let name = |column: &IndexColumn| match &column.column.expr {
-        ast::Expr::Identifier(ident) if column.operator_class.is_none() => Ok(folded(ident)),
-        other => Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
-    };
-    columns.iter().map(name).collect()
+/// A key over these columns, of which nothing else is said.
+pub(super) fn plain_key(name: Option<&Ident>, parts: &[IndexColumn]) -> SqlResult<NewKey> {
+    let (mut columns, mut include) = (Vec::new(), Vec::new());
+    for part in parts {
+        match (&part.column.expr, &part.operator_class) {
+            (ast::Expr::Identifier(name), None) => columns.push(folded(name)),
+            (ast::Expr::Identifier(name), Some(mark)) if mark.to_string() == INCLUDED => {
+                include.push(folded(name));
+            }
+            _ => return Err(SqlError::syntax(format!("syntax error at or near \"{part}\""))),
+        }
+    }
+    Ok(NewKey { name: name.map(folded), columns, include, nulls_equal: false, deferred: None })
 }

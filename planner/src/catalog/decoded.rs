@@ -1,66 +1,66 @@
-//! Definitions of tables that are decoded already.
+//! Definitions of tables and sequences that are decoded already.
 //!
-//! Every schema change makes every node read the whole catalog again, of which one table differs.
-//! A definition follows from its row alone, so it is decoded once for as long as any catalog has
-//! it.
+//! Every schema change makes every node read the whole catalog again, of which a few rows differ. A
+//! definition follows from its row alone, so it is decoded once for as long as any catalog has it.
 
-use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Weak};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::codec::decode_table;
-use super::defs::TableDef;
-use crate::error::{SqlError, SqlResult};
+use super::defs::TableId;
+use crate::error::SqlResult;
 
 /// Rows that are forgotten when none of their definitions is used any more, at the earliest.
 const SWEPT_MIN: usize = 64;
 
-#[derive(Default)]
-struct Decoded {
-    by_row: HashMap<Box<[u8]>, Weak<TableDef>>,
+/// Definitions of one kind.
+pub(super) struct Decoded<T>(Mutex<Known<T>>);
+
+struct Known<T> {
+    /// The row that was decoded last for each id.
+    rows: BTreeMap<TableId, (Box<[u8]>, Weak<T>)>,
     /// How many there may be before the unused ones are forgotten.
     limit: usize,
 }
 
-static DECODED: LazyLock<Mutex<Decoded>> = LazyLock::new(Mutex::default);
+impl<T> Decoded<T> {
+    pub const fn new() -> Self {
+        Self(Mutex::new(Known { rows: BTreeMap::new(), limit: SWEPT_MIN }))
+    }
 
-/// A table's definition from its row, which keeps the invariants of [`TableDef`].
-///
-/// # Errors
-/// `XX001` if it is damaged.
-pub(super) fn table_in(row: &[u8]) -> SqlResult<Arc<TableDef>> {
-    if let Some(known) = DECODED.lock().by_row.get(row).and_then(Weak::upgrade) {
-        return Ok(known);
+    /// The definition in a row.
+    pub fn of(
+        &self,
+        id: TableId,
+        row: &[u8],
+        decode: fn(&[u8]) -> SqlResult<T>,
+    ) -> SqlResult<Arc<T>> {
+        let mut known = self.0.lock();
+        let same = known.rows.get(&id).filter(|(own, _)| **own == *row);
+        if let Some(def) = same.and_then(|(_, def)| def.upgrade()) {
+            return Ok(def);
+        }
+        let def = Arc::new(decode(row)?);
+        known.rows.insert(id, (row.into(), Arc::downgrade(&def)));
+        if known.rows.len() > known.limit {
+            known.rows.retain(|_, (_, def)| def.strong_count() > 0);
+            known.limit = (2 * known.rows.len()).max(SWEPT_MIN);
+        }
+        Ok(def)
     }
-    let table = decode_table(row)?;
-    table.check().map_err(|why| {
-        SqlError::corrupt(format!("the catalog is damaged: table {}: {why}", table.name))
-    })?;
-    let table = Arc::new(table);
-    let mut decoded = DECODED.lock();
-    decoded.by_row.insert(row.into(), Arc::downgrade(&table));
-    if decoded.by_row.len() > decoded.limit {
-        decoded.by_row.retain(|_, table| table.strong_count() > 0);
-        decoded.limit = (2 * decoded.by_row.len()).max(SWEPT_MIN);
-    }
-    Ok(table)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::codec::put_table;
-    use crate::testing::MemDb;
 
-    #[tokio::test]
-    async fn a_row_is_decoded_once_while_its_table_is_used() {
-        let db = MemDb::new();
-        db.run("CREATE TABLE decoded_once (id int PRIMARY KEY)").await.expect("runs");
-        let catalog = db.catalog().expect("its own rows");
-        let table = catalog.table("decoded_once").expect("made");
-        let row = put_table(table).expect("encodes").value.expect("a put");
-        assert!(Arc::ptr_eq(&table_in(&row).expect("decodes"), &table_in(&row).expect("decodes")));
-        assert_eq!(**table, *table_in(&row).expect("decodes"));
+    #[test]
+    fn a_row_is_decoded_once_and_anew_when_it_differs() {
+        let decoded = Decoded::new();
+        let of = |row: &[u8]| decoded.of(TableId(1), row, |row| Ok(row.to_vec())).unwrap();
+        let first = of(b"a");
+        assert!(Arc::ptr_eq(&first, &of(b"a")));
+        assert_eq!(*of(b"b"), b"b");
     }
 }

@@ -3,14 +3,14 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value, visit_expressions,
-    visit_expressions_mut,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 
 use crate::error::SqlResult;
 use crate::parse::dialect::Postgres;
 use crate::parse::names::folded;
+use crate::walk;
 
 pub(crate) fn parse(sql: &str) -> SqlResult<Expr> {
     Ok(Parser::new(&Postgres).try_with_sql(sql)?.parse_expr()?)
@@ -35,7 +35,7 @@ pub fn without_brackets(sql: &str) -> &str {
 }
 
 /// The column that an expression is.
-fn column(expr: &Expr) -> Option<String> {
+pub(super) fn column(expr: &Expr) -> Option<String> {
     match expr {
         Expr::Identifier(name) => Some(folded(name)),
         Expr::CompoundIdentifier(parts) => parts.last().map(folded),
@@ -46,7 +46,7 @@ fn column(expr: &Expr) -> Option<String> {
 /// The columns that an expression names, each once.
 pub fn columns_in(expr: &Expr) -> Vec<String> {
     let mut found: Vec<String> = Vec::new();
-    let _ = visit_expressions(expr, |part| {
+    let _ = walk::expressions(expr, |part| {
         if let Some(name) = column(part).filter(|name| !found.contains(name)) {
             found.push(name);
         }
@@ -64,7 +64,7 @@ pub fn columns_of(sql: &str) -> Vec<String> {
 pub fn literals_of(sql: &str) -> Vec<String> {
     let mut found = Vec::new();
     let _ = parse(sql).map(|expr| {
-        visit_expressions(&expr, |part| {
+        walk::expressions(&expr, |part| {
             if let Expr::Value(value) = part {
                 match &value.value {
                     Value::SingleQuotedString(text) => found.push(text.clone()),
@@ -80,7 +80,7 @@ pub fn literals_of(sql: &str) -> Vec<String> {
 /// The expression with another name for a column.
 pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String> {
     let mut expr = parse(sql)?;
-    let _ = visit_expressions_mut(&mut expr, |part| {
+    let _ = walk::expressions_mut(&mut expr, |part| {
         if column(part).as_deref() == Some(from) {
             *part = Expr::Identifier(Ident::with_quote('"', to));
         }
@@ -91,7 +91,7 @@ pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String>
 
 /// Gives the sequences that an expression asks, as `nextval('s')` does, other names.
 pub fn rename_sequences(expr: &mut Expr, rename: impl Fn(&str) -> Option<String>) {
-    let _ = visit_expressions_mut(expr, |part| {
+    let _ = walk::expressions_mut(expr, |part| {
         let Expr::Function(call) = part else { return ControlFlow::<()>::Continue(()) };
         let name = call.name.to_string().to_lowercase();
         if ["nextval", "currval", "setval"].contains(&name.trim_start_matches("pg_catalog."))

@@ -282,5 +282,14 @@ pub(super) fn refuse_if_referred(
     let detail = format!("constraint {} on table {} depends on {what}", key.name, child.name);
     Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .with_detail(detail)
-        .with_hint("Drop the constraint first."))
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."))
+}
+
+/// In PostgreSQL foreign keys are triggers, which can be switched off.
+pub(super) fn refuse_to_disable(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
+    if table.foreign_keys.is_empty() && referring(catalog, table.id).next().is_none() {
+        return Ok(());
+    }
+    Err(SqlError::unsupported("switching off foreign keys")
+        .with_hint("Defer them, or drop them and add them again."))
 }

@@ -221,7 +221,7 @@ fn check_count(count: usize) -> SqlResult<()> {
     }
 }
 
-fn check_type(ty: PgType) -> SqlResult<()> {
+pub(super) fn check_type(ty: PgType) -> SqlResult<()> {
     match keyenc::can_be_key(ty) {
         true => Ok(()),
         false => Err(SqlError::unsupported(format_args!("a key of type {ty}"))),
@@ -284,6 +284,8 @@ pub(super) fn add_constraint(
     let index = IndexDef::of(IndexId(table.next_index_id), name, key_columns(table, &key.columns)?);
     table.next_index_id += 1;
     let (nulls_equal, deferred, unique) = (key.nulls_equal, key.deferred, key.deferred.is_none());
+    let include = key.include.iter().map(|name| column(table, name, true).map(|own| own.id));
+    let index = IndexDef { include: include.collect::<SqlResult<_>>()?, ..index };
     table.indexes.push(IndexDef { unique, constraint: true, nulls_equal, deferred, ..index });
     Ok(())
 }

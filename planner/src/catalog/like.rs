@@ -89,7 +89,9 @@ pub(super) fn parts(
         {
             let names = index.columns.iter().filter_map(|part| source.column(part.column));
             let columns = names.map(|column| column.name.clone()).collect();
+            let include = index.include.iter().filter_map(|id| source.column(*id));
             let key = NewKey {
+                include: include.map(|column| column.name.clone()).collect(),
                 name: None,
                 columns,
                 nulls_equal: index.nulls_equal,

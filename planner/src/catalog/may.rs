@@ -2,18 +2,19 @@
 //! acts as; a query of a view by those of the view's owner.
 
 use super::NewType;
-use super::alter_table::Alteration;
 use super::change::CatalogChange;
 use super::databases::DatabaseOp;
 use super::defs::{ColumnId, TableId};
 use super::foreign_keys::truncated;
 use super::grants::{AccessOp, Objects};
 use super::named::is_temporary;
+use super::operations::Alteration;
 use super::operations::{Commented, DdlOp};
 use super::role_ops::{RoleOp, RoleOptions};
 use super::roles::{Access, On, Rights, Sort, denied, not_owner};
 use super::schemas::SchemaOp;
 use super::snapshot::CatalogSnapshot;
+use super::type_ddl::TypeAlteration;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::{in_schema, local, parts, sql};
 
@@ -410,20 +411,22 @@ impl DdlOp {
             }
             Self::CreateIndex(new) => checked.owns(Sort::Table, &new.table),
             Self::SetOptions { table, .. } => checked.owns(Sort::Table, table),
-            Self::AlterTable { table, alterations, .. } => {
+            Self::AlterTable { table, alterations, .. }
+            | Self::AlterRelation { name: table, alterations, .. } => {
+                checked.owns_index(table)?;
                 // A default partition is looked at for rows that another takes.
                 if !alterations.contains(&Alteration::LookAtBound) {
                     checked.owns(Sort::Table, table)?;
                 }
                 alterations.iter().try_for_each(|own| checked.alters(table, own))
             }
-            Self::RenameView { name, .. } | Self::Refresh { name, .. } => {
-                checked.owns(Sort::Table, name)
-            }
+            Self::Refresh { name, .. } => checked.owns(Sort::Table, name),
             Self::DropIndex { names, .. } | Self::Withdraw(names) => {
                 names.iter().try_for_each(|name| checked.owns_index(name))
             }
-            Self::RenameIndex { name, .. } => checked.owns_index(name),
+            Self::AlterType { name, alteration: TypeAlteration::SetSchema(to), .. } => {
+                checked.owns(Sort::Type, name).and(checked.creates(&in_schema(to, local(name))))
+            }
             Self::AlterType { name, .. } => checked.owns(Sort::Type, name),
             Self::DropType { names, .. } => checked.drops(Sort::Type, names),
             Self::AlterSequence { name, .. } => checked.owns(Sort::Sequence, name),

@@ -7,7 +7,8 @@
 //! * [`operations`]: the statements that change them; `apply`: what those do to a snapshot, and
 //!   [`ddl`] to tables.
 //! * [`after`]: a snapshot with a change.
-//! * [`alter_table`]: the alterations of a table.
+//! * [`alter_table`]: the alterations of a table; `alter_relation`, `alter_type`: of the rest.
+//! * `steps`: statements that are several changes; `renames`: new names in text that is kept.
 //! * [`expressions`]: conditions that are kept as SQL text.
 //! * [`ddl_parse`]: those statements from their syntax.
 //! * [`indexes`]: those of tables, and their keys.
@@ -24,7 +25,9 @@
 
 pub mod after;
 mod alter_parse;
+mod alter_relation;
 pub mod alter_table;
+mod alter_type;
 mod alter_work;
 mod apply;
 pub mod bounds;
@@ -43,18 +46,19 @@ pub mod grants;
 pub mod hba;
 mod index_parse;
 pub mod indexes;
-mod inherited;
 pub mod like;
 pub mod may;
 pub mod named;
 pub mod operations;
 pub mod options;
 pub mod partitions;
+mod renames;
 pub mod role_ops;
 pub mod roles;
 pub mod schemas;
 pub mod sequences;
 pub mod snapshot;
+mod steps;
 pub mod type_ddl;
 pub mod use_index;
 pub mod user_types;

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::alter_table::Alteration;
 use super::bounds::{NewBound, Partitioning, Strategy};
 pub use super::change::{CatalogChange, Work};
 use super::codec::{Definition, definition_in};
 use super::databases::DatabaseOp;
 use super::ddl::short_name;
-use super::defs::{CheckDef, DefaultExpr, TableId};
+use super::defs::{CheckDef, ColumnId, DefaultExpr, TableId};
 use super::foreign_keys::NewForeignKey;
 use super::grants::AccessOp;
 use super::indexes::NewIndex;
@@ -22,6 +21,7 @@ use super::schemas::SchemaOp;
 use super::sequences::SequenceOptions;
 use super::snapshot::CatalogSnapshot;
 use super::type_ddl::{DropMode, NewKind, TypeAlteration};
+use super::use_index::UseIndex;
 use super::user_types::{TypeDef, undefined_type};
 use super::views::{NewRelation, RelationKind};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -150,6 +150,97 @@ pub struct NewKey {
     pub nulls_equal: bool,
     /// If it is `DEFERRABLE`: whether `INITIALLY DEFERRED`.
     pub deferred: Option<bool>,
+    /// `INCLUDE`
+    pub include: Vec<String>,
+}
+
+/// One part of an `ALTER TABLE`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Alteration {
+    /// `ADD COLUMN`
+    AddColumn {
+        /// `IF NOT EXISTS`
+        if_not_exists: bool,
+        /// The column.
+        column: NewColumn,
+        /// What it has in rows that are there already: a stored value, found out when the
+        /// statement is planned.
+        value: Option<Vec<u8>>,
+        /// Its default is another value for each row.
+        computed: bool,
+        /// How many of the next alterations are its constraints.
+        constraints: usize,
+    },
+    /// `DROP COLUMN`
+    DropColumn {
+        /// Its name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`, with the views that need the column, found out when the statement is planned.
+        cascade: Option<Vec<String>>,
+    },
+    /// `RENAME COLUMN`
+    RenameColumn(String, String),
+    /// `RENAME TO`
+    Rename(String),
+    /// `RENAME CONSTRAINT`
+    RenameConstraint(String, String),
+    /// `ALTER COLUMN … SET DEFAULT`, `DROP DEFAULT`
+    SetDefault(String, Option<DefaultExpr>),
+    /// `ALTER COLUMN … SET NOT NULL`, `DROP NOT NULL`: whether it may be NULL.
+    SetNullable(String, bool),
+    /// `ALTER COLUMN … TYPE`, and what follows `USING`.
+    SetType(String, NewType, Option<String>),
+    /// `ALTER COLUMN … DROP EXPRESSION`
+    DropExpression(String),
+    /// `ADD CONSTRAINT … CHECK`; `true`: `NOT VALID`.
+    AddCheck(NewCheck, bool),
+    /// `ADD CONSTRAINT … FOREIGN KEY`; `true`: `NOT VALID`.
+    AddForeignKey(NewForeignKey, bool),
+    /// `VALIDATE CONSTRAINT`
+    Validate(String),
+    /// `ALTER TABLE ONLY`: its partitions stay as they are.
+    Only,
+    /// `ATTACH PARTITION`, said of the partition: the table, and which of its rows.
+    Attach(String, NewBound),
+    /// `DETACH PARTITION`, said of the partition.
+    Detach,
+    /// Its rows must be within its bound, which has changed.
+    LookAtBound,
+    /// `ADD CONSTRAINT … UNIQUE`
+    AddUnique(NewKey),
+    /// `ADD CONSTRAINT … PRIMARY KEY`
+    AddPrimaryKey(NewKey),
+    /// `ADD CONSTRAINT … USING INDEX`
+    UseIndex(UseIndex),
+    /// `DROP CONSTRAINT`
+    DropConstraint {
+        /// Its name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+    /// `ALTER CONSTRAINT`: if it is `DEFERRABLE`, whether `INITIALLY DEFERRED`.
+    SetDeferral(String, Option<bool>),
+    /// `ALTER COLUMN … SET GENERATED`, `RESTART` and their kind.
+    SetIdentity(String, NewSequence),
+    /// An expression of an index has this type, since one of its columns has another.
+    RetypeExpression(ColumnId, PgType),
+    /// `DISABLE TRIGGER ALL`
+    DisableTriggers,
+    /// What is a statement of its own, among other alterations: it is done after them.
+    Then(Box<DdlOp>),
+    /// `ALTER COLUMN … ADD GENERATED … AS IDENTITY`
+    AddIdentity(String, NewSequence),
+    /// `ALTER COLUMN … DROP IDENTITY`; `true`: `IF EXISTS`.
+    DropIdentity(String, bool),
+    /// `SET SCHEMA`
+    SetSchema(String),
+    /// What means nothing here: `SET STATISTICS`, `REPLICA IDENTITY` and their kind.
+    Nothing,
 }
 
 /// A statement that changes the catalog.
@@ -204,17 +295,6 @@ pub enum DdlOp {
         if_exists: bool,
         /// `CASCADE`
         cascade: bool,
-        /// `MATERIALIZED`
-        materialized: bool,
-    },
-    /// `ALTER VIEW … RENAME TO`
-    RenameView {
-        /// Its name.
-        name: String,
-        /// `IF EXISTS`
-        if_exists: bool,
-        /// The new one.
-        to: String,
         /// `MATERIALIZED`
         materialized: bool,
     },
@@ -274,14 +354,16 @@ pub enum DdlOp {
         /// What is done.
         alterations: Vec<Alteration>,
     },
-    /// `ALTER INDEX … RENAME TO`
-    RenameIndex {
+    /// `ALTER VIEW`, `ALTER INDEX`, and another name for a sequence.
+    AlterRelation {
+        /// The command tag.
+        tag: String,
         /// Its name.
         name: String,
         /// `IF EXISTS`
         if_exists: bool,
-        /// The new one.
-        to: String,
+        /// What is done.
+        alterations: Vec<Alteration>,
     },
     /// `CREATE TYPE`, `CREATE DOMAIN`
     CreateType {
@@ -296,6 +378,8 @@ pub enum DdlOp {
         name: String,
         /// What is done.
         alteration: TypeAlteration,
+        /// `ALTER DOMAIN`
+        domain: bool,
     },
     /// `DROP TYPE`, `DROP DOMAIN`
     DropType {
@@ -321,8 +405,6 @@ pub enum DdlOp {
         if_exists: bool,
         /// How it counts from now on.
         options: SequenceOptions,
-        /// `RENAME TO`
-        rename: Option<String>,
     },
     /// `DROP SEQUENCE`
     DropSequence {
@@ -466,7 +548,7 @@ impl DdlOp {
         match self {
             Self::CreateTable { columns, uniques, .. }
                 if columns.iter().any(|column| column.generated.is_some())
-                    || uniques.iter().any(|key| key.nulls_equal) =>
+                    || uniques.iter().any(|key| key.nulls_equal || !key.include.is_empty()) =>
             {
                 COPY_FORMAT
             }
@@ -479,7 +561,7 @@ impl DdlOp {
             Self::CreateIndex(new) if new.online => ROUNDED_FORMAT,
             Self::CreateIndex(new) if new.is_new() => COPY_FORMAT,
             Self::CreateOf(new) if new.kind == RelationKind::Table => 1,
-            Self::CreateOf(_) | Self::DropView { .. } | Self::RenameView { .. } => COPY_FORMAT,
+            Self::CreateOf(_) | Self::DropView { .. } => COPY_FORMAT,
             Self::Hold(_) | Self::Load(_) => COPY_FORMAT,
             Self::AlterTable { alterations, .. } if alterations.iter().any(Alteration::is_new) => {
                 COPY_FORMAT
@@ -519,15 +601,15 @@ impl DdlOp {
             },
             DdlOp::DropView { materialized: true, .. } => "DROP MATERIALIZED VIEW",
             DdlOp::DropView { .. } => "DROP VIEW",
-            DdlOp::RenameView { materialized: true, .. } => "ALTER MATERIALIZED VIEW",
-            DdlOp::RenameView { .. } => "ALTER VIEW",
+
             DdlOp::Refresh { .. } => "REFRESH MATERIALIZED VIEW",
             DdlOp::CreateIndex(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => "CREATE INDEX",
             DdlOp::DropIndex { .. } | DdlOp::Withdraw(_) | DdlOp::TakeBack(_) => "DROP INDEX",
             DdlOp::Truncate { .. } => "TRUNCATE TABLE",
             DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
             DdlOp::Hold(_) | DdlOp::Load(_) => "ALTER TABLE",
-            DdlOp::RenameIndex { .. } => "ALTER INDEX",
+            DdlOp::AlterRelation { tag, .. } => tag,
+            DdlOp::AlterType { domain: true, .. } => "ALTER DOMAIN",
             DdlOp::CreateType { kind: NewKind::Domain { .. }, .. } => "CREATE DOMAIN",
             DdlOp::CreateType { .. } => "CREATE TYPE",
             DdlOp::AlterType { .. } => "ALTER TYPE",

@@ -299,6 +299,18 @@ fn put_moved(
     Ok(())
 }
 
+/// The name that an object has in another schema, if it may move there.
+pub(super) fn moved_name(catalog: &CatalogSnapshot, name: &str, schema: &str) -> SqlResult<String> {
+    if !catalog.has_schema(schema) {
+        return Err(missing(schema));
+    }
+    if is_temporary(schema) || is_temporary(parts(name).0) {
+        let message = "cannot move objects into or out of temporary schemas";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(in_schema(schema, local(name)))
+}
+
 /// `ALTER TABLE … SET SCHEMA`: sequences of its columns go with it.
 pub(super) fn set_schema(
     catalog: &CatalogSnapshot,
@@ -306,19 +318,17 @@ pub(super) fn set_schema(
     schema: &str,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    if !catalog.has_schema(schema) {
-        return Err(missing(schema));
+    if moved_name(catalog, &table.name, schema)? == table.name {
+        return Ok(());
     }
-    if is_temporary(schema) || is_temporary(parts(&table.name).0) {
-        let message = "cannot move objects into or out of temporary schemas";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-    }
-    let name = in_schema(schema, local(&table.name));
-    if name != table.name && catalog.is_taken(&name) {
+    let owned: Vec<&SequenceDef> = sequences::owned(catalog, table.id, None).collect();
+    let indexes = table.indexes.iter().map(|index| &index.name);
+    let names = [&table.name].into_iter().chain(indexes).chain(owned.iter().map(|def| &def.name));
+    let taken = |name: &&str| catalog.is_taken(&in_schema(schema, name));
+    if let Some(name) = names.map(|name| local(name)).find(taken) {
         let message = format!("relation \"{name}\" already exists in schema \"{schema}\"");
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
     }
-    let owned: Vec<&SequenceDef> = sequences::owned(catalog, table.id, None).collect();
     move_table(table, schema);
     move_sequences(table, &owned, schema);
     put_moved(&owned, schema, change)

@@ -251,7 +251,7 @@ pub(super) fn alter(
     catalog: &CatalogSnapshot,
     name: &str,
     if_exists: bool,
-    (options, rename): (&SequenceOptions, Option<&str>),
+    options: &SequenceOptions,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let Some(before) = catalog.sequence(name) else {
@@ -260,14 +260,6 @@ pub(super) fn alter(
     let mut def = options.apply(before.clone(), false)?;
     if let Some(owner) = options.owner(catalog)? {
         def.owner = owner;
-    }
-    if let Some(to) = rename {
-        let to = full_name::beside(name, &short_name(to));
-        if catalog.is_taken(&to) {
-            return exists(&to, false, change);
-        }
-        renamed_in_defaults(catalog, name, &to, change)?;
-        def.name = to;
     }
     if let Some(restart) = options.restart {
         let last = restart.unwrap_or(def.start);
@@ -287,7 +279,7 @@ pub(super) fn alter(
 }
 
 /// Defaults name the sequence that they ask.
-fn renamed_in_defaults(
+pub(super) fn renamed_in_defaults(
     catalog: &CatalogSnapshot,
     from: &str,
     to: &str,

@@ -30,7 +30,8 @@ pub struct CatalogSnapshot {
     /// Of what changes without raising the version: storage parameters.
     parameters: u64,
     tables: BTreeMap<TableId, Arc<TableDef>>,
-    names: HashMap<String, TableId>,
+    /// Of tables, views and sequences.
+    pub(super) names: HashMap<String, TableId>,
     index_names: HashMap<String, TableId>,
     storage: HashMap<TableId, TableId>,
     types: BTreeMap<TableId, Arc<TypeDef>>,
@@ -55,6 +56,11 @@ impl CatalogSnapshot {
     /// The catalog of these tables; `XX001` if two have one name.
     pub fn new(version: u64, tables: impl IntoIterator<Item = Arc<TableDef>>) -> SqlResult<Self> {
         let mut snapshot = Self { version, ..Self::default() };
+        let tables = tables.into_iter();
+        let (count, _) = tables.size_hint();
+        snapshot.names.reserve(2 * count);
+        snapshot.index_names.reserve(count);
+        snapshot.storage.reserve(count);
         let mut parameters = DefaultHasher::new();
         for table in tables {
             let taken = |name: &str| {
@@ -102,14 +108,15 @@ impl CatalogSnapshot {
     /// The same with these sequences; `XX001` if two have one name.
     pub fn with_sequences(
         mut self,
-        sequences: impl IntoIterator<Item = SequenceDef>,
+        sequences: impl IntoIterator<Item = impl Into<Arc<SequenceDef>>>,
     ) -> SqlResult<Self> {
-        for def in sequences {
+        for def in sequences.into_iter().map(Into::into) {
             if self.is_taken(&def.name) {
                 let message = format!("the catalog is damaged: the name {} twice", def.name);
                 return Err(SqlError::corrupt(message));
             }
-            self.sequences.insert(def.id, Arc::new(def));
+            self.names.insert(def.name.clone(), def.id);
+            self.sequences.insert(def.id, def);
         }
         Ok(self)
     }
@@ -137,7 +144,7 @@ impl CatalogSnapshot {
 
     /// A sequence by name.
     pub fn sequence(&self, name: &str) -> Option<&SequenceDef> {
-        self.sequences().find(|def| def.name == name)
+        self.sequences.get(self.names.get(name)?).map(AsRef::as_ref)
     }
 
     /// The same catalog for somebody who does not find rows by these indexes.
@@ -237,9 +244,6 @@ impl CatalogSnapshot {
 
     /// Whether a table, a view, an index or a sequence has this name.
     pub fn is_taken(&self, name: &str) -> bool {
-        self.names.contains_key(name)
-            || self.index_names.contains_key(name)
-            || self.sequence(name).is_some()
-            || self.view(name).is_some()
+        self.names.contains_key(name) || self.index_names.contains_key(name)
     }
 }

@@ -1,5 +1,4 @@
-//! `CREATE`, `ALTER` and `DROP` of types that users make. A column holds the whole definition of
-//! its type, so a type that changes is written into every table that has it.
+//! `CREATE` and `DROP` of types that users make, and which columns are of them.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,10 +12,10 @@ use super::user_types::{DomainDef, TypeDef, TypeKind, undefined_type};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name;
 use crate::kv::WriteOp;
+use crate::types::PgType;
 use crate::types::array::{array_of, element_of};
 use crate::types::enums::Side;
-use crate::types::simple::composite::{RowDef, RowType};
-use crate::types::{EnumType, PgType};
+use crate::types::simple::composite::RowType;
 
 /// What a `CREATE TYPE` or `CREATE DOMAIN` makes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -54,9 +53,21 @@ pub enum TypeAlteration {
     RenameLabel(String, String),
     /// `RENAME TO`
     Rename(String),
+    /// `SET SCHEMA`
+    SetSchema(String),
+    /// `SET DEFAULT`, `DROP DEFAULT`
+    SetDefault(Option<DefaultExpr>),
+    /// `SET NOT NULL`, `DROP NOT NULL`: whether it may be NULL.
+    SetNullable(bool),
+    /// `ADD CONSTRAINT`
+    AddCheck(NewCheck),
+    /// `DROP CONSTRAINT`; `true`: `IF EXISTS`.
+    DropCheck(String, bool),
+    /// `RENAME CONSTRAINT`
+    RenameCheck(String, String),
 }
 
-fn taken(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
+pub(super) fn taken(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
     if catalog.user_type(name).is_none() && catalog.table(name).is_none() {
         return Ok(());
     }
@@ -97,78 +108,24 @@ pub(super) fn create(
     Ok(())
 }
 
-/// `ALTER TYPE`
-pub(super) fn alter(
-    catalog: &CatalogSnapshot,
-    name: &str,
-    alteration: &TypeAlteration,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let def = catalog.user_type(name).ok_or_else(|| undefined_type(name))?;
-    let mut def = TypeDef::clone(def);
-    if let TypeAlteration::Rename(to) = alteration {
-        let to = full_name::beside(name, &short_name(to));
-        taken(catalog, &to)?;
-        def.name = to;
-    }
-    match &mut def.kind {
-        TypeKind::Enum(own) => {
-            let mut labels = own.def().clone();
-            labels.name.clone_from(&def.name);
-            match alteration {
-                TypeAlteration::AddLabel { label, if_not_exists, .. }
-                    if *if_not_exists && labels.place(label).is_some() =>
-                {
-                    let message = format!("enum label \"{label}\" already exists, skipping");
-                    change.notices.push(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
-                    return Ok(());
-                }
-                TypeAlteration::AddLabel { label, beside, .. } => {
-                    labels.add(label, beside.as_ref().map(|(label, side)| (&**label, *side)))?;
-                }
-                TypeAlteration::RenameLabel(from, to) => labels.rename(from, to)?,
-                TypeAlteration::Rename(_) => {}
-            }
-            *own = EnumType::of(labels);
-        }
-        TypeKind::Composite(own) if matches!(alteration, TypeAlteration::Rename(_)) => {
-            *own = RowType::of(RowDef { name: def.name.clone(), ..own.def().clone() });
-        }
-        TypeKind::Domain(_) | TypeKind::Composite(_) => {
-            if !matches!(alteration, TypeAlteration::Rename(_)) {
-                let message = format!("{name} is not an enum");
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-        }
-    }
-    change.writes.push(codec::put_type(&def)?);
-    let before = catalog.user_type(name).map_or_else(|| def.clone(), |old| TypeDef::clone(old));
-    // A domain over it is a type that changes, too.
-    let mut changed = vec![(before.clone(), def.clone())];
-    for other in catalog.types().filter(|other| other.id != def.id) {
-        let newer = TypeDef::clone(other).made_of(&before, &def);
-        if newer != **other {
-            change.writes.push(codec::put_type(&newer)?);
-            changed.push((TypeDef::clone(other), newer));
-        }
-    }
-    for table in catalog.tables() {
-        let mut newer = TableDef::clone(table);
-        changed.iter().for_each(|(old, new)| newer.replace_type(old, new));
-        if newer != **table {
-            super::ddl::changed(newer, change)?;
-        }
-    }
-    Ok(())
-}
-
 impl TableDef {
     /// Gives the columns of a type another definition of it.
     pub fn replace_type(&mut self, old: &TypeDef, new: &TypeDef) {
-        for column in self.columns.iter_mut().filter(|column| old.is_of(column)) {
-            column.ty = replaced(column.ty, old, new.ty());
-            if column.domain.is_some() {
-                (column.ty, column.domain) = (new.ty(), new.domain());
+        let columns = self.columns.iter_mut().chain(&mut self.computed);
+        columns.for_each(|column| column.replace_type(old, new));
+    }
+}
+
+impl ColumnDef {
+    pub(super) fn replace_type(&mut self, old: &TypeDef, new: &TypeDef) {
+        if !old.is_of(self) {
+            return;
+        }
+        self.ty = replaced(self.ty, old, new.ty());
+        if let (TypeKind::Domain(before), TypeKind::Domain(after)) = (&old.kind, &new.kind) {
+            (self.ty, self.domain) = (new.ty(), new.domain());
+            if self.default == before.default && self.generated.is_none() {
+                self.default.clone_from(&after.default);
             }
         }
     }

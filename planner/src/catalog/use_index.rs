@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ddl::short_name;
+use super::ddl::{short_name, taken};
 use super::defs::{IndexState, TableDef};
 use super::snapshot::CatalogSnapshot;
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -59,7 +59,7 @@ impl UseIndex {
         }
         let name = short_name(self.name.as_ref().unwrap_or(&self.index));
         let name = beside(&table.name, &name);
-        if local(&name) != self.index && catalog.is_taken(&name) {
+        if local(&name) != self.index && taken(catalog, table, &name) {
             let message = format!("relation \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
         }

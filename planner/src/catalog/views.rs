@@ -4,18 +4,12 @@
 //! ones are not there for it, so that `*` is what it was. A materialized view is a table that
 //! remembers its query.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    Ident, ObjectName, TableAlias, TableFactor, VisitMut, VisitorMut,
-};
-use datafusion::sql::sqlparser::parser::Parser;
 use quorate_proto::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::change::CatalogChange;
-use super::codec;
 use super::ddl::{self, changed, exists, missing, short_name};
 use super::defs::{
     ColumnDef, ColumnId, IndexDef, IndexId, Materialized, Reads, TableDef, TableId, ViewDef,
@@ -23,11 +17,10 @@ use super::defs::{
 use super::operations::NewColumn;
 use super::options::OnCommit;
 use super::snapshot::CatalogSnapshot;
+use super::{codec, renames};
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name::{self, beside, in_schema, local, sql_with_schema};
+use crate::full_name::sql_with_schema;
 use crate::kv::WriteOp;
-use crate::parse::dialect::Postgres;
-use crate::parse::names::folded;
 use crate::types::PgType;
 
 /// The query of a statement that makes something of it.
@@ -294,29 +287,6 @@ pub(super) fn drop(
     Ok(())
 }
 
-/// `ALTER VIEW … RENAME TO`
-pub(super) fn rename(
-    catalog: &CatalogSnapshot,
-    name: &str,
-    to: &str,
-    if_exists: bool,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let to = beside(name, &short_name(to));
-    if catalog.is_taken(&to) && catalog.is_taken(name) {
-        return exists(&to, false, change);
-    }
-    if let Some(view) = catalog.view(name) {
-        let view = ViewDef { name: to, ..ViewDef::clone(view) };
-        change.writes.push(codec::put_view(&view)?);
-        return Ok(());
-    }
-    match catalog.table(name).filter(|table| table.materialized.is_some()) {
-        Some(table) => changed(TableDef { name: to, ..TableDef::clone(table) }, change),
-        None => missing("relation", name, if_exists, change),
-    }
-}
-
 /// The queries of views that read a relation call it by its new name from now on, and its columns
 /// as they did.
 pub(super) fn follow_name(
@@ -324,56 +294,44 @@ pub(super) fn follow_name(
     (id, from, to): (TableId, &str, &str),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
+    rewrite_readers(catalog, id, change, |sql, _| renames::of_relation(sql, from, to))
+}
+
+/// The views that read a relation go on seeing one of its `columns` under the old name.
+pub(super) fn follow_column(
+    catalog: &CatalogSnapshot,
+    (id, name, columns): (TableId, &str, &[ColumnDef]),
+    (from, to): (&str, &str),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    rewrite_readers(catalog, id, change, |sql, reads| {
+        let limit = reads.iter().find(|(read, _)| *read == id).map_or(0, |(_, limit)| *limit);
+        let limit = limit + u32::from(catalog.view_by_id(id).is_some());
+        let known = columns.iter().filter(|column| !column.hidden && column.id.0 < limit);
+        let known: Vec<&str> = known.map(|column| column.name.as_str()).collect();
+        renames::of_column(sql, name, &known, (from, to))
+    })
+}
+
+fn rewrite_readers(
+    catalog: &CatalogSnapshot,
+    id: TableId,
+    change: &mut CatalogChange,
+    rewrite: impl Fn(&str, &Reads) -> SqlResult<String>,
+) -> SqlResult<()> {
     for (reader, _) in reading(catalog, &[id]) {
-        let materialized = catalog.table_by_id(reader);
-        if let Some(table) = materialized {
+        if let Some(table) = catalog.table_by_id(reader) {
             let mut table = TableDef::clone(table);
             if let Some(own) = &mut table.materialized {
-                own.sql = renamed(&own.sql, from, to)?;
+                own.sql = rewrite(&own.sql, &own.reads)?;
             }
             changed(table, change)?;
         } else if let Some(view) = catalog.view_by_id(reader) {
-            let sql = renamed(&view.sql, from, to)?;
+            let sql = rewrite(&view.sql, &view.reads)?;
             change.writes.push(codec::put_view(&ViewDef { sql, ..ViewDef::clone(view) })?);
         }
     }
     Ok(())
-}
-
-/// A query with another name for a relation.
-fn renamed(sql: &str, from: &str, to: &str) -> SqlResult<String> {
-    struct Rename<'a>(&'a str, &'a str);
-    impl VisitorMut for Rename<'_> {
-        type Break = ();
-
-        fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
-            let TableFactor::Table { name, alias, args: None, .. } = factor else {
-                return ControlFlow::Continue(());
-            };
-            let parts = name.0.iter().filter_map(|part| part.as_ident()).map(folded);
-            let parts: Vec<String> = parts.collect();
-            let full = match parts.as_slice() {
-                [name] => name.clone(),
-                [.., schema, name] => in_schema(schema, name),
-                [] => return ControlFlow::Continue(()),
-            };
-            if full == self.0 {
-                alias.get_or_insert_with(|| TableAlias {
-                    explicit: true,
-                    name: Ident::with_quote('"', local(self.0)),
-                    columns: vec![],
-                    at: None,
-                });
-                let (schema, own) = full_name::parts(self.1);
-                let parts = [schema, own].map(|part| Ident::with_quote('"', part));
-                *name = ObjectName::from(parts.to_vec());
-            }
-            ControlFlow::Continue(())
-        }
-    }
-    let mut tree = Parser::new(&Postgres).try_with_sql(sql)?.parse_statement()?;
-    let _: ControlFlow<()> = VisitMut::visit(&mut tree, &mut Rename(from, to));
-    Ok(tree.to_string())
 }
 
 /// `REFRESH MATERIALIZED VIEW`: new storage, to be filled by its query.
@@ -423,7 +381,7 @@ impl CatalogSnapshot {
 
     /// A view by name.
     pub fn view(&self, name: &str) -> Option<&Arc<ViewDef>> {
-        self.views().find(|view| view.name == name)
+        self.views.get(self.names.get(name)?)
     }
 
     /// A view by id.
@@ -438,6 +396,7 @@ impl CatalogSnapshot {
                 let message = format!("the catalog is damaged: the name {} twice", view.name);
                 return Err(SqlError::corrupt(message));
             }
+            self.names.insert(view.name.clone(), view.id);
             self.views.insert(view.id, Arc::new(view));
         }
         Ok(self)

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use datafusion::arrow::array::{RecordBatch, UInt64Array};
 use datafusion::arrow::compute::take_record_batch;
 use datafusion::arrow::datatypes::Schema;
-use datafusion::sql::sqlparser::ast::{self, Expr, Ident, VisitMut, VisitorMut};
+use datafusion::sql::sqlparser::ast::{self, Expr, Ident, VisitorMut};
 use futures::StreamExt;
 
 use super::arbiter::arbiter;
@@ -28,6 +28,7 @@ use crate::parse::names::folded;
 use crate::plan::build::{Build, OWN_TABLE, Scope};
 use crate::plan::instance::Template;
 use crate::row::primary_key_of_entry;
+use crate::walk;
 
 /// The name of the row that was to be inserted.
 const EXCLUDED: &str = "excluded";
@@ -178,7 +179,7 @@ fn rename_excluded(expr: &mut Expr, table: &TableDef) -> SqlResult<()> {
             ControlFlow::Continue(())
         }
     }
-    match VisitMut::visit(expr, &mut Rename(table, 0)) {
+    match walk::visit_mut(expr, &mut Rename(table, 0)) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }

@@ -26,6 +26,7 @@ use crate::plan::meaning as semantics;
 use crate::plan::table::KvTable;
 use crate::semantics::session::{CURRVAL, LASTVAL, NEXTVAL, SETVAL};
 use crate::types::PgType;
+use crate::walk;
 
 /// Parses SQL that this module wrote.
 pub fn parse_own(sql: &str) -> SqlResult<ast::Statement> {
@@ -358,7 +359,7 @@ fn float_text(expr: &mut ast::Expr, ty: PgType) {
 
 /// Whether it is another value each time: what VALUES computes when it is planned.
 fn asks_sequence(expr: &ast::Expr) -> bool {
-    let asks = ast::visit_expressions(expr, |part| match part {
+    let asks = walk::expressions(expr, |part| match part {
         ast::Expr::Function(call) => {
             let name = call.name.to_string().to_lowercase();
             match [NEXTVAL, CURRVAL, LASTVAL, SETVAL].contains(&name.as_str()) {
@@ -381,7 +382,7 @@ pub fn has_query(part: &impl ast::Visit) -> bool {
             ControlFlow::Break(())
         }
     }
-    part.visit(&mut Queries).is_break()
+    walk::visit(part, &mut Queries).is_break()
 }
 
 fn check_width(width: usize, places: &mut Vec<usize>, named: bool) -> SqlResult<()> {
@@ -443,7 +444,7 @@ pub fn default_expr(build: &mut Build<'_>, column: &ColumnDef) -> SqlResult<Expr
     if has_query(&given) {
         return refuse("subquery");
     }
-    if ast::visit_expressions(&given, name).is_break() {
+    if walk::expressions(&given, name).is_break() {
         return refuse("column reference");
     }
     let statement = parse_own(&format!("SELECT {}", default_sql(column)?))?;

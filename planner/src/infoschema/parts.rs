@@ -372,11 +372,11 @@ pub(super) fn definitions(about: &About<'_>, bare: bool) -> Relation {
         }
     }
     for (table, index) in keys(about) {
-        let names: Vec<&str> = index
-            .columns
-            .iter()
-            .map(|part| table.column(part.column).map_or("?", |c| c.name.as_str()))
-            .collect();
+        let name = |id| table.column(id).map(|column| crate::full_name::sql(&column.name));
+        let names: Vec<String> =
+            index.columns.iter().filter_map(|part| name(part.column)).collect();
+        let more: Vec<String> = index.include.iter().copied().filter_map(name).collect();
+        let more = if more.is_empty() { "" } else { &format!(" INCLUDE ({})", more.join(", ")) };
         let word = match (table.is_primary_key(index), index.nulls_equal) {
             (true, _) => "PRIMARY KEY",
             (false, true) => "UNIQUE NULLS NOT DISTINCT",
@@ -385,7 +385,7 @@ pub(super) fn definitions(about: &About<'_>, bare: bool) -> Relation {
         let when = index.deferred.map_or("", |deferred| {
             if deferred { " DEFERRABLE INITIALLY DEFERRED" } else { " DEFERRABLE" }
         });
-        let definition = format!("{word} ({}){when}", names.join(", "));
+        let definition = format!("{word} ({}){more}{when}", names.join(", "));
         out.push(vec![oid(constraint_oid(table, index)), text("constraint"), text(definition)]);
     }
     for table in about.catalog.tables() {

@@ -4,8 +4,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Query, VisitMut,
-    VisitorMut,
+    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Query, VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 
@@ -14,6 +13,7 @@ use crate::catalog::expressions::rename_sequences;
 use crate::full_name::PUBLIC;
 use crate::parse::dialect::Postgres;
 use crate::parse::names::folded;
+use crate::walk;
 
 struct Qualify<'a> {
     catalog: &'a CatalogSnapshot,
@@ -75,7 +75,7 @@ pub fn expression(sql: &str, catalog: &CatalogSnapshot) -> String {
     let parsed = Parser::new(&Postgres).try_with_sql(sql).and_then(|mut own| own.parse_expr());
     let Ok(mut expr) = parsed else { return sql.to_owned() };
     let before = expr.to_string();
-    let _ = VisitMut::visit(&mut expr, &mut Qualify { catalog, with: vec![] });
+    let _ = walk::visit_mut(&mut expr, &mut Qualify { catalog, with: vec![] });
     rename_sequences(&mut expr, |name| {
         catalog.sequences().any(|def| def.name == name).then(|| format!("{PUBLIC}.{name}"))
     });
@@ -88,6 +88,6 @@ pub fn expression(sql: &str, catalog: &CatalogSnapshot) -> String {
 pub fn query(sql: &str, catalog: &CatalogSnapshot) -> String {
     let parsed = Parser::new(&Postgres).try_with_sql(sql).and_then(|mut own| own.parse_query());
     let Ok(mut query) = parsed else { return sql.to_owned() };
-    let _ = VisitMut::visit(&mut query, &mut Qualify { catalog, with: vec![] });
+    let _ = walk::visit_mut(&mut query, &mut Qualify { catalog, with: vec![] });
     query.to_string()
 }

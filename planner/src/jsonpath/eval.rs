@@ -163,6 +163,9 @@ impl Scope<'_> {
     }
 
     fn exists(self, expr: &Expr) -> Result<bool, Stop> {
+        if let (true, Expr::Sign(_, of)) = (self.lax, expr) {
+            return Ok(self.operands(of)?.iter().any(|item| matches!(item, Json::Number(_))));
+        }
         let mut any = false;
         let ended = self.each(expr, &mut |_| {
             any = true;

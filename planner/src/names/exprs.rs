@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    ObjectName, Query, VisitMut, VisitorMut,
+    ObjectName, Query, VisitorMut,
 };
 
 use super::Binder;
@@ -15,6 +15,7 @@ use crate::parse::names::folded;
 use crate::parse::values;
 use crate::semantics::aggregates;
 use crate::semantics::json::{JSON_LINE, JSON_OBJECT, JSON_PAIR, JSON_ROW, JSONB_OBJECT};
+use crate::walk;
 
 /// Reserved words that are functions without brackets.
 const FUNCTIONS: [&str; 5] =
@@ -30,13 +31,13 @@ impl Binder<'_> {
     /// Resolves the names in an expression, its subqueries included.
     pub(super) fn expression(&self, expr: &mut Expr, level: &Level<'_>) -> SqlResult<()> {
         let mut names = Expressions { binder: self, level, depth: 0, rows: 0 };
-        if let ControlFlow::Break(error) = VisitMut::visit(expr, &mut names) {
+        if let ControlFlow::Break(error) = walk::visit_mut(expr, &mut names) {
             return Err(error);
         }
         if names.rows == 0 {
             return Ok(());
         }
-        let rows = ast::visit_expressions_mut(expr, |expr| match expr {
+        let rows = walk::expressions_mut(expr, |expr| match expr {
             Expr::QualifiedWildcard(name, _) => step(names.whole_row(name).map(|row| *expr = row)),
             _ => ControlFlow::Continue(()),
         });
@@ -380,7 +381,7 @@ impl<'a> Expressions<'a, '_, '_> {
         }
         let (mut own, mut outer) = (false, false);
         // Breaks at nothing: all columns are looked at.
-        let _ = ast::visit_expressions(&function.args, |expr| {
+        let _ = walk::expressions(&function.args, |expr| {
             if matches!(expr, Expr::CompoundIdentifier(_)) {
                 own |= self.level.tables.reads(expr);
                 // Columns of subqueries in the arguments are neither's.

@@ -24,7 +24,9 @@ use crate::infoschema::layout;
 use crate::parse::names::{OWN_SCHEMA, folded};
 use crate::parse::subqueries::ARRAY_ALIAS;
 use crate::plan::table::KvTable;
+use crate::semantics::cast::{Context, allowed};
 use crate::types::PgType;
+use crate::walk;
 
 /// Which side of a join may get rows of NULLs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -356,7 +358,7 @@ fn as_function(factor: &mut TableFactor) {
 fn reads_from(args: &[ast::FunctionArg], tables: &Tables) -> bool {
     let columns = tables.relations.iter().flat_map(|relation| &relation.columns);
     let columns: Vec<&Expr> = columns.map(|column| &column.read).collect();
-    let found = ast::visit_expressions(&args.to_vec(), |expr| match columns.contains(&expr) {
+    let found = walk::expressions(&args.to_vec(), |expr| match columns.contains(&expr) {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(()),
     });
@@ -409,7 +411,16 @@ fn shared<'t>(side: &'t Tables, name: &str, which: &str) -> SqlResult<&'t Column
 /// The column that stands for two that are equal: of an outer join, the one that is there.
 fn one_of_two(kind: Kind, left: &Column, right: &Column) -> Column {
     let same = left.ty.is_some() && left.ty == right.ty;
+    // Of an inner join, the one that needs no cast.
+    let takes = |own: &Column, other: &Column| {
+        own.ty.zip(other.ty).is_some_and(|(own, other)| {
+            let is_cast = |from, to| allowed(from, to) == Some(Context::Implicit);
+            own == own.without_modifier() && is_cast(other, own) && !is_cast(own, other)
+        })
+    };
     let plain = match kind {
+        Kind::Inner | Kind::Right if takes(right, left) => return right.clone(),
+        Kind::Inner | Kind::Left if takes(left, right) => return left.clone(),
         Kind::Inner | Kind::Left => Some(left),
         Kind::Right => Some(right),
         Kind::Full => None,

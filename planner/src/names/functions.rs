@@ -27,39 +27,54 @@ pub(super) fn query_of(
         let query = side_by_side(array_exprs, *with_ordinality)?;
         return Ok(Some((query, alias.clone().unwrap_or_else(|| new_alias("unnest")))));
     }
-    let TableFactor::Function { name, args, alias, with_ordinality: false, .. } = factor else {
+    let TableFactor::Function { name, args, alias, with_ordinality, .. } = factor else {
         return Ok(None);
     };
     let called = name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
-    let named = || alias.clone().unwrap_or_else(|| new_alias(&called));
-    if RELATIONS.contains(&called.as_str()) && args.is_empty() {
+    match of_call(&called, args, alias.as_ref(), catalog)? {
+        Some((query, alias)) if *with_ordinality => {
+            let sql = format!("SELECT *, row_number() OVER () AS ordinality FROM ({query}) AS f");
+            Ok(Some((parse(&sql)?, alias)))
+        }
+        plain => Ok(plain),
+    }
+}
+
+fn of_call(
+    called: &str,
+    args: &[FunctionArg],
+    alias: Option<&TableAlias>,
+    catalog: &CatalogSnapshot,
+) -> SqlResult<Option<(Query, TableAlias)>> {
+    let named = || alias.cloned().unwrap_or_else(|| new_alias(called));
+    if RELATIONS.contains(&called) && args.is_empty() {
         return Ok(Some((parse(&format!("SELECT * FROM pg_catalog.{called}"))?, named())));
     }
     if let Some(kind) = called.strip_suffix("_to_record").or(called.strip_suffix("_to_recordset"))
-        && let [source] = args.as_slice()
+        && let [source] = args
     {
         let mut alias = named();
         let columns = typed_columns(&mut alias)?;
-        return Ok(Some((record(kind, &called, source, &columns)?, alias)));
+        return Ok(Some((record(kind, called, source, &columns)?, alias)));
     }
     if let Some(kind) =
         called.strip_suffix("_populate_record").or(called.strip_suffix("_populate_recordset"))
-        && let [base, source] = args.as_slice()
+        && let [base, source] = args
     {
         let columns = columns_like(base, catalog)?;
-        return Ok(Some((record(kind, &called, source, &columns)?, named())));
+        return Ok(Some((record(kind, called, source, &columns)?, named())));
     }
-    if let Some(query) = partitions(&called, args) {
+    if let Some(query) = partitions(called, args) {
         return Ok(Some((parse(&query)?, named())));
     }
-    let (kind, get) = match called.as_str() {
+    let (kind, get) = match called {
         "json_each" => ("json", "pg_json_get"),
         "jsonb_each" => ("jsonb", "pg_json_get"),
         "json_each_text" => ("json", "pg_json_text"),
         "jsonb_each_text" => ("jsonb", "pg_json_text"),
-        other => return alone(other, args, alias.as_ref()),
+        other => return alone(other, args, alias),
     };
-    let [object] = args.as_slice() else { return Ok(None) };
+    let [object] = args else { return Ok(None) };
     let query = format!(
         "SELECT quorate_key AS key, {get}({object}::{kind}, quorate_key) AS value \
          FROM {kind}_object_keys({object}) AS quorate_key"

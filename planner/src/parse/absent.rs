@@ -62,6 +62,10 @@ pub(super) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sta
     let if_exists = r.take_all(&["if", "exists"]);
     let name = r.name().unwrap_or_default();
     match first {
+        "create" if *kind == "statistics" => {
+            let message = "statistics over several columns are not kept";
+            Ok(Some(noted(command, SqlState::SUCCESSFUL_COMPLETION, message, r)))
+        }
         "drop" if *kind != "database" => {
             let message = format!("{kind} \"{name}\" does not exist");
             match if_exists {

@@ -70,6 +70,7 @@ const STATEMENTS: [&str; 13] = [
 /// What comes behind `DO`.
 pub(super) fn read(r: &mut Reader<'_>) -> SqlResult<DoBlock> {
     let language = |r: &mut Reader<'_>| match r.take("language") {
+        true if r.take_token(&Token::SingleQuotedString(String::from("plpgsql"))) => Ok(()),
         true => match r.name()? {
             name if name == "plpgsql" => Ok(()),
             name => Err(SqlError::unsupported(format_args!("DO in the language {name}"))),

@@ -7,14 +7,13 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator as Op, Expr, Visit, VisitMut, Visitor, VisitorMut,
-};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator as Op, Expr, Visitor, VisitorMut};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::tokens::position;
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::walk;
 
 /// ANDs and ORs in a chain.
 const CONDITIONS_MAX: usize = 10_000;
@@ -201,7 +200,7 @@ pub(super) fn check_subqueries(statement: &ast::Statement) -> SqlResult<()> {
             ControlFlow::Continue(())
         }
     }
-    if Visit::visit(statement, &mut Deep(0)).is_continue() {
+    if walk::visit(statement, &mut Deep(0)).is_continue() {
         return Ok(());
     }
     let limit = format!("Subqueries may stand {SUBQUERIES_DEEP_MAX} deep within expressions.");
@@ -226,7 +225,7 @@ pub(super) fn balance(statement: &mut ast::Statement) {
         }
     }
     // It never breaks off.
-    let _ = VisitMut::visit(statement, &mut Balance);
+    let _ = walk::visit_mut(statement, &mut Balance);
 }
 
 fn is_long(expr: &Expr, chained: &Op) -> bool {

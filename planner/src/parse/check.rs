@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     self, Expr, Ident, JoinConstraint, JoinOperator, ObjectName, SelectItem, Statement,
-    TableFactor, Visit, Visitor,
+    TableFactor, Visitor,
 };
 
 use super::tokens::position;
@@ -13,6 +13,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::OWN_SCHEMA;
 use crate::parse::names::folded;
 use crate::semantics::table::EQUAL_WINDOWS;
+use crate::walk;
 
 /// PostgreSQL's reserved words that no expression starts with.
 const RESERVED: [&str; 64] = [
@@ -101,7 +102,7 @@ pub(super) fn check(statement: &Statement, text: &str) -> SqlResult<()> {
             |ident| near(ident, text),
         ));
     }
-    match Visit::visit(statement, &mut Check { text }) {
+    match walk::visit(statement, &mut Check { text }) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -257,5 +258,5 @@ fn has_window(expr: &Expr) -> bool {
             }
         }
     }
-    Visit::visit(expr, &mut Windows(0)).is_break()
+    walk::visit(expr, &mut Windows(0)).is_break()
 }

@@ -7,15 +7,16 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     self, Cte, Query, Select, SetExpr, SetOperator, Statement, TableAlias, TableFactor,
-    TableFunctionArgs, Visit, VisitMut, Visitor, VisitorMut,
+    TableFunctionArgs, Visitor, VisitorMut,
 };
 
 use crate::error::{SqlError, SqlResult};
 use crate::parse::names::folded;
+use crate::walk;
 
 /// Refuses them.
 pub(super) fn refuse(statement: &Statement) -> SqlResult<()> {
-    match Visit::visit(statement, &mut Clauses) {
+    match walk::visit(statement, &mut Clauses) {
         ControlFlow::Break(what) => Err(SqlError::unsupported(what)),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -238,7 +239,7 @@ pub(super) fn end_recursions(statement: &mut Statement) -> SqlResult<()> {
             ControlFlow::Continue(())
         }
     }
-    match VisitMut::visit(statement, &mut Recursions) {
+    match walk::visit_mut(statement, &mut Recursions) {
         ControlFlow::Break(what) => {
             Err(SqlError::unsupported(format_args!("{what} in a recursive query")))
         }
@@ -271,7 +272,7 @@ fn refers_to_itself(cte: &Cte) -> bool {
             }
         }
     }
-    Visit::visit(&cte.query, &mut Names(&folded(&cte.alias.name))).is_break()
+    walk::visit(&cte.query, &mut Names(&folded(&cte.alias.name))).is_break()
 }
 
 fn one_level_down(query: &mut Query) {

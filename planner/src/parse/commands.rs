@@ -7,8 +7,8 @@ use super::comments;
 use super::reader::Reader;
 use super::tokens::{position, text_of, word};
 use super::{
-    StatementKind, absent, alter_more, backups, blocks, channels, cluster, copying, cursors,
-    databases, roles, schedules, schemas, sequences, sets, split, storage, txn_status, views,
+    StatementKind, absent, backups, blocks, channels, cluster, copying, cursors, databases, roles,
+    schedules, schemas, sequences, sets, split, txn_status, user_types, views,
 };
 use crate::error::{SqlError, SqlResult};
 
@@ -143,6 +143,7 @@ fn of_transaction(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Statement
 /// and what is committed is on disk.
 fn without_effect(first: &str) -> Option<StatementKind> {
     Some(match first {
+        "cluster" => StatementKind::Nothing("CLUSTER"),
         "reindex" => StatementKind::Nothing("REINDEX"),
         "checkpoint" => StatementKind::Nothing("CHECKPOINT"),
         "vacuum" => StatementKind::Maintenance("VACUUM"),
@@ -161,6 +162,7 @@ fn of_catalog(first: &str, r: &mut Reader<'_>) -> Option<SqlResult<Option<Statem
                 schemas::statement,
                 databases::statement,
                 roles::statement,
+                user_types::statement,
             ];
             let op = readers.into_iter().find_map(|read| {
                 r.at = 1;
@@ -192,10 +194,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
         return Ok(Some(StatementKind::Cluster(command)));
     }
     r.at = 1;
-    if let Some(op) = views::statement("alter", r)? {
-        return Ok(Some(StatementKind::Ddl(op)));
-    }
-    r.at = 1;
+
     if let Some(op) = sequences::statement("alter", r)? {
         return Ok(Some(StatementKind::Ddl(op)));
     }
@@ -204,10 +203,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
         return Ok(Some(StatementKind::Ddl(op)));
     }
     r.at = 1;
-    if let Some(alter) = storage::alter(r)? {
-        return Ok(Some(alter));
-    }
-    r.at = 1;
+
     if let Some(alter) = roles::owner(r)? {
         return Ok(Some(alter));
     }
@@ -224,7 +220,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
         return Ok(Some(alter));
     }
     r.at = 1;
-    alter_more::alter(r)
+    Ok(user_types::statement("alter", r)?.map(StatementKind::Ddl))
 }
 
 /// What comes behind `PREPARE` and `EXECUTE`.

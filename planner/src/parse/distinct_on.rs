@@ -5,11 +5,12 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, OrderByExpr, OrderByKind, OrderByOptions, Query, SelectItem, SetExpr,
-    Statement, Value, VisitMut, VisitorMut,
+    Statement, Value, VisitorMut,
 };
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::folded;
+use crate::walk;
 
 /// Brings them in order wherever they stand.
 pub(super) fn align(statement: &mut Statement) -> SqlResult<()> {
@@ -24,7 +25,7 @@ pub(super) fn align(statement: &mut Statement) -> SqlResult<()> {
             }
         }
     }
-    match VisitMut::visit(statement, &mut Queries) {
+    match walk::visit_mut(statement, &mut Queries) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -97,13 +98,13 @@ pub(super) fn meant<'a>(expr: &'a Expr, projection: &'a [SelectItem]) -> &'a Exp
             _ => expr,
         },
         Expr::Identifier(name) => {
-            let named = projection.iter().find_map(|item| match item {
+            let mut named = projection.iter().filter_map(|item| match item {
                 SelectItem::ExprWithAlias { expr, alias } => {
                     (folded(alias) == folded(name)).then_some(expr)
                 }
                 _ => None,
             });
-            named.unwrap_or(expr)
+            named.next().filter(|first| named.all(|other| other == *first)).unwrap_or(expr)
         }
         other => other,
     }

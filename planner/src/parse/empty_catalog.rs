@@ -7,11 +7,12 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, Ident, SelectItem, SetExpr, Statement, TableFactor, Value, VisitMut, VisitorMut,
+    self, Expr, Ident, SelectItem, SetExpr, Statement, TableFactor, Value, VisitorMut,
 };
 
 use crate::infoschema::is_empty;
 use crate::parse::names::{column_name, folded};
+use crate::walk;
 
 /// Takes arrays out of queries over nothing.
 pub(super) fn forget_arrays(statement: &mut Statement) {
@@ -58,7 +59,7 @@ pub(super) fn forget_arrays(statement: &mut Statement) {
             ControlFlow::Continue(())
         }
     }
-    let _: ControlFlow<()> = VisitMut::visit(statement, &mut Queries);
+    let _: ControlFlow<()> = walk::visit_mut(statement, &mut Queries);
 }
 
 fn text(value: Value) -> Expr {
@@ -121,7 +122,7 @@ fn of_nothing(select: &ast::Select) -> bool {
         )
     };
     let grouped = !matches!(&select.group_by, ast::GroupByExpr::Expressions(e, _) if e.is_empty());
-    let counts = ast::visit_expressions(&select.projection, |expr| match expr {
+    let counts = walk::expressions(&select.projection, |expr| match expr {
         Expr::Function(f) if f.name.to_string().eq_ignore_ascii_case("count") => {
             ControlFlow::Break(())
         }
@@ -141,7 +142,7 @@ fn has_arrays<V: ast::Visit>(part: &V) -> bool {
         let last = name.0.last().and_then(|part| part.as_ident()).map(folded);
         last.is_some_and(|name| name.starts_with("reg"))
     };
-    let found = ast::visit_expressions(part, |expr| {
+    let found = walk::expressions(part, |expr| {
         let array = match expr {
             Expr::Array(_) | Expr::CompoundFieldAccess { .. } => true,
             Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => {

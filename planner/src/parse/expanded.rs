@@ -5,7 +5,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Expr, Ident, Query, Select, SelectItem, SetExpr, Statement, VisitMut, VisitorMut,
+    AccessExpr, Expr, Ident, Query, Select, SelectItem, SetExpr, Statement, VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
@@ -14,6 +14,7 @@ use super::dialect::Postgres;
 use super::names::folded;
 use super::tokens::is_word;
 use crate::error::{SqlError, SqlResult};
+use crate::walk;
 
 const CALL: &str = "_pg_expandarray";
 /// What it is called in FROM.
@@ -30,10 +31,10 @@ pub(super) fn to_columns(statement: &mut Statement, tokens: &[TokenWithSpan]) ->
         return Ok(());
     }
     let mut whole = Whole::default();
-    if let ControlFlow::Break(error) = VisitMut::visit(statement, &mut whole) {
+    if let ControlFlow::Break(error) = walk::visit_mut(statement, &mut whole) {
         return Err(error);
     }
-    let _: ControlFlow<()> = VisitMut::visit(statement, &mut Parts(whole.0));
+    let _: ControlFlow<()> = walk::visit_mut(statement, &mut Parts(whole.0));
     Ok(())
 }
 

@@ -6,12 +6,13 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator as Op, Expr, Query, Statement, VisitMut, VisitorMut,
+    self, BinaryOperator as Op, Expr, Query, Statement, VisitorMut,
 };
 
 use super::aggregates;
 use super::subqueries::{keep_name, parse};
 use crate::error::{SqlError, SqlResult};
+use crate::walk;
 
 /// Rewrites them wherever they stand.
 pub(super) fn rewrite(statement: &mut Statement) -> SqlResult<()> {
@@ -33,7 +34,7 @@ pub(super) fn rewrite(statement: &mut Statement) -> SqlResult<()> {
             ControlFlow::Continue(())
         }
     }
-    match VisitMut::visit(statement, &mut Comparisons) {
+    match walk::visit_mut(statement, &mut Comparisons) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -56,7 +57,7 @@ fn compared(expr: &Expr) -> Option<String> {
         }
         _ => false,
     };
-    let found = ast::visit_expressions(left, |expr| match aggregate(expr) {
+    let found = walk::expressions(left, |expr| match aggregate(expr) {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(()),
     });

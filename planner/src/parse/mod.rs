@@ -6,7 +6,7 @@
 
 mod absent;
 pub mod aggregates;
-mod alter_more;
+mod alterations;
 mod asof;
 mod assignments;
 mod backups;
@@ -22,6 +22,7 @@ mod comments;
 mod copying;
 mod cursors;
 mod databases;
+pub(crate) mod ddl_spelling;
 pub mod dialect;
 mod distinct_on;
 mod empty_catalog;
@@ -55,6 +56,7 @@ pub(crate) mod subqueries;
 mod ties;
 pub mod tokens;
 mod txn_status;
+mod user_types;
 pub(crate) mod values;
 mod views;
 mod windows;
@@ -64,7 +66,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast::{self, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{self, Visitor};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
 
@@ -74,6 +76,7 @@ use crate::copy::Copy;
 use crate::error::{SqlError, SqlResult};
 use crate::kv::{LockStrength, LockWait};
 use crate::types::PgType;
+use crate::walk;
 use dialect::Postgres;
 
 pub use absent::LockTable;
@@ -295,21 +298,15 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
     };
     if statement.kind == StatementKind::Plan {
         if commands::is_ddl(&tokens) {
-            let identities = sequences::take_identities(&mut tokens, whole)?;
-            let likes = likes::take(&mut tokens, whole)?;
-            statement.tokens = tokens.into();
-            let op = match commands::after_create_domain(&statement.tokens) {
-                Some(rest) => Some(create_domain(rest)?),
-                None => ddl_op(&statement.tree()?)?,
+            let parse = |tokens: &[TokenWithSpan]| ddl(tokens, whole);
+            let mut r = reader::Reader::new(&tokens, whole);
+            let altered = r.take("alter").then(|| alterations::statement(&mut r, &parse));
+            let op = match altered.transpose()?.flatten() {
+                None => parse(&tokens)?,
+                altered => altered,
             };
-            if let Some(mut op) = op {
-                let own = op.identity_options().into_iter().zip(identities);
-                own.for_each(|(own, given)| *own = given);
-                if let DdlOp::CreateTable { likes: own, .. } = &mut op {
-                    own.extend(likes);
-                }
-                statement.kind = StatementKind::Ddl(op);
-            }
+            statement.kind = op.map_or(StatementKind::Plan, StatementKind::Ddl);
+            statement.tokens = tokens.into();
             statement.fingerprint = Arc::clone(&statement.text);
         } else {
             statement.as_of = asof::take(&mut tokens, whole)?;
@@ -320,6 +317,22 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
         }
     }
     Ok(statement)
+}
+
+/// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
+fn ddl(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
+    let mut tokens = ddl_spelling::known(tokens, whole)?;
+    let identities = sequences::take_identities(&mut tokens, whole)?;
+    let likes = likes::take(&mut tokens, whole)?;
+    if let Some(rest) = commands::after_create_domain(&tokens) {
+        return create_domain(spelling::known(rest)?).map(Some);
+    }
+    let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
+    op.identity_options().into_iter().zip(identities).for_each(|(own, given)| *own = given);
+    if let DdlOp::CreateTable { likes: own, .. } = &mut op {
+        own.extend(likes);
+    }
+    Ok(Some(op))
 }
 
 impl Statement {
@@ -369,10 +382,6 @@ impl Statement {
         }
         let mut again = with_names_of(catalog, path, || parse(&self.text))?;
         Ok(Self { notices: self.notices, whole: self.whole, ..again.swap_remove(0) })
-    }
-
-    fn tree(&self) -> SqlResult<ast::Statement> {
-        tree(&self.tokens, &self.whole)
     }
 }
 
@@ -531,7 +540,7 @@ fn take_locks(
         }
     }
     let mut inner = Inner(vec![]);
-    let _ = Visit::visit(statement, &mut inner);
+    let _ = walk::visit(statement, &mut inner);
     let mut strengths = strengths.into_iter();
     let inner = inner.0.into_iter();
     let inner = inner.map(|clauses| {

@@ -3,17 +3,16 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    DataType, Expr, Statement, TimezoneInfo, Value, visit_expressions_mut,
-};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Statement, TimezoneInfo, Value};
 use datafusion::sql::sqlparser::parser::Parser;
 
 use super::dialect::Postgres;
+use crate::walk;
 
 /// Rewrites them; whether there are any.
 pub(super) fn into_functions(statement: &mut Statement) -> bool {
     let mut found = false;
-    let _ = visit_expressions_mut(statement, |expr| {
+    let _ = walk::expressions_mut(statement, |expr| {
         if let Some(function) = function(expr) {
             *expr = function;
             found = true;

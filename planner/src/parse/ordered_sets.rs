@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::aggregates;
-use super::rewrite::function;
+use super::rewrite::{element, function};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// The most frequent value.
@@ -72,7 +72,7 @@ fn is_number(expr: &Expr) -> bool {
 /// Brings the values into an array, behind the other arguments.
 pub(super) fn as_array(call: &mut Function) {
     let ([order], Some(_)) = (call.within_group.as_slice(), is_one(call)) else { return };
-    let mut list = function("array_agg", vec![order.expr.clone()]);
+    let mut list = function("array_agg", vec![element(order.expr.clone())]);
     if let Expr::Function(list) = &mut list {
         if let (FunctionArguments::List(args), false) = (&mut list.args, is_number(&order.expr)) {
             args.clauses.push(FunctionArgumentClause::OrderBy(vec![order.clone()]));

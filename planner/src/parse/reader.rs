@@ -6,6 +6,7 @@ use super::asof::{self, AsOf};
 use super::tokens::{error_near, is_word, position, text_of};
 use crate::catalog::named;
 use crate::error::{SqlError, SqlResult};
+use crate::full_name::in_schema;
 
 /// Reads tokens from the front.
 pub(super) struct Reader<'a> {
@@ -151,6 +152,42 @@ impl<'a> Reader<'a> {
     /// The full name of an object that is there.
     pub(super) fn object(&mut self) -> SqlResult<String> {
         named::existing(&self.parts()?)
+    }
+
+    /// The same behind `IF EXISTS`, if that was said: then its schema may be missing, too.
+    pub(super) fn object_if(&mut self, if_exists: bool) -> SqlResult<String> {
+        match self.parts()?.as_slice() {
+            [schema, name] if if_exists && schema != named::TEMPORARY => {
+                Ok(in_schema(schema, name))
+            }
+            parts => named::existing(parts),
+        }
+    }
+
+    /// The rest of a `DROP`: the names, `IF EXISTS` and `CASCADE`.
+    pub(super) fn dropped(&mut self) -> SqlResult<(Vec<String>, bool, bool)> {
+        let if_exists = self.take_all(&["if", "exists"]);
+        let mut names = vec![self.object_if(if_exists)?];
+        while self.take_token(&Token::Comma) {
+            names.push(self.object_if(if_exists)?);
+        }
+        let cascade = !self.take("restrict") && self.take("cascade");
+        self.end().map(|()| (names, if_exists, cascade))
+    }
+
+    /// The tokens before the next comma that is in no brackets.
+    pub(super) fn until_comma(&mut self) -> &'a [TokenWithSpan] {
+        let (from, mut depth) = (self.at, 0);
+        while let Some(next) = self.peek() {
+            match next.token {
+                Token::Comma if depth == 0 => break,
+                Token::LParen | Token::LBracket => depth += 1,
+                Token::RParen | Token::RBracket => depth -= 1,
+                _ => {}
+            }
+            self.at += 1;
+        }
+        self.tokens.get(from..self.at).unwrap_or_default()
     }
 
     /// The full name of an object that is to be made.

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator as Op, Expr, VisitMut, VisitorMut};
 
 use crate::error::{SqlError, SqlResult};
+use crate::walk;
 
 /// Rewrites rows and `FETCH FIRST`.
 pub fn plain(statement: &mut impl VisitMut) -> SqlResult<()> {
@@ -59,7 +60,7 @@ pub fn plain(statement: &mut impl VisitMut) -> SqlResult<()> {
             ControlFlow::Continue(())
         }
     }
-    match VisitMut::visit(statement, &mut Plain) {
+    match walk::visit_mut(statement, &mut Plain) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -80,7 +81,7 @@ pub fn calls_again(part: &mut impl VisitMut) {
         }
     }
     // It never breaks off.
-    let _ = VisitMut::visit(part, &mut Again);
+    let _ = walk::visit_mut(part, &mut Again);
 }
 
 /// A number with an exponent that is cast to a float is read as a float: as a `numeric` it might
@@ -343,6 +344,14 @@ fn one_sided(op: &ast::UnaryOperator, expr: &Expr) -> Option<Expr> {
 fn one_sided_call(name: &str, arg: Expr) -> Option<Expr> {
     let op = Op::PGCustomBinaryOperator(vec![ONE_SIDED.to_owned(), name.to_owned()]);
     Some(binary(Expr::value(ast::Value::Null), op, arg))
+}
+
+/// A value that is taken for one element of an array: the pass refuses it if it is an array itself.
+pub(super) fn element(value: Expr) -> Expr {
+    match value {
+        Expr::Value(_) => value,
+        value => function("pg_element", vec![value]),
+    }
 }
 
 /// A literal without a type.

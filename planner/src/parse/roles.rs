@@ -415,9 +415,19 @@ pub(super) fn owner(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
         return Ok(None);
     }
     let (to, tag, issuer) = (role(r)?, (*tag).to_owned(), Issuer::default());
+    if r.take_token(&Token::Comma) {
+        return Ok(None);
+    }
     r.end()?;
     let op = AccessOp::Owner { sort, name, if_exists, to, tag, issuer };
     Ok(Some(StatementKind::Ddl(DdlOp::Access(op))))
+}
+
+/// What follows `OWNER TO` among other actions.
+pub(super) fn table_owner(r: &mut Reader<'_>, name: &str, if_exists: bool) -> SqlResult<DdlOp> {
+    let (name, tag, issuer) = (name.to_owned(), String::from("ALTER TABLE"), Issuer::default());
+    let (sort, to) = (Sort::Table, role(r)?);
+    Ok(DdlOp::Access(AccessOp::Owner { sort, name, if_exists, to, tag, issuer }))
 }
 
 #[cfg(test)]

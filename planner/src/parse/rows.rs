@@ -5,14 +5,15 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
-    ObjectName, Query, SelectItem, SetExpr, Statement, TableFactor, Value, visit_expressions_mut,
+    ObjectName, Query, SelectItem, SetExpr, Statement, TableFactor, Value,
 };
 
 use super::names::{JSON_ROW, folded};
+use crate::walk;
 
 /// Rewrites them.
 pub(super) fn of_subqueries(statement: &mut Statement) {
-    let _ = visit_expressions_mut(statement, |expr| {
+    let _ = walk::expressions_mut(statement, |expr| {
         if let Some(inside) = inside(expr) {
             *expr = inside;
         }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, LazyLock};
 
 use datafusion::sql::sqlparser::ast::{
-    self, Ident, ObjectName, ObjectNamePart, Statement, Visit, Visitor, visit_relations_mut,
+    self, Ident, ObjectName, ObjectNamePart, Statement, Visitor,
 };
 
 use crate::catalog::CatalogSnapshot;
@@ -14,6 +14,7 @@ use crate::catalog::named::{Path, TEMPORARY, is_temporary, public_alone};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::{PUBLIC, in_schema};
 use crate::parse::names::folded;
+use crate::walk;
 
 const INFORMATION: &str = "information_schema";
 /// Stands for the schema that is called like the user.
@@ -114,7 +115,7 @@ pub(crate) fn apply(
             || catalog.view(full).is_some()
             || catalog.sequence(full).is_some()
     };
-    let visited = visit_relations_mut(statement, |name: &mut ObjectName| {
+    let visited = walk::relations_mut(statement, |name: &mut ObjectName| {
         if let ([schema, _], Some(own)) = (name.0.as_slice(), path.first())
             && schema.as_ident().is_some_and(|schema| folded(schema) == TEMPORARY)
             && is_temporary(own)
@@ -165,7 +166,7 @@ fn names_of_with(statement: &Statement) -> Vec<String> {
         }
     }
     let mut names = Names(Vec::new());
-    let _: ControlFlow<()> = Visit::visit(statement, &mut names);
+    let _: ControlFlow<()> = walk::visit(statement, &mut names);
     names.0
 }
 

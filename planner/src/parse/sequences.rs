@@ -8,7 +8,7 @@ use super::tokens::is_word;
 use crate::catalog::{DdlOp, SequenceOptions, type_named};
 use crate::error::SqlResult;
 
-fn number(r: &mut Reader<'_>) -> SqlResult<i64> {
+pub(super) fn number(r: &mut Reader<'_>) -> SqlResult<i64> {
     let error = r.error();
     let negative = r.take_token(&Token::Minus);
     match r.next().map(|token| &token.token) {
@@ -22,7 +22,14 @@ fn number(r: &mut Reader<'_>) -> SqlResult<i64> {
 
 /// Options up to something else.
 fn options(r: &mut Reader<'_>) -> SqlResult<SequenceOptions> {
-    let mut options = SequenceOptions::default();
+    more_options(r, SequenceOptions::default())
+}
+
+/// The same, added to others.
+pub(super) fn more_options(
+    r: &mut Reader<'_>,
+    mut options: SequenceOptions,
+) -> SqlResult<SequenceOptions> {
     loop {
         if r.take("as") {
             options.ty = Some(type_named(&r.name()?)?);
@@ -74,27 +81,26 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
     if !r.take("sequence") {
         return Ok(None);
     }
-    let exists: &[&str] =
-        if verb == "create" { &["if", "not", "exists"] } else { &["if", "exists"] };
-    let exists = r.take_all(exists);
-    let name = if verb == "create" { r.new_relation(temporary)? } else { r.object()? };
     let op = match verb {
-        "create" => DdlOp::CreateSequence { name, if_not_exists: exists, options: options(r)? },
+        "create" => {
+            let if_not_exists = r.take_all(&["if", "not", "exists"]);
+            let name = r.new_relation(temporary)?;
+            DdlOp::CreateSequence { name, if_not_exists, options: options(r)? }
+        }
         "drop" => {
-            let mut names = vec![name];
-            while r.take_token(&Token::Comma) {
-                names.push(r.object()?);
-            }
-            let cascade = r.take("cascade");
-            r.take("restrict");
-            DdlOp::DropSequence { names, if_exists: exists, cascade }
+            let (names, if_exists, cascade) = r.dropped()?;
+            DdlOp::DropSequence { names, if_exists, cascade }
         }
         _ => {
-            let rename = if r.take_all(&["rename", "to"]) { Some(r.name()?) } else { None };
-            if rename.is_none() && r.take_all(&["owner", "to"]) {
+            let if_exists = r.take_all(&["if", "exists"]);
+            let name = r.object_if(if_exists)?;
+            if r.take("rename") || r.take("set") {
+                return Ok(None);
+            }
+            if r.take_all(&["owner", "to"]) {
                 r.name()?;
             }
-            DdlOp::AlterSequence { name, if_exists: exists, options: options(r)?, rename }
+            DdlOp::AlterSequence { name, if_exists, options: options(r)? }
         }
     };
     r.end()?;

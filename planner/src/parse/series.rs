@@ -5,7 +5,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, Ident, SelectItem, Statement, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    self, Expr, Ident, SelectItem, Statement, TableFactor, Visitor, VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 
@@ -14,6 +14,7 @@ use crate::error::{SqlError, SqlResult};
 use crate::parse::aggregates;
 use crate::parse::names::column_name;
 use crate::semantics::series::NAMES;
+use crate::walk;
 
 const ALIAS: &str = "quorate_series";
 
@@ -43,7 +44,7 @@ pub(super) fn to_from(statement: &mut Statement) -> SqlResult<()> {
             ControlFlow::Continue(())
         }
     }
-    match VisitMut::visit(statement, &mut Selects) {
+    match walk::visit_mut(statement, &mut Selects) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -124,7 +125,7 @@ fn side_by_side(select: &mut ast::Select, calls: &[ast::Function]) -> SqlResult<
             *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
         }
         if let SelectItem::ExprWithAlias { expr, .. } = item {
-            let _: ControlFlow<()> = VisitMut::visit(expr, &mut Replace(calls));
+            let _: ControlFlow<()> = walk::visit_mut(expr, &mut Replace(calls));
         }
     }
     let (mut from, mut place) = (String::new(), String::new());
@@ -152,7 +153,7 @@ fn moved(select: &mut ast::Select) -> SqlResult<()> {
     let mut seen = Seen::default();
     for item in &select.projection {
         if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
-            let _: ControlFlow<()> = Visit::visit(expr, &mut seen);
+            let _: ControlFlow<()> = walk::visit(expr, &mut seen);
         }
     }
     let Some(first) = seen.series.first().cloned() else { return Ok(()) };
@@ -188,7 +189,7 @@ fn moved(select: &mut ast::Select) -> SqlResult<()> {
     }
     for item in &mut select.projection {
         if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
-            let _: ControlFlow<()> = VisitMut::visit(expr, &mut Replace(&name));
+            let _: ControlFlow<()> = walk::visit_mut(expr, &mut Replace(&name));
         }
     }
     let relation = TableFactor::Function {

@@ -4,13 +4,14 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement, VisitMut, VisitorMut,
+    self, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement, VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 
 use super::dialect::Postgres;
 use crate::error::{SqlError, SqlResult};
 use crate::parse::names::{column_name, folded};
+use crate::walk;
 
 /// What the two sides are called.
 pub const SIDES: [&str; 2] = ["quorate_left", "quorate_right"];
@@ -28,7 +29,7 @@ pub(super) fn rewrite(statement: &mut Statement) -> SqlResult<()> {
             }
         }
     }
-    match VisitMut::visit(statement, &mut Bodies) {
+    match walk::visit_mut(statement, &mut Bodies) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }

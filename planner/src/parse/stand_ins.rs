@@ -3,10 +3,11 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Ident, ObjectName, Statement, TableAlias, TableFactor, VisitMut, VisitorMut,
+    Ident, ObjectName, Statement, TableAlias, TableFactor, VisitorMut,
 };
 
 use crate::parse::names::folded;
+use crate::walk;
 
 /// Each function, and the table it stands for.
 const TABLES: &[(&str, &str)] = &[("pg_show_all_settings", "pg_settings")];
@@ -38,7 +39,7 @@ pub(super) fn put(statement: &mut Statement) {
             ControlFlow::Continue(())
         }
     }
-    let _: ControlFlow<()> = VisitMut::visit(statement, &mut Factors);
+    let _: ControlFlow<()> = walk::visit_mut(statement, &mut Factors);
 }
 
 #[cfg(test)]

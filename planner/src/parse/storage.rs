@@ -2,21 +2,19 @@
 
 use datafusion::sql::sqlparser::tokenizer::Token;
 
-use super::StatementKind;
 use super::reader::Reader;
-use crate::catalog::{DdlOp, TableOptions};
+use crate::catalog::TableOptions;
 use crate::error::SqlResult;
 
-/// The statement after `ALTER`; `None` if it is another one.
-pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
-    if !r.take("table") {
-        return Ok(None);
-    }
-    let if_exists = r.take_all(&["if", "exists"]);
-    r.take("only");
-    let table = r.object()?;
+/// Names with their values; one without is reset.
+type Parameters = Vec<(String, Option<String>)>;
+
+/// `SET (…)` or `RESET (…)`, if that is next.
+pub(super) fn parameters(r: &mut Reader<'_>) -> SqlResult<Option<Parameters>> {
+    let from = r.at;
     let set = r.take("set");
     if !(set || r.take("reset")) || !r.take_token(&Token::LParen) {
+        r.at = from;
         return Ok(None);
     }
     let mut given = Vec::new();
@@ -37,12 +35,16 @@ pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
             return Err(r.error());
         }
     }
-    r.end()?;
+    Ok(Some(given))
+}
+
+/// What they mean for a table.
+pub(super) fn of_table(given: &Parameters) -> SqlResult<TableOptions> {
     let mut options = TableOptions::default();
-    for (name, value) in &given {
+    for (name, value) in given {
         options.take(name, value.as_deref())?;
     }
-    Ok(Some(StatementKind::Ddl(DdlOp::SetOptions { table, if_exists, options })))
+    Ok(options)
 }
 
 /// A value after `=`; a parameter that stands alone is switched on.
@@ -51,8 +53,9 @@ fn value(r: &mut Reader<'_>) -> SqlResult<String> {
         return Ok(String::from("true"));
     }
     let error = r.error();
+    let sign = if r.take_token(&Token::Minus) { "-" } else { "" };
     match r.next().map(|t| &t.token) {
-        Some(Token::Number(n, _)) => Ok(n.clone()),
+        Some(Token::Number(n, _)) => Ok(format!("{sign}{n}")),
         Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => Ok(s.clone()),
         Some(Token::Word(w)) => Ok(w.value.to_lowercase()),
         _ => Err(error),

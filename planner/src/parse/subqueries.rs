@@ -14,6 +14,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use super::dialect::Postgres;
 use crate::error::{SqlError, SqlResult};
 use crate::parse::names::column_name;
+use crate::walk;
 
 /// The name a subquery gets here; nobody types it.
 const ALIAS: &str = "quorate_q";
@@ -59,7 +60,7 @@ pub(super) fn conditions(statement: &mut impl VisitMut) -> SqlResult<()> {
             step(anywhere(expr))
         }
     }
-    match VisitMut::visit(statement, &mut Conditions) {
+    match walk::visit_mut(statement, &mut Conditions) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -68,7 +69,7 @@ pub(super) fn conditions(statement: &mut impl VisitMut) -> SqlResult<()> {
 /// Names a result column by what the client wrote, where that will be rewritten.
 pub(super) fn keep_name(item: &mut ast::SelectItem) {
     let ast::SelectItem::UnnamedExpr(expr) = item else { return };
-    let rewritten = ast::visit_expressions(expr, |expr| match expr {
+    let rewritten = walk::expressions(expr, |expr| match expr {
         Expr::Exists { .. } | Expr::InSubquery { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. } => {
             ControlFlow::Break(())
         }
@@ -222,7 +223,7 @@ fn memberships(expr: &mut Expr) -> SqlResult<()> {
             step(parse(&text).map(|counted| *expr = counted))
         }
     }
-    match VisitMut::visit(expr, &mut Memberships(0)) {
+    match walk::visit_mut(expr, &mut Memberships(0)) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -265,11 +266,10 @@ fn anywhere(expr: &mut Expr) -> SqlResult<()> {
         _ => return Ok(()),
     };
     let Some(list) = list else { return of_array(expr) };
-    // A query alone in a list would be one whose rows are the list.
-    let has_query = list.iter().any(|element| matches!(element, Expr::Subquery(_)));
+    let list: Vec<Expr> = list.into_iter().map(super::rewrite::element).collect();
     *expr = match (op, all) {
-        (Op::Eq, false) if !has_query => Expr::InList { expr: left.clone(), list, negated: false },
-        (Op::NotEq, true) if !has_query => Expr::InList { expr: left.clone(), list, negated: true },
+        (Op::Eq, false) => Expr::InList { expr: left.clone(), list, negated: false },
+        (Op::NotEq, true) => Expr::InList { expr: left.clone(), list, negated: true },
         (op, all) => {
             let compared = |element| Expr::BinaryOp {
                 left: left.clone(),
@@ -470,7 +470,7 @@ pub(super) fn count_in_lists(statement: &mut Statement) -> SqlResult<()> {
             step(update.assignments.iter_mut().try_for_each(|a| counted(&mut a.value)))
         }
     }
-    match VisitMut::visit(statement, &mut Lists) {
+    match walk::visit_mut(statement, &mut Lists) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -509,7 +509,7 @@ fn counted(expr: &mut Expr) -> SqlResult<()> {
             step(parse(&text).map(|counted| *expr = counted))
         }
     }
-    match VisitMut::visit(expr, &mut Counts(0)) {
+    match walk::visit_mut(expr, &mut Counts(0)) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -540,7 +540,7 @@ fn count(query: &Query, condition: &str) -> String {
 /// Whether a select list calls functions: one of them might be an aggregate.
 fn calls_function(select: &ast::Select) -> bool {
     let calls = |item: &ast::SelectItem| {
-        let found = ast::visit_expressions(item, |expr| match expr {
+        let found = walk::expressions(item, |expr| match expr {
             Expr::Function(_) => ControlFlow::Break(()),
             _ => ControlFlow::Continue(()),
         });

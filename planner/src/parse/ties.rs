@@ -5,13 +5,14 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     Expr, FunctionArguments, LimitClause, OrderByExpr, OrderByKind, Query, SetExpr, Statement,
-    VisitMut, VisitorMut,
+    VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 
 use super::dialect::Postgres;
 use super::distinct_on::meant;
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::walk;
 
 /// The call that marks how many rows there are at least.
 pub(super) const WITH_TIES: &str = "quorate_with_ties";
@@ -29,7 +30,7 @@ pub(super) fn to_ranks(statement: &mut Statement) -> SqlResult<()> {
             }
         }
     }
-    match VisitMut::visit(statement, &mut Queries) {
+    match walk::visit_mut(statement, &mut Queries) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }

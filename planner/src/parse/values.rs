@@ -3,15 +3,14 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    AccessExpr, DataType, Expr, Subscript, Value, VisitMut, visit_expressions_mut,
-};
+use datafusion::sql::sqlparser::ast::{AccessExpr, DataType, Expr, Subscript, Value, VisitMut};
 
 use super::names::folded;
 use super::rewrite::{self, columns, function, text};
 use crate::catalog::named::looked_up;
 use crate::catalog::{expressions, object_name};
 use crate::error::{SqlError, SqlResult};
+use crate::walk;
 
 /// A row of these names and values.
 pub fn row(fields: impl Iterator<Item = (String, Expr)>) -> Expr {
@@ -22,7 +21,7 @@ pub fn row(fields: impl Iterator<Item = (String, Expr)>) -> Expr {
 pub fn all_to_calls(part: &mut impl VisitMut) -> SqlResult<()> {
     let visit =
         |expr: &mut Expr| to_call(expr).map_or_else(ControlFlow::Break, ControlFlow::Continue);
-    visit_expressions_mut(part, visit).break_value().map_or(Ok(()), Err)
+    walk::expressions_mut(part, visit).break_value().map_or(Ok(()), Err)
 }
 
 /// The same for one expression, whose parts are done.
@@ -31,6 +30,8 @@ pub fn to_call(expr: &mut Expr) -> SqlResult<()> {
         Expr::Tuple(_) | Expr::Function(_) if let Some(values) = columns(expr) => {
             row((1..).map(|n| format!("f{n}")).zip(values))
         }
+        // DataFusion plans the elements without knowing the query around, or its parameters.
+        Expr::Array(array) if !array.elem.is_empty() => function("pg_array", array.elem.clone()),
         Expr::CompoundFieldAccess { root, access_chain } => parts(root, access_chain)?,
         Expr::Position { expr, r#in } => function("strpos", vec![*r#in.clone(), *expr.clone()]),
         Expr::Cast { data_type: DataType::Custom(name, _), .. } => {
@@ -55,7 +56,7 @@ fn condition(sql: &str, value: &Expr) -> SqlResult<Expr> {
     let mut condition = expressions::parse(sql)?;
     rewrite::plain(&mut condition)?;
     super::subqueries::conditions(&mut condition)?;
-    let _ = visit_expressions_mut(&mut condition, |expr| {
+    let _ = walk::expressions_mut(&mut condition, |expr| {
         if matches!(expr, Expr::Identifier(name) if folded(name) == "value") {
             *expr = value.clone();
         }

@@ -5,12 +5,13 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::reader::Reader;
 use super::tokens::{is_word, text_of};
+use crate::catalog::expressions::quoted;
 use crate::catalog::views::{NewQuery, NewRelation, RelationKind};
 use crate::catalog::{DdlOp, OnCommit};
 use crate::error::{SqlError, SqlResult};
+use crate::full_name::local;
 
-/// The statement after `CREATE`, `DROP`, `ALTER` or `REFRESH`; `None` if it is about something
-/// else.
+/// The statement after `CREATE`, `DROP` or `REFRESH`; `None` if it is about something else.
 pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     match verb {
         "create" => create(r),
@@ -20,25 +21,8 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
             if !r.take("view") {
                 return Ok(None);
             }
-            let if_exists = r.take_all(&["if", "exists"]);
-            let name = r.object()?;
-            let op = match verb {
-                "drop" => {
-                    let mut names = vec![name];
-                    while r.take_token(&Token::Comma) {
-                        names.push(r.object()?);
-                    }
-                    let cascade = r.take("cascade");
-                    r.take("restrict");
-                    DdlOp::DropView { names, if_exists, cascade, materialized }
-                }
-                _ if r.take_all(&["rename", "to"]) => {
-                    DdlOp::RenameView { name, if_exists, to: r.name()?, materialized }
-                }
-                _ => return Ok(None),
-            };
-            r.end()?;
-            Ok(Some(op))
+            let (names, if_exists, cascade) = r.dropped()?;
+            Ok(Some(DdlOp::DropView { names, if_exists, cascade, materialized }))
         }
     }
 }
@@ -100,15 +84,16 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     if !r.take("as") {
         return if is_table { Ok(None) } else { Err(r.error()) };
     }
-    if recursive {
-        return Err(SqlError::unsupported("CREATE RECURSIVE VIEW")
-            .with_hint("Write CREATE VIEW … AS WITH RECURSIVE …."));
-    }
     let (tokens, with_data) = query_in(r.rest(), kind)?;
     if tokens.is_empty() {
         return Err(r.error());
     }
-    let query = NewQuery::of(r.text_of(tokens));
+    let mut query = NewQuery::of(r.text_of(tokens));
+    if recursive {
+        let list = columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ");
+        let (own, sql) = (quoted(local(&name)), query.sql);
+        query.sql = format!("WITH RECURSIVE {own} ({list}) AS ({sql}) SELECT {list} FROM {own}");
+    }
     Ok(Some(DdlOp::CreateOf(NewRelation {
         name,
         kind,

@@ -4,12 +4,13 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, Ident, NamedWindowExpr, Query, Select, SetExpr, Statement, VisitMut, VisitorMut,
-    WindowSpec, WindowType,
+    self, Expr, Ident, NamedWindowExpr, Query, Select, SetExpr, Statement, VisitorMut, WindowSpec,
+    WindowType,
 };
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::folded;
+use crate::walk;
 
 /// Puts them there. Subqueries come first: a name means the window of its own SELECT.
 pub(super) fn resolve(statement: &mut Statement) -> SqlResult<()> {
@@ -19,8 +20,8 @@ pub(super) fn resolve(statement: &mut Statement) -> SqlResult<()> {
 
         fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<SqlError> {
             let mut windows = of_select(select)?;
-            VisitMut::visit(&mut select.projection, &mut windows)?;
-            VisitMut::visit(&mut select.distinct, &mut windows)
+            walk::visit_mut(&mut select.projection, &mut windows)?;
+            walk::visit_mut(&mut select.distinct, &mut windows)
         }
 
         fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
@@ -28,10 +29,10 @@ pub(super) fn resolve(statement: &mut Statement) -> SqlResult<()> {
                 return ControlFlow::Continue(());
             };
             let mut windows = of_select(select)?;
-            VisitMut::visit(&mut query.order_by, &mut windows)
+            walk::visit_mut(&mut query.order_by, &mut windows)
         }
     }
-    match VisitMut::visit(statement, &mut Selects) {
+    match walk::visit_mut(statement, &mut Selects) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }

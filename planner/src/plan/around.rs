@@ -11,6 +11,7 @@ use crate::error::{SqlError, SqlResult};
 use crate::exec::values::{Rows, ValuesTable};
 use crate::parse::LockClause;
 use crate::parse::names::folded;
+use crate::walk;
 
 /// What planning the parts of a statement leaves to the rest.
 #[derive(Debug, Default)]
@@ -62,7 +63,7 @@ pub fn reads(node: &impl ast::Visit, name: &str) -> bool {
 /// How often it does.
 pub fn times_read(node: &impl ast::Visit, name: &str) -> usize {
     let mut times = 0;
-    let _ = ast::visit_relations(node, |relation| {
+    let _ = walk::relations(node, |relation| {
         if let [part] = relation.0.as_slice() {
             times += usize::from(part.as_ident().is_some_and(|own| folded(own) == name));
         }

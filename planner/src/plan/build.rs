@@ -25,6 +25,7 @@ use crate::names::{self, Output};
 use crate::parse::LockClause;
 use crate::parse::names::folded;
 use crate::types::PgType;
+use crate::walk;
 
 /// Parameters a statement may have (the wire protocol's limit).
 const PARAMS_MAX: usize = 65_535;
@@ -200,7 +201,11 @@ impl Build<'_> {
         let (typed, wrong) = typed.map_or_else(|error| (None, Some(error)), |typed| (typed, None));
         if self.learn(typed.as_ref().unwrap_or(&plan))? {
             let again = self.engine.logical(statement, &names, &self.params);
-            return again.map_err(|error| shown(wrong.unwrap_or(error)));
+            let fails = |plan: &LogicalPlan| super::meaning::meaning(plan.clone()).is_err();
+            return match wrong {
+                Some(wrong) if again.as_ref().map_or(true, fails) => Err(shown(wrong)),
+                _ => again.map_err(shown),
+            };
         }
         Ok(plan)
     }
@@ -210,7 +215,7 @@ impl Build<'_> {
         let ast::Statement::Query(query) = statement else { return Ok(()) };
         let Some(with) = &query.with else { return Ok(()) };
         for (i, of) in with.cte_tables.iter().enumerate() {
-            let read = ast::visit_relations(statement, |relation| match relation.0.as_slice() {
+            let read = walk::relations(statement, |relation| match relation.0.as_slice() {
                 [part] if part.as_ident().is_some_and(|name| *name == of.alias.name) => {
                     ControlFlow::Break(())
                 }

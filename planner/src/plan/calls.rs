@@ -5,16 +5,17 @@ use std::ops::ControlFlow;
 
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    self, DuplicateTreatment, Expr, FunctionArgumentClause, FunctionArguments, Visit, Visitor,
+    self, DuplicateTreatment, Expr, FunctionArgumentClause, FunctionArguments, Visitor,
 };
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::folded;
 use crate::semantics::{aggregates, table};
+use crate::walk;
 
 /// Refuses it, as PostgreSQL does.
 pub fn check(statement: &ast::Statement, state: &SessionState) -> SqlResult<()> {
-    match Visit::visit(statement, &mut Calls { state }) {
+    match walk::visit(statement, &mut Calls { state }) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }

@@ -13,14 +13,15 @@ use super::build::Build;
 use super::partitions::settle_bound;
 use super::{ExecContext, Execution, Planner, Settings, views};
 use crate::catalog::after::{after, finished};
-use crate::catalog::alter_table::Alteration;
+use crate::catalog::alter_table::drop_column;
 use crate::catalog::bounds::{BOUND, Bound};
 use crate::catalog::defs::ForeignKeyDef;
 use crate::catalog::defs::PartitionOf;
 use crate::catalog::expressions;
 use crate::catalog::indexes::NewIndex;
 use crate::catalog::named::Path;
-use crate::catalog::type_ddl::NewKind;
+use crate::catalog::operations::{Alteration, CatalogChange, NewCheck, NewType};
+use crate::catalog::type_ddl::{NewKind, TypeAlteration};
 use crate::catalog::{
     CatalogSnapshot, ColumnDef, ColumnId, DdlOp, DefaultExpr, NewColumn, TableDef, TableOptions,
     Work, codec,
@@ -35,6 +36,9 @@ use crate::kv::KvTxn;
 use crate::row::value_bytes;
 use crate::semantics::table::is_volatile;
 use crate::types::{PgType, Style, style, text};
+use crate::walk;
+
+const NOT_IMMUTABLE: &str = "functions in index expression must be marked IMMUTABLE";
 
 /// The same change with its defaults settled.
 pub(super) fn settle(op: &DdlOp, path: &Path, build: &mut Build<'_>) -> SqlResult<DdlOp> {
@@ -47,31 +51,7 @@ pub(super) fn settle(op: &DdlOp, path: &Path, build: &mut Build<'_>) -> SqlResul
             columns.iter_mut().try_for_each(|column| settle_column(column, build).map(drop))?;
         }
         DdlOp::CreateType { kind: NewKind::Domain { ty, default, checks, .. }, .. } => {
-            // Its value is like a column of a table.
-            let column = NewColumn {
-                name: String::from("value"),
-                ty: ty.clone(),
-                nullable: true,
-                default: default.clone(),
-                sequence: None,
-                generated: None,
-            };
-            let table = DdlOp::CreateTable {
-                name: String::from("quorate_domain"),
-                if_not_exists: false,
-                columns: vec![column],
-                primary_key: None,
-                uniques: vec![],
-                checks: checks.clone(),
-                foreign_keys: vec![],
-                options: TableOptions::default(),
-                likes: vec![],
-                partitioning: None,
-                partition_of: None,
-            };
-            if let DdlOp::CreateTable { columns, .. } = settle(&table, path, build)? {
-                default.clone_from(&columns[0].default);
-            }
+            *default = settle_value(ty.clone(), default.clone(), checks.clone(), path, build)?;
             return Ok(op);
         }
         DdlOp::AlterTable { table, alterations, .. } => {
@@ -82,7 +62,12 @@ pub(super) fn settle(op: &DdlOp, path: &Path, build: &mut Build<'_>) -> SqlResul
             }
             let table = build.catalog.table(table).cloned();
             settle_alterations(alterations, table.as_deref(), build)?;
+            if let Some(table) = table {
+                settle_dependents(alterations, &table, build)?;
+            }
         }
+        DdlOp::AlterType { name, alteration, .. } => settle_domain(name, alteration, path, build)?,
+        DdlOp::AlterRelation { .. } => {}
         DdlOp::CreateIndex(new) => {
             // Without the table it is refused when it is done.
             if let Some(table) = build.catalog.table(&new.table).cloned() {
@@ -99,8 +84,93 @@ pub(super) fn settle(op: &DdlOp, path: &Path, build: &mut Build<'_>) -> SqlResul
         }
         _ => return Ok(op),
     }
-    try_conditions(&op, build)?;
+    let mut catalog = Arc::clone(build.catalog);
+    for step in op.cascaded(build.catalog) {
+        catalog = Arc::new(after(&catalog, &step.apply(&catalog, &mut || 0, Timestamp::ZERO)?)?);
+    }
+    try_conditions(&op, &mut Build::new(build.engine, &catalog, build.database))?;
     Ok(op)
+}
+
+/// The value of a domain is like a column of a table; answers its default.
+fn settle_value(
+    ty: NewType,
+    default: Option<DefaultExpr>,
+    checks: Vec<NewCheck>,
+    path: &Path,
+    build: &mut Build<'_>,
+) -> SqlResult<Option<DefaultExpr>> {
+    let column = NewColumn { ty, default, ..NewColumn::of(String::from("value"), PgType::Unknown) };
+    let table = DdlOp::CreateTable {
+        name: String::from("quorate_domain"),
+        if_not_exists: false,
+        columns: vec![column],
+        primary_key: None,
+        uniques: vec![],
+        checks,
+        foreign_keys: vec![],
+        options: TableOptions::default(),
+        likes: vec![],
+        partitioning: None,
+        partition_of: None,
+    };
+    Ok(match settle(&table, path, build)? {
+        DdlOp::CreateTable { mut columns, .. } => columns.pop().and_then(|column| column.default),
+        _ => None,
+    })
+}
+
+fn settle_domain(
+    name: &str,
+    alteration: &mut TypeAlteration,
+    path: &Path,
+    build: &mut Build<'_>,
+) -> SqlResult<()> {
+    let Some(ty) = build.catalog.user_type(name).map(|def| def.ty().into()) else { return Ok(()) };
+    match alteration {
+        TypeAlteration::SetDefault(own) => {
+            *own = settle_value(ty, own.take(), vec![], path, build)?
+        }
+        TypeAlteration::AddCheck(own) => {
+            drop(settle_value(ty, None, vec![own.clone()], path, build)?)
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Finds the views that go with dropped columns, and the new types of expressions in indexes.
+fn settle_dependents(
+    alterations: &mut Vec<Alteration>,
+    table: &TableDef,
+    build: &mut Build<'_>,
+) -> SqlResult<()> {
+    let mut retyped = table.clone();
+    let place = |name: &str| table.position(table.column_named(name)?.id);
+    for alteration in alterations.iter_mut() {
+        match alteration {
+            Alteration::DropColumn { name, cascade: Some(views), .. } => {
+                let mut change = CatalogChange::default();
+                let mut left = table.clone();
+                drop_column(build.catalog, &mut left, name, true, &mut change)?;
+                change.writes.push(codec::put_table(&left)?);
+                let broken = views::broken_by(&change, build)?;
+                *views = broken.iter().map(|view| view.name.clone()).collect();
+            }
+            Alteration::SetType(name, ty, _) if let Some(at) = place(name) => {
+                retyped.columns[at].ty = ty.resolve(build.catalog)?.0;
+            }
+            _ => {}
+        }
+    }
+    for part in table.computed.iter().filter(|_| retyped != *table) {
+        let ty = dml::derived::type_of(build, &retyped, &part.name, NOT_IMMUTABLE)?;
+        if ty != part.ty && table.partitioning.is_some() {
+            return Err(SqlError::unsupported("another type in the index of a partitioned table"));
+        }
+        alterations.extend((ty != part.ty).then_some(Alteration::RetypeExpression(part.id, ty)));
+    }
+    Ok(())
 }
 
 /// Defaults of columns that are added or get another one.
@@ -140,7 +210,6 @@ fn settle_alterations(
 
 /// Finds out the types of the expressions of an index.
 fn settle_index(new: &mut NewIndex, table: &TableDef, build: &mut Build<'_>) -> SqlResult<()> {
-    const NOT_IMMUTABLE: &str = "functions in index expression must be marked IMMUTABLE";
     const PREDICATE: &str = "functions in index predicate must be marked IMMUTABLE";
     let condition = new.predicate.as_ref().map(|own| own.sql.clone());
     for expression in new.expressions() {
@@ -199,8 +268,16 @@ fn try_conditions(op: &DdlOp, build: &mut Build<'_>) -> SqlResult<()> {
     };
     // What else is wrong with it is said when it is done: the catalog may be another one then.
     let Ok(change) = op.apply(build.catalog, &mut ids, Timestamp::ZERO) else { return Ok(()) };
-    if let DdlOp::AlterTable { table, .. } = op {
-        views::still_mean_the_same(&change, &format!("alter table {table} like this"), build)?;
+    if let DdlOp::AlterTable { table: name, .. }
+    | DdlOp::AlterRelation { name, .. }
+    | DdlOp::AlterType { name, .. } = op
+        && let Some(view) = views::broken_by(&change, build)?.first()
+    {
+        return Err(views::in_the_way(&format!("alter {name} like this"), view));
+    }
+    if let DdlOp::AlterType { .. } = op {
+        // Conditions are planned with the types of the catalog before.
+        return Ok(());
     }
     for id in &change.tables {
         let key = codec::table_key(*id);
@@ -324,7 +401,7 @@ pub fn with_values(
 
 fn changes_each_time(sql: &str) -> bool {
     let Ok(expr) = expressions::parse(sql) else { return true };
-    let volatile = ast::visit_expressions(&expr, |part| match part {
+    let volatile = walk::expressions(&expr, |part| match part {
         ast::Expr::Function(call) if is_volatile(&call.name.to_string().to_lowercase()) => {
             ControlFlow::Break(())
         }

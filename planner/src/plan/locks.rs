@@ -21,6 +21,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::exec::lock::{LockRows, TableLock, Takes};
 use crate::kv::{LockWait, RowLock};
 use crate::parse::LockClause;
+use crate::walk;
 
 fn refused(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
@@ -50,7 +51,7 @@ pub fn check(build: &Build<'_>, query: &ast::Query) -> SqlResult<()> {
     }
     let aggregates = build.engine.state().aggregate_functions();
     let mut windows = false;
-    let aggregated = ast::visit_expressions(&select.projection, |expr| match expr {
+    let aggregated = walk::expressions(&select.projection, |expr| match expr {
         ast::Expr::Function(f) if f.over.is_some() => {
             windows = true;
             ControlFlow::Continue(())

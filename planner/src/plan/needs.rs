@@ -19,6 +19,7 @@ use crate::catalog::{CatalogSnapshot, ColumnDef, ColumnId, TableId};
 use crate::full_name::{PUBLIC, in_schema};
 use crate::parse::Parsed;
 use crate::parse::names::folded;
+use crate::walk;
 
 /// What was found so far.
 #[derive(Default)]
@@ -117,7 +118,7 @@ impl Found {
 
 /// Whether columns or subqueries stand in something.
 fn names_anything(node: &impl Visit) -> bool {
-    let found = ast::visit_expressions(node, |expr| match expr {
+    let found = walk::expressions(node, |expr| match expr {
         Expr::Identifier(_)
         | Expr::CompoundIdentifier(_)
         | Expr::Subquery(_)
@@ -283,7 +284,7 @@ pub(super) fn of(parsed: &Parsed, catalog: &CatalogSnapshot) -> Vec<Need> {
     let statement = &parsed.statement;
     let mut found = Found::default();
     // It breaks nowhere.
-    let _ = statement.visit(&mut found);
+    let _ = walk::visit(statement, &mut found);
     let mut needs: BTreeMap<(TableId, Rights), Option<Vec<ColumnId>>> = BTreeMap::new();
     for (name, rights, columns) in &found.relations {
         let Some((id, own)) = relation(catalog, name) else { continue };

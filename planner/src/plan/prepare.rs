@@ -20,6 +20,7 @@ use crate::error::{SqlError, SqlResult};
 use crate::exec::advisory::Function;
 use crate::parse::{Parsed, Statement, StatementKind, search_path};
 use crate::types::{PgType, Style, style};
+use crate::walk;
 
 /// Settings of a session that change what a statement means.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -234,7 +235,7 @@ impl Planner {
 }
 
 fn asks_for_advisory_locks(statement: &ast::Statement) -> bool {
-    let asks = ast::visit_expressions(statement, |expr| match expr {
+    let asks = walk::expressions(statement, |expr| match expr {
         ast::Expr::Function(call) => {
             let name = call.name.to_string().to_lowercase();
             match Function::named(name.trim_start_matches("pg_catalog.")) {

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, DataType, Expr, Ident, ObjectName, Statement, VisitMut, VisitorMut,
+    self, BinaryOperator, DataType, Expr, Ident, ObjectName, Statement, VisitorMut,
 };
 
 use datafusion::sql::sqlparser::parser::Parser;
@@ -20,6 +20,7 @@ use crate::parse::names::folded;
 use crate::semantics::session::{
     OBJECT_NAME, OBJECT_OID, QUALIFIED_EXPR, QUALIFIED_TYPE, RELATION_OID, TYPE_OID,
 };
+use crate::walk;
 
 const SCHEMA: &str = "pg_catalog";
 
@@ -52,7 +53,7 @@ pub fn strip(statement: &mut Statement, catalog: &CatalogSnapshot) -> SqlResult<
             }
         }
     }
-    match VisitMut::visit(statement, &mut Strip(catalog)) {
+    match walk::visit_mut(statement, &mut Strip(catalog)) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }

@@ -102,7 +102,7 @@ pub fn logical() -> Vec<Logical> {
         Arc::new(EliminateFilter::new()),
         Arc::new(CrossJoins(EliminateCrossJoin::new())),
         Arc::new(EliminateLimit::new()),
-        Arc::new(PropagateEmptyRelation::new()),
+        Arc::new(EmptyRelations(PropagateEmptyRelation::new())),
         Arc::new(EliminateOuterJoin::new()),
         // Filters do not pass limits: they go down after them.
         Arc::new(PushDownLimit::new()),
@@ -273,6 +273,32 @@ impl OptimizerRule for CrossJoins {
                     && join.null_equality == NullEquality::NullEqualsNull))
         })?;
         if nulls { Ok(Transformed::no(plan)) } else { self.0.rewrite(plan, config) }
+    }
+}
+
+/// DataFusion's rule that leaves out what has no rows, kept from outer joins: the NULLs that it puts
+/// for an empty side do not tell their types.
+#[derive(Debug)]
+struct EmptyRelations(PropagateEmptyRelation);
+
+impl OptimizerRule for EmptyRelations {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        config: &dyn OptimizerConfig,
+    ) -> DfResult<Transformed<LogicalPlan>> {
+        match &plan {
+            LogicalPlan::Join(join) if join.join_type.is_outer() => Ok(Transformed::no(plan)),
+            _ => self.0.rewrite(plan, config),
+        }
     }
 }
 

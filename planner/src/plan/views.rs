@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Query, Statement};
+use quorate_proto::Timestamp;
 
 use super::build::{Build, Scope};
 use super::qualified;
-use crate::catalog::after::after;
-use crate::catalog::defs::{Reads, ViewDef};
-use crate::catalog::named::{Path, public_alone};
+use crate::catalog::after::{after, finished};
+use crate::catalog::codec::object_in;
+use crate::catalog::defs::{Materialized, Reads, ViewDef};
+use crate::catalog::named::{Path, public_alone, with_types_of};
 use crate::catalog::views::{NewQuery, reading};
 use crate::catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, SequenceDef, TableId};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -104,35 +106,42 @@ pub(super) fn refuse_circle(catalog: &CatalogSnapshot, name: &str, reads: &Reads
     }
 }
 
-/// Refuses a change after which a view would not give what it gave.
-pub(super) fn still_mean_the_same(
-    change: &CatalogChange,
-    what: &str,
-    build: &Build<'_>,
-) -> SqlResult<()> {
-    let readers = reading(build.catalog, &change.tables);
+/// The views that would not give what they gave after a change.
+pub(super) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<Vec<Arc<ViewDef>>> {
+    let written: Vec<TableId> =
+        change.writes.iter().filter_map(|own| object_in(&own.key)).collect();
+    let readers = reading(build.catalog, &written);
     if readers.is_empty() {
-        return Ok(());
+        return Ok(Vec::new());
     }
-    let newer = Arc::new(after(build.catalog, change)?);
-    for view in readers.iter().filter_map(|(id, _)| newer.view_by_id(*id)) {
+    let works = |catalog: &Arc<CatalogSnapshot>, view: &Arc<ViewDef>| {
         let mut query = NewQuery::of(&view.sql);
-        query.reads.clone_from(&view.reads);
-        let mut build = Build::new(build.engine, &newer, build.database);
+        let mut build = Build::new(build.engine, catalog, build.database);
         build.inside = Some(Arc::clone(view));
-        let same = settle(&mut query, &public_alone(), &mut build).is_ok_and(|()| {
-            let types = |columns: &[(String, PgType)]| columns.iter().map(|(_, ty)| *ty).collect();
-            let now: Vec<PgType> = types(&query.columns);
-            now == view.columns.iter().map(|column| column.ty).collect::<Vec<_>>()
-        });
-        if !same {
-            return Err(in_the_way(what, view));
-        }
+        with_types_of(catalog, || settle(&mut query, &public_alone(), &mut build)).is_ok()
+            && query.columns.iter().map(|(_, ty)| *ty).eq(view.columns.iter().map(|own| own.ty))
+    };
+    let mut newer = after(build.catalog, change)?;
+    if let Some(work) = change.work {
+        newer = finished(&newer, work, Timestamp::ZERO)?;
     }
-    Ok(())
+    let newer = Arc::new(newer);
+    let broken = readers.iter().filter_map(|(id, _)| {
+        let (old, new) = (as_view(build.catalog, *id)?, as_view(&newer, *id)?);
+        (!works(&newer, &new) && works(build.catalog, &old)).then_some(old)
+    });
+    Ok(broken.collect())
 }
 
-fn in_the_way(what: &str, view: &ViewDef) -> SqlError {
+/// A view, materialized or not.
+fn as_view(catalog: &CatalogSnapshot, id: TableId) -> Option<Arc<ViewDef>> {
+    let Some(table) = catalog.table_by_id(id) else { return catalog.view_by_id(id).cloned() };
+    let Materialized { sql, reads, .. } = table.materialized.clone()?;
+    let (name, columns) = (table.name.clone(), table.visible_columns().cloned().collect());
+    Some(Arc::new(ViewDef { id, name, columns, sql, reads, comment: None }))
+}
+
+pub(super) fn in_the_way(what: &str, view: &ViewDef) -> SqlError {
     let message = format!("cannot {what} because other objects depend on it");
     SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .with_detail(format!("view {} depends on it", view.name))

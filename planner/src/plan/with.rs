@@ -26,6 +26,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::{OWN_SCHEMA, folded};
 use crate::parse::query_of_expressions;
 use crate::types::PgType;
+use crate::walk;
 
 /// A statement and what runs before it.
 #[derive(Debug)]
@@ -168,7 +169,7 @@ impl Early<'_, '_> {
 
     fn is_volatile(&self, query: &Query) -> bool {
         let functions = self.build.engine.state().scalar_functions();
-        let volatile = ast::visit_expressions(query, |expr| match expr {
+        let volatile = walk::expressions(query, |expr| match expr {
             ast::Expr::Function(call) => {
                 let name = call.name.to_string().to_lowercase();
                 let function = functions.get(name.trim_start_matches("pg_catalog."));
@@ -207,7 +208,7 @@ impl Early<'_, '_> {
 
     /// Makes parts of the subqueries that lock rows.
     fn hoist(&mut self, node: &mut impl VisitMut) -> SqlResult<()> {
-        match VisitMut::visit(node, &mut Hoist(self)) {
+        match walk::visit_mut(node, &mut Hoist(self)) {
             ControlFlow::Break(error) => Err(error),
             ControlFlow::Continue(()) => Ok(()),
         }

@@ -1,6 +1,7 @@
 //! Which functions and operators of arrays there are, and their types; [`super::arrays`] computes
 //! them.
 
+use super::cast::{Context, allowed};
 use super::common::common_type;
 use super::evaluator::{Arg, Resolved};
 use super::resolve::comparable;
@@ -15,6 +16,11 @@ fn both(array: &Arg, item: &Arg) -> SqlResult<(PgType, PgType)> {
     let args = [Arg { ty: own, literal: None }, item.clone()];
     let ty = common_type("ARRAY", &args)?.without_modifier();
     Ok((array_of(ty)?, ty))
+}
+
+/// Whether it is taken where a text is expected.
+pub fn is_text(arg: &Arg) -> bool {
+    allowed(arg.ty, PgType::Text) == Some(Context::Implicit)
 }
 
 fn is_array(arg: &Arg) -> bool {
@@ -122,7 +128,7 @@ fn types_of_function(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             types.extend(rest.iter().map(|_| Text));
             to(types, Text)
         }
-        ("string_to_array", [_, rest @ ..]) if (1..=2).contains(&rest.len()) => {
+        ("string_to_array", [_, _] | [_, _, _]) if args.iter().all(is_text) => {
             to(vec![Text; args.len()], array_of(Text)?)
         }
         _ => Ok(None),

@@ -502,6 +502,7 @@ fn our_call(name: &'static str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlRe
     match name {
         "coalesce" => return coalesce(args, &resolved, schema),
         "nullif" => return nullif(args, schema),
+        "pg_element" => return Ok(args.swap_remove(0)),
         "pg_cast" | "pg_assign" | "pg_key" | "pg_pad" | "pg_raw" => return Ok(call(name, args)),
         "pg_match" | "pg_imatch" | "pg_not_match" | "pg_not_imatch" => {
             let name = match (types[0].ty, name) {

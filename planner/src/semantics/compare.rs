@@ -174,7 +174,15 @@ fn settle_items(list: &mut InList, schema: &DFSchema) -> SqlResult<()> {
 /// `IN` with a list.
 pub fn in_list(mut list: InList, schema: &DFSchema) -> SqlResult<Expr> {
     settle_items(&mut list, schema)?;
-    let InList { expr, list, negated } = list;
+    let InList { mut expr, list, negated } = list;
+    if let (Expr::Placeholder(_), Some(first)) = (&*expr, list.first()) {
+        // What the first comparison makes of a parameter holds for the others.
+        let (subject, item) = (arg(&expr, schema)?, arg(first, schema)?);
+        if subject.ty == PgType::Unknown && item.ty != PgType::Unknown {
+            let ty = resolve::comparable(&subject, &item, "=")?.without_modifier();
+            *expr = convert(*expr, subject.ty, ty, false)?;
+        }
+    }
     let subject = arg(&expr, schema)?;
     let mut common = subject.clone();
     // An untyped text is another value for each type it is compared with.

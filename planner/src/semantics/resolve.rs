@@ -90,6 +90,10 @@ fn special(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         ("abs" | "pg_neg" | "pg_plus", [a]) if a.ty == PgType::Unknown => {
             all(vec![PgType::Float8], PgType::Float8)
         }
+        ("pg_element", [a]) => match a.ty {
+            PgType::Array(_) => Err(SqlError::unsupported("an array of arrays in this place")),
+            ty => all(vec![ty], ty),
+        },
         ("pg_neg", [a]) if a.ty == PgType::Interval => all(vec![a.ty], a.ty),
         ("pg_concat", [a, b]) => concat(args, a, b).map(Some),
         ("round" | "trunc", [a]) | ("ceil" | "ceiling" | "floor" | "sign", [a])
@@ -169,7 +173,7 @@ fn by_rule(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             Ok(super::session::types(name, args))
         }
         ("format", [format]) => all(vec![string_or_own(format)], PgType::Text),
-        ("concat_ws" | "format", args) if !args.is_empty() => {
+        ("concat_ws" | "format", [first, ..]) if array_types::is_text(first) => {
             all(args.iter().map(string_or_own).collect(), PgType::Text)
         }
         ("octet_length", [a]) if matches!(a.ty, PgType::Char(_)) => all(vec![a.ty], PgType::Int4),

@@ -184,11 +184,13 @@ pub fn open(plan: &LogicalPlan, i: usize) -> Option<Arg> {
 /// nodes below the names, the number and the select lists.
 fn numbered(plan: &LogicalPlan) -> Option<(&LogicalPlan, usize)> {
     let (mut plan, mut depth) = (plan, 0);
+    // In a statement with several, marks behind the names tell them apart.
+    let is_side = |name: &str| SIDES.iter().any(|side| name.starts_with(side));
     loop {
         plan = match plan {
             LogicalPlan::Projection(list) => &list.input,
             LogicalPlan::Window(window) => &window.input,
-            LogicalPlan::SubqueryAlias(alias) if SIDES.contains(&alias.alias.table()) => {
+            LogicalPlan::SubqueryAlias(alias) if is_side(alias.alias.table()) => {
                 let LogicalPlan::Projection(names) = alias.input.as_ref() else { return None };
                 return Some((&names.input, depth + 2));
             }

@@ -338,6 +338,7 @@ const BY_RULE: &[&str] = &[
     "num_nulls",
     "num_nonnulls",
     "pg_label",
+    "pg_element",
 ];
 
 /// Types whose names are functions too: `date(x)` is `x::date`.

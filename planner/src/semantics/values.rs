@@ -13,7 +13,7 @@ use datafusion::logical_expr::planner::{
 };
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Values};
 use datafusion::sql::sqlparser::ast::{
-    self, Query, SetExpr, Statement, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    self, Query, SetExpr, Statement, TableFactor, Visitor, VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 
@@ -23,6 +23,7 @@ use super::windows;
 use crate::error::{SqlError, SqlResult};
 use crate::parse::dialect::Postgres;
 use crate::types::PgType;
+use crate::walk;
 
 /// Puts every VALUES of a statement into FROM, and offsets of frames into words that DataFusion's
 /// planner reads.
@@ -44,7 +45,7 @@ pub fn readable(statement: &mut Statement) -> SqlResult<()> {
             }
         }
     }
-    match VisitMut::visit(statement, &mut Bodies(0)) {
+    match walk::visit_mut(statement, &mut Bodies(0)) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -112,7 +113,7 @@ fn has_query(values: &ast::Values) -> bool {
             ControlFlow::Break(())
         }
     }
-    Visit::visit(values, &mut Queries).is_break()
+    walk::visit(values, &mut Queries).is_break()
 }
 
 /// Makes the plan of VALUES in FROM.

@@ -320,7 +320,9 @@ fn reaches_all(statement: &Node) -> bool {
         let chooses = ["CASE", "coalesce", " AND ", " OR ", " IN ", "IN (", "ANY", "BETWEEN"];
         PLAIN.contains(label) || (label.contains('{') && !chooses.iter().any(|c| label.contains(c)))
     };
-    statement.labels(false).iter().all(is_plain)
+    // A call with a NULL argument may be worked out without its other arguments.
+    let is_spared = calls(statement) > 1 && statement.sql().contains("NULL");
+    statement.labels(false).iter().all(is_plain) && !is_spared
 }
 
 /// "function date_part(unknown, unknown) is not unique"
@@ -332,6 +334,7 @@ fn is_untyped(message: &str) -> bool {
 fn is_still_open(message: &str) -> bool {
     let names = |kind: &str| message.split([' ', ':']).any(|word| word == kind);
     message.starts_with("could not determine data type of parameter")
+        || message.starts_with("could not determine polymorphic type")
         || message.starts_with("inconsistent types deduced for parameter")
         || (message.starts_with("operator does not exist") && names("text"))
         || (message.ends_with("cannot be matched") && names("text"))

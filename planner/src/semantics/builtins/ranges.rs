@@ -19,7 +19,8 @@ pub(super) fn define(all: &mut Builtins) {
         all.add(&format!("{range}({bound}, {bound}, text) {range}?"), construct);
         all.add(&format!("multirange({range}) {multi}"), combine);
         for count in 0..=RANGES_MAX {
-            all.add(&format!("{multi}({}) {multi}", vec![range; count].join(",")), combine);
+            let (args, nulls) = (vec![range; count].join(","), if count > 1 { "?" } else { "" });
+            all.add(&format!("{multi}({args}) {multi}{nulls}"), combine);
         }
         all.add(&format!("range_merge({range}, {range}) {range}"), combine);
         all.add(&format!("range_merge({multi}) {range}"), combine);
@@ -83,6 +84,10 @@ fn construct(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 }
 
 fn combine(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    if v.contains(&Datum::Null) {
+        let message = "multirange values cannot contain null members";
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+    }
     let sets = sets(call, v)?;
     let union = || RangeSet::union_of(sets.iter().rev().flat_map(|set| set.0.clone()).collect());
     let set = match call.name {
