@@ -20,6 +20,8 @@ use crate::range::config::CALL_TIMEOUT_MAX;
 
 /// How often a node tells the meta range's leader what it leads, if nothing changed.
 pub const REPORT_EVERY: Duration = Duration::from_secs(2);
+/// How often that includes the ranges it has told of before.
+pub const REPORT_ALL_EVERY: Duration = Duration::from_secs(10);
 /// A change is told after this at the earliest, so that several travel together.
 pub const REPORT_AFTER: Duration = Duration::from_millis(20);
 /// How often nodes ask each other for their clocks.

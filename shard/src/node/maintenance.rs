@@ -132,7 +132,12 @@ impl Node {
 
     async fn report_on(&self) {
         let mut told: BTreeMap<RangeId, pb::RangeRoute> = BTreeMap::new();
+        let mut again = Every::new(REPORT_ALL_EVERY);
         loop {
+            // The report of a leader that was may have arrived after this node's.
+            if again.due(Instant::now()) {
+                told.clear();
+            }
             let news = self.events.routes.notified();
             let woken = tokio::time::timeout(REPORT_EVERY, news).await.is_ok();
             if woken {

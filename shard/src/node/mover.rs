@@ -66,6 +66,12 @@ impl Moves {
         self.sizes.get(&range).copied()
     }
 
+    /// Whether a new leader has yet to hear how large ranges are: it would take them for empty.
+    fn awaits_sizes(&self, ranges: &[RangeView], now: Duration) -> bool {
+        self.since.is_none_or(|since| now < since + LIVE_FOR)
+            && ranges.iter().any(|range| !self.sizes.contains_key(&range.range))
+    }
+
     /// Ranges that have ended are not spoken of any more.
     pub fn forget_all_but(&mut self, stored: &[pb::RangeRoute], now: Duration) {
         let ids = stored.iter().filter_map(|route| route.descriptor.as_ref());
@@ -125,7 +131,9 @@ impl Node {
     /// One round: begins what is to be moved now, if this node leads the meta range.
     pub(super) async fn move_replicas(self: &Arc<Self>) {
         if self.meta_leader_here().is_none() {
-            self.moves.lock().since = None;
+            let mut moves = self.moves.lock();
+            moves.since = None;
+            moves.sizes.clear();
             return;
         }
         self.moves.lock().since.get_or_insert(self.ranges.clock.monotonic());
@@ -261,14 +269,16 @@ impl Node {
                 within: placement.within,
             })
         };
-        let ranges = stored.map_err(errors::unavailable)?.into_iter().filter_map(range).collect();
+        let ranges: Vec<_> =
+            stored.map_err(errors::unavailable)?.into_iter().filter_map(range).collect();
+        let awaits_sizes = self.moves.lock().awaits_sizes(&ranges, self.ranges.clock.monotonic());
         Ok(View {
             nodes,
             ranges,
             running,
             per_node: MOVES_PER_NODE,
             exactly: self.moves.lock().rebalancing.is_some(),
-            paused: self.settings()?.moves_paused,
+            paused: awaits_sizes || self.settings()?.moves_paused,
         })
     }
 

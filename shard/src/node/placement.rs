@@ -217,14 +217,16 @@ impl<'a> Plan<'a> {
         let loads = view.nodes.iter().map(|(id, node)| (*id, load(node))).collect();
         let mut plan =
             Self { view, loads, nearness: BTreeMap::new(), busy: BTreeSet::new(), moves: vec![] };
+        let running: BTreeMap<_, _> = view.running.iter().map(|own| (own.range, own)).collect();
         for range in &view.ranges {
-            for (node, _) in &range.replicas {
-                plan.add(*node, weight(range.bytes));
+            // However far a move has come, it counts as if it were over.
+            let weight = weight(range.bytes);
+            match running.get(&range.range) {
+                Some(moved) => moved.wanted.iter().for_each(|node| plan.add(*node, weight)),
+                None => range.replicas.iter().for_each(|(node, _)| plan.add(*node, weight)),
             }
         }
-        for running in &view.running {
-            plan.count(running);
-        }
+        view.running.iter().for_each(|running| plan.count(running, 0));
         plan
     }
 
@@ -234,15 +236,15 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// As if the move were over; its nodes take fewer others meanwhile.
-    fn count(&mut self, moved: &Move) {
+    /// The move takes this weight along; its target takes fewer others meanwhile.
+    fn count(&mut self, moved: &Move, weight: u64) {
         self.busy.insert(moved.range);
         if let Some(load) = moved.to.and_then(|to| self.loads.get_mut(&to)) {
-            load.weight = load.weight.saturating_add(weight(moved.bytes));
+            load.weight = load.weight.saturating_add(weight);
             load.budget = load.budget.saturating_sub(1);
         }
         if let Some(load) = moved.from.and_then(|from| self.loads.get_mut(&from)) {
-            load.weight = load.weight.saturating_sub(weight(moved.bytes));
+            load.weight = load.weight.saturating_sub(weight);
         }
     }
 
@@ -254,7 +256,7 @@ impl<'a> Plan<'a> {
         let bytes = if to.is_some() { range.bytes } else { 0 };
         let (conf, leader) = (range.conf, range.leader);
         let moved = Move { range: range.range, conf, leader, wanted, from, to, bytes, why };
-        self.count(&moved);
+        self.count(&moved, weight(range.bytes));
         self.moves.push(moved);
     }
 

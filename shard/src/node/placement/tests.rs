@@ -258,3 +258,26 @@ fn the_ranges_of_one_table_are_spread_though_the_nodes_are_even() {
     assert_eq!(moves.len(), 4);
     assert!(moves.iter().all(|moved| table.contains(&moved.range) && moved.to > Some(NodeId(3))));
 }
+
+#[test]
+fn a_move_that_is_under_way_causes_no_others() {
+    let mut world = World::with_nodes(1..=4);
+    for nodes in [[1, 2, 3], [1, 2, 4], [1, 3, 4], [2, 3, 4]] {
+        world.range(0, &nodes);
+    }
+    for nodes in [[1, 2, 3], [1, 2, 3], [1, 2, 4], [1, 3, 4]] {
+        world.range(64 * MIB, &nodes);
+    }
+    world.view.running = decide(&world.view);
+    let [Move { range, to: Some(to), .. }] = world.view.running[..] else {
+        panic!("one move makes them even: {:?}", world.view.running);
+    };
+    let moving = world.view.ranges.iter_mut().find(|own| own.range == range).expect("it is there");
+    moving.replicas.push((to, false));
+    assert_eq!(decide(&world.view), []);
+    // Cut off before the old replica has gone, it is ended, and no more than that.
+    world.view.running.clear();
+    world.view.ranges.iter_mut().flat_map(|own| &mut own.replicas).for_each(|own| own.1 = true);
+    let whys: Vec<Why> = decide(&world.view).iter().map(|moved| moved.why).collect();
+    assert_eq!(whys, [Why::TooMany]);
+}

@@ -128,6 +128,22 @@ async fn leaders_spread_over_the_nodes() {
     cluster.stop().await;
 }
 
+/// Moves are asked of the leader that the meta range knows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_report_of_a_leader_that_was_is_put_right() {
+    use crate::range::Cluster as _;
+    let cluster = Cluster::start(1).await;
+    let node = cluster.serving(FIRST_DB_RANGE).await;
+    let known =
+        || async { node.owner(&key("a").into()).await.ok().filter(|own| own.leader_node_id == 1) };
+    let route = until("the leader is known", known).await;
+    let late = pb::RangeRoute { leader_node_id: 2, ..route };
+    crate::range::Cluster::report(&*node, late).await.expect("it is taken");
+    until("the leader is known again", known).await;
+    drop(node);
+    cluster.stop().await;
+}
+
 /// A gateway whose tables want one replica.
 struct OneCopy;
 
