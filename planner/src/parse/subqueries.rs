@@ -149,6 +149,7 @@ fn quantified(expr: &Expr) -> Option<Quantified> {
 
 /// A condition, of which only the truth counts; `top`: with nothing but AND around it.
 fn condition(expr: &mut Expr, top: bool) -> SqlResult<()> {
+    spell_with_in(expr);
     match expr {
         Expr::BinaryOp { left, op: Op::And, right } => {
             condition(left, top)?;
@@ -189,6 +190,18 @@ fn condition(expr: &mut Expr, top: bool) -> SqlResult<()> {
     }
 }
 
+/// `= ANY` and `<> ALL` of a subquery as `IN` and `NOT IN`.
+fn spell_with_in(expr: &mut Expr) {
+    let (left, right, negated) = match expr {
+        Expr::AnyOp { left, compare_op: Op::Eq, right, .. } => (left, right, false),
+        Expr::AllOp { left, compare_op: Op::NotEq, right } => (left, right, true),
+        _ => return,
+    };
+    if let Expr::Subquery(query) = right.as_ref() {
+        *expr = Expr::InSubquery { expr: left.clone(), subquery: query.clone(), negated };
+    }
+}
+
 fn bare(expr: &Expr) -> &Expr {
     match expr {
         Expr::Nested(inner) => bare(inner),
@@ -213,6 +226,7 @@ fn memberships(expr: &mut Expr) -> SqlResult<()> {
         }
 
         fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
+            spell_with_in(expr);
             let Expr::InSubquery { expr: left, subquery, negated } = expr else {
                 return ControlFlow::Continue(());
             };

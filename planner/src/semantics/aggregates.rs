@@ -18,6 +18,7 @@ use super::builtins::ranges::subtype_of;
 use super::evaluator::Arg;
 use super::folds::{self, Folded};
 use super::function::call;
+use super::moving::Moving;
 use super::sums::{DistinctSum, IntervalSum, Sum};
 use super::{coerce, compare, lists, ops, resolve, statistics, table};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -353,6 +354,11 @@ impl AggregateUDFImpl for PgAggregate {
         let ret = PgType::of_field(&args.return_field)?;
         if let Some(operator) = folds::operator(self.name, ret) {
             return Ok(Box::new(Folded::new(operator, ret, true)));
+        }
+        if let Some(field) = args.expr_fields.first().filter(|_| !args.is_distinct)
+            && let Some(moving) = Moving::of(self.name, PgType::of_field(field)?, ret)
+        {
+            return Ok(Box::new(moving));
         }
         if !matches!(self.name, "min" | "max") {
             return self.accumulator(args);

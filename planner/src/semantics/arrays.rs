@@ -318,8 +318,15 @@ fn change(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             (true, None) => {}
         }
     }
-    match call.name {
-        "array_remove" => PgArray::of(items).datum(own),
+    match (call.name, array.dimensions.as_slice()) {
+        ("array_remove", [(_, lower)]) => {
+            let mut left = PgArray::of(items);
+            left.dimensions.iter_mut().for_each(|dimension| dimension.1 = *lower);
+            left.datum(own)
+        }
+        ("array_remove", [_, _, ..]) => {
+            Err(SqlError::unsupported("removing elements from multidimensional arrays"))
+        }
         _ => PgArray { dimensions: array.dimensions, items }.datum(own),
     }
 }

@@ -81,7 +81,8 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (Date, Timestamp | TimestampTz) | (Timestamp, TimestampTz) => Implicit,
         (Timestamp | TimestampTz, Date) | (TimestampTz, Timestamp) => Assignment,
         // Through the text form: any type to a string by assignment, back only explicitly.
-        (_, Text | Varchar(_) | Char(_)) => Assignment,
+        (_, Text | Varchar(_) | Char(_) | PgType::Simple(Simple::Citext)) => Assignment,
+        (PgType::Simple(Simple::Citext), _) => Explicit,
         (Text | Varchar(_) | Char(_) | Name | Byte, _) => Explicit,
         (Int2 | Int4 | Int8, Bytea) => return None,
         (Interval, _) | (_, Interval) => return None,
@@ -199,6 +200,15 @@ pub fn convert(
         return Ok(owned(Datum::of_scalar(&moment.round(value, digits)?)?));
     }
     let from = from.plain();
+    let citext = PgType::Simple(Simple::Citext);
+    match (from, to) {
+        (PgType::Simple(_), PgType::Simple(_)) => {}
+        _ if to == citext => return Ok(of_string(to_string(value, from)?)),
+        _ if from == citext => {
+            return convert(&of_string(to_string(value, from)?), Text, to, explicit);
+        }
+        _ => {}
+    }
     if let Some(time) = to_clock_time(value, from, to)? {
         return Ok(time);
     }
@@ -229,7 +239,7 @@ pub fn convert(
             convert_row(value.bytes()?, from, to, explicit)?.into()
         }
         (PgType::Simple(from), PgType::Simple(to)) => between(value, from, to)?,
-        (Char(_), PgType::Simple(Simple::Citext)) => of_string(to_string(value, from)?),
+
         (_, Name) => of_string(text::cut_name(&to_string(value, from)?)),
         (_, Text | Unknown) => of_string(to_string(value, from)?),
         (_, Varchar(limit)) => of_string(fit_string(&to_string(value, from)?, limit, explicit)?),

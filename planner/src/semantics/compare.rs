@@ -201,6 +201,8 @@ pub fn in_list(mut list: InList, schema: &DFSchema) -> SqlResult<Expr> {
             None => resolve::comparable(&common, &item_arg, "=")?,
         };
         plain &= !needs_key(ty) && !matches!(ty, PgType::Char(_));
+        // DataFusion tries a list on no rows to see if it is constant; a CASE passes that test.
+        plain &= !item.any_column_refs() && !item.contains_outer() && !item.is_volatile();
         plain &= !(matches!(ty, PgType::Numeric(_)) && matches!(item, Expr::Placeholder(_)));
         if exact.is_none() || common.ty == PgType::Unknown {
             common = Arg { ty, literal: None };

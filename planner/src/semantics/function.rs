@@ -197,7 +197,7 @@ fn reads_or_writes_text(name: &str) -> bool {
 /// While it plans, DataFusion takes for text what begins with an untyped one, and small numbers for
 /// large ones, whose sums are `numeric`. Of a `CASE` it knows only how Arrow holds it.
 fn is_a_guess(ty: PgType) -> bool {
-    matches!(ty, PgType::Text | PgType::Int8 | PgType::Numeric(_))
+    matches!(ty, PgType::Text | PgType::Int8 | PgType::Numeric(_) | PgType::Enum(_))
         || matches!(ty, PgType::Jsonb | PgType::Array(crate::types::Element::Text))
 }
 

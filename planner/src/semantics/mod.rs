@@ -34,6 +34,7 @@ mod json_edit;
 pub mod lists;
 pub mod math;
 pub mod md5;
+mod moving;
 pub mod network;
 pub mod number_format;
 pub mod ops;

@@ -412,7 +412,11 @@ fn concat(args: &[Arg], a: &Arg, b: &Arg) -> SqlResult<Resolved> {
     if !stringy(a.ty) && !stringy(b.ty) {
         return Err(undefined_operator("||", args));
     }
-    let own = |arg: &Arg| if arg.ty.is_string() { PgType::Text } else { string_or_own(arg) };
+    let own = |arg: &Arg| match arg.ty {
+        // What is joined is the value cast to text, which for an address has the mask.
+        ty if ty.is_string() || ty == PgType::Simple(Simple::Inet) => PgType::Text,
+        _ => string_or_own(arg),
+    };
     Ok(Resolved { args: vec![own(a), own(b)], ret: PgType::Text })
 }
 
