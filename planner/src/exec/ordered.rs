@@ -14,6 +14,7 @@ use datafusion::physical_expr::{Distribution, OrderingRequirements};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 
 /// The rule; between those that add and remove the requirements of the result.
@@ -27,11 +28,15 @@ impl PhysicalOptimizerRule for KeepOrders {
         _config: &ConfigOptions,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         let kept = plan.transform_up(|plan| {
-            let Some(sort) = plan.downcast_ref::<SortExec>() else {
+            let order = match plan.downcast_ref::<GlobalLimitExec>() {
+                // DataFusion would move a sort from above below an OFFSET that has no LIMIT.
+                Some(limit) if limit.fetch().is_none() => plan.properties().output_ordering(),
+                _ => plan.downcast_ref::<SortExec>().map(SortExec::expr),
+            };
+            let Some(order) = order.cloned().map(OrderingRequirements::from) else {
                 return Ok(Transformed::no(plan));
             };
-            let order = OrderingRequirements::from(sort.expr().clone());
-            let (one, fetch) = (Distribution::SinglePartition, sort.fetch());
+            let (one, fetch) = (Distribution::SinglePartition, plan.fetch());
             let kept = OutputRequirementExec::new(Arc::clone(&plan), Some(order), one, fetch);
             Ok(Transformed::yes(Arc::new(kept) as Arc<dyn ExecutionPlan>))
         });

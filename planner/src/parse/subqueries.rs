@@ -280,10 +280,12 @@ fn anywhere(expr: &mut Expr) -> SqlResult<()> {
         _ => return Ok(()),
     };
     let Some(list) = list else { return of_array(expr) };
+    // A query alone in a list would be one whose rows are the list.
+    let has_query = list.iter().any(|element| matches!(element, Expr::Subquery(_)));
     let list: Vec<Expr> = list.into_iter().map(super::rewrite::element).collect();
     *expr = match (op, all) {
-        (Op::Eq, false) => Expr::InList { expr: left.clone(), list, negated: false },
-        (Op::NotEq, true) => Expr::InList { expr: left.clone(), list, negated: true },
+        (Op::Eq, false) if !has_query => Expr::InList { expr: left.clone(), list, negated: false },
+        (Op::NotEq, true) if !has_query => Expr::InList { expr: left.clone(), list, negated: true },
         (op, all) => {
             let compared = |element| Expr::BinaryOp {
                 left: left.clone(),

@@ -276,8 +276,8 @@ impl OptimizerRule for CrossJoins {
     }
 }
 
-/// DataFusion's rule that leaves out what has no rows, kept from outer joins: the NULLs that it puts
-/// for an empty side do not tell their types.
+/// DataFusion's rule that leaves out what has no rows, kept from outer joins: the NULLs that it
+/// puts for an empty side do not tell their types.
 #[derive(Debug)]
 struct EmptyRelations(PropagateEmptyRelation);
 

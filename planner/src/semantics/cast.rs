@@ -214,13 +214,7 @@ pub fn convert(
     }
     Ok(match (from, to) {
         (Byte, Int4) => Datum::Int(i64::from(text::byte_of(string(value)?) as i8)),
-        (Int4, Byte) => match value {
-            Datum::Int(v) => {
-                let byte = i8::try_from(*v).map_err(|_| out_of_range(to.sql_name()))?;
-                of_string(text::show_byte(byte as u8))
-            }
-            _ => return Err(SqlError::internal("an integer expected")),
-        },
+        (Int4, Byte) => to_byte(value)?,
         (PgType::Array(_), PgType::Array(_)) => super::arrays::convert(value, from, to, explicit)?,
         (PgType::Jsonb, to) if to == PgType::Bool || to.is_number() => {
             super::json::scalar(value, to)?
@@ -258,6 +252,12 @@ pub fn convert(
         (Date | Timestamp | TimestampTz, _) => to_time(value, from, to)?,
         _ => to_number(value, from, to)?,
     })
+}
+
+fn to_byte(value: &Datum<'_>) -> SqlResult<Datum<'static>> {
+    let Datum::Int(value) = value else { return Err(SqlError::internal("an integer expected")) };
+    let byte = i8::try_from(*value).map_err(|_| out_of_range(PgType::Byte.sql_name()))?;
+    Ok(of_string(text::show_byte(byte as u8)))
 }
 
 /// Times of a day from other times, and an interval from one; `None` if it is another conversion.

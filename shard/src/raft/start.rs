@@ -215,7 +215,10 @@ impl Worker {
         self.destroy(range, now);
         if let Some(by) = awaited_by {
             // Before anybody else takes the place. If others are in it too, they are next.
-            let _ = self.node.bounds.lock().grow(&by);
+            if self.node.bounds.lock().grow(&by) == Err(range) {
+                // Reserved for a replica that is not here yet. The next tick asks again.
+                return;
+            }
             let range = RangeId(by.range_id);
             self.node.post(range, Input::Resume { range });
         }

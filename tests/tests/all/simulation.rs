@@ -60,9 +60,26 @@ fn shows_harm(plant: &Plant, violation: &str) -> bool {
     lost_entries || !NO_HARM.iter().any(|words| violation.contains(words))
 }
 
-/// The first seed with which the harm of a planted mistake is found, and how.
+/// Tried first, to save time. If one no longer finds its plant, the others are tried.
+const LIKELY_SEEDS: &[(&str, u64)] = &[
+    ("clock-bound-forgotten", 4),
+    ("family-not-flushed", 3),
+    ("leases-unguarded", 4),
+    ("locks-not-rebuilt", 3),
+    ("log-cut-too-far", 43),
+    ("older-copy-let-in", 7),
+    ("parent-unchecked", 9),
+    ("quiet-lease-unheard", 4),
+    ("reads-unchecked", 4),
+    ("safe-point-unheeded", 8),
+    ("thawed-unasked", 6),
+];
+
+/// A seed with which the harm of a planted mistake is found, and how.
 fn found(plant: &Plant) -> Option<(u64, String)> {
-    (1..=plant.seeds).find_map(|seed| {
+    let mut seeds: Vec<u64> = (1..=plant.seeds).collect();
+    seeds.sort_by_key(|seed| !LIKELY_SEEDS.contains(&(plant.name, *seed)));
+    seeds.into_iter().find_map(|seed| {
         let seed_text = seed.to_string();
         let output = simulate(&["--seed", &seed_text, "--plant", plant.name, "--seconds", "30"]);
         let error = String::from_utf8_lossy(&output.stderr);
