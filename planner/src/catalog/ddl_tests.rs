@@ -38,14 +38,18 @@ impl Store {
         let code = |e: SqlError| e.sqlstate.to_string();
         let catalog = Arc::new(self.catalog());
         let op = with_names_of(&catalog, &public_alone(), || ddl_parse::ddl_op(&statement));
-        let op = op.map_err(code)?.expect("DDL");
+        self.apply(&op.map_err(code)?.expect("DDL"))
+    }
+
+    fn apply(&mut self, op: &DdlOp) -> Result<CatalogChange, String> {
+        let catalog = self.catalog();
         let now = Timestamp(self.next_id);
         let next_id = &mut self.next_id;
         let mut ids = || {
             *next_id += 1;
             100 + *next_id
         };
-        let change = op.apply(&catalog, &mut ids, now).map_err(code)?;
+        let change = op.apply(&catalog, &mut ids, now).map_err(|e| e.sqlstate.to_string())?;
         for write in &change.writes {
             match &write.value {
                 Some(value) => self.rows.insert(write.key.clone(), value.clone()),
@@ -307,8 +311,12 @@ fn types_of_users_are_part_of_the_tables_that_have_them() {
         let labels: Vec<&str> = own.def().labels.iter().map(|(_, label)| &**label).collect();
         assert_eq!(labels, ["sad", "ok", "happy"]);
     }
-    assert_eq!(store.state("drop type mood"), "2BP01");
-    store.run("drop type mood cascade").expect("dropped");
+    let drop = |cascade| DdlOp::DropType {
+        names: vec!["mood".into()],
+        mode: crate::catalog::type_ddl::DropMode { if_exists: false, domain: false, cascade },
+    };
+    assert_eq!(store.apply(&drop(false)).err().as_deref(), Some("2BP01"));
+    store.apply(&drop(true)).expect("dropped");
     assert_eq!(store.catalog().table("t").expect("it stays").visible_columns().count(), 0);
 }
 
