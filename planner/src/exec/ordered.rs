@@ -15,11 +15,27 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 
 /// The rule; between those that add and remove the requirements of the result.
 #[derive(Debug)]
 pub struct KeepOrders;
+
+/// Moves an OFFSET to where its rows still have the columns that they are sorted by.
+fn offset_below_projection(
+    plan: Arc<dyn ExecutionPlan>,
+) -> DfResult<Transformed<Arc<dyn ExecutionPlan>>> {
+    if let Some(limit) = plan.downcast_ref::<GlobalLimitExec>()
+        && limit.skip() > 0
+        && let Some(list) = limit.input().downcast_ref::<ProjectionExec>()
+    {
+        let below = GlobalLimitExec::new(Arc::clone(list.input()), limit.skip(), limit.fetch());
+        let above = ProjectionExec::try_new(list.expr().to_vec(), Arc::new(below))?;
+        return Ok(Transformed::yes(Arc::new(above)));
+    }
+    Ok(Transformed::no(plan))
+}
 
 impl PhysicalOptimizerRule for KeepOrders {
     fn optimize(
@@ -27,6 +43,7 @@ impl PhysicalOptimizerRule for KeepOrders {
         plan: Arc<dyn ExecutionPlan>,
         _config: &ConfigOptions,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        let plan = plan.transform_down(offset_below_projection).data()?;
         let kept = plan.transform_up(|plan| {
             let order = match plan.downcast_ref::<GlobalLimitExec>() {
                 // DataFusion would move a sort from above below an OFFSET that has no LIMIT.

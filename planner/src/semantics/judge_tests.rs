@@ -137,7 +137,7 @@ fn the_files_of_postgres_agree() {
         let text = std::fs::read_to_string(&path).expect("a readable file");
         let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
         // Sessions, their settings and transactions are the gateway's.
-        let of_sessions = ["connection ", "begin", "savepoint ", "set "];
+        let of_sessions = ["connection ", "begin", "savepoint ", "set ", "# Needs a gateway"];
         if text.lines().any(|line| of_sessions.iter().any(|begin| line.starts_with(begin))) {
             continue;
         }
