@@ -115,6 +115,10 @@ pub const MOVES_SHARE: u32 = 20;
 pub const MOVE_TIMEOUT: Duration = CALL_TIMEOUT_MAX;
 /// Replicas that a node gets at a time.
 pub const MOVES_PER_NODE: usize = 2;
+/// After it has copied a replica from a node that leaves, a node rests for so many times as long,
+pub const LEAVING_REST: u32 = 3;
+/// at most for so long.
+pub const LEAVING_REST_MAX: Duration = Duration::from_secs(10);
 /// Moves that are over and remembered.
 pub const MOVED_REMEMBERED: usize = 1_000;
 /// Moves in one answer at most.

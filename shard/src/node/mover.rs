@@ -17,9 +17,10 @@ use quorate_proto::{NodeId, RangeId, pb};
 use tokio::time::Instant;
 
 use super::config::{
-    LIVE_FOR, MOVE_TIMEOUT, MOVED_REMEMBERED, MOVES_PER_NODE, MOVES_TOLD, STEP_TIMEOUT,
+    LEAVING_REST, LEAVING_REST_MAX, LIVE_FOR, MOVE_TIMEOUT, MOVED_REMEMBERED, MOVES_PER_NODE,
+    MOVES_TOLD, STEP_TIMEOUT,
 };
-use super::placement::{self, Gone, Health, Move, NodeView, RangeView, View};
+use super::placement::{self, Gone, Health, Move, NodeView, RangeView, View, Why};
 use super::{Node, Placement, runtime};
 use crate::disk::DiskState;
 use crate::engine::KeySpan;
@@ -42,6 +43,8 @@ pub(crate) struct Moves {
     merging: BTreeMap<RangeId, pb::RangeMove>,
     merged_until: BTreeMap<RangeId, Duration>,
     past: VecDeque<pb::RangeMove>,
+    /// Until when nodes take nothing more from those that leave.
+    resting: BTreeMap<NodeId, Instant>,
     /// The keys that `REBALANCE` was said for, until nothing is left to be moved.
     rebalancing: Option<KeySpan>,
 }
@@ -100,6 +103,12 @@ impl Moves {
         }
     }
 
+    /// Whether a node copies a replica, or has a moment ago.
+    fn is_taking(&self, node: NodeId) -> bool {
+        self.running.values().any(|(moved, _)| moved.to == Some(node))
+            || self.resting.get(&node).is_some_and(|until| Instant::now() < *until)
+    }
+
     fn over(&mut self, range: RangeId, took: Duration, error: Option<String>) {
         if let Some((_, told)) = self.running.remove(&range) {
             self.remember(told, took, error);
@@ -152,12 +161,22 @@ impl Node {
             }
         }
         for moved in decided {
+            if self.paced_target(&moved).is_some_and(|to| self.moves.lock().is_taking(to)) {
+                continue;
+            }
             let mut now = told(&moved, State::Running);
             now.began = self.ranges.clock.now().0;
             self.moves.lock().running.insert(moved.range, (moved.clone(), now));
             let node = self.clone();
             runtime::spawn(async move { node.carry_out(moved).await });
         }
+    }
+
+    /// Who gets the replica, if it is from a node that leaves and still answers: nothing is at risk
+    /// then, so clients come first.
+    fn paced_target(&self, moved: &Move) -> Option<NodeId> {
+        let answers = |from| self.silent_for(from) < LIVE_FOR;
+        moved.to.filter(|_| moved.why == Why::Gone(Gone::Leaves) && moved.from.is_some_and(answers))
     }
 
     async fn carry_out(self: Arc<Self>, moved: Move) {
@@ -167,6 +186,12 @@ impl Node {
         match &ended {
             Ok(()) => tracing::info!(%range, from = ?moved.from, to = ?moved.to, %why, "moved"),
             Err(error) => tracing::debug!(%range, ?moved, %error, "a replica was not moved"),
+        }
+        if let Some(to) = self.paced_target(&moved)
+            && ended.is_ok()
+        {
+            let rest = (began.elapsed() * LEAVING_REST).min(LEAVING_REST_MAX);
+            self.moves.lock().resting.insert(to, Instant::now() + rest);
         }
         self.moves.lock().over(range, began.elapsed(), ended.err());
     }
