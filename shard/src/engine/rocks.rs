@@ -43,7 +43,14 @@ pub const WRITE_BUFFERS_BYTES_MAX: usize = 96 << 20;
 /// Files held open; more are opened and closed as needed.
 pub const OPEN_FILES_MAX: i32 = 512;
 /// Threads for flushes and compactions of a node.
-pub const BACKGROUND_JOBS: i32 = 2;
+pub const BACKGROUND_JOBS: i32 = 3;
+/// Level-0 files at which writes slow down; at twice as many they stop. Each replica that comes or
+/// goes flushes a few small ones, and at RocksDB's own 20 its Raft worker would wait for seconds.
+const LEVEL_ZERO_FILES_SLOW: i32 = 96;
+/// Level-0 files that are compacted together: each time, all of the next level is written anew.
+const LEVEL_ZERO_FILES: i32 = 8;
+/// The share of a memtable for its Bloom filter.
+const MEMTABLE_BLOOM_SHARE: f64 = 0.02;
 
 /// After so many bytes of rows an export rests
 const EXPORT_STEP_BYTES: usize = 256 << 10;
@@ -292,11 +299,18 @@ fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoi
     };
     options.set_write_buffer_size(write_buffer);
     options.set_max_write_buffer_number(3);
+    options.set_level_zero_file_num_compaction_trigger(LEVEL_ZERO_FILES);
+    options.set_level_zero_slowdown_writes_trigger(LEVEL_ZERO_FILES_SLOW);
+    options.set_level_zero_stop_writes_trigger(2 * LEVEL_ZERO_FILES_SLOW);
     // Rule S2: merging memtables would let families fall behind one another.
     options.set_min_write_buffer_number_to_merge(1);
     match cf {
         // Point reads, most of which find nothing in `locks` and for inserts nothing in `latest`.
-        Cf::Latest | Cf::Locks | Cf::Txns => table.set_bloom_filter(BLOOM_BITS_PER_KEY, false),
+        Cf::Latest | Cf::Locks | Cf::Txns => {
+            table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
+            options.set_memtable_whole_key_filtering(true);
+            options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_SHARE);
+        }
         Cf::History | Cf::Local => {}
     }
     options.set_block_based_table_factory(&table);
@@ -362,7 +376,9 @@ impl Engine for RocksEngine {
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot + '_> {
         let snapshot = self.db.snapshot();
-        Box::new(RocksSnapshot { engine: self, snapshot })
+        let mut reading = ReadOptions::default();
+        reading.set_snapshot(&snapshot);
+        Box::new(RocksSnapshot { engine: self, reading, snapshot })
     }
 
     fn flush(&self) -> Result<(), EngineError> {
@@ -506,12 +522,16 @@ fn rest() {
 
 struct RocksSnapshot<'a> {
     engine: &'a RocksEngine,
+    /// For all reads of single keys; it points to `snapshot`.
+    reading: ReadOptions,
     snapshot: Snapshot<'a>,
 }
 
 impl EngineSnapshot for RocksSnapshot<'_> {
     fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError> {
-        let value = self.snapshot.get_pinned_cf(self.engine.family(cf), key).map_err(storage)?;
+        let family = self.engine.family(cf);
+        let value =
+            self.engine.db.get_pinned_cf_opt(family, key, &self.reading).map_err(storage)?;
         if let Some(value) = &value {
             read(value);
         }

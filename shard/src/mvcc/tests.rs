@@ -389,7 +389,8 @@ fn check_view(snapshot: &dyn EngineSnapshot, span: &KeySpan, at: &ReadAt, model:
         let foreign = model.locks.iter().find(|(key, (txn, ..))| span.contains(key) && *txn != OWN);
         assert_eq!(lock.map(|(key, _)| key), foreign.map(|(key, _)| key.clone()));
     }
-    for key in (0..9).map(key_of) {
+    // So often that the view remembers gaps.
+    for key in (0..9).map(key_of).cycle().take(300) {
         let newest = view.newest_end(&key).expect("reads");
         let events = model.keys.get(&key).map_or(&[][..], Vec::as_slice);
         let ends = events.windows(2).filter(|w| w[0].1.is_some());

@@ -1,6 +1,8 @@
 //! The replicated state of a range as the transaction commands see it, over a snapshot of the
 //! engine, and their changes as a batch for it.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::apply::{Event, Mutation, Span, StateView, ViewError};
@@ -14,17 +16,28 @@ use super::version::read_version;
 use super::{damaged, engine_failed};
 use crate::engine::{Batch, Cf, EngineSnapshot, KeySpan};
 
+/// Keys without history after which a view looks how far there is none: a load asks for thousands.
+const MISSES_BEFORE_GAP: usize = 32;
+
+/// What a view has found of keys that have no history.
+#[derive(Default)]
+struct Gap {
+    keys: Option<KeySpan>,
+    misses: usize,
+}
+
 /// The state of one range in a snapshot (rule R1).
 pub struct EngineView<'a> {
     snapshot: &'a dyn EngineSnapshot,
     span: KeySpan,
     refusals_stand: bool,
+    gap: RefCell<Gap>,
 }
 
 impl<'a> EngineView<'a> {
     /// The range with these bounds.
     pub fn new(snapshot: &'a dyn EngineSnapshot, span: KeySpan) -> Self {
-        Self { snapshot, span, refusals_stand: true }
+        Self { snapshot, span, refusals_stand: true, gap: RefCell::default() }
     }
 
     /// Says, from a mirror in memory, whether any refusal stands in the range (rule P5).
@@ -76,13 +89,15 @@ impl<'a> EngineView<'a> {
         after: Timestamp,
         upto: Timestamp,
     ) -> Result<Option<Event>, ViewError> {
-        let interval = first_interval_after(self.snapshot, key, after)?;
-        let ts = match interval {
+        let started =
+            self.decoded(Cf::Latest, key, |bytes| read_version(bytes, |v| v.commit_ts))?;
+        // All its intervals ended before its version started (rule R5).
+        if started.is_some_and(|ts| ts <= after) {
+            return Ok(None);
+        }
+        let ts = match first_interval_after(self.snapshot, key, after)? {
             Some(interval) => interval_event(&interval, after, upto),
-            None => self
-                .latest(key)?
-                .map(|version| version.commit_ts)
-                .filter(|ts| *ts > after && *ts <= upto),
+            None => started.filter(|ts| *ts <= upto),
         };
         Ok(ts.map(|ts| Event { key: key.clone(), ts }))
     }
@@ -145,7 +160,23 @@ impl StateView for EngineView<'_> {
     }
 
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
-        Ok(last_interval(self.snapshot, key)?.map(|interval| interval.end))
+        let mut gap = self.gap.borrow_mut();
+        if gap.keys.as_ref().is_some_and(|keys| keys.contains(key)) {
+            return Ok(None);
+        }
+        if let Some(interval) = last_interval(self.snapshot, key)? {
+            return Ok(Some(interval.end));
+        }
+        gap.misses += 1;
+        // Ever more rarely where it does not help.
+        if gap.misses >= MISSES_BEFORE_GAP && gap.misses.is_power_of_two() {
+            let (lower, upper) = (Cf::History.bound(key), Cf::History.bound(&self.span.end));
+            let mut iter = self.snapshot.iter(Cf::History, &lower, &upper);
+            iter.seek_first();
+            let end = interval_at(&*iter)?.map_or_else(|| self.span.end.clone(), |(next, _)| next);
+            gap.keys = Some(KeySpan::new(Bytes::copy_from_slice(key), end));
+        }
+        Ok(None)
     }
 
     fn lock(&self, key: &[u8]) -> Result<Option<Lock>, ViewError> {
@@ -187,6 +218,10 @@ impl StateView for EngineView<'_> {
         span: &Span,
         own: TxnId,
     ) -> Result<Option<(Bytes, Lock)>, ViewError> {
+        if span.end == keys::next_key(&span.start) {
+            let lock = self.lock(&span.start)?.filter(|lock| lock.txn.id != own);
+            return Ok(lock.map(|lock| (span.start.clone(), lock)));
+        }
         let mut iter = self.snapshot.iter(Cf::Locks, &span.start, &span.end);
         iter.seek_first();
         while let Some((key, bytes)) = iter.item() {
