@@ -184,9 +184,12 @@ pub struct StartArgs {
     #[arg(long, env = "QUORATE_CACHE_BYTES")]
     pub cache_bytes: Option<u64>,
     /// Bytes of memory that all statements together may use for joins, sorts and groups; beyond it
-    /// a statement fails with 53200 [default: a quarter of the machine's memory, at least 256 MiB]
+    /// the largest fails with 53200 [default: a quarter of the machine's memory, at least 256 MiB]
     #[arg(long, env = "QUORATE_SQL_MEMORY_BYTES")]
     pub sql_memory_bytes: Option<u64>,
+    /// Bytes of that memory that one query may use [default: all of it]
+    #[arg(long, env = "QUORATE_QUERY_MEMORY_BYTES")]
+    pub query_memory_bytes: Option<usize>,
     /// Seconds for which old versions stay readable [default: 600]
     #[arg(long, env = "QUORATE_GC_WINDOW_S")]
     pub gc_window_s: Option<u64>,

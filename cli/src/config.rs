@@ -55,6 +55,8 @@ pub struct StartConfig {
     pub cache_bytes: usize,
     /// Bytes of memory for joins, sorts and groups of all statements together.
     pub sql_memory_bytes: usize,
+    /// The same of one query.
+    pub query_memory_bytes: Option<usize>,
     /// How long old versions stay readable.
     pub gc_window: Duration,
     /// Size at which a range is split.
@@ -122,6 +124,7 @@ struct File {
     disk_reserve: Option<u64>,
     cache_bytes: Option<u64>,
     sql_memory_bytes: Option<u64>,
+    query_memory_bytes: Option<usize>,
     gc_window_s: Option<u64>,
     range_bytes_max: Option<u64>,
     range_requests_max: Option<u64>,
@@ -194,6 +197,7 @@ impl StartConfig {
             disk_reserve: args.disk_reserve.or(file.disk_reserve),
             cache_bytes: cache_bytes(args.cache_bytes.or(file.cache_bytes)),
             sql_memory_bytes: sql_memory_bytes(args.sql_memory_bytes.or(file.sql_memory_bytes)),
+            query_memory_bytes: args.query_memory_bytes.or(file.query_memory_bytes),
             gc_window: Duration::from_secs(
                 args.gc_window_s
                     .or(file.gc_window_s)
@@ -239,6 +243,9 @@ impl StartConfig {
         }
         if self.sql_memory_bytes < SQL_MEMORY_BYTES_MIN {
             return invalid("sql-memory-bytes", "at least 16777216");
+        }
+        if self.query_memory_bytes.is_some_and(|bytes| bytes < SQL_MEMORY_BYTES_MIN) {
+            return invalid("query-memory-bytes", "at least 16777216");
         }
         if self.range_requests_max < RANGE_REQUESTS_MIN {
             return invalid("range-requests-max", "at least 10");

@@ -63,7 +63,7 @@ impl Cluster {
                 (temporary.path().to_path_buf(), Some(temporary))
             }
         };
-        quorate_planner::plan::limit_memory(crate::config::sql_memory_bytes(None));
+        quorate_planner::memory::limit_memory(crate::config::sql_memory_bytes(None), None);
         let network = LocalNetwork::new();
         let cache = BlockCache::new(CACHE_BYTES);
         let mut nodes = Vec::new();

@@ -92,7 +92,7 @@ pub async fn run(config: StartConfig) -> Result<(), ServeError> {
     node.replication_factor = config.replicas;
     node.locality = config.locality;
     node.replace_after = config.replace_after;
-    quorate_planner::plan::limit_memory(config.sql_memory_bytes);
+    quorate_planner::memory::limit_memory(config.sql_memory_bytes, config.query_memory_bytes);
     node.cache = Some(BlockCache::new(config.cache_bytes));
     node.gc_window = config.gc_window;
     node.range_bytes_max = config.range_bytes_max;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_planner::exec::activity::{ActivityAccess, ActivityRow, StatementRow};
+use quorate_planner::exec::activity::{ActivityAccess, ActivityRow, CopyProgress, StatementRow};
 use tokio::sync::watch;
 
 use crate::pg::cancel::CancelRegistry;
@@ -57,6 +57,20 @@ impl Activity {
             row.transaction = None;
         }
         (row.changed, row.state) = (now, state);
+    }
+
+    /// It begins a `COPY`, or has ended one.
+    pub fn copies(&self, copy: Option<CopyProgress>) {
+        self.row.lock().copy = copy;
+    }
+
+    /// Its `COPY` has come further by so many bytes, rows, and rows left out.
+    pub fn copied(&self, bytes: usize, rows: usize, excluded: usize) {
+        if let Some(copy) = &mut self.row.lock().copy {
+            copy.bytes += bytes;
+            copy.rows += rows;
+            copy.excluded += excluded;
+        }
     }
 
     /// Whether it runs a statement.

@@ -43,7 +43,8 @@ states! {
     INVALID_TIME_ZONE_DISPLACEMENT = "22009", "an offset from UTC out of range";
     SUBSTRING_ERROR = "22011", "negative substring length";
     DIVISION_BY_ZERO = "22012", "division by zero";
-    INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
+    INVALID_TABLESAMPLE_ARGUMENT = "2202H", "a sample of no share of a table";
+INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
     INVALID_ARGUMENT_FOR_NTH_VALUE = "22016", "a row counted from zero or less";
     INTERVAL_FIELD_OVERFLOW = "22015", "an interval out of range";
     INVALID_ARGUMENT_FOR_LOGARITHM = "2201E", "logarithm of zero or less";
@@ -96,7 +97,8 @@ states! {
     SYNTAX_ERROR = "42601", "not SQL";
     INSUFFICIENT_PRIVILEGE = "42501", "not allowed";
     CANNOT_COERCE = "42846", "no cast between the types";
-    GROUPING_ERROR = "42803", "a column outside GROUP BY and aggregates";
+    COLLATION_MISMATCH = "42P21", "two collations for one comparison";
+GROUPING_ERROR = "42803", "a column outside GROUP BY and aggregates";
     WINDOWING_ERROR = "42P20", "a window function where none may be";
     INVALID_RECURSION = "42P19", "a recursion that is not allowed";
     WRONG_OBJECT_TYPE = "42809", "an object of another kind";
@@ -534,6 +536,7 @@ fn plan_error(message: &str) -> SqlError {
         || has("must be in GROUP BY")
         || has("aggregate functions are not allowed")
         || has("not in GROUP BY")
+        || has("not in grouping columns")
         || has("Aggregate functions are not allowed")
         || has("calls cannot be nested")
     {

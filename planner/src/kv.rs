@@ -59,6 +59,14 @@ pub trait KvTxn: Send + Sync + Debug {
         self.keep(Span::new(key, Bytes::new()))
     }
 
+    /// A statement has gathered writes of so many bytes, and will hand them over at its end.
+    ///
+    /// # Errors
+    /// `54000` or `53200` if they are too many already.
+    fn will_write(&self, _bytes: usize) -> Result<(), SqlError> {
+        Ok(())
+    }
+
     /// Whether statements that change rows lock them first. One that is a transaction of its own
     /// need not: its commit follows at once.
     fn locks_before_writing(&self) -> bool {

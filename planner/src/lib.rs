@@ -9,6 +9,7 @@
 //! * [`plan`], [`cache`]: statements planned once.
 //! * [`exec`], [`dml`], [`program`]: plans at work.
 //! * [`copy`](mod@copy): rows as files have them.
+//! * [`memory`]: what queries and transactions may hold.
 //! * [`infoschema`]: the catalog as tables.
 //! * [`testing`]: a database in memory.
 //! * [`kv`]: what SQL asks of a transaction.
@@ -17,6 +18,7 @@
 
 pub mod cache;
 pub mod catalog;
+mod collation;
 pub mod copy;
 pub mod dml;
 pub mod encodings;
@@ -28,6 +30,7 @@ pub mod infoschema;
 pub mod jsonpath;
 pub mod keyenc;
 pub mod kv;
+pub mod memory;
 pub mod names;
 pub mod parse;
 pub mod pattern;

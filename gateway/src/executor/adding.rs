@@ -4,27 +4,33 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::{DdlOp, TableId};
 use quorate_planner::copy::Copy;
 use quorate_planner::copy::plan::CopyIn;
 use quorate_planner::dml::foreign::Touched;
 use quorate_planner::dml::run::DmlContext;
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::WriteOp;
+use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_planner::parse::Statement;
 use quorate_planner::plan::ExecContext;
 
 use super::{Executor, Open, Params, State};
+use crate::catalog::overtaken;
 use crate::kvclient::Txn;
+use crate::kvclient::buffer::BUFFER_BYTES_MAX;
 use crate::loading::Load;
 
 /// Bytes in the transaction from which on rows go another way.
 const BUFFERED_MAX: usize = 16 << 20;
+/// The same in a block, which then keeps others from the table until it ends: as late as can be.
+const BUFFERED_IN_BLOCK_MAX: usize = BUFFER_BYTES_MAX - (6 << 20);
 
 /// Where rows go.
 enum Way {
     /// Into the transaction.
     Buffer,
+    /// Into a block, until that is nearly full.
+    Block,
     /// Into the transaction, however much it is: there is no other way.
     BufferOnly,
     /// Into storage that the block has made.
@@ -95,12 +101,13 @@ impl Executor {
     ) -> Result<(), SqlError> {
         let Adding { plan, touched, way, .. } = adding;
         adding.rows += match way {
-            Way::Buffer | Way::BufferOnly => {
+            Way::Buffer | Way::Block | Way::BufferOnly => {
                 let context = self.writing(&adding.statement)?;
                 plan.write(rows, &context, touched).await?
             }
             Way::Own | Way::New(..) => {
-                let txn = Arc::new(Txn::begin(self.gateway.kv().clone(), true));
+                // No block: its commit finds keys that are taken, so they are not looked up before.
+                let txn = Arc::new(Txn::begin(self.gateway.kv().clone(), false));
                 let context = match way {
                     Way::New(_, context) => {
                         let (session, catalog) = (context.session.clone(), context.catalog.clone());
@@ -113,13 +120,51 @@ impl Executor {
                 count
             }
         };
-        if matches!(adding.way, Way::Buffer) {
-            let (State::Implicit(open) | State::Block(open)) = &self.state else { return Ok(()) };
-            if open.txn.written_bytes() > BUFFERED_MAX {
-                Box::pin(self.find_another_way(adding)).await?;
-            }
+        let (State::Implicit(open) | State::Block(open)) = &self.state else { return Ok(()) };
+        match (&adding.way, open.txn.written_bytes()) {
+            (Way::Buffer, BUFFERED_MAX..) => Box::pin(self.find_another_way(adding)).await,
+            (Way::Block, BUFFERED_IN_BLOCK_MAX..) => Box::pin(self.take_empty_table(adding)).await,
+            _ => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Whether nothing is committed in a span.
+    async fn is_empty_now(&self, span: Span) -> Result<bool, SqlError> {
+        let (txn, mut left) = (Txn::begin(self.gateway.kv().clone(), true), Some(span));
+        while let Some(span) = left {
+            let page =
+                txn.scan(ScanRequest { rows_max: Some(1), ..ScanRequest::all(span) }).await?;
+            if !page.rows.is_empty() {
+                return Ok(false);
+            }
+            left = page.resume;
+        }
+        Ok(true)
+    }
+
+    /// The block gives the table new storage, if it has no rows but the block's own: those of
+    /// others would be copied as they are now, not as its snapshot has them.
+    async fn take_empty_table(&mut self, adding: &mut Adding) -> Result<(), SqlError> {
+        let span = adding.plan.span();
+        adding.way = Way::BufferOnly;
+        let (State::Implicit(open) | State::Block(open)) = &self.state else { return Ok(()) };
+        let txn = open.txn.clone();
+        if txn.has_changed(&adding.plan.rows_span()) || !self.is_empty_now(span.clone()).await? {
+            return Ok(());
+        }
+        let writes = txn.take_writes(&span);
+        self.change_schema(&DdlOp::Load(adding.plan.table())).await?;
+        let planner = self.gateway.planner();
+        adding.plan = planner.copy_in(&adding.copy, &self.catalog(), &self.planner_settings)?;
+        let new = adding.plan.span();
+        // Somebody wrote before the table was held.
+        if !txn.take_writes(&new).is_empty() {
+            return Err(overtaken());
+        }
+        for write in writes {
+            txn.write(moved(write, span.start.len(), &new.start))?;
+        }
+        self.find_another_way(adding).await
     }
 
     /// There are more rows than the transaction should hold.
@@ -141,6 +186,7 @@ impl Executor {
             return Ok(());
         }
         if !alone || !adding.is_first || open.schema.catalog.is_some() {
+            adding.way = Way::Block;
             return Ok(());
         }
         let writes = open.txn.take_writes(&span);

@@ -6,6 +6,7 @@ use quorate_planner::copy::plan::query_of;
 use quorate_planner::copy::rows::RowMaker;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::exec::activity::CopyProgress;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind, parse};
 
@@ -57,6 +58,11 @@ impl Executor {
             true => self.copy_in(statement, &copy).await?,
             false => self.copy_out(&copy).await?,
         };
+        let (command, table) = match &copying {
+            Copying::In(rows) => ("COPY FROM", rows.adding.plan.table().oid()),
+            Copying::Out(rows, _) => ("COPY TO", rows.columns.first().map_or(0, |c| c.table_oid)),
+        };
+        self.activity.copies(Some(CopyProgress { command, table, ..CopyProgress::default() }));
         Ok(Outcome::Copy(copying))
     }
 
@@ -106,9 +112,13 @@ impl Executor {
         last: bool,
     ) -> Result<(), SqlError> {
         copy.maker.push(bytes, last)?;
+        self.activity.copied(bytes.len(), 0, 0);
         while let Some(rows) = copy.maker.next(last)? {
+            let (read, before) = (rows.num_rows(), copy.adding.rows);
             let added = self.add(&mut copy.adding, rows).await;
             added.map_err(|error| error.in_context(copy.maker.of_lines()))?;
+            let added = copy.adding.rows - before;
+            self.activity.copied(0, added, read.saturating_sub(added));
         }
         Ok(())
     }

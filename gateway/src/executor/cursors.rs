@@ -7,9 +7,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
+use datafusion::common::ScalarValue;
 use parking_lot::Mutex;
+use quorate_planner::catalog::{TableDef, TableId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::settings::CursorRow;
+use quorate_planner::full_name::local;
 use quorate_planner::parse::{Declare, Direction, Fetch, StatementKind, parse};
 
 use super::commands::tag;
@@ -25,6 +28,10 @@ struct Cursor {
     /// The rows read so far, one each, if it scrolls.
     kept: Option<Vec<RecordBatch>>,
     kept_bytes: usize,
+    /// The table whose primary key follows the columns.
+    keyed_by: Option<TableId>,
+    /// The row it stands on, if it does not scroll.
+    last: Option<RecordBatch>,
     /// The number of the row it stands on: 0 is before the first.
     at: usize,
     /// How many rows there are, once that is known.
@@ -55,6 +62,32 @@ impl Cursors {
     /// What a `FETCH` gives.
     pub(super) fn columns(&self, name: &str) -> Option<Arc<[OutColumn]>> {
         self.0.lock().get(name).map(|cursor| cursor.columns.clone())
+    }
+
+    /// The primary key of the row that a cursor stands on.
+    ///
+    /// # Errors
+    /// `34000` if there is no such cursor, `24000` if it stands on no row of that table.
+    pub(super) fn current(&self, name: &str, table: &TableDef) -> Result<Params, SqlError> {
+        let cursors = self.0.lock();
+        let cursor = cursors.get(name).ok_or_else(|| no_cursor(name))?;
+        let wrong = |why: &str| {
+            SqlError::new(SqlState::INVALID_CURSOR_STATE, format!("cursor \"{name}\" {why}"))
+        };
+        if cursor.is_held {
+            return Err(wrong("is held from a previous transaction"));
+        }
+        if cursor.keyed_by != Some(table.id) {
+            let table = local(&table.name);
+            return Err(wrong(&format!("is not a simply updatable scan of table \"{table}\"")));
+        }
+        let row = match &cursor.kept {
+            Some(kept) => cursor.at.checked_sub(1).and_then(|at| kept.get(at)),
+            None => cursor.last.as_ref(),
+        };
+        let row = row.ok_or_else(|| wrong("is not positioned on a row"))?;
+        let key = row.columns()[cursor.columns.len()..].iter();
+        key.map(|column| Ok(ScalarValue::try_from_array(column, 0)?)).collect()
     }
 
     /// The rows of `pg_cursors`.
@@ -128,7 +161,9 @@ impl Cursor {
     async fn ahead(&mut self, count: usize) -> Result<Vec<RecordBatch>, SqlError> {
         if self.kept.is_none() {
             let rows = self.rows.take(count).await?;
-            self.at += rows.iter().map(RecordBatch::num_rows).sum::<usize>();
+            let taken: usize = rows.iter().map(RecordBatch::num_rows).sum();
+            self.at += taken;
+            self.last = last_of(&rows).pop().filter(|_| taken == count);
             return Ok(rows);
         }
         let to = self.at.saturating_add(count);
@@ -206,10 +241,11 @@ impl Executor {
             None => error,
         };
         let mut statements = parse(&declare.query).map_err(moved)?;
-        let query = match (statements.pop(), statements.is_empty()) {
+        let mut query = match (statements.pop(), statements.is_empty()) {
             (Some(query), true) if query.kind == StatementKind::Plan => query,
             _ => return Err(SqlError::syntax("a cursor is of a query")),
         };
+        query.of_cursor = true;
         let ready = Box::pin(self.prepare(query, &[])).await.map_err(moved)?;
         match &ready.plan {
             Some(plan) if plan.writes_by().is_none() => Ok(ready),
@@ -238,11 +274,14 @@ impl Executor {
         let Outcome::Rows(rows) = outcome else {
             return Err(SqlError::syntax("a cursor is of a query"));
         };
+        let keyed_by = self.current_plan(query).await?.keyed_by;
         let cursor = Cursor {
             columns: rows.columns.clone(),
             rows,
             kept: declare.scrolls.then(Vec::new),
             kept_bytes: 0,
+            keyed_by,
+            last: None,
             at: 0,
             count: None,
             holds: declare.holds,
@@ -266,11 +305,14 @@ impl Executor {
         let rows = cursor.fetch(fetch.direction).await?;
         let count: usize = rows.iter().map(RecordBatch::num_rows).sum();
         let columns = cursor.columns.clone();
+        let shown: Vec<usize> = (0..columns.len()).collect();
+        let rows = rows.iter().map(|rows| rows.project(&shown)).collect::<Result<_, _>>()?;
+        let schema = Arc::new(cursor.rows.schema().project(&shown)?);
         Ok(match fetch.moves {
             true => tag(format!("MOVE {count}")),
             false => Outcome::Command {
                 tag: format!("FETCH {count}"),
-                rows: Some(RowSource::of_batches(columns, rows, cursor.rows.schema())),
+                rows: Some(RowSource::of_batches(columns, rows, schema)),
             },
         })
     }

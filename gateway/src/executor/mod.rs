@@ -475,7 +475,7 @@ impl Executor {
             self.begin_implicit();
         }
         self.settle_the_past(statement)?;
-        let params = match &ready.args {
+        let mut params = match &ready.args {
             Some(args) => Box::pin(self.argument_values(ready, args)).await?,
             None => params,
         };
@@ -494,6 +494,9 @@ impl Executor {
         }
         if let Some(strength) = plan.locks_rows() {
             self.check_may_write(&format!("SELECT {}", strength.clause()))?;
+        }
+        if let Some((cursor, table)) = &plan.current_of {
+            params.extend(self.cursors.current(cursor, table)?);
         }
         self.lock_if_contended(&plan).await?;
         let portions = situation.in_portions && plan.writes_by().is_none();

@@ -141,6 +141,7 @@ impl Executor {
         self.temporary.settle(statement);
         self.settle_path();
         self.planner_settings.past = self.reads_the_past(statement);
+        self.planner_settings.cursor = statement.of_cursor;
     }
 
     /// Like [`Executor::prepare`], with the parameter types as the protocol gives them.

@@ -146,3 +146,15 @@ async fn sessions_begin_with_the_settings_of_the_cluster() {
     run(&mut first, "ALTER SYSTEM RESET ALL").await.unwrap();
     assert_eq!(session(&first.gateway).idle_timeout(), None);
 }
+
+#[tokio::test]
+async fn returning_a_whole_row_needs_the_right_to_read_all_of_it() {
+    let mut first = superuser().await;
+    run(&mut first, "GRANT INSERT, UPDATE, SELECT (a) ON t TO nobody").await.unwrap();
+    let upsert = "INSERT INTO t VALUES (1, '', 1) ON CONFLICT (a) DO UPDATE SET c = 2 RETURNING";
+    for (list, may) in [("old.a", true), ("t", false), ("old", false), ("new.b", false)] {
+        let mut nobody = session(&first.gateway);
+        let error = run(&mut nobody, &format!("SET ROLE nobody; {upsert} {list}")).await.err();
+        assert_eq!(error.map(|e| e.sqlstate), (!may).then_some(SqlState::INSUFFICIENT_PRIVILEGE));
+    }
+}

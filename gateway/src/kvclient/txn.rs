@@ -18,6 +18,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{
     KvStats, KvTxn, LockStrength, RowLock, ScanPage, ScanRequest, Span, WriteOp,
 };
+use quorate_planner::memory::{Charge, Ledger};
 use quorate_planner::parse::IsolationLevel;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{range_request, range_response};
@@ -106,6 +107,16 @@ pub(super) struct Own {
     reader: Option<Reader>,
     /// Keys that nobody else knows, whose rows were committed already: they are read as of now.
     pub(super) private: Vec<Span>,
+    charge: Charge,
+}
+
+impl Own {
+    /// Whether it may hold what it does, and `more` bytes that may replace some of that.
+    fn check_size(&mut self, more: usize) -> Result<(), SqlError> {
+        let bytes = self.buffer.bytes() + self.locked.bytes();
+        check_size(bytes.max(more))?;
+        self.charge.set(bytes + more)
+    }
 }
 
 /// A moment of a transaction that its writes and locks can go back to.
@@ -148,6 +159,7 @@ impl Txn {
             right: None,
             reader: None,
             private: Vec::new(),
+            charge: Ledger::shared().charge(),
         };
         Self {
             id: TxnId(runtime::random_u128()),
@@ -698,7 +710,11 @@ impl KvTxn for Txn {
         if own.writer.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &self.current)) {
             own.writer = Some(self.current.clone());
         }
-        check_size(own.buffer.bytes() + own.locked.bytes())
+        own.check_size(0)
+    }
+
+    fn will_write(&self, bytes: usize) -> Result<(), SqlError> {
+        self.own.lock().check_size(bytes)
     }
 
     fn write_snapshot(&self) -> Result<Arc<dyn KvTxn>, SqlError> {
@@ -728,7 +744,7 @@ impl KvTxn for Txn {
             let mut own = self.own.lock();
             let kept = keys.into_iter().filter(|key| !locked.skipped.contains(key));
             kept.for_each(|key| own.locked.add(key, read_at));
-            check_size(own.buffer.bytes() + own.locked.bytes())?;
+            own.check_size(0)?;
         }
         Ok(locked.skipped)
     }
@@ -737,14 +753,14 @@ impl KvTxn for Txn {
         let read_at = self.read_ts();
         let mut own = self.own.lock();
         own.locked.add_span(span.start, span.end, read_at);
-        check_size(own.buffer.bytes() + own.locked.bytes())
+        own.check_size(0)
     }
 
     fn keep_present(&self, key: Bytes) -> Result<(), SqlError> {
         let read_at = self.read_ts();
         let mut own = self.own.lock();
         own.locked.add_present(key, read_at);
-        check_size(own.buffer.bytes() + own.locked.bytes())
+        own.check_size(0)
     }
 
     fn locks_before_writing(&self) -> bool {

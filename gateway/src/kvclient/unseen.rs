@@ -37,6 +37,11 @@ impl Txn {
         self.own.lock().buffer.bytes()
     }
 
+    /// Whether it has done anything in a span but insert.
+    pub fn has_changed(&self, span: &Span) -> bool {
+        self.own.lock().buffer.written().in_span(span).any(|(_, write)| !write.must_be_absent)
+    }
+
     /// Takes back what it was to write in a span, for somebody else to write it.
     pub fn take_writes(&self, span: &Span) -> Vec<WriteOp> {
         self.own.lock().buffer.take(span)

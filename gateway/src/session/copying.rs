@@ -20,10 +20,11 @@ impl Session {
         self.held = None;
         self.put_asides(out)?;
         let rows = match copying {
-            Copying::Out(rows, options) => self.copy_out(rows, &options, out).await?,
-            Copying::In(copy) => self.copy_in(copy, out).await?,
+            Copying::Out(rows, options) => self.copy_out(rows, &options, out).await,
+            Copying::In(copy) => self.copy_in(copy, out).await,
         };
-        Ok(format!("COPY {rows}"))
+        self.executor.activity().copies(None);
+        Ok(format!("COPY {}", rows?))
     }
 
     async fn copy_out<O: Output>(
@@ -58,6 +59,7 @@ impl Session {
             };
             let Some((batch, row)) = next else { break };
             written.with(|| writer.row(batch, row, &mut line))?;
+            self.executor.activity().copied(line.len(), 1, 0);
             count += 1;
         }
         writer.end(&mut line);

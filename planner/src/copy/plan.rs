@@ -143,6 +143,12 @@ impl CopyIn {
             || self.table.indexes.iter().any(|index| index.deferred.is_some())
     }
 
+    /// The keys of the table's rows, without those of its other indexes.
+    pub fn rows_span(&self) -> Span {
+        let start = self.table.index_prefix(crate::catalog::IndexId::PRIMARY);
+        Span::new(start.clone(), quorate_txn::keys::prefix_end(&start))
+    }
+
     /// How many columns the file has.
     pub fn width(&self) -> usize {
         self.columns.len()

@@ -23,6 +23,7 @@ pub mod derived;
 pub mod foreign;
 pub mod parts;
 pub mod plan;
+pub mod returning;
 pub mod run;
 pub(crate) mod unique;
 pub mod write;
@@ -34,7 +35,6 @@ use datafusion::arrow::datatypes::{Schema, SchemaRef};
 
 use crate::catalog::TableDef;
 use crate::error::SqlResult;
-use crate::plan::OutColumn;
 use crate::plan::instance::Template;
 use crate::row::Encoding;
 
@@ -58,17 +58,6 @@ impl DmlKind {
             Self::Delete => "DELETE",
         }
     }
-}
-
-/// A planned RETURNING clause.
-#[derive(Debug)]
-pub struct Returning {
-    /// Its plan, over the rows written (or, for DELETE, removed).
-    pub rows: Arc<Template>,
-    /// Its columns.
-    pub columns: Vec<OutColumn>,
-    /// There are queries in it.
-    pub reads_tables: bool,
 }
 
 /// A table that is written to, with what that takes for each row.
@@ -117,7 +106,7 @@ pub struct DmlPlan {
     /// What is computed of each row.
     pub derived: Option<Arc<derived::Derived>>,
     /// What RETURNING gives.
-    pub returning: Option<Returning>,
+    pub returning: Option<returning::Returning>,
     /// For INSERT: what happens to a row whose key is taken.
     pub conflict: conflict::Conflict,
 }

@@ -11,7 +11,8 @@ use datafusion::sql::sqlparser::parser::Parser;
 
 use super::conflict::{self, Conflict};
 use super::foreign::References;
-use super::{DmlKind, DmlPlan, Returning, Target, checks, derived, parts};
+use super::returning::Clause;
+use super::{DmlKind, DmlPlan, Target, checks, derived, parts};
 use crate::catalog::expressions;
 pub use crate::catalog::expressions::quoted;
 use crate::catalog::{ColumnDef, TableDef};
@@ -131,7 +132,8 @@ pub fn insert(build: &mut Build<'_>, mut insert: ast::Insert) -> SqlResult<DmlPl
     let source = build.template(plan)?;
     let checks = checks::plan(build, &table)?;
     let derived = derived::plan(build, &table)?;
-    let returning = returning(build, &table, insert.returning, &alias)?;
+    let returning =
+        Clause::new(build, (&table, &alias), insert.returning, "")?.plan(build, &source)?;
     let conflict = conflict::plan(build, &table, &alias, insert.on)?;
     let (kind, assigned) = (DmlKind::Insert, vec![]);
     let changed = match &conflict {
@@ -463,62 +465,6 @@ pub fn default_expr(build: &mut Build<'_>, column: &ColumnDef) -> SqlResult<Expr
     semantics::assignment_cast(expr, &ty, column)
 }
 
-/// The plan of a RETURNING clause over rows of the table. Its subqueries see the tables as they
-/// were before the statement.
-fn returning(
-    build: &mut Build<'_>,
-    table: &Arc<TableDef>,
-    items: Option<Vec<ast::SelectItem>>,
-    alias: &str,
-) -> SqlResult<Option<Returning>> {
-    let Some(items) = items else { return Ok(None) };
-    let list: Vec<_> = items.iter().map(ToString::to_string).collect();
-    let sql = format!("SELECT {} FROM {OWN_TABLE} AS {}", list.join(", "), quoted(alias));
-    let shown = table.visible_columns().map(|c| c.ty.field(&c.name, c.nullable));
-    let schema = Arc::new(Schema::new(shown.collect::<Vec<_>>()));
-    let rows = ValuesTable { schema, rows: Rows::Input(None) };
-    let plan = build.logical(parse_own(&sql)?, Scope::of(rows).for_client())?;
-    let rows = build.template(plan)?;
-    let columns = build.columns(&rows)?;
-    Ok(Some(Returning { rows, columns, reads_tables: has_query(&items) }))
-}
-
-/// The same where other tables are joined: their columns are not kept until then, but their names
-/// count. `others` is what follows the table in FROM.
-fn returning_joined(
-    build: &mut Build<'_>,
-    table: &Arc<TableDef>,
-    items: Option<Vec<ast::SelectItem>>,
-    alias: &str,
-    others: &str,
-) -> SqlResult<Option<Returning>> {
-    let joined = !others.is_empty();
-    let refused = || {
-        SqlError::unsupported("RETURNING of the columns of other tables than the one that changes")
-            .with_hint(format!("Columns of {} can be named, or all: {0}.*.", quoted(alias)))
-    };
-    let all = |item: &ast::SelectItem| matches!(item, ast::SelectItem::Wildcard(_));
-    if joined && items.iter().flatten().any(all) {
-        return Err(refused());
-    }
-    if let (Some(items), true) = (&items, joined) {
-        let list: Vec<_> = items.iter().map(ToString::to_string).collect();
-        let list = list.join(", ");
-        let sql = format!("SELECT {list} FROM {OWN_TABLE} AS {}{others}", quoted(alias));
-        match build.logical(parse_own(&sql)?, target_scope(build, table)) {
-            Err(error) if error.sqlstate == SqlState::AMBIGUOUS_COLUMN => return Err(error),
-            _ => {}
-        }
-    }
-    let unknown = [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_COLUMN];
-    returning(build, table, items, alias).map_err(|error| {
-        match joined && unknown.contains(&error.sqlstate) {
-            true => refused(),
-            false => error,
-        }
-    })
-}
-
 /// The table of an UPDATE or DELETE, with its alias.
 pub fn target_of(
     build: &Build<'_>,
@@ -557,7 +503,6 @@ pub fn update(build: &mut Build<'_>, update: ast::Update) -> SqlResult<DmlPlan> 
     }
     let (table, alias) = target_of(build, &update.table.relation)?;
     let assignments = assignments(&table, update.assignments)?;
-    let mut from = format!("FROM {OWN_TABLE} AS {}", quoted(&alias));
     let mut others = String::new();
     match update.from {
         Some(ast::UpdateTableFromKind::BeforeSet(more))
@@ -566,7 +511,9 @@ pub fn update(build: &mut Build<'_>, update: ast::Update) -> SqlResult<DmlPlan> 
         }
         None => {}
     }
-    from.push_str(&others);
+    let returning = Clause::new(build, (&table, &alias), update.returning, &others)?;
+    let joined = returning.joined_columns();
+    let mut from = format!("{joined} FROM {OWN_TABLE} AS {}{others}", quoted(&alias));
     if let Some(selection) = update.selection {
         from.push_str(&format!(" WHERE {selection}"));
     }
@@ -575,7 +522,7 @@ pub fn update(build: &mut Build<'_>, update: ast::Update) -> SqlResult<DmlPlan> 
     let source = build.template(plan)?;
     let checks = checks::plan(build, &table)?;
     let derived = derived::plan(build, &table)?;
-    let returning = returning_joined(build, &table, update.returning, &alias, &others)?;
+    let returning = returning.plan(build, &source)?;
     let (kind, conflict) = (DmlKind::Update, Conflict::Fail);
     let references = References::of(build.catalog, &table, kind, &assigned);
     let table = Target::new(table)?;
@@ -583,6 +530,7 @@ pub fn update(build: &mut Build<'_>, update: ast::Update) -> SqlResult<DmlPlan> 
 }
 
 /// A query of all columns of the rows that change, then the new values of the assigned ones.
+/// `from` is the rest of it, and may begin with further columns.
 pub(super) fn changed_rows(
     build: &mut Build<'_>,
     table: &Arc<TableDef>,
@@ -621,7 +569,7 @@ pub(super) fn changed_rows(
     let mut exprs = Vec::new();
     for i in 0..schema.fields().len() {
         let expr = Expr::Column(Column::from(schema.qualified_field(i)));
-        let expr = match i.checked_sub(table.columns.len()) {
+        let expr = match i.checked_sub(table.columns.len()).filter(|n| *n < assigned.len()) {
             Some(n) => {
                 let from = PgType::of_field(schema.field(i))?;
                 let name = schema.field(i).name().clone();
@@ -687,17 +635,17 @@ pub fn delete(build: &mut Build<'_>, delete: ast::Delete) -> SqlResult<DmlPlan> 
         return Err(SqlError::unsupported("this form of DELETE"));
     }
     let (table, alias) = target_of(build, &target.relation)?;
-    let list = all_columns(&table, &alias).join(", ");
-    let mut sql = format!("SELECT {list} FROM {OWN_TABLE} AS {}", quoted(&alias));
     let others: String = delete.using.iter().flatten().map(|item| format!(", {item}")).collect();
-    sql.push_str(&others);
+    let returning = Clause::new(build, (&table, &alias), delete.returning, &others)?;
+    let list = all_columns(&table, &alias).join(", ") + &returning.joined_columns();
+    let mut sql = format!("SELECT {list} FROM {OWN_TABLE} AS {}{others}", quoted(&alias));
     if let Some(selection) = &delete.selection {
         sql.push_str(&format!(" WHERE {selection}"));
     }
     let scope = target_scope(build, &table);
     let plan = build.logical(parse_own(&sql)?, scope)?;
     let source = build.template(plan)?;
-    let returning = returning_joined(build, &table, delete.returning, &alias, &others)?;
+    let returning = returning.plan(build, &source)?;
     let (kind, conflict) = (DmlKind::Delete, Conflict::Fail);
     let references = References::of(build.catalog, &table, kind, &[]);
     let (assigned, checks) = (vec![], None);

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, UInt64Array};
 use datafusion::arrow::compute::take_record_batch;
-use datafusion::arrow::datatypes::Schema;
 use futures::{StreamExt, TryStreamExt};
 
 use super::conflict::Conflict;
@@ -159,6 +158,7 @@ async fn write(
     while let Some(batch) = stream.next().await.transpose()? {
         if batch.num_rows() > 0 {
             statement.take(batch).await?;
+            context.txn.will_write(statement.writes.bytes())?;
         }
     }
     drop(stream);
@@ -267,7 +267,7 @@ impl Statement<'_> {
             self.writes.insert(entries, self.rows)?;
             self.rows += 1;
         }
-        self.returned(batch)
+        self.returned([None, Some(batch)], batch)
     }
 
     /// The entries of a row. A second one of this statement with the same unique key is refused.
@@ -309,12 +309,12 @@ impl Statement<'_> {
             self.writes.update(entries_before(table, &old, at)?, after, self.rows)?;
             self.rows += 1;
         }
-        self.returned(&new)
+        self.returned([Some(&old), Some(&new)], &batch)
     }
 
     async fn delete(&mut self, batch: &RecordBatch) -> SqlResult<()> {
-        let batch = self.first_of_each(batch, LockStrength::Update).await?;
-        let columns = batch.columns().to_vec();
+        let source = self.first_of_each(batch, LockStrength::Update).await?;
+        let columns = source.columns()[..self.table().columns.len()].to_vec();
         let batch = RecordBatch::try_new(Arc::clone(&self.plan.table.schema), columns)?;
         let batch = self.with_parts(batch).await?;
         for at in 0..batch.num_rows() {
@@ -322,7 +322,7 @@ impl Statement<'_> {
             self.touched.replaced(&self.plan.references, &self.plan.table, &batch, None, at)?;
             self.rows += 1;
         }
-        self.returned(&batch)
+        self.returned([Some(&batch), None], &source)
     }
 
     /// Only the first row of each key, locked where that comes before writing.
@@ -357,16 +357,16 @@ impl Statement<'_> {
         Ok(take_record_batch(batch, &UInt64Array::from(kept))?)
     }
 
-    /// Keeps what RETURNING may show.
-    fn returned(&mut self, batch: &RecordBatch) -> SqlResult<()> {
-        if self.plan.returning.is_some() && batch.num_rows() > 0 {
-            let columns = self.plan.table.columns.iter().enumerate();
-            let shown: Vec<usize> = columns.filter(|(_, c)| !c.hidden).map(|(i, _)| i).collect();
-            let batch = batch.project(&shown)?;
-            let fields = self.plan.table.visible_columns();
-            let fields: Vec<_> = fields.map(|c| c.ty.field(&c.name, c.nullable)).collect();
-            let schema = Arc::new(Schema::new(fields));
-            self.returned.push(RecordBatch::try_new(schema, batch.columns().to_vec())?);
+    /// Keeps what RETURNING may show of rows before and after the statement.
+    fn returned(
+        &mut self,
+        versions: [Option<&RecordBatch>; 2],
+        source: &RecordBatch,
+    ) -> SqlResult<()> {
+        if let Some(returning) = &self.plan.returning
+            && source.num_rows() > 0
+        {
+            self.returned.push(returning.input(&self.plan.table, versions, source)?);
         }
         Ok(())
     }

@@ -38,6 +38,8 @@ pub struct Writes {
     puts: BTreeMap<Bytes, Bytes>,
     /// Keys that must hold nothing.
     wanted: Vec<Wanted>,
+    /// Of the keys and values that are put.
+    bytes: usize,
 }
 
 /// What a row has in one index.
@@ -133,8 +135,14 @@ impl Writes {
             }
             self.wanted.push(Wanted { key: key.clone(), index, row });
         }
+        self.bytes += key.len() + value.len();
         self.puts.insert(key, value);
         Ok(())
+    }
+
+    /// What they will cost a transaction at least.
+    pub fn bytes(&self) -> usize {
+        self.bytes + self.puts.len().max(self.deletes.len()) * size_of::<(Bytes, Bytes)>()
     }
 
     /// Whether a row of this statement already has the key.
@@ -160,6 +168,7 @@ impl Writes {
                     // The row itself is written even if unchanged: whoever updates it too
                     // conflicts.
                     if old_value != value || index == IndexId::PRIMARY {
+                        self.bytes += key.len() + value.len();
                         self.puts.insert(key, value);
                     }
                 }

@@ -1,5 +1,5 @@
-//! `pg_stat_activity`, `pg_stat_statements`, and the functions that cancel and end sessions, called
-//! by way of `session_calls`.
+//! `pg_stat_activity`, `pg_stat_progress_copy`, `pg_stat_statements`, and the functions that cancel
+//! and end sessions, called by way of `session_calls`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -43,6 +43,23 @@ pub struct ActivityRow {
     pub state: &'static str,
     /// The text of its last statement.
     pub text: Arc<str>,
+    /// The `COPY` that it runs.
+    pub copy: Option<CopyProgress>,
+}
+
+/// How far a `COPY` has come.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CopyProgress {
+    /// `COPY FROM` or `COPY TO`
+    pub command: &'static str,
+    /// The oid of its table; 0 for a query.
+    pub table: u32,
+    /// Bytes that were read or written.
+    pub bytes: usize,
+    /// Rows that were copied,
+    pub rows: usize,
+    /// and that its `WHERE` has left out.
+    pub excluded: usize,
 }
 
 /// What statements have cost that differ in their values alone.
@@ -167,6 +184,28 @@ pub(super) fn rows(session: &SessionValues, schema: &SchemaRef) -> SqlResult<Rec
     batch(&rows, schema, |row, column| match column {
         "usesysid" | "datid" => Ok(oid_of(session, &row.user, &row.database, column)),
         _ => value(row, column),
+    })
+}
+
+/// The rows of `pg_stat_progress_copy`.
+pub(super) fn copies(session: &SessionValues, schema: &SchemaRef) -> SqlResult<RecordBatch> {
+    let all = session.activity.iter().flat_map(|access| access.all());
+    let rows: Vec<_> = all.filter_map(|row| Some((row.copy?, row))).collect();
+    let count = |count: usize| ScalarValue::Int64(i64::try_from(count).ok());
+    batch(&rows, schema, |(copy, row), column| {
+        Ok(match column {
+            "pid" | "datname" => value(row, column)?,
+            "datid" => oid_of(session, &row.user, &row.database, column),
+            _ if !is_for(session, &row.user) => ScalarValue::Null,
+            "relid" => copy.table.into(),
+            "command" => copy.command.into(),
+            "type" => "PIPE".into(),
+            "bytes_processed" => count(copy.bytes),
+            "tuples_processed" => count(copy.rows),
+            "tuples_excluded" => count(copy.excluded),
+            // A client does not say how large its file is.
+            _ => count(0),
+        })
     })
 }
 

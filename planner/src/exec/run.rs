@@ -28,6 +28,7 @@ use crate::catalog::{CatalogSnapshot, TableId};
 use crate::error::{SqlError, SqlResult};
 use crate::kv::KvTxn;
 use crate::types::Style;
+use crate::types::simple::zoned_time;
 
 /// Name of the function a parameter becomes in a physical plan.
 pub const PARAMETER_FUNCTION: &str = "quorate_parameter";
@@ -157,6 +158,10 @@ pub enum Slot {
     CurrentDate,
     /// `localtimestamp`
     LocalTimestamp,
+    /// `localtime`
+    LocalTime,
+    /// `current_time`
+    CurrentTime,
     /// `session_user`
     SessionUser,
     /// `current_user`
@@ -197,7 +202,9 @@ const MICROSECONDS_PER_DAY: i64 = 86_400_000_000;
 
 impl Slot {
     /// All slots that are values of the session.
-    pub const SESSION: [Slot; 10] = [
+    pub const SESSION: [Slot; 12] = [
+        Slot::LocalTime,
+        Slot::CurrentTime,
         Slot::TxnTime,
         Slot::StatementTime,
         Slot::NodeStart,
@@ -220,6 +227,8 @@ impl Slot {
             Slot::NodeStart => "$node_start".into(),
             Slot::CurrentDate => "$current_date".into(),
             Slot::LocalTimestamp => "$localtimestamp".into(),
+            Slot::LocalTime => "$localtime".into(),
+            Slot::CurrentTime => "$current_time".into(),
             Slot::User => "$current_user".into(),
             Slot::SessionUser => "$session_user".into(),
             Slot::Database => "$current_database".into(),
@@ -266,6 +275,14 @@ impl Slot {
                 i32::try_from(local().div_euclid(MICROSECONDS_PER_DAY)).unwrap_or(i32::MAX),
             )),
             Slot::LocalTimestamp => ScalarValue::TimestampMicrosecond(Some(local()), None),
+            Slot::LocalTime => ScalarValue::Time64Microsecond(Some(local() % MICROSECONDS_PER_DAY)),
+            Slot::CurrentTime => {
+                let west = -session.style.zone.offset_at(session.txn_time_us) as i32;
+                ScalarValue::BinaryView(Some(zoned_time::bytes_of(
+                    local() % MICROSECONDS_PER_DAY,
+                    west,
+                )))
+            }
             Slot::User => ScalarValue::Utf8(Some(session.user.clone())),
             Slot::SessionUser => ScalarValue::Utf8(Some(session.session_user.clone())),
             Slot::Database => ScalarValue::Utf8(Some(session.database.clone())),

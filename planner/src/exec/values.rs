@@ -38,6 +38,8 @@ pub enum Rows {
     Cursors(Option<Arc<RunCell>>),
     /// The sessions of the node.
     Activity(Option<Arc<RunCell>>),
+    /// How far their `COPY` has come.
+    Copies(Option<Arc<RunCell>>),
     /// What their statements have cost.
     Statements(Option<Arc<RunCell>>),
 }
@@ -112,6 +114,7 @@ impl DisplayAs for ValuesExec {
             Rows::Settings(_) => f.write_str("Settings"),
             Rows::Cursors(_) => f.write_str("Cursors"),
             Rows::Activity(_) => f.write_str("Sessions"),
+            Rows::Copies(_) => f.write_str("Copies"),
             Rows::Statements(_) => f.write_str("Statements"),
         }
     }
@@ -169,6 +172,9 @@ impl ExecutionPlan for ValuesExec {
             Rows::Activity(Some(cell)) => {
                 vec![super::activity::rows(&cell.get()?.session, &self.table.schema)?]
             }
+            Rows::Copies(Some(cell)) => {
+                vec![super::activity::copies(&cell.get()?.session, &self.table.schema)?]
+            }
             Rows::Statements(Some(cell)) => {
                 vec![super::activity::statements(&cell.get()?.session, &self.table.schema)?]
             }
@@ -178,7 +184,10 @@ impl ExecutionPlan for ValuesExec {
                 batches.iter().map(|batch| typed(batch, schema)).collect::<DfResult<_>>()?
             }
             Rows::Input(None) | Rows::Settings(None) | Rows::Cursors(None) => Vec::new(),
-            Rows::Activity(None) | Rows::Statements(None) | Rows::Part(_, None) => Vec::new(),
+            Rows::Activity(None)
+            | Rows::Copies(None)
+            | Rows::Statements(None)
+            | Rows::Part(_, None) => Vec::new(),
         };
         let projected: Vec<DfResult<RecordBatch>> = batches
             .into_iter()

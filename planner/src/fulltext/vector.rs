@@ -55,6 +55,17 @@ impl Vector {
         (entries.collect(), POSITION_MAX.min(last + after))
     }
 
+    /// The document of several texts; words of two of them are no neighbours.
+    pub fn of_texts<'a>(config: Config, texts: impl IntoIterator<Item = &'a str>) -> Self {
+        let (mut entries, mut last) = (Vec::new(), 0);
+        for text in texts {
+            let (own, end) = Self::of_text(config, text, last);
+            last = if end > last { end + 1 } else { end };
+            entries.extend(own);
+        }
+        Self::of(entries)
+    }
+
     /// Its entries.
     pub fn entries(&self) -> &[Entry] {
         &self.0

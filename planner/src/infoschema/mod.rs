@@ -231,26 +231,18 @@ pub fn table(
     catalog: &Arc<CatalogSnapshot>,
     database: &str,
 ) -> SqlResult<Option<ValuesTable>> {
-    if (schema, name) == ("pg_catalog", "pg_settings") {
-        let fields = pg::SETTINGS.iter().map(|(name, ty)| ty.field(*name, true));
-        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        return Ok(Some(ValuesTable { schema, rows: Rows::Settings(None) }));
-    }
-    if (schema, name) == ("pg_catalog", "pg_cursors") {
-        let fields = CURSORS.iter().map(|(name, ty)| ty.field(*name, true));
-        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        return Ok(Some(ValuesTable { schema, rows: Rows::Cursors(None) }));
-    }
-    if (schema, name) == ("pg_catalog", "pg_stat_activity") {
-        let fields = views::ACTIVITY.iter().map(|(name, ty)| ty.field(*name, true));
-        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        return Ok(Some(ValuesTable { schema, rows: Rows::Activity(None) }));
-    }
-    if (schema, name) == ("pg_catalog", "pg_stat_statements") {
-        let columns = views::statements().into_iter();
-        let fields = columns.map(|(name, ty)| ty.field(name, true)).collect::<Vec<_>>();
-        let schema = Arc::new(Schema::new(fields));
-        return Ok(Some(ValuesTable { schema, rows: Rows::Statements(None) }));
+    let live = |columns: &[(&str, PgType)], rows| {
+        let fields: Vec<_> = columns.iter().map(|(name, ty)| ty.field(*name, true)).collect();
+        Ok(Some(ValuesTable { schema: Arc::new(Schema::new(fields)), rows }))
+    };
+    match name {
+        _ if schema != "pg_catalog" => {}
+        "pg_settings" => return live(pg::SETTINGS, Rows::Settings(None)),
+        "pg_cursors" => return live(&CURSORS[..], Rows::Cursors(None)),
+        "pg_stat_activity" => return live(views::ACTIVITY, Rows::Activity(None)),
+        "pg_stat_progress_copy" => return live(views::COPIES, Rows::Copies(None)),
+        "pg_stat_statements" => return live(&views::statements(), Rows::Statements(None)),
+        _ => {}
     }
     let about = About { catalog, database };
     let relation = match schema {

@@ -195,3 +195,17 @@ pub(super) fn information(about: &About<'_>) -> Relation {
     }
     out
 }
+
+/// The columns of `pg_stat_progress_copy`.
+pub(super) const COPIES: &[(&str, PgType)] = &[
+    ("pid", PgType::Int4),
+    ("datid", PgType::Oid),
+    ("datname", PgType::Name),
+    ("relid", PgType::Oid),
+    ("command", PgType::Text),
+    ("type", PgType::Text),
+    ("bytes_processed", PgType::Int8),
+    ("bytes_total", PgType::Int8),
+    ("tuples_processed", PgType::Int8),
+    ("tuples_excluded", PgType::Int8),
+];

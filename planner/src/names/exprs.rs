@@ -72,6 +72,13 @@ pub(super) fn one_of_types(takes_right: bool, left: &Expr, right: &Expr) -> Expr
     }
 }
 
+/// The value that [`one_of_types`] takes.
+pub(super) fn side_taken(merged: &Expr) -> Option<&Expr> {
+    let Expr::Case { conditions, else_result, .. } = merged else { return None };
+    let right = conditions.first().filter(|when| when.condition.to_string() == "true");
+    right.map(|when| &when.result).or(else_result.as_deref())
+}
+
 /// A condition of HAVING without GROUP BY, which makes one group of all rows even if it has no
 /// aggregates: it gets one that is always true.
 pub(super) fn of_all_rows(condition: Expr) -> Expr {
@@ -381,7 +388,7 @@ impl<'a> Expressions<'a, '_, '_> {
         }
         let (mut own, mut outer) = (false, false);
         // Breaks at nothing: all columns are looked at.
-        let _ = walk::expressions(&function.args, |expr| {
+        let _ = walk::expressions(function, |expr| {
             if matches!(expr, Expr::CompoundIdentifier(_)) {
                 own |= self.level.tables.reads(expr);
                 // Columns of subqueries in the arguments are neither's.

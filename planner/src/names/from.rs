@@ -69,6 +69,7 @@ impl Binder<'_> {
         let outside = Level::default();
         let outside = level.around.unwrap_or(&outside);
         as_function(factor);
+        super::sample::to_query(factor)?;
         if let Some((query, alias)) = query_of(factor, self.names.catalog())? {
             let args = match factor {
                 TableFactor::Function { args, .. } => args,
@@ -237,6 +238,7 @@ impl Binder<'_> {
             }
             relation.never_null = source.schema().fields().iter().position(|f| !f.is_nullable());
             relation.tableoid = tableoid(table, stored, relation);
+            relation.key = stored.and_then(|stored| key(stored, relation)).unwrap_or_default();
         }
         Ok(tables)
     }
@@ -314,6 +316,15 @@ impl Binder<'_> {
         }
         Ok(tables)
     }
+}
+
+/// What reads the primary key of a table; `None` if that is hidden.
+fn key(stored: &KvTable, relation: &Relation) -> Option<Vec<Expr>> {
+    let read = |id| {
+        let at = stored.table.visible_columns().position(|column| column.id == id)?;
+        Some(relation.columns.get(at)?.read.clone())
+    };
+    stored.table.primary().columns.iter().map(|part| read(part.column)).collect()
 }
 
 /// The column `tableoid` of a table.
@@ -415,7 +426,9 @@ fn one_of_two(kind: Kind, left: &Column, right: &Column) -> Column {
     let takes = |own: &Column, other: &Column| {
         own.ty.zip(other.ty).is_some_and(|(own, other)| {
             let is_cast = |from, to| allowed(from, to) == Some(Context::Implicit);
-            own == own.without_modifier() && is_cast(other, own) && !is_cast(own, other)
+            let is_wider = is_cast(other, own) && !is_cast(own, other)
+                || other != own && other.without_modifier() == own;
+            own == own.without_modifier() && is_wider
         })
     };
     let plain = match kind {

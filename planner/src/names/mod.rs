@@ -10,6 +10,9 @@
 //! * `views`: queries in the place of views.
 //! * `exprs`: expressions read them.
 //! * `select`: select lists, GROUP BY and ORDER BY.
+//! * `grouped`: what else a GROUP BY determines.
+//! * `sample`: `TABLESAMPLE`.
+//! * [`returning`]: what RETURNING reads beside the written row.
 //! * `query`: WITH, set operations, what is around a SELECT.
 //!
 //! # Invariants
@@ -22,8 +25,11 @@
 mod exprs;
 mod from;
 mod functions;
+mod grouped;
 mod output;
 mod query;
+pub mod returning;
+mod sample;
 mod scope;
 mod select;
 #[cfg(test)]
@@ -58,9 +64,7 @@ pub fn shown(name: &str) -> String {
 /// What PostgreSQL says of names that are missing or ambiguous; `0A000` for system columns and for
 /// rows as values.
 pub fn bind(query: &mut ast::Query, names: &Names<'_>, free_names: bool) -> SqlResult<Vec<Output>> {
-    let inside = RefCell::new(names.inside.iter().cloned().collect());
-    let binder = Binder { names, free_names, qualifiers: RefCell::default(), inside };
-    binder.query(query, &Level::default())
+    Binder::new(names, free_names).query(query, &Level::default())
 }
 
 /// Resolves the names of one statement.
@@ -73,7 +77,12 @@ struct Binder<'a> {
     inside: RefCell<Vec<Arc<ViewDef>>>,
 }
 
-impl Binder<'_> {
+impl<'a> Binder<'a> {
+    fn new(names: &'a Names<'a>, free_names: bool) -> Self {
+        let inside = RefCell::new(names.inside.iter().cloned().collect());
+        Self { names, free_names, qualifiers: RefCell::default(), inside }
+    }
+
     /// A qualifier for a table that the client calls `name`.
     fn qualifier(&self, name: &str) -> String {
         let mut taken = self.qualifiers.borrow_mut();

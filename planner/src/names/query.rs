@@ -15,13 +15,7 @@ impl Binder<'_> {
     /// Resolves the names of a query; the columns of its result.
     pub(super) fn query(&self, query: &mut Query, around: &Level<'_>) -> SqlResult<Vec<Output>> {
         open_brackets(query)?;
-        let mut level = Level::within(around);
-        if let Some(with) = &mut query.with {
-            for cte in &mut with.cte_tables {
-                let columns = self.with_query(cte, with.recursive, &level)?;
-                level.with.push((folded(&cte.alias.name), columns));
-            }
-        }
+        let level = self.with(query, around)?;
         if let Some(limit) = &mut query.limit_clause {
             self.limit(limit, &level)?;
         }
@@ -35,6 +29,22 @@ impl Binder<'_> {
             order_of_union(order, &columns)?;
         }
         Ok(columns)
+    }
+
+    /// The level that has the queries of a WITH.
+    pub(super) fn with<'l>(
+        &self,
+        query: &mut Query,
+        around: &'l Level<'l>,
+    ) -> SqlResult<Level<'l>> {
+        let mut level = Level::within(around);
+        if let Some(with) = &mut query.with {
+            for cte in &mut with.cte_tables {
+                let columns = self.with_query(cte, with.recursive, &level)?;
+                level.with.push((folded(&cte.alias.name), columns));
+            }
+        }
+        Ok(level)
     }
 
     /// The columns of a part of a set operation.

@@ -32,6 +32,8 @@ pub(super) struct Relation {
     pub columns: Vec<Column>,
     /// A column that no stored row has NULL in.
     pub never_null: Option<usize>,
+    /// What reads the columns of its primary key.
+    pub key: Vec<Expr>,
     /// What its column `tableoid` is, which a star leaves out.
     pub tableoid: Option<Expr>,
     /// Its rows are values, as those of a function: its name stands for its first column.
@@ -54,6 +56,7 @@ impl Relation {
             hidden: None,
             columns,
             never_null: None,
+            key: Vec::new(),
             tableoid: None,
             of_values: false,
         }

@@ -7,17 +7,18 @@
 use std::collections::HashSet;
 
 use datafusion::sql::sqlparser::ast::{
-    CastKind, DataType, Distinct, ExactNumberInfo, Expr, GroupByExpr, ObjectName, OrderBy,
-    OrderByKind, Select, SelectItem, SelectItemQualifiedWildcardKind, Value,
+    AccessExpr, CastKind, DataType, Distinct, ExactNumberInfo, Expr, GroupByExpr, ObjectName,
+    OrderBy, OrderByKind, Select, SelectItem, SelectItemQualifiedWildcardKind, Value,
 };
 
 use super::output::{Origin, Output};
 use super::query::{ambiguous, position, unnested};
 use super::scope::{Column, Level, ident};
-use super::{Binder, exprs, unique_name};
+use super::{Binder, exprs, grouped, unique_name};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::{column_name, folded};
-use crate::types::PgType;
+use crate::parse::rewrite::{function, text};
+use crate::types::{PgType, RowType};
 
 /// An entry of a select list.
 struct Item {
@@ -126,7 +127,51 @@ impl Binder<'_> {
         }
         let outputs = items.iter().map(output).collect();
         select.projection = items.into_iter().map(written).collect();
+        grouped::complete(select, &level.tables)?;
         Ok(outputs)
+    }
+
+    /// A select list alone, each entry with the name that the client knows it by.
+    pub(super) fn list(
+        &self,
+        list: Vec<SelectItem>,
+        level: &Level<'_>,
+    ) -> SqlResult<Vec<SelectItem>> {
+        let mut items = Vec::new();
+        list.into_iter().try_for_each(|item| self.item(item, level, &mut items))?;
+        Ok(items
+            .into_iter()
+            .map(|item| written(Item { alias: Some(item.name.clone()), ..item }))
+            .collect())
+    }
+
+    /// The columns of `(row).*`.
+    fn fields(&self, mut row: Expr, level: &Level<'_>) -> SqlResult<Vec<Item>> {
+        if let Expr::Identifier(name) = unnested(&row)
+            && level.column(&folded(name))?.is_none()
+            && let Some(table) = level.relation(None, &folded(name))?
+        {
+            return Ok(table.columns.iter().map(Item::of).collect());
+        }
+        self.expression(&mut row, level)?;
+        let ty = match unnested(&row) {
+            Expr::Cast { data_type, .. } => Some(crate::catalog::pg_type(data_type)?),
+            row => known_column(row, level).and_then(|(ty, _)| ty),
+        };
+        let ty = ty.ok_or_else(|| {
+            SqlError::unsupported("a star behind a computed value")
+                .with_hint("Cast it to its type.")
+        })?;
+        let own =
+            RowType::in_type(ty).filter(|_| !matches!(ty, PgType::Array(_))).ok_or_else(|| {
+                let message = format!("type {} is not composite", ty.sql_name());
+                SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+            })?;
+        let field = |(name, ty): &(String, PgType)| {
+            let expr = function("pg_field", vec![row.clone(), text(name)]);
+            Item { expr, name: name.clone(), alias: None, ty: Some(*ty), origin: None }
+        };
+        Ok(own.def().fields.iter().map(field).collect())
     }
 
     /// Adds the columns of an entry of the select list.
@@ -151,6 +196,12 @@ impl Binder<'_> {
             }
             other => return Err(SqlError::unsupported(format_args!("{other} in a select list"))),
         };
+        if let Expr::CompoundFieldAccess { root, access_chain } = &expr
+            && matches!(&access_chain[..], [AccessExpr::Dot(Expr::Identifier(f))] if f.value == "*")
+        {
+            items.extend(self.fields(root.as_ref().clone(), level)?);
+            return Ok(());
+        }
         self.expression(&mut expr, level)?;
         let (ty, origin) = known_column(&expr, level).unwrap_or_default();
         items.push(Item { expr, name, alias: None, ty, origin });

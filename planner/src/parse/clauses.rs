@@ -57,6 +57,12 @@ impl Visitor for Clauses {
         };
         none_of(&[
             ("OUTPUT", output),
+            (
+                "TABLESAMPLE",
+                target.is_some_and(|target| {
+                    matches!(target.relation, TableFactor::Table { sample: Some(_), .. })
+                }),
+            ),
             ("an alias with columns", target.is_some_and(|target| aliased(&target.relation))),
         ])
     }
@@ -196,7 +202,7 @@ fn table(factor: &TableFactor) -> Flow {
         arguments(args)?;
     }
     none_of(&[
-        ("TABLESAMPLE", sample.is_some()),
+        ("TABLESAMPLE", sample.is_some() && args.is_some()),
         ("WITH ORDINALITY behind a table", *with_ordinality && args.is_none()),
         ("a hint behind a table", !with_hints.is_empty() || !index_hints.is_empty()),
         ("a version of a table", version.is_some()),
@@ -308,13 +314,8 @@ mod tests {
     #[test]
     fn clauses_nobody_would_carry_out_are_refused() {
         for (text, what) in [
-            ("select count(*) from p tablesample bernoulli (0)", "TABLESAMPLE"),
-            ("select * from t, p as q tablesample system (10) repeatable (1)", "TABLESAMPLE"),
             ("select * from (select 1) as q tablesample (1 rows)", "TABLESAMPLE"),
-            ("select 1 where exists (select 1 from p tablesample system (1))", "TABLESAMPLE"),
-            ("update t set a = 1 from p tablesample system (1)", "TABLESAMPLE"),
-            ("delete from t using p tablesample system (1)", "TABLESAMPLE"),
-            ("explain select * from p tablesample system (1)", "TABLESAMPLE"),
+            ("delete from p tablesample system (1)", "TABLESAMPLE"),
             ("select * from t with (nolock)", "a hint behind a table"),
             ("select * from f(b => 1, a => 2)", "a named argument of a function in FROM"),
             ("select * from t as x (a int)", "a type in an alias"),

@@ -91,6 +91,8 @@ fn literal_of(token: &Token) -> Option<Literal> {
             let value = ScalarValue::Utf8(Some(text.clone()));
             Some(Literal { ty: None, value, position: 0 })
         }
+        // Its type depends on its sign.
+        Token::Number(digits, _) if digits == "2147483648" => None,
         Token::Number(digits, false) => number(digits),
         _ => None,
     }

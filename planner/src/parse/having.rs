@@ -62,7 +62,7 @@ fn compared(expr: &Expr) -> Option<String> {
         false => ControlFlow::Continue(()),
     });
     (found.is_break() && super::rewrite::columns(left).is_none())
-        .then(|| format!("({left}) {op} {quantifier} (ARRAY({query}))"))
+        .then(|| format!("pg_element({left}) {op} {quantifier} (ARRAY({query}))"))
 }
 
 fn rows(right: &Expr) -> Option<&Query> {

@@ -17,6 +17,7 @@ mod channels;
 mod check;
 mod clauses;
 mod cluster;
+mod collate;
 pub mod commands;
 mod comments;
 mod copying;
@@ -235,6 +236,8 @@ pub struct Statement {
     pub as_of: Option<AsOf>,
     /// What the client should know of the text up to its end.
     pub notices: Vec<SqlError>,
+    /// It is the query of a cursor.
+    pub of_cursor: bool,
     tokens: Arc<[TokenWithSpan]>,
     whole: Arc<str>,
 }
@@ -293,6 +296,7 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
         kind,
         as_of: None,
         notices: Vec::new(),
+        of_cursor: false,
         tokens: Arc::from([]),
         whole: Arc::clone(whole),
     };
@@ -432,6 +436,7 @@ fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Parsed> {
     rewrite::plain(&mut statement)?;
     // What was regrouped is a chain again.
     chains::balance(&mut statement);
+    collate::to_keys(&mut statement, tokens)?;
     setops::rewrite(&mut statement)?;
     distinct_on::align(&mut statement)?;
     subqueries::rewrite(&mut statement)?;

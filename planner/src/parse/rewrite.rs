@@ -205,6 +205,11 @@ fn special_call(call: &mut ast::Function) -> Option<Expr> {
     if matches!(name.as_str(), "uuidv7" | "uuid_generate_v7") && arguments(call)?.is_empty() {
         return Some(function("pg_uuid_at", vec![function("clock_timestamp", vec![])]));
     }
+    if name == "age"
+        && let [since] = arguments(call)?.as_slice()
+    {
+        return Some(function("age", vec![function("current_date", vec![]), since.clone()]));
+    }
     if name == "normalize" {
         form_as_text(call);
     }
@@ -319,7 +324,9 @@ fn parameter_as_bool(call: &mut ast::Function) {
 fn one_sided(op: &ast::UnaryOperator, expr: &Expr) -> Option<Expr> {
     let name = match op {
         ast::UnaryOperator::BitwiseNot => "pg_bitnot",
-        ast::UnaryOperator::PGSquareRoot => "sqrt",
+        ast::UnaryOperator::PGSquareRoot => {
+            return one_sided_call("sqrt", function("float8", vec![expr.clone()]));
+        }
         ast::UnaryOperator::PGCubeRoot => "cbrt",
         ast::UnaryOperator::PGAbs => "abs",
         ast::UnaryOperator::PGPrefixFactorial => "pg_ts_not",

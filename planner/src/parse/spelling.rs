@@ -6,10 +6,11 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::rewrite::SYMMETRIC;
 use super::ties::WITH_TIES;
 use super::tokens::{is_word, word};
+use crate::collation::{BYTEWISE, ICU_SUFFIX, collator};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Collations that order by bytes, as everything is ordered here.
-const BYTEWISE: [&str; 6] = ["default", "C", "POSIX", "ucs_basic", "C.UTF-8", "C.utf8"];
+/// What qualifies the name of a cursor in the place of `CURRENT OF`.
+pub const CURRENT_OF: &str = "quorate_current_of";
 
 /// The column of an action that does nothing.
 pub const NOTHING: &str = "quorate_nothing";
@@ -24,7 +25,7 @@ const BEFORE_ONLY: [&str; 4] = ["from", "join", "update", "into"];
 /// The tokens as sqlparser reads them.
 ///
 /// # Errors
-/// `0A000` for collations of languages; `42704` for unknown ones.
+/// `0A000` for collations of languages in definitions; `42704` for unknown ones.
 pub(super) fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
     if tokens.len() == 1 && is_word(tokens.first(), "select") {
         return Err(SqlError::unsupported("a SELECT without columns"));
@@ -32,6 +33,7 @@ pub(super) fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>>
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // Where brackets close that are opened here.
     let mut closed = Vec::new();
+    let collates = keeps_collations(&tokens);
     // Where bounds of BETWEEN end.
     let mut ends = Vec::new();
     let mut i = 0;
@@ -52,6 +54,14 @@ pub(super) fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>>
             i += 1;
             continue;
         }
+        // `(row).*`, as a field of that name.
+        if token.token == Token::Mul
+            && out.iter().rev().take(2).map(|t| &t.token).eq([&Token::Period, &Token::RParen])
+        {
+            out.push(TokenWithSpan::new(Token::make_word("*", Some('"')), token.span));
+            i += 1;
+            continue;
+        }
         if token.token == Token::Colon {
             slice(token, next, &mut out);
             i += 1;
@@ -60,6 +70,10 @@ pub(super) fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>>
         if before == Some("between") && is_word(Some(token), "symmetric") {
             ends.push(i + open_symmetric(&tokens[i..], &mut out)?);
             i += 1;
+        } else if is_word(Some(token), "collate") {
+            let length = collation(&tokens[i..], collates)?;
+            out.extend(tokens[i..i + length].iter().filter(|_| collates).cloned());
+            i += length;
         } else if let Some(taken) = clause(&tokens[i..], &mut out)? {
             i += taken;
         } else {
@@ -80,7 +94,14 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
     let before = out.last().and_then(word);
     let before = before.as_deref();
     Ok(Some(match word(token).as_deref() {
-        Some("collate") => collation(tokens)?,
+        Some("current") if before == Some("where") && is_word(next, "of") => {
+            if !is_word(out.first(), "update") && !is_word(out.first(), "delete") {
+                return Err(SqlError::unsupported("WHERE CURRENT OF within another statement"));
+            }
+            let mark = [Token::make_word(CURRENT_OF, None), Token::Period];
+            out.extend(mark.map(|own| TokenWithSpan::new(own, token.span)));
+            2
+        }
         // `CREATE INDEX … ON ONLY t`: the parser is told by a word that changes nothing here.
         Some("only")
             if before == Some("on") && is_table(next) && is_word(out.first(), "create") =>
@@ -309,8 +330,17 @@ fn direction(operator: Option<&TokenWithSpan>) -> Option<&'static str> {
     }
 }
 
-/// How many tokens `COLLATE` and the name of a collation are that changes nothing.
-fn collation(tokens: &[TokenWithSpan]) -> SqlResult<usize> {
+/// Whether a statement that becomes a plan names a collation of ICU. Elsewhere `COLLATE` changes
+/// nothing, and is left out.
+pub(super) fn keeps_collations(tokens: &[TokenWithSpan]) -> bool {
+    let plans = ["select", "with", "insert", "update", "delete", "merge", "explain"];
+    let is_icu =
+        |t: &TokenWithSpan| matches!(&t.token, Token::Word(w) if w.value.ends_with(ICU_SUFFIX));
+    plans.iter().any(|word| is_word(tokens.first(), word)) && tokens.iter().any(is_icu)
+}
+
+/// How many tokens `COLLATE` and its name are; `icu`: such collations may be named.
+fn collation(tokens: &[TokenWithSpan], icu: bool) -> SqlResult<usize> {
     let name = |at: usize| match tokens.get(at).map(|t| &t.token) {
         Some(Token::Word(word)) if word.quote_style.is_some() => Some(word.value.clone()),
         Some(Token::Word(word)) => Some(word.value.to_lowercase()),
@@ -325,9 +355,13 @@ fn collation(tokens: &[TokenWithSpan]) -> SqlResult<usize> {
     if BYTEWISE.contains(&name.as_str()) {
         return Ok(length);
     }
-    // What ICU and the operating system would provide.
+    if icu && name.ends_with(ICU_SUFFIX) {
+        return collator(&name).map(|_| length);
+    }
+    // What the operating system would provide, or ICU in a definition.
     if name.contains(['-', '_']) {
-        return Err(SqlError::unsupported(format_args!("the collation \"{name}\"")));
+        let hint = "Queries can name those of ICU: ORDER BY name COLLATE \"de-x-icu\".";
+        return Err(SqlError::unsupported(format_args!("the collation \"{name}\"")).with_hint(hint));
     }
     let message = format!("collation \"{name}\" for encoding \"UTF8\" does not exist");
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))

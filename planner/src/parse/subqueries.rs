@@ -280,6 +280,12 @@ fn anywhere(expr: &mut Expr) -> SqlResult<()> {
         _ => return Ok(()),
     };
     let Some(list) = list else { return of_array(expr) };
+    // Two parameters that are compared by themselves would be texts.
+    let is_parameter =
+        |e: &Expr| matches!(e, Expr::Value(v) if matches!(v.value, Value::Placeholder(_)));
+    if is_parameter(left) && list.iter().any(is_parameter) && !list.iter().all(is_parameter) {
+        return of_array(expr);
+    }
     // A query alone in a list would be one whose rows are the list.
     let has_query = list.iter().any(|element| matches!(element, Expr::Subquery(_)));
     let list: Vec<Expr> = list.into_iter().map(super::rewrite::element).collect();

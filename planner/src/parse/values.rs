@@ -33,6 +33,9 @@ pub fn to_call(expr: &mut Expr) -> SqlResult<()> {
         // DataFusion plans the elements without knowing the query around, or its parameters.
         Expr::Array(array) if !array.elem.is_empty() => function("pg_array", array.elem.clone()),
         Expr::CompoundFieldAccess { root, access_chain } => parts(root, access_chain)?,
+        // DataFusion would look for a common type by its own rules.
+        Expr::IsDistinctFrom(a, b) => function("pg_distinct", vec![*a.clone(), *b.clone()]),
+        Expr::IsNotDistinctFrom(a, b) => function("pg_same", vec![*a.clone(), *b.clone()]),
         Expr::Position { expr, r#in } => function("strpos", vec![*r#in.clone(), *expr.clone()]),
         Expr::Cast { data_type: DataType::Custom(name, _), .. } => {
             let Ok(name) = object_name(name) else { return Ok(()) };

@@ -16,7 +16,7 @@ use super::engine::{Engine, Names, PartsOf};
 use super::instance::Template;
 use crate::catalog::defs::{Reads, ViewDef};
 use crate::catalog::views::refuse_write;
-use crate::catalog::{CatalogSnapshot, TableDef};
+use crate::catalog::{CatalogSnapshot, TableDef, TableId};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::exec::Slot;
 use crate::full_name::{PUBLIC, in_schema};
@@ -67,6 +67,10 @@ pub struct Build<'a> {
     pub inside: Option<Arc<ViewDef>>,
     /// It fills a materialized view.
     pub fills: bool,
+    /// It is the query of a cursor,
+    pub cursor: bool,
+    /// whose rows end with the primary key of this table.
+    pub keyed_by: Option<TableId>,
     /// What finds the computed parts of indexes, by which its rows may be found.
     pub parts_of: Option<PartsOf>,
     /// What is around it, and what of it runs before the rest.
@@ -120,10 +124,23 @@ impl<'a> Build<'a> {
             reads: vec![],
             inside: None,
             fills: false,
+            cursor: false,
+            keyed_by: None,
             parts_of: None,
             around: Around::default(),
             locked: None,
         }
+    }
+
+    /// What the names of the statement stand for, beside a table of its own.
+    pub fn names(&self, own: Option<Arc<dyn TableSource>>) -> Names<'a> {
+        let mut names = Names::new(self.engine, self.catalog, self.database);
+        names.past = self.past;
+        names.parts_of = self.parts_of;
+        names.own = own;
+        names.handed.clone_from(&self.around.handed);
+        names.inside.clone_from(&self.inside);
+        names
     }
 }
 
@@ -180,12 +197,7 @@ impl Build<'_> {
         }
         super::qualified::strip(&mut statement, self.catalog)?;
         super::calls::check(&statement, self.engine.state())?;
-        let mut names = Names::new(self.engine, self.catalog, self.database);
-        names.past = self.past;
-        names.parts_of = self.parts_of;
-        names.own = scope.own;
-        names.handed.clone_from(&self.around.handed);
-        names.inside.clone_from(&self.inside);
+        let names = self.names(scope.own);
         if let ast::Statement::Query(query) = &mut statement {
             self.outputs = names::bind(query, &names, scope.for_client)?;
             self.reads = std::mem::take(&mut *names.reads.lock());

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use datafusion::arrow::datatypes::DataType;
@@ -16,7 +16,6 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Result as DfResult, TableReference};
 use datafusion::execution::disk_manager::DiskManagerBuilder;
-use datafusion::execution::memory_pool::GreedyMemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::expr::ScalarFunction;
@@ -48,6 +47,7 @@ use crate::exec::values::{Rows, ValuesTable};
 use crate::exec::{RunCell, Slot, bound_to_session, lazy};
 use crate::full_name::{PUBLIC, in_schema};
 use crate::infoschema;
+use crate::memory::Account;
 use crate::parse::names::OWN_SCHEMA;
 use crate::plan::meaning as semantics;
 use crate::types::PgType;
@@ -55,12 +55,6 @@ use crate::types::PgType;
 /// Polls that a future of the physical planner gets. It waits for nothing, and yields only to be
 /// fair.
 const PLANNING_POLLS_MAX: usize = 100_000;
-
-/// What [`limit_memory`] was told.
-static MEMORY: OnceLock<usize> = OnceLock::new();
-
-/// Memory of all statements where nobody set it: in tests.
-const MEMORY_BYTES_DEFAULT: usize = 1 << 30;
 
 /// Temporary files of all statements together; beyond it they fail with `53200`.
 const SPILL_BYTES_MAX: u64 = 1 << 30;
@@ -70,7 +64,6 @@ pub struct Engine {
     state: SessionState,
     /// Ours first: what an operator or bracket means is PostgreSQL's to say.
     planners: Vec<Arc<dyn ExprPlanner>>,
-    task_context: Arc<TaskContext>,
     options: ParserOptions,
     /// The optimizer's rules that make joins of subqueries, and what they build upon.
     decorrelation: Optimizer,
@@ -109,20 +102,10 @@ fn config() -> SessionConfig {
     config
 }
 
-/// What all statements of the process share: memory, and files for what does not fit into it.
+/// What all statements of the process share: files for what does not fit into memory.
 fn runtime_env() -> DfResult<Arc<RuntimeEnv>> {
-    let memory = MEMORY.get().copied().unwrap_or(MEMORY_BYTES_DEFAULT);
     let disk = DiskManagerBuilder::default().with_max_temp_directory_size(SPILL_BYTES_MAX);
-    RuntimeEnvBuilder::new()
-        .with_memory_pool(Arc::new(GreedyMemoryPool::new(memory)))
-        .with_disk_manager_builder(disk)
-        .build_arc()
-}
-
-/// Sets how much memory the statements of this process may use together for joins, sorts and
-/// groups, in bytes. Only the first call counts, and only before the first statement.
-pub fn limit_memory(bytes: usize) {
-    MEMORY.get_or_init(|| bytes);
+    RuntimeEnvBuilder::new().with_disk_manager_builder(disk).build_arc()
 }
 
 impl Engine {
@@ -136,7 +119,7 @@ impl Engine {
             .with_runtime_env(runtime_env()?)
             .build();
         let state = super::functions::register(state)?;
-        let task_context = super::instance::task_context(&state);
+
         let mut options = ParserOptions::new();
         options.parse_float_as_decimal = true;
         options.support_varchar_with_length = true;
@@ -145,12 +128,23 @@ impl Engine {
         let decorrelation = rules::decorrelation();
         let ours: Arc<dyn ExprPlanner> = Arc::new(crate::semantics::Operators);
         let planners = std::iter::once(ours).chain(state.expr_planners().iter().cloned()).collect();
-        Ok(Arc::new(Self { state, planners, task_context, options, decorrelation }))
+        Ok(Arc::new(Self { state, planners, options, decorrelation }))
     }
 
-    /// The context all executions share.
-    pub fn task_context(&self) -> Arc<TaskContext> {
-        Arc::clone(&self.task_context)
+    /// The context of executions that take their memory from an account. It names no functions: a
+    /// physical plan holds its own.
+    pub fn task_context(&self, memory_pool: Arc<Account>) -> Arc<TaskContext> {
+        let runtime = RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() };
+        Arc::new(TaskContext::new(
+            None,
+            String::new(),
+            self.state.config().clone(),
+            HashMap::new(),
+            HashMap::new(),
+            HashMap::new(),
+            HashMap::new(),
+            Arc::new(runtime),
+        ))
     }
 
     /// DataFusion's state.
@@ -282,6 +276,7 @@ fn bound_source(
         Rows::Cursors(_) => Rows::Cursors(Some(Arc::clone(cell))),
         Rows::Activity(_) => Rows::Activity(Some(Arc::clone(cell))),
         Rows::Statements(_) => Rows::Statements(Some(Arc::clone(cell))),
+        Rows::Copies(_) => Rows::Copies(Some(Arc::clone(cell))),
         Rows::Fixed(_) => return None,
     };
     Some(provider_as_source(Arc::new(ValuesTable { schema: Arc::clone(&table.schema), rows })))

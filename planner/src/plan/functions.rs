@@ -31,6 +31,8 @@ const SESSION_FUNCTIONS: &[(&str, Slot, PgType)] = &[
     ("pg_conf_load_time", Slot::NodeStart, PgType::TimestampTz),
     ("current_date", Slot::CurrentDate, PgType::Date),
     ("localtimestamp", Slot::LocalTimestamp, PgType::Timestamp),
+    ("localtime", Slot::LocalTime, PgType::Time),
+    ("current_time", Slot::CurrentTime, PgType::Simple(Simple::TimeTz)),
     ("current_user", Slot::User, PgType::Name),
     ("session_user", Slot::SessionUser, PgType::Name),
     ("user", Slot::User, PgType::Name),

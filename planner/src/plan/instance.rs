@@ -30,6 +30,7 @@ use super::guard::guarded;
 use crate::error::SqlResult;
 use crate::exec::run::is_stateless;
 use crate::exec::{RunCell, RunState, yielding};
+use crate::memory::{Account, Ledger};
 
 /// Instances a template keeps for the next executions.
 const POOL_MAX: usize = 16;
@@ -53,15 +54,19 @@ pub struct Instance {
     /// The plan.
     pub plan: Arc<dyn ExecutionPlan>,
     cell: Arc<RunCell>,
+    account: Arc<Account>,
+    context: Arc<TaskContext>,
     stateless: bool,
     searches: bool,
     uses: u32,
 }
 
 impl Instance {
-    fn new(plan: Arc<dyn ExecutionPlan>, cell: Arc<RunCell>) -> Self {
+    fn new(engine: &Engine, plan: Arc<dyn ExecutionPlan>, cell: Arc<RunCell>) -> Self {
         let (stateless, searches) = (is_stateless(&plan), yielding::searches(&plan));
-        Self { plan, cell, stateless, searches, uses: 0 }
+        let account = Ledger::shared().account();
+        let context = engine.task_context(Arc::clone(&account));
+        Self { plan, cell, account, context, stateless, searches, uses: 0 }
     }
 }
 
@@ -71,7 +76,7 @@ impl Template {
     pub fn new(engine: Arc<Engine>, logical: LogicalPlan) -> SqlResult<Arc<Self>> {
         let cell = RunCell::new();
         let plan = engine.physical(&logical, &cell)?;
-        let first = Instance::new(plan, cell);
+        let first = Instance::new(&engine, plan, cell);
         Ok(Arc::new(Self {
             schema: first.plan.schema(),
             engine,
@@ -111,13 +116,13 @@ impl Template {
         let cell = RunCell::new();
         let plan = self.engine.physical(&self.logical, &cell)?;
         self.built.fetch_add(1, Ordering::Relaxed);
-        Ok(Instance::new(plan, cell))
+        Ok(Instance::new(&self.engine, plan, cell))
     }
 
     fn give_back(&self, mut instance: Instance) {
         instance.cell.clear();
         instance.uses += 1;
-        if instance.uses >= USES_MAX {
+        if instance.uses >= USES_MAX || instance.account.check().is_err() {
             return;
         }
         if !instance.stateless {
@@ -138,7 +143,7 @@ impl Template {
         let instance = loan.instance.as_mut().expect("just put there");
         instance.cell.set(Arc::new(state));
         let plan = Arc::clone(&instance.plan);
-        let stream = plan.execute(0, self.engine.task_context())?;
+        let stream = plan.execute(0, Arc::clone(&instance.context))?;
         let searches = instance.searches;
         Ok(PlanStream { stream, plan, searches, failed: false, loan })
     }
@@ -187,6 +192,9 @@ impl Stream for PlanStream {
         if self.failed {
             return Poll::Ready(None);
         }
+        if let Some(instance) = &self.loan.instance {
+            instance.account.check()?;
+        }
         let searches = self.searches;
         let mut poll = || self.stream.as_mut().poll_next(cx);
         match guarded(|| if searches { yielding::in_place(poll) } else { poll() }) {
@@ -205,9 +213,4 @@ impl RecordBatchStream for PlanStream {
     fn schema(&self) -> SchemaRef {
         self.stream.schema()
     }
-}
-
-/// A context for executions: everything of ours is in the cell, so that all share one.
-pub(super) fn task_context(state: &datafusion::execution::SessionState) -> Arc<TaskContext> {
-    Arc::new(TaskContext::from(state))
 }

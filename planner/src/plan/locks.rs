@@ -16,10 +16,10 @@ use datafusion::sql::sqlparser::ast;
 
 use super::build::Build;
 use super::table::KvTable;
-use crate::catalog::TableDef;
+use crate::catalog::{TableDef, TableId};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::exec::lock::{LockRows, TableLock, Takes};
-use crate::kv::{LockWait, RowLock};
+use crate::kv::{LockStrength, LockWait, RowLock};
 use crate::parse::LockClause;
 use crate::walk;
 
@@ -157,6 +157,25 @@ fn lock_all(plan: LogicalPlan, clauses: &[LockClause], takes: Takes) -> SqlResul
     let node = Arc::new(LockRows { input: Arc::new(input), tables, keys, takes });
     let locked = LogicalPlan::Extension(Extension { node });
     Ok(LogicalPlanBuilder::from(locked).project(out)?.build()?)
+}
+
+/// The plan of a cursor, with the primary key behind its columns if its rows are those of one
+/// table, or it locks just one; and that table.
+pub fn keyed(
+    plan: LogicalPlan,
+    clauses: &[LockClause],
+) -> SqlResult<(LogicalPlan, Option<TableId>)> {
+    if let LogicalPlan::Limit(limit) = plan {
+        let (input, table) = keyed(Arc::unwrap_or_clone(limit.input), clauses)?;
+        return Ok((LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit }), table));
+    }
+    let all = [LockClause { table: None, strength: LockStrength::Share, wait: LockWait::Block }];
+    let clauses = if clauses.is_empty() { &all } else { clauses };
+    let mut targets = Vec::new();
+    if find(core(&plan), clauses, false, &mut targets).is_err() || targets.len() != 1 {
+        return Ok((plan, None));
+    }
+    Ok((with_keys(plan, &targets)?.0, Some(targets[0].table.id)))
 }
 
 /// What is below projections and sorts.

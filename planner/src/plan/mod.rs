@@ -15,6 +15,7 @@ pub mod build;
 mod calls;
 mod constants;
 pub mod correlated;
+mod current;
 pub mod ddl;
 pub mod engine;
 pub mod explain;
@@ -46,11 +47,10 @@ use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 
 pub use build::OutColumn;
-pub use engine::limit_memory;
 pub use prepare::{Planner, PlannerConfig, Settings};
 
 use crate::catalog::may::Need;
-use crate::catalog::{CatalogSnapshot, TableId};
+use crate::catalog::{CatalogSnapshot, TableDef, TableId};
 use crate::dml::DmlPlan;
 use crate::dml::run::{DmlContext, run};
 use crate::error::{SqlError, SqlResult};
@@ -87,6 +87,10 @@ pub struct Prepared {
     pub(crate) body: Body,
     /// What its role must be allowed to do.
     pub needs: Vec<Need>,
+    /// Of a cursor's query: the table whose primary key follows the columns of its rows.
+    pub keyed_by: Option<TableId>,
+    /// `WHERE CURRENT OF`: the cursor and the table. The key of its row follows the parameters.
+    pub current_of: Option<(String, Arc<TableDef>)>,
 }
 
 /// What one execution brings with it.
@@ -201,7 +205,7 @@ impl Prepared {
                 ),
             ));
         }
-        context.params.truncate(self.param_types.len());
+        let key = context.params.split_off(self.param_types.len());
         if !self.literal {
             let types = &self.all_types[self.param_types.len()..];
             let style = context.session.style;
@@ -209,6 +213,9 @@ impl Prepared {
                 let read = || style::with(style, || literal.value_as(*ty));
                 context.params.push(style::at(context.session.txn_time_us, read)?);
             }
+        }
+        if self.current_of.is_some() {
+            context.params.extend(key);
         }
         match &self.body {
             Body::Query(template) => {

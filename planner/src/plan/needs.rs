@@ -82,11 +82,15 @@ impl Found {
             self.relations.push((target.clone(), Rights::SELECT, Vec::new()));
         }
         self.returning(insert.returning.as_deref());
+        let called = insert.table_alias.as_ref().map(|own| folded(&own.alias)).or(last(name));
+        self.names.extend(called.map(|called| format!("{called} as a row")));
         self.writes(target, Rights::INSERT, columns, insert.returning.is_some());
     }
 
     fn returning(&mut self, items: Option<&[SelectItem]>) {
         self.stars |= items.is_some_and(|items| items.iter().any(is_star));
+        self.names
+            .extend(items.iter().flat_map(|_| ["old as a row", "new as a row"]).map(String::from));
     }
 
     fn joins<'a>(&mut self, from: impl IntoIterator<Item = &'a TableWithJoins>) {

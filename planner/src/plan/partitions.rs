@@ -368,6 +368,10 @@ impl Early<'_, '_> {
 
     /// Rows whose partition may be another one afterwards.
     fn update_key(&mut self, update: &ast::Update, table: &Arc<TableDef>) -> SqlResult<Vec<Query>> {
+        if update.returning.iter().any(|items| crate::dml::returning::names_versions(items, table))
+        {
+            return Err(SqlError::unsupported("OLD or NEW in an UPDATE of a partition key"));
+        }
         if update.from.is_some() {
             return Err(SqlError::unsupported(
                 "an UPDATE of a partition key with the help of other tables",

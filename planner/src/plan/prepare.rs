@@ -11,7 +11,7 @@ use super::engine::Engine;
 use super::guard::guarded;
 use super::with::{self, With};
 use super::{Body, Prepared, explain};
-use super::{locks, merge, needs, partitions};
+use super::{current, locks, merge, needs, partitions};
 use crate::cache::{CacheStats, PlanCache};
 use crate::catalog::named::{Path, public_alone, with_names_of};
 use crate::catalog::{CatalogSnapshot, DdlOp};
@@ -36,6 +36,8 @@ pub struct Settings {
     pub past: bool,
     /// The statement fills a materialized view.
     pub fills: bool,
+    /// It is the query of a cursor.
+    pub cursor: bool,
 }
 
 impl Default for Settings {
@@ -46,6 +48,7 @@ impl Default for Settings {
             path: public_alone(),
             past: false,
             fills: false,
+            cursor: false,
         }
     }
 }
@@ -212,11 +215,13 @@ impl Planner {
             past: settings.past,
             overriding: parsed.overriding,
             fills: settings.fills,
+            cursor: settings.cursor,
             parts_of: Some(dml::parts::as_read),
             around: Around { locks: parsed.inner_locks.into(), ..Around::default() },
             ..Build::new(&self.engine, catalog, &settings.database)
         };
         let advisory = asks_for_advisory_locks(&parsed.statement);
+        let current_of = current::by_key(&mut build, &mut parsed.statement)?;
         let (body, columns) = plan_statement(&mut build, parsed.statement)?;
         let all_types = build.param_types();
         let param_types = all_types[..own.min(all_types.len())].to_vec();
@@ -230,6 +235,8 @@ impl Planner {
             advisory,
             body,
             needs,
+            keyed_by: build.keyed_by,
+            current_of,
         })
     }
 }
@@ -279,7 +286,10 @@ fn plan_main(build: &mut Build<'_>, statement: ast::Statement) -> SqlResult<Plan
         ast::Statement::Query(query) => {
             locks::check(build, &query)?;
             let scope = Scope::default().for_client();
-            let plan = build.logical(ast::Statement::Query(query), scope)?;
+            let mut plan = build.logical(ast::Statement::Query(query), scope)?;
+            if build.cursor {
+                (plan, build.keyed_by) = locks::keyed(plan, &build.locks)?;
+            }
             let plan = locks::lock_rows(plan, &build.locks)?;
             let template = build.template(plan)?;
             let columns = build.columns(&template)?;

@@ -27,7 +27,9 @@ use crate::types::array::array_of;
 use crate::types::{PgType, Simple};
 
 /// Names of our aggregates.
-pub const OURS: [&str; 12] = [
+pub const OURS: [&str; 14] = [
+    "pg_every",
+    "pg_some",
     "range_agg",
     "range_intersect_agg",
     "sum",
@@ -67,6 +69,25 @@ fn udaf(name: &'static str) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::new_from_impl(PgAggregate { name, signature }))
 }
 
+/// Ours for one of DataFusion's that cannot follow a moving frame.
+pub fn for_windows(name: &str) -> Option<Arc<AggregateUDF>> {
+    match name {
+        "bool_and" => Some(udaf("pg_every")),
+        "bool_or" => Some(udaf("pg_some")),
+        _ => None,
+    }
+}
+
+/// What a [`Moving`] frame is added up with.
+fn empty(name: &'static str, ty: PgType, ret: PgType) -> Box<dyn Accumulator> {
+    match name {
+        "sum" | "avg" => Box::new(Sum::new(ty, ret, name == "avg")),
+        "string_agg" => Box::new(StringAgg { parts: vec![], distinct: false, descending: vec![] }),
+        name if lists::is_one(name) => Box::new(lists::Listed::new(ty, ret, false, vec![])),
+        name => statistics::accumulator(name, ty),
+    }
+}
+
 /// The first of the values, in an order or any.
 pub fn first(value: Expr, order: Vec<datafusion::logical_expr::SortExpr>) -> Expr {
     let call = AggregateFunction::new_udf(udaf("pg_first"), vec![value], false, None, order, None);
@@ -104,7 +125,7 @@ fn result_type(name: &str, ty: PgType) -> SqlResult<PgType> {
         return types.map(|(_, ret)| ret).ok_or_else(|| undefined(name, ty));
     }
     Ok(match (name, ty) {
-        ("pg_first" | "pg_single", ty) => ty,
+        ("pg_first" | "pg_single" | "pg_every" | "pg_some", ty) => ty,
         ("sum", PgType::Simple(Simple::Money)) => ty,
         ("range_agg", ty) if let Some(of) = subtype_of(ty) => {
             PgType::Simple(Simple::Multirange(of))
@@ -322,7 +343,9 @@ impl AggregateUDFImpl for PgAggregate {
                 best: None,
             }),
             name if statistics::is_statistic(name) => statistics::accumulator(name, ty),
-            name => Box::new(Extreme { ret, greatest: name == "max", best: None }),
+            name => {
+                Box::new(Extreme { ret, greatest: matches!(name, "max" | "pg_some"), best: None })
+            }
         })
     }
 
@@ -356,14 +379,14 @@ impl AggregateUDFImpl for PgAggregate {
             return Ok(Box::new(Folded::new(operator, ret, true)));
         }
         if let Some(field) = args.expr_fields.first().filter(|_| !args.is_distinct)
-            && let Some(moving) = Moving::of(self.name, PgType::of_field(field)?, ret)
+            && let Some(moving) = Moving::of(self.name, PgType::of_field(field)?, ret, empty)
         {
             return Ok(Box::new(moving));
         }
-        if !matches!(self.name, "min" | "max") {
+        if !matches!(self.name, "min" | "max" | "pg_every" | "pg_some") {
             return self.accumulator(args);
         }
-        let best = Extreme { ret, greatest: self.name == "max", best: None };
+        let best = Extreme { ret, greatest: matches!(self.name, "max" | "pg_some"), best: None };
         Ok(Box::new(SlidingExtreme { best, frame: VecDeque::new() }))
     }
 

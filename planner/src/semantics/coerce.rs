@@ -5,7 +5,9 @@ use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result as DfResult, ScalarValue};
 use datafusion::logical_expr::expr::{Case, Cast, Like, ScalarFunction};
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, ReturnFieldArgs};
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, Expr, ExprSchemable, Operator, ReturnFieldArgs,
+};
 
 use super::cast::{Context, allowed};
 use super::common::common_type;
@@ -135,6 +137,13 @@ fn joined(expr: Expr, ty: PgType, values: &[Option<String>], schema: &DFSchema) 
 
 /// The whole expression with PostgreSQL's meaning.
 pub fn expression(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+    // What DataFusion has made of `GROUPING(…)` counts in types of its own.
+    let set = Aggregate::INTERNAL_GROUPING_ID;
+    if schema.has_column_with_unqualified_name(set)
+        && expr.column_refs().iter().any(|c| c.name == set)
+    {
+        return Ok(Transformed::no(expr));
+    }
     expr.transform_up(|e| Ok(Transformed::yes(node(e, schema)?)))
 }
 
@@ -479,6 +488,8 @@ fn operator_of(name: &str) -> Option<Operator> {
     Some(match name {
         "pg_eq" | "pg_using" => Operator::Eq,
         "pg_ne" => Operator::NotEq,
+        "pg_distinct" => Operator::IsDistinctFrom,
+        "pg_same" => Operator::IsNotDistinctFrom,
         "pg_lt" => Operator::Lt,
         "pg_le" => Operator::LtEq,
         "pg_gt" => Operator::Gt,

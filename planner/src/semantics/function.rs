@@ -140,7 +140,7 @@ impl ScalarUDFImpl for PgFunction {
         let resolved = match resolve::function(self.name, &types) {
             Ok(resolved) => resolved,
             // The pass finds out.
-            Err(_) if !self.settled && types.iter().any(|arg| is_a_guess(arg.ty)) => {
+            Err(_) if !self.settled && types.iter().any(is_a_guess) => {
                 return Ok(PgType::Unknown.field(self.name, true).into());
             }
             Err(error) => return Err(error.into()),
@@ -196,8 +196,9 @@ fn reads_or_writes_text(name: &str) -> bool {
 
 /// While it plans, DataFusion takes for text what begins with an untyped one, and small numbers for
 /// large ones, whose sums are `numeric`. Of a `CASE` it knows only how Arrow holds it.
-fn is_a_guess(ty: PgType) -> bool {
-    matches!(ty, PgType::Text | PgType::Int8 | PgType::Numeric(_) | PgType::Enum(_))
+fn is_a_guess(Arg { ty, literal }: &Arg) -> bool {
+    *ty == PgType::Unknown && literal.is_none()
+        || matches!(ty, PgType::Text | PgType::Int8 | PgType::Numeric(_) | PgType::Enum(_))
         || matches!(ty, PgType::Jsonb | PgType::Array(crate::types::Element::Text))
 }
 

@@ -21,10 +21,11 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     use PgType::{Bool, Jsonb, Text, Unknown};
     let fits = |arg: &Arg| matches!(arg.ty, Jsonb | Unknown);
     match args {
-        [value, _, new, rest @ ..]
+        [value, path, new, rest @ ..]
             if NAMES.contains(&name)
                 && fits(value)
                 && fits(new)
+                && matches!(path.ty, PgType::Array(_) | Unknown)
                 && rest.len() <= if name == SET_LAX { 2 } else { 1 } =>
         {
             let mut all = vec![Jsonb, array_of(Text)?, Jsonb];

@@ -1,4 +1,4 @@
-//! Sums and statistics over a window frame that moves.
+//! Sums, statistics and lists over a window frame that moves.
 //!
 //! Not every value can be subtracted when it leaves: a float leaves its rounding behind, NaN and
 //! infinity stay, and so do the digits after the point of a `numeric`. Then the frame is added up
@@ -12,10 +12,12 @@ use datafusion::logical_expr::Accumulator;
 
 use super::cast::number;
 use super::statistics;
-use super::sums::Sum;
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::Datum;
 use crate::types::PgType;
+
+/// Makes an aggregate without rows, by its name, the type of its values and that of its result.
+pub type Empty = fn(&'static str, PgType, PgType) -> Box<dyn Accumulator>;
 
 /// An aggregate and the rows of its frame.
 #[derive(Debug)]
@@ -23,6 +25,9 @@ pub struct Moving {
     name: &'static str,
     ty: PgType,
     ret: PgType,
+    empty: Empty,
+    /// It lists its values: none can be taken out.
+    lists: bool,
     /// The arguments in the order they came, a batch each.
     frame: VecDeque<Vec<ArrayRef>>,
     /// How many finite numerics of each scale the frame has.
@@ -33,11 +38,21 @@ pub struct Moving {
 
 impl Moving {
     /// `None` for another aggregate, or values that can always be subtracted.
-    pub fn of(name: &'static str, ty: PgType, ret: PgType) -> Option<Self> {
+    pub fn of(name: &'static str, ty: PgType, ret: PgType, empty: Empty) -> Option<Self> {
+        let lists = name == "string_agg" || super::lists::is_one(name);
         let adds = matches!(name, "sum" | "avg") || statistics::is_statistic(name);
         let stays = matches!(ty, PgType::Float4 | PgType::Float8 | PgType::Numeric(None));
         let (frame, scales) = (VecDeque::new(), BTreeMap::new());
-        (adds && stays).then_some(Self { name, ty, ret, frame, scales, total: None })
+        (lists || adds && stays).then_some(Self {
+            name,
+            ty,
+            ret,
+            empty,
+            lists,
+            frame,
+            scales,
+            total: None,
+        })
     }
 
     /// The scale of each value that is not NULL; `None` for a float, NaN or infinity.
@@ -77,6 +92,7 @@ impl Accumulator for Moving {
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         self.drop_first(values[0].len());
+        self.total.take_if(|_| self.lists);
         for scale in self.scales_of(&values[0])? {
             let leaves_no_trace = scale.is_some_and(|scale| {
                 self.scales.entry(scale).and_modify(|count| *count -= 1);
@@ -98,10 +114,7 @@ impl Accumulator for Moving {
         if let Some(total) = &mut self.total {
             return total.evaluate();
         }
-        let mut total = match self.name {
-            "sum" | "avg" => Box::new(Sum::new(self.ty, self.ret, self.name == "avg")),
-            name => statistics::accumulator(name, self.ty),
-        };
+        let mut total = (self.empty)(self.name, self.ty, self.ret);
         self.frame.iter().try_for_each(|values| total.update_batch(values))?;
         self.total.insert(total).evaluate()
     }

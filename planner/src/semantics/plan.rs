@@ -190,7 +190,7 @@ fn work_tables(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
 /// GROUPING SETS, ROLLUP and CUBE of columns alone: what else they group by is computed below and
 /// has the same name there.
 fn sets_of_columns(aggregate: Aggregate) -> SqlResult<LogicalPlan> {
-    let Aggregate { input, group_expr, aggr_expr, .. } = aggregate;
+    let Aggregate { input, group_expr, mut aggr_expr, .. } = aggregate;
     let mut computed: Vec<Expr> = Vec::new();
     let mut column = |expr: Expr| match expr {
         Expr::Column(_) => expr,
@@ -205,6 +205,13 @@ fn sets_of_columns(aggregate: Aggregate) -> SqlResult<LogicalPlan> {
         }
     };
     let mut columns = |set: Vec<Expr>| set.into_iter().map(&mut column).collect::<Vec<_>>();
+    for expr in &mut aggr_expr {
+        if let Expr::AggregateFunction(call) = expr
+            && call.func.name() == "grouping"
+        {
+            call.params.args = columns(std::mem::take(&mut call.params.args));
+        }
+    }
     let sets = |expr: Expr| match expr {
         Expr::GroupingSet(GroupingSet::Rollup(set)) => {
             Expr::GroupingSet(GroupingSet::Rollup(columns(set)))

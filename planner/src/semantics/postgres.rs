@@ -27,8 +27,7 @@ static CALLS: LazyLock<HashMap<&'static str, &'static str>> = LazyLock::new(|| {
 });
 
 /// What the grammar of PostgreSQL has and sqlparser takes for calls.
-const GRAMMAR: &[&str] =
-    &["array", "current_time", "localtime", "treat", "xmlconcat", "xmlelement"];
+const GRAMMAR: &[&str] = &["array", "grouping", "treat", "xmlconcat", "xmlelement"];
 
 /// Whether PostgreSQL has a function or operator of this name.
 pub fn knows(name: &str) -> bool {

@@ -75,7 +75,8 @@ fn special(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             let to = target_type(target)?;
             all(vec![value.ty, PgType::Text], to)
         }
-        ("pg_eq" | "pg_using" | "pg_ne" | "pg_lt" | "pg_le" | "pg_gt" | "pg_ge", [a, b]) => {
+        ("pg_eq" | "pg_using" | "pg_ne" | "pg_lt" | "pg_le" | "pg_gt" | "pg_ge", [a, b])
+        | ("pg_distinct" | "pg_same", [a, b]) => {
             // Becomes a comparison of DataFusion's; only its type matters here.
             all(vec![a.ty, b.ty], PgType::Bool)
         }
@@ -383,7 +384,9 @@ fn exact_or_any(l: PgType, r: PgType, (digits, scale): (i8, i8)) -> Option<Resol
 
 fn concat(args: &[Arg], a: &Arg, b: &Arg) -> SqlResult<Resolved> {
     if matches!((a.ty, b.ty), (PgType::Array(_), _) | (_, PgType::Array(_))) {
-        return array_types::types("pg_concat", args)?
+        return array_types::types("pg_concat", args)
+            .ok()
+            .flatten()
             .ok_or_else(|| undefined_operator("||", args));
     }
     if [a, b].iter().any(|arg| arg.ty == PgType::Jsonb)

@@ -485,7 +485,14 @@ fn encode(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     match string(&v[1])?.to_lowercase().as_str() {
         "hex" => Ok(of_string(hex::encode(value))),
         "base64" => Ok(of_string(super::base64::encode(value))),
-        "escape" => Err(SqlError::unsupported("the encoding \"escape\"")),
+        "escape" => {
+            let escaped = value.iter().map(|byte| match byte {
+                0 | 0x80.. => format!("\\{byte:03o}"),
+                b'\\' => String::from("\\\\"),
+                _ => char::from(*byte).to_string(),
+            });
+            Ok(of_string(escaped.collect::<String>()))
+        }
         other => Err(unknown_encoding(other)),
     }
 }
@@ -497,7 +504,8 @@ fn decode(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         "base64" => super::base64::decode(value).ok_or_else(|| {
             SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid base64 end sequence")
         })?,
-        "escape" => return Err(SqlError::unsupported("the encoding \"escape\"")),
+        "escape" if value.starts_with("\\x") => return Err(text::invalid(PgType::Bytea, value)),
+        "escape" => text::parse_bytea(value)?,
         other => return Err(unknown_encoding(other)),
     };
     Ok(Datum::Bytes(Cow::Owned(out)))

@@ -230,7 +230,8 @@ overloads! {
     "regexp_substr"(Text, Text, I4, I4, Text) -> Text;
     "regexp_substr"(Text, Text, I4, I4, Text, I4) -> Text;
     "convert_to"(Text, Text) -> Bytea; "convert_from"(Bytea, Text) -> Text;
-    "sha224"(Bytea) -> Bytea; "sha256"(Bytea) -> Bytea;
+    "convert"(Bytea, Text, Text) -> Bytea;
+"sha224"(Bytea) -> Bytea; "sha256"(Bytea) -> Bytea;
     "sha384"(Bytea) -> Bytea; "sha512"(Bytea) -> Bytea;
     "bit_count"(Bytea) -> I8; "get_byte"(Bytea, I4) -> I4; "get_bit"(Bytea, I8) -> I4;
     "set_byte"(Bytea, I4, I4) -> Bytea; "set_bit"(Bytea, I8, I4) -> Bytea;
@@ -305,6 +306,8 @@ const BY_RULE: &[&str] = &[
     "pg_assign",
     "pg_eq",
     "pg_using",
+    "pg_distinct",
+    "pg_same",
     "pg_ne",
     "pg_lt",
     "pg_le",
@@ -412,6 +415,8 @@ pub const OUTSIDE: &[&str] = &[
     "clock_timestamp",
     "current_date",
     "localtimestamp",
+    "localtime",
+    "current_time",
     "current_user",
     "session_user",
     "user",

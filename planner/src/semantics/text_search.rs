@@ -98,15 +98,9 @@ fn document(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return Ok(shown(&Vector::of(Vector::of_text(config, string(value)?, 0).0)));
     }
     let json = parse(string(value)?)?.value;
-    let (mut texts, mut entries, mut last) = (Vec::new(), Vec::new(), 0);
+    let mut texts = Vec::new();
     strings(&json, &mut texts);
-    for text in texts {
-        let (own, end) = Vector::of_text(config, text, last);
-        entries.extend(own);
-        // Words of two texts are no neighbours.
-        last = if end > last { end + 1 } else { end };
-    }
-    Ok(shown(&Vector::of(entries)))
+    Ok(shown(&Vector::of_texts(config, texts)))
 }
 
 fn asked(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {

@@ -60,7 +60,11 @@ pub fn window(mut function: WindowFunction, schema: &DFSchema) -> SqlResult<Expr
     let args = std::mem::take(&mut params.args);
     params.args = match &function.fun {
         WindowFunctionDefinition::AggregateUDF(udaf) => {
-            aggregates::arguments(udaf.name(), args, params.distinct, schema)?
+            let args = aggregates::arguments(udaf.name(), args, params.distinct, schema)?;
+            if let Some(ours) = aggregates::for_windows(udaf.name()) {
+                function.fun = WindowFunctionDefinition::AggregateUDF(ours);
+            }
+            args
         }
         WindowFunctionDefinition::WindowUDF(udwf) => {
             let name = udwf.name();

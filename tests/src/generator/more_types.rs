@@ -118,6 +118,9 @@ pub const FUNCTIONS: &[(&str, &[&str])] = &[
     ("i4", &["({ia}::int4[])[{small}]", "cardinality({ta}::text[])", "({pr}::pair).k",
         "{lower|upper}({ir}::int4range)", "masklen({ip})", "{b4}::bit(4)::int4"]),
     ("num", &["{cash}::money::numeric"]),
+    ("bool", &["({text}::text COLLATE {\"de-x-icu\"|\"sv-x-icu\"} {<|>=} {text}::text)",
+        "({query}::tsquery {@>|<@} {query}::tsquery)"]),
+    ("text", &["querytree({query}::tsquery)"]),
     ("text", &["({jb}::jsonb ->> {small}::int4)", "jsonb_typeof({jb})", "host({ip})",
         "array_to_string({ta}::text[], ',')", "({pr}::pair).w"]),
 ];

@@ -136,7 +136,8 @@ impl Worker<'_> {
             let mut written = Vec::new();
             for (case, outcome) in cases.into_iter().zip(outcomes) {
                 let is_write = case.steps.len() > 1 && !case.steps[0].tables().is_empty();
-                let is_write = is_write && outcome.verdict == Verdict::Same;
+                // It is committed with constants, which may mean something else than parameters.
+                let is_write = is_write && outcome.verdict == Verdict::Same && !case.has_parameters;
                 if is_write && outcome.theirs.error.is_none() {
                     written.push(case.steps[0].clone());
                 }

@@ -42,7 +42,24 @@ pub const FREEDOMS: &[Freedom] = &[
     STILL_OPEN,
     LONE_ESCAPE,
     WHICH_TIME_CODE,
+    STRICTER,
+    OWN_OIDS,
 ];
+
+/// Statements with one possible meaning, which Quorate gives them.
+pub const STRICTER: Freedom = Freedom {
+    name: "what PostgreSQL refuses though its meaning is plain",
+    reason: "it forgets the type of a row beside a subquery or in nullif, does not take a row for \
+             grouped whose columns all are, and has citext in a schema, where ours is built in",
+    kept_out_by: "these errors of PostgreSQL are no answers to compare with",
+};
+
+/// `pg_typeof` in binary.
+pub const OWN_OIDS: Freedom = Freedom {
+    name: "the oid of a type that a user made",
+    reason: "each database counts its own",
+    kept_out_by: "where such an oid is given in binary, the rows are not compared",
+};
 
 /// `extract(day from '2024-01-01')`, `- $1`
 pub const AMBIGUOUS: Freedom = Freedom {
@@ -61,8 +78,9 @@ pub const STILL_OPEN: Freedom = Freedom {
 /// `'b' LIKE 'a\'`
 pub const LONE_ESCAPE: Freedom = Freedom {
     name: "a LIKE pattern that ends in a lone escape",
-    reason: "PostgreSQL fails for texts that match up to there; Quorate refuses the pattern",
-    kept_out_by: "our 22025 where PostgreSQL has rows is no difference",
+    reason: "PostgreSQL fails for texts that match up to there; Quorate refuses a constant, and \
+             takes the escape in a value for itself",
+    kept_out_by: "22025 where the other has rows is no difference",
 };
 
 /// `'20'::date` is 22008 or 22007.
@@ -177,6 +195,9 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
         ("42883" | "42804" | "42P18" | "42P08", "") if is_still_open(&message(theirs)) => {
             return Verdict::Free(&STILL_OPEN);
         }
+        _ if is_stricter(statement, &message(theirs)) => return Verdict::Free(&STRICTER),
+        ("42P18", "22021") => return Verdict::Free(&STILL_OPEN),
+        ("22025", "") if message(theirs).starts_with("LIKE") => return Verdict::Free(&LONE_ESCAPE),
         ("", "22025") => return Verdict::Free(&LONE_ESCAPE),
         (their, our) if TIME_CODES.contains(&their) && TIME_CODES.contains(&our) => {
             return Verdict::Free(&WHICH_TIME_CODE);
@@ -200,6 +221,12 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
         }
         // Of several rows or columns one is looked at first.
         (their, our) if their.starts_with("23") && our.starts_with("23") => {
+            return Verdict::Free(&WHICH_ERROR);
+        }
+        // Quorate looks at the constraints of all rows before it returns any.
+        (their, our)
+            if is_of_values(their) && our.starts_with("23") && statement.has("RETURNING") =>
+        {
             return Verdict::Free(&WHICH_ERROR);
         }
         _ => (Kind::Codes, &WHICH_ERROR, true),
@@ -229,6 +256,9 @@ fn judge_rows(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
         let near = |answer: &Answer| sorted(answer.rounded_rows());
         if their_types == our_types && calls_library(statement) && near(theirs) == near(ours) {
             return Verdict::Free(&LAST_DIGIT);
+        }
+        if their_types == our_types && !is_cut && has_own_oid(theirs) {
+            return Verdict::Free(&OWN_OIDS);
         }
         if their_types == our_types || !is_equal {
             return Verdict::Differs(Kind::Rows, String::new());
@@ -323,6 +353,23 @@ fn reaches_all(statement: &Node) -> bool {
     // A call with a NULL argument may be worked out without its other arguments.
     let is_spared = calls(statement) > 1 && statement.sql().contains("NULL");
     statement.labels(false).iter().all(is_plain) && !is_spared
+}
+
+/// Whether a `regtype` in binary is beyond PostgreSQL's own, which are below 0x4000.
+fn has_own_oid(answer: &Answer) -> bool {
+    const REGTYPE: u32 = 2206;
+    let mut cells = answer.rows.iter().flat_map(|row| row.iter().zip(&answer.columns));
+    let is_made = |bytes: &str| bytes.starts_with('[') && bytes >= "[00, 00, 40";
+    cells.any(|(value, column)| column.oid == REGTYPE && value.as_deref().is_some_and(is_made))
+}
+
+/// See [`STRICTER`].
+fn is_stricter(statement: &Node, message: &str) -> bool {
+    let has = |text| statement.sql().contains(text);
+    message == "subquery has too few columns" && has("::text)::pair")
+        || message.contains(" record") && has("nullif(")
+        || message.contains(".*\" must appear in the GROUP BY clause")
+        || message == "type \"citext\" does not exist"
 }
 
 /// "function date_part(unknown, unknown) is not unique"

@@ -127,7 +127,7 @@ impl Maker<'_> {
             }
             None => {}
         }
-        parts.extend(self.returning(table, &scope_of(table, alias)));
+        parts.extend(self.returning(table, &scope));
         Node::Tree(Role::Plain, "UPDATE", parts)
     }
 
@@ -142,7 +142,7 @@ impl Maker<'_> {
             let condition = self.expression(Type::Bool, &scope, 3);
             parts.push(Node::optional("WHERE", vec![" WHERE ".into(), condition]));
         }
-        parts.extend(self.returning(table, &scope_of(table, alias)));
+        parts.extend(self.returning(table, &scope));
         Node::Tree(Role::Plain, "DELETE", parts)
     }
 

@@ -62,8 +62,14 @@ async fn files_go_in_and_out() {
         let sink = client.copy_in::<_, Bytes>("COPY t FROM STDIN").await.expect("begun");
         let mut sink = pin!(sink);
         sink.send(Bytes::from("7\tg\n")).await.expect("sent");
+        let other = bank::connect(&cluster.url(0)).await.expect("it answers");
+        let told = "pg_stat_progress_copy WHERE relid = 't'::regclass AND bytes_processed = 4";
+        let seen = async { while count(&other, told).await == 0 {} };
+        tokio::time::timeout(std::time::Duration::from_secs(60), seen).await.expect("it is shown");
     }
     assert_eq!(count(&client, "t").await, 3);
+
+    assert_eq!(count(&client, "pg_stat_progress_copy").await, 0);
 
     let sink = client.copy_in("COPY t FROM STDIN BINARY").await.expect("begun");
     let mut writer = pin!(BinaryCopyInWriter::new(sink, &[Type::INT4, Type::TEXT]));
@@ -117,4 +123,12 @@ async fn more_than_a_transaction_can_have_is_copied_whole_or_not_at_all() {
     assert_eq!(count(&client, "t").await, MANY + 2);
     client.batch_execute("CREATE TABLE u AS SELECT * FROM t").await.expect("made");
     assert_eq!(count(&other, "u").await, MANY + 2);
+
+    // Into an empty table from before the block, as drivers do it that always begin one.
+    client.batch_execute("TRUNCATE t").await.expect("emptied");
+    client.batch_execute("BEGIN; INSERT INTO t VALUES (0, 'own')").await.expect("written");
+    copy(&client, "COPY t FROM STDIN", wide(1, MANY)).await.expect("copied");
+    assert_eq!((count(&client, "t").await, count(&other, "t").await), (MANY + 1, 0));
+    client.batch_execute("COMMIT").await.expect("committed");
+    assert_eq!(count(&other, "t").await, MANY + 1);
 }

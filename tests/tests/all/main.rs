@@ -16,6 +16,7 @@ mod disk;
 mod drain;
 mod dumps;
 mod explained;
+mod functions;
 mod harness;
 mod large;
 mod past;

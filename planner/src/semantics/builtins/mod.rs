@@ -9,6 +9,9 @@ mod crypto;
 mod money;
 mod paths;
 pub mod ranges;
+mod sampling;
+mod search;
+mod texts;
 mod times;
 
 use std::collections::BTreeMap;
@@ -50,6 +53,9 @@ pub static BUILTINS: LazyLock<Builtins> = LazyLock::new(|| {
         money::define,
         paths::define,
         ranges::define,
+        sampling::define,
+        search::define,
+        texts::define,
         times::define,
     ] {
         define(&mut all);

@@ -134,7 +134,7 @@ fn address(text: &str, is_cidr: bool) -> Option<Address> {
     } else {
         let mut bytes = octets(host)?;
         let given = bytes.len() as u8 * 8;
-        if given < 32 && !is_cidr {
+        if given < 32 && !is_cidr && bits.is_none_or(|bits| bits / 8 > given / 8) {
             return None;
         }
         // Networks once had the length that their first number told.
