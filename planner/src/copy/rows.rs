@@ -174,7 +174,9 @@ impl RowMaker {
         }
         let wrong = |message: String| {
             let whole = fields.shown(self.options.delimiter);
-            Err(bad_copy(message).in_context(format!("{}: \"{whole}\"", self.context(line, None))))
+            let mut error = bad_copy(message);
+            error.hint = other_width(&whole, self.options.delimiter, wanted);
+            Err(error.in_context(format!("{}: \"{whole}\"", self.context(line, None))))
         };
         if given > wanted {
             return wrong(String::from("extra data after last expected column"));
@@ -227,7 +229,13 @@ impl RowMaker {
                     datafusion::common::ScalarValue::try_from(&ty.arrow()).map_err(SqlError::from)
                 }
             };
-            parsed.map_err(|error| error.in_context(self.context(line, Some((name, shown)))))
+            parsed.map_err(|mut error| {
+                if ty.is_number() && shown.is_some_and(is_local_number) {
+                    error = error
+                        .with_hint("Numbers need a decimal point, and no marks between thousands.");
+                }
+                error.in_context(self.context(line, Some((name, shown))))
+            })
         };
         self.columns.iter().enumerate().map(value).collect()
     }
@@ -237,6 +245,26 @@ impl RowMaker {
         (self.rows, self.bytes) = (0, 0);
         Ok(RecordBatch::try_new(Arc::clone(&self.schema), arrays)?)
     }
+}
+
+/// What may be the reason that a line has not so many fields.
+fn other_width(line: &str, delimiter: u8, wanted: usize) -> Option<String> {
+    if line.trim_matches(' ').is_empty() {
+        return Some(String::from("The line is empty: remove it."));
+    }
+    // Of a long line only the beginning is known.
+    let fits = |(mark, _): &(u8, _)| {
+        *mark != delimiter && line.split(char::from(*mark)).count() >= wanted.clamp(2, 4)
+    };
+    let marks = [(b';', "';'"), (b'\t', "E'\\t'"), (b',', "','"), (b'|', "'|'")];
+    let (_, sql) = marks.into_iter().find(fits)?;
+    Some(format!("The file seems to have another delimiter: say DELIMITER {sql}."))
+}
+
+/// `1.234,50`, `1 234` and `1'234`, as spreadsheets write numbers.
+fn is_local_number(text: &str) -> bool {
+    let marks = [',', ' ', '\'', '\u{a0}', '\u{202f}'];
+    text.trim().contains(marks) && text.replace(marks, "").replace('.', "").parse::<i128>().is_ok()
 }
 
 enum Fields {

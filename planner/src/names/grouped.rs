@@ -12,7 +12,7 @@ use crate::semantics::aggregates;
 use crate::walk;
 
 /// Adds to a bound GROUP BY the merged columns of `USING` whose side it has, and the columns that
-/// subqueries read of a table whose primary key it has.
+/// are read of a table whose primary key it has, in subqueries or behind outer joins.
 ///
 /// # Errors
 /// `42803` if a subquery reads another column.
@@ -27,13 +27,17 @@ pub(super) fn complete(select: &mut Select, tables: &Tables) -> SqlResult<()> {
             groups.push(merged.clone());
         }
     }
-    let mut inner = InSubqueries { groups, depth: 0, skipped: 0, found: Vec::new() };
+    let mut inner = Reads { groups, depth: 0, skipped: 0, found: Vec::new() };
     let _ = walk::visit(&select.projection, &mut inner);
     let _ = walk::visit(&select.having, &mut inner);
     let found = inner.found;
     for table in &tables.relations {
         let by_key = !table.key.is_empty() && table.key.iter().all(|key| has(groups, key));
-        for column in table.columns.iter().filter(|column| found.contains(&column.read)) {
+        for column in &table.columns {
+            let counts = |inner: bool| inner || by_key && tables.outer;
+            if !found.iter().any(|(read, inner)| *read == column.read && counts(*inner)) {
+                continue;
+            }
             if !by_key {
                 let name = format!("{}.{}", table.name, column.name);
                 let message = format!("subquery uses ungrouped column \"{name}\" from outer query");
@@ -49,17 +53,18 @@ fn has(groups: &[Expr], expr: &Expr) -> bool {
     groups.iter().any(|group| unnested(group) == expr)
 }
 
-/// Finds the columns in subqueries, outside of aggregates and of what is grouped by.
-struct InSubqueries<'a> {
+/// Finds the columns outside of aggregates and of what is grouped by.
+struct Reads<'a> {
     groups: &'a [Expr],
     /// Subqueries around the place.
     depth: usize,
     /// Expressions from the one that is skipped down to the place.
     skipped: usize,
-    found: Vec<Expr>,
+    /// Each, and whether it stands in a subquery.
+    found: Vec<(Expr, bool)>,
 }
 
-impl Visitor for InSubqueries<'_> {
+impl Visitor for Reads<'_> {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
@@ -78,8 +83,8 @@ impl Visitor for InSubqueries<'_> {
                 && aggregates::is_one(&call.name.to_string().to_lowercase()));
         if self.skipped > 0 || aggregates || has(self.groups, expr) {
             self.skipped += 1;
-        } else if self.depth > 0 && matches!(expr, Expr::CompoundIdentifier(_)) {
-            self.found.push(expr.clone());
+        } else if matches!(expr, Expr::CompoundIdentifier(_)) {
+            self.found.push((expr.clone(), self.depth > 0));
         }
         ControlFlow::Continue(())
     }

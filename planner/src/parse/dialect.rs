@@ -85,6 +85,19 @@ impl Dialect for Postgres {
         })
     }
 
+    /// sqlparser reads no `COLLATE` behind a cast.
+    fn parse_infix(
+        &self,
+        parser: &mut Parser,
+        expr: &Expr,
+        _precedence: u8,
+    ) -> Option<Result<Expr, ParserError>> {
+        parser.parse_keyword(Keyword::COLLATE).then(|| {
+            let collation = parser.parse_object_name(false)?;
+            Ok(Expr::Collate { expr: Box::new(expr.clone()), collation })
+        })
+    }
+
     fn prec_value(&self, prec: Precedence) -> u8 {
         INNER.prec_value(prec)
     }

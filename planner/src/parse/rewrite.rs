@@ -440,6 +440,11 @@ fn rows(expr: &Expr) -> SqlResult<Option<Expr>> {
             (None, Some(_)) if is_plain_value(left) => Err(no_operator("integer", op, "record")),
             _ => Ok(None),
         },
+        // Whether NULLs in them are equal depends in PostgreSQL on which items are constants.
+        Expr::InList { expr, list, .. } if is_cast_row(expr) && list.iter().any(is_cast_row) => {
+            Err(SqlError::unsupported("IN of row constructors with casts")
+                .with_hint("Leave the casts out."))
+        }
         Expr::InList { expr, list, negated } => {
             let Some(left) = columns(expr) else { return Ok(None) };
             let mut any: Option<Expr> = None;
@@ -461,6 +466,12 @@ fn rows(expr: &Expr) -> SqlResult<Option<Expr>> {
         }
         _ => Ok(None),
     }
+}
+
+/// `ROW(…)::type`, of a type that a user made.
+fn is_cast_row(expr: &Expr) -> bool {
+    matches!(expr, Expr::Cast { expr, data_type: ast::DataType::Custom(..), .. }
+        if columns(expr).is_some() || is_cast_row(expr))
 }
 
 /// A condition on each column of a row.

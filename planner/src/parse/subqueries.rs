@@ -283,7 +283,8 @@ fn anywhere(expr: &mut Expr) -> SqlResult<()> {
     // Two parameters that are compared by themselves would be texts.
     let is_parameter =
         |e: &Expr| matches!(e, Expr::Value(v) if matches!(v.value, Value::Placeholder(_)));
-    if is_parameter(left) && list.iter().any(is_parameter) && !list.iter().all(is_parameter) {
+    let is_mixed = list.iter().any(is_parameter) && !list.iter().all(is_parameter);
+    if is_parameter(left) && is_mixed {
         return of_array(expr);
     }
     // A query alone in a list would be one whose rows are the list.

@@ -236,6 +236,7 @@ fn too_much(node: &LogicalPlan, expr: &Expr) -> DfResult<bool> {
         return Ok(match expr {
             Expr::ScalarSubquery(_) => {
                 let sure = shapes::is_one_row(&subquery.subquery)
+                    && shapes::has_plain_types(&subquery.subquery)
                     && !shapes::may_fail_for_some_row(&subquery.subquery)?;
                 can_ask(node) && !sure
             }

@@ -51,7 +51,9 @@ use datafusion::common::{Column, JoinType, NullEquality, Result as DfResult, Sca
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, TryCast};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, Filter, LogicalPlan, Operator, Projection, TryCast,
+};
 use datafusion::optimizer::common_subexpr_eliminate::CommonSubexprEliminate;
 use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
 use datafusion::optimizer::eliminate_cross_join::EliminateCrossJoin;
@@ -277,7 +279,8 @@ impl OptimizerRule for CrossJoins {
 }
 
 /// DataFusion's rule that leaves out what has no rows, kept from outer joins: the NULLs that it
-/// puts for an empty side do not tell their types.
+/// puts for an empty side do not tell their types. The part of a union that is left is read here:
+/// DataFusion would leave its qualifiers out, and push filters past what it computes.
 #[derive(Debug)]
 struct EmptyRelations(PropagateEmptyRelation);
 
@@ -297,6 +300,21 @@ impl OptimizerRule for EmptyRelations {
     ) -> DfResult<Transformed<LogicalPlan>> {
         match &plan {
             LogicalPlan::Join(join) if join.join_type.is_outer() => Ok(Transformed::no(plan)),
+            LogicalPlan::Union(union) => {
+                let mut parts = union.inputs.iter().filter(|part| {
+!matches!(&***part, LogicalPlan::EmptyRelation(empty) if !empty.produce_one_row)
+});
+                let (Some(part), None) = (parts.next(), parts.next()) else {
+                    return self.0.rewrite(plan, config);
+                };
+                let columns = part.schema().columns().into_iter().zip(union.schema.columns());
+                let columns = columns.map(|(own, shown)| match own == shown {
+                    true => Expr::Column(own),
+                    false => Expr::Column(own).alias_qualified(shown.relation, shown.name),
+                });
+                let rows = Projection::try_new(columns.collect(), Arc::clone(part))?;
+                Ok(Transformed::yes(LogicalPlan::Projection(rows)))
+            }
             _ => self.0.rewrite(plan, config),
         }
     }

@@ -275,3 +275,11 @@ fn names_one_row(plan: &LogicalPlan, named: &dyn Fn(&str) -> bool) -> bool {
         })
     })
 }
+
+/// Whether Arrow's types say what its columns are. DataFusion's own subqueries keep no more than
+/// these.
+pub fn has_plain_types(query: &LogicalPlan) -> bool {
+    use datafusion::arrow::datatypes::DataType::{BinaryView, Time64, Utf8View};
+    let mut types = query.schema().fields().iter().map(|field| field.data_type());
+    !types.any(|ty| matches!(ty, BinaryView | Utf8View | Time64(_)))
+}

@@ -134,6 +134,11 @@ pub fn nullif_type(a: &Arg, b: &Arg) -> SqlResult<PgType> {
         return Ok(PgType::Oid);
     }
     Ok(match (a.ty, comparable(a, b, "=")?) {
+        (PgType::Simple(Simple::Bit(_)), _)
+            if matches!(b.ty, PgType::Simple(Simple::VarBit(_))) =>
+        {
+            b.ty.without_modifier()
+        }
         (own, ty) if same_type(own, ty) => own,
         (Name, PgType::Text) => Name,
         (_, Char(_)) => Char(None),

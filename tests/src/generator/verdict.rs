@@ -223,9 +223,10 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
         (their, our) if their.starts_with("23") && our.starts_with("23") => {
             return Verdict::Free(&WHICH_ERROR);
         }
-        // Quorate looks at the constraints of all rows before it returns any.
+        // Quorate is done with the rows that it writes before it looks at RETURNING.
         (their, our)
-            if is_of_values(their) && our.starts_with("23") && statement.has("RETURNING") =>
+            if statement.has("RETURNING")
+                && matches!((&their[..2], &our[..2]), ("22", "23") | ("42", "22")) =>
         {
             return Verdict::Free(&WHICH_ERROR);
         }

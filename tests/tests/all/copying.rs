@@ -57,6 +57,12 @@ async fn files_go_in_and_out() {
     let place = place.as_db_error().and_then(|error| error.where_()).map(str::to_owned);
     assert_eq!(place.as_deref(), Some("COPY t, line 3, column id: \"x\""));
 
+    for (lines, hint) in [("4;b\n", "DELIMITER ';'"), ("\n", "empty"), ("1,000\tb\n", "thousands")]
+    {
+        let wrong = copy(&client, "COPY t FROM STDIN", vec![lines.into()]).await.expect_err(lines);
+        assert!(wrong.as_db_error().and_then(|e| e.hint()).expect(lines).contains(hint));
+    }
+
     // Given up by the client.
     {
         let sink = client.copy_in::<_, Bytes>("COPY t FROM STDIN").await.expect("begun");
