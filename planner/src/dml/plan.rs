@@ -26,7 +26,7 @@ use crate::plan::build::{Build, OWN_TABLE, Scope, parameter_index};
 use crate::plan::meaning as semantics;
 use crate::plan::table::KvTable;
 use crate::semantics::session::{CURRVAL, LASTVAL, NEXTVAL, SETVAL};
-use crate::types::PgType;
+use crate::types::{PgType, Simple};
 use crate::walk;
 
 /// Parses SQL that this module wrote.
@@ -553,12 +553,14 @@ pub(super) fn changed_rows(
         float_text(&mut expr, column.ty);
         build.expect(&expr, column.ty);
         let literal = untyped_literal(&expr).filter(|_| !column.ty.is_string());
-        let text = match literal {
-            Some(_) => format!("CAST({expr} AS {})", column.ty.without_modifier()),
-            None if parameter_index(&expr).is_some() => {
-                format!("CAST({expr} AS {})", column.ty.without_modifier())
-            }
-            None => format!("({expr})"),
+        let ty = match column.ty {
+            // In a cast, `bit` without a length has one bit.
+            PgType::Simple(Simple::Bit(_)) => PgType::Simple(Simple::VarBit(None)),
+            ty => ty.without_modifier(),
+        };
+        let text = match literal.is_some() || parameter_index(&expr).is_some() {
+            true => format!("CAST({expr} AS {ty})"),
+            false => format!("({expr})"),
         };
         list.push(format!("{text} AS \"quorate_new_{i}\""));
     }

@@ -68,7 +68,9 @@ fn referring(query: LogicalPlan, around: &DFSchema) -> DfResult<LogicalPlan> {
             found.map(|(_, field)| field)
         });
         Ok(match found {
-            Some(now) if now.data_type() != field.data_type() => {
+            Some(now)
+                if now.data_type() != field.data_type() || now.metadata() != field.metadata() =>
+            {
                 let now = Arc::new(now.as_ref().clone().with_nullable(true));
                 Transformed::yes(Expr::OuterReferenceColumn(now, column.clone()))
             }
