@@ -406,10 +406,7 @@ mod tests {
     fn what_has_no_other_spelling_is_refused_by_name() {
         for (text, error) in [
             ("SELECT", "0A000: a SELECT without columns is not supported"),
-            (
-                "SELECT 'a' COLLATE \"de-x-icu\"",
-                "0A000: the collation \"de-x-icu\" is not supported",
-            ),
+            ("SELECT 'a' COLLATE \"de_DE\"", "0A000: the collation \"de_DE\" is not supported"),
             (
                 "SELECT 'a' COLLATE nope",
                 "42704: collation \"nope\" for encoding \"UTF8\" does not exist",

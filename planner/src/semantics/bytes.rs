@@ -16,7 +16,10 @@ pub fn evaluator(name: &str) -> Option<Evaluator> {
     Some(match name {
         "convert_to" => convert_to,
         "convert_from" => convert_from,
-        "convert" => |call, v| convert_to(call, &[convert_from(call, v)?, v[2].clone()]),
+        "convert" => |call, v| {
+            encoding(string(&v[2])?, "destination")?;
+            convert_to(call, &[convert_from(call, v)?, v[2].clone()])
+        },
         "sha224" => |_, v| Ok(of_bytes(sha2::Sha224::digest(bytes(&v[0])?).to_vec())),
         "sha256" => |_, v| Ok(of_bytes(sha2::Sha256::digest(bytes(&v[0])?).to_vec())),
         "sha384" => |_, v| Ok(of_bytes(sha2::Sha384::digest(bytes(&v[0])?).to_vec())),

@@ -63,9 +63,9 @@ fn shows_harm(plant: &Plant, violation: &str) -> bool {
 /// Tried first, to save time. If one no longer finds its plant, the others are tried.
 const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("clock-bound-forgotten", 4),
-    ("family-not-flushed", 3),
+    ("family-not-flushed", 6),
     ("leases-unguarded", 4),
-    ("locks-not-rebuilt", 3),
+    ("locks-not-rebuilt", 4),
     ("log-cut-too-far", 43),
     ("older-copy-let-in", 7),
     ("parent-unchecked", 9),
