@@ -52,7 +52,7 @@ pub struct ActivityRow {
 pub struct CopyProgress {
     /// `COPY FROM` or `COPY TO`
     pub command: &'static str,
-    /// The oid of its table; 0 for a query.
+    /// The oid of its table; for a query, of the table that its first column is from, or 0.
     pub table: u32,
     /// Bytes that were read or written.
     pub bytes: usize,
