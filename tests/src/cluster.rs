@@ -328,10 +328,12 @@ impl Cluster {
 fn is_whole(replicas: &[pb::RangeStatus], wanted: usize, apart_max: u64) -> bool {
     let furthest = replicas.iter().map(|range| range.applied).max().unwrap_or(0);
     let members = replicas.iter().filter_map(|range| range.descriptor.as_ref());
+    // A learner is no part of a majority yet.
+    let votes = |replica: &&pb::Replica| replica.role() == pb::ReplicaRole::Voter;
     replicas.len() >= wanted
         && replicas.iter().all(|range| range.applied + apart_max >= furthest)
         && replicas.iter().filter(|range| range.leader && range.lease).count() == 1
-        && members.map(|descriptor| descriptor.replicas.len()).max() >= Some(wanted)
+        && members.map(|range| range.replicas.iter().filter(votes).count()).max() >= Some(wanted)
 }
 
 /// Asks the node at `rpc_addr` for its status.
