@@ -11,7 +11,8 @@ use quorate_proto::tls::incoming::{Guests, Incoming};
 use quorate_proto::{CallServer, pb, tls};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::config::SERVER_GRACE;
@@ -79,7 +80,7 @@ pub async fn serve(
         stop.await;
         drop(stopping);
     };
-    let server = tonic::transport::Server::builder().tcp_nodelay(true).add_service(service);
+    let server = tonic::transport::Server::builder().add_service(service);
     let server: Served = match tls::own() {
         Some(certs) => match Incoming::new(listener, certs.clone(), guests) {
             Ok(incoming) => Box::pin(server.serve_with_incoming_shutdown(incoming, signal)),
@@ -89,7 +90,8 @@ pub async fn serve(
             }
         },
         None => {
-            let incoming = TcpListenerStream::new(listener);
+            // The server's own setting is not for sockets that it is handed.
+            let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
             Box::pin(server.serve_with_incoming_shutdown(incoming, signal))
         }
     };
