@@ -217,6 +217,12 @@ pub trait EngineIter: Send {
     /// The row it stands on; `None` beyond either bound, or after an error: ask
     /// [`status`](Self::status) then.
     fn item(&self) -> Option<(&[u8], &[u8])>;
+    /// Goes on in one direction for as long as `take` takes the row it stands on.
+    fn take_while(&mut self, reverse: bool, take: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
+        while self.item().is_some_and(|(key, value)| take(key, value)) {
+            if reverse { self.prev() } else { self.next() }
+        }
+    }
     /// Whether everything was read correctly.
     ///
     /// # Errors

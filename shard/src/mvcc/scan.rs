@@ -14,7 +14,7 @@ use quorate_txn::keys;
 use quorate_txn::state::{Lock, cf_bound, decode_history_key, history_key};
 
 use super::read::{first_interval_after, judge, value_of};
-use super::version::read_version;
+use super::version::{VersionRef, read_version};
 use super::{Blocked, Locks, Read, ReadAt, damaged, engine_failed};
 use crate::engine::{Cf, EngineIter, EngineSnapshot, KeySpan};
 
@@ -29,6 +29,12 @@ pub struct ScanLimits {
     pub rows: u64,
     /// When keys and values of the rows have reached so many bytes; 0: no limit.
     pub bytes: u64,
+}
+
+impl ScanLimits {
+    fn reached_by(&self, given: &Self) -> bool {
+        (self.rows > 0 && given.rows >= self.rows) || (self.bytes > 0 && given.bytes >= self.bytes)
+    }
 }
 
 /// What to scan.
@@ -148,6 +154,9 @@ impl<'a> Scanner<'a> {
 
     fn run(mut self, row: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<ScanEnd, ViewError> {
         loop {
+            if let Step::Stop(end) = self.plain_rows(row) {
+                return Ok(end);
+            }
             let step = match self.next() {
                 Next::Nothing => {
                     self.latest.status().map_err(engine_failed)?;
@@ -171,6 +180,27 @@ impl<'a> Scanner<'a> {
                 return Ok(end);
             }
         }
+    }
+
+    /// While `latest` is the only cursor left, gives its rows up to one that needs a closer look.
+    fn plain_rows(&mut self, row: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Step {
+        let has_ended_keys = self.history.as_ref().is_some_and(|history| history.key.is_some());
+        if has_ended_keys || self.lock.is_some() || !self.decided.is_empty() {
+            return Step::Go;
+        }
+        let ScanRequest { reverse, after, limits, .. } = *self.request;
+        let (read_ts, given, mut last) = (self.request.at.read_ts(), &mut self.given, None);
+        self.latest.take_while(reverse, &mut |key, bytes| {
+            let is_plain = |own: &VersionRef<'_>| after < own.commit_ts && own.commit_ts <= read_ts;
+            let Some(version) = VersionRef::parse(bytes).filter(is_plain) else { return false };
+            given.rows += 1;
+            given.bytes += (key.len() + version.value.len()) as u64;
+            if !row(key, version.value) || limits.reached_by(given) {
+                last = Some(Bytes::copy_from_slice(key));
+            }
+            last.is_none()
+        });
+        last.map_or(Step::Go, |key| Step::Stop(self.pause_after(&key)))
     }
 
     /// Which cursor has the next key. A lock comes before a row of its key.
@@ -307,9 +337,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn limit_reached(&self) -> bool {
-        let limits = &self.request.limits;
-        (limits.rows > 0 && self.given.rows >= limits.rows)
-            || (limits.bytes > 0 && self.given.bytes >= limits.bytes)
+        self.request.limits.reached_by(&self.given)
     }
 
     /// What is left, `key` included.

@@ -373,7 +373,8 @@ fn check_changes(after: Timestamp, upto: Timestamp, model: &Model, snapshot: &dy
 
 /// The checks of the commands agree with the model too.
 fn check_view(snapshot: &dyn EngineSnapshot, span: &KeySpan, at: &ReadAt, model: &Model) {
-    let view = EngineView::new(snapshot, span.clone());
+    let last_key = (0..9).map(key_of).max();
+    let view = EngineView::new(snapshot, span.clone()).up_to(last_key.as_deref());
     let (after, upto) = (at.window.read_ts, at.window.upto);
     let want = |span: &Span| {
         model.keys.iter().filter(|(key, _)| span.contains(key)).find_map(|(key, events)| {
@@ -390,7 +391,9 @@ fn check_view(snapshot: &dyn EngineSnapshot, span: &KeySpan, at: &ReadAt, model:
         assert_eq!(lock.map(|(key, _)| key), foreign.map(|(key, _)| key.clone()));
     }
     // So often that the view remembers gaps.
-    for key in (0..9).map(key_of).cycle().take(300) {
+    for key in (0..9).map(key_of).cycle().take(600) {
+        let anew = EngineView::new(snapshot, span.clone());
+        assert_eq!((view.latest(&key), view.lock(&key)), (anew.latest(&key), anew.lock(&key)));
         let newest = view.newest_end(&key).expect("reads");
         let events = model.keys.get(&key).map_or(&[][..], Vec::as_slice);
         let ends = events.windows(2).filter(|w| w[0].1.is_some());

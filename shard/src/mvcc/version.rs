@@ -23,7 +23,8 @@ const TAG_VALUE: u8 = 3 << 3 | 2;
 impl<'a> VersionRef<'a> {
     /// Understands what [`Version::encode`] writes; an encoding it does not understand is left to
     /// [`Version::decode`] to judge, see [`read_version`].
-    fn parse(mut bytes: &'a [u8]) -> Option<Self> {
+    #[inline]
+    pub fn parse(mut bytes: &'a [u8]) -> Option<Self> {
         let (mut commit_ts, mut local_ts) = (0, 0);
         let mut value: &[u8] = &[];
         while let Some((&tag, rest)) = bytes.split_first() {

@@ -12,14 +12,16 @@ use quorate_txn::state::{
 };
 
 use super::read::{first_interval_after, interval_at, last_interval};
-use super::version::read_version;
+use super::version::{VersionRef, read_version};
 use super::{damaged, engine_failed};
 use crate::engine::{Batch, Cf, EngineSnapshot, KeySpan};
 
-/// Keys without history after which a view looks how far there is none: a load asks for thousands.
+/// Absent keys after which a view looks how far a family has none: a load asks for thousands.
 const MISSES_BEFORE_GAP: usize = 32;
+/// The same for the families whose filters tell quickly that a key is absent.
+const FILTERED_MISSES_BEFORE_GAP: usize = 128;
 
-/// What a view has found of keys that have no history.
+/// What a view has found of keys that a family does not have.
 #[derive(Default)]
 struct Gap {
     keys: Option<KeySpan>,
@@ -31,13 +33,56 @@ pub struct EngineView<'a> {
     snapshot: &'a dyn EngineSnapshot,
     span: KeySpan,
     refusals_stand: bool,
-    gap: RefCell<Gap>,
+    /// No gap is followed further than this: `locks` may have countless deleted keys to step over.
+    last_key: Option<&'a [u8]>,
+    gaps: RefCell<[Gap; Cf::ALL.len()]>,
 }
 
 impl<'a> EngineView<'a> {
     /// The range with these bounds.
     pub fn new(snapshot: &'a dyn EngineSnapshot, span: KeySpan) -> Self {
-        Self { snapshot, span, refusals_stand: true, gap: RefCell::default() }
+        Self { snapshot, span, refusals_stand: true, last_key: None, gaps: RefCell::default() }
+    }
+
+    /// Says the greatest key of the command that looks at it.
+    #[must_use]
+    pub fn up_to(mut self, last_key: Option<&'a [u8]>) -> Self {
+        self.last_key = last_key;
+        self
+    }
+
+    /// Looks for what a family has of a user key, unless that lies in a known gap.
+    fn outside_gap<T>(
+        &self,
+        cf: Cf,
+        key: &[u8],
+        look: impl FnOnce() -> Result<Option<T>, ViewError>,
+    ) -> Result<Option<T>, ViewError> {
+        let gap = &mut self.gaps.borrow_mut()[cf.number()];
+        if gap.keys.as_ref().is_some_and(|keys| keys.contains(key)) {
+            return Ok(None);
+        }
+        if let Some(found) = look()? {
+            return Ok(Some(found));
+        }
+        gap.misses += 1;
+        let enough = if cf == Cf::History { MISSES_BEFORE_GAP } else { FILTERED_MISSES_BEFORE_GAP };
+        // Ever more rarely where it does not help.
+        if gap.misses >= enough
+            && gap.misses.is_power_of_two()
+            && let Some(last) = self.last_key.filter(|last| key < *last)
+        {
+            let end = keys::next_key(last);
+            let mut iter = self.snapshot.iter(cf, &cf.bound(key), &cf.bound(&end));
+            iter.seek_first();
+            let next = match cf {
+                Cf::History => interval_at(&*iter)?.map(|(next, _)| next),
+                _ => iter.item().map(|(next, _)| Bytes::copy_from_slice(next)),
+            };
+            iter.status().map_err(engine_failed)?;
+            gap.keys = Some(KeySpan::new(Bytes::copy_from_slice(key), next.unwrap_or(end)));
+        }
+        Ok(None)
     }
 
     /// Says, from a mirror in memory, whether any refusal stands in the range (rule P5).
@@ -152,7 +197,14 @@ fn interval_event(interval: &Interval, after: Timestamp, upto: Timestamp) -> Opt
 
 impl StateView for EngineView<'_> {
     fn latest(&self, key: &[u8]) -> Result<Option<Version>, ViewError> {
-        self.decoded(Cf::Latest, key, |bytes| Version::decode(bytes).map_err(damaged("latest")))
+        let decode = |bytes: &[u8]| {
+            read_version(bytes, |VersionRef { commit_ts, local_ts, value }| Version {
+                commit_ts,
+                local_ts,
+                value: Bytes::copy_from_slice(value),
+            })
+        };
+        self.outside_gap(Cf::Latest, key, || self.decoded(Cf::Latest, key, decode))
     }
 
     fn had_version_at(&self, key: &[u8], ts: Timestamp) -> Result<bool, ViewError> {
@@ -160,27 +212,13 @@ impl StateView for EngineView<'_> {
     }
 
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError> {
-        let mut gap = self.gap.borrow_mut();
-        if gap.keys.as_ref().is_some_and(|keys| keys.contains(key)) {
-            return Ok(None);
-        }
-        if let Some(interval) = last_interval(self.snapshot, key)? {
-            return Ok(Some(interval.end));
-        }
-        gap.misses += 1;
-        // Ever more rarely where it does not help.
-        if gap.misses >= MISSES_BEFORE_GAP && gap.misses.is_power_of_two() {
-            let (lower, upper) = (Cf::History.bound(key), Cf::History.bound(&self.span.end));
-            let mut iter = self.snapshot.iter(Cf::History, &lower, &upper);
-            iter.seek_first();
-            let end = interval_at(&*iter)?.map_or_else(|| self.span.end.clone(), |(next, _)| next);
-            gap.keys = Some(KeySpan::new(Bytes::copy_from_slice(key), end));
-        }
-        Ok(None)
+        let last = self.outside_gap(Cf::History, key, || last_interval(self.snapshot, key))?;
+        Ok(last.map(|interval| interval.end))
     }
 
     fn lock(&self, key: &[u8]) -> Result<Option<Lock>, ViewError> {
-        self.decoded(Cf::Locks, key, |bytes| Lock::decode(bytes).map_err(damaged("locks")))
+        let decode = |bytes: &[u8]| Lock::decode(bytes).map_err(damaged("locks"));
+        self.outside_gap(Cf::Locks, key, || self.decoded(Cf::Locks, key, decode))
     }
 
     fn record(&self, key: &[u8], id: TxnId) -> Result<Option<Record>, ViewError> {

@@ -81,7 +81,8 @@ impl NodeService for Node {
         self.ranges.note_uses(&requests, call.from_node);
         let node = async {
             let body = call.node?.body;
-            Some(self.node_request(body, direct, deadline).await)
+            // In a box, as all that is rare: every call moves what this holds.
+            Some(Box::pin(self.node_request(body, direct, deadline)).await)
         };
         let responses = async {
             match requests.len() {

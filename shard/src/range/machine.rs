@@ -69,6 +69,9 @@ impl MachineFactory for Factory {
     }
 }
 
+/// Changes of one entry from which on they are not listed: the batch is written before the next.
+const TOUCHED_MAX: usize = 256;
+
 /// An applied entry whose batch is not visible yet.
 struct Done {
     index: u64,
@@ -158,7 +161,7 @@ impl Machine {
             return Err(why.clone());
         }
         self.forget_row_locks(entry.term);
-        let command = pb::Command::decode(entry.data).map_err(|e| e.to_string())?;
+        let command = command_of(entry).map_err(|e| e.to_string())?;
         let Some(body) = &command.body else {
             return Err(String::from("a command this release does not know"));
         };
@@ -270,9 +273,11 @@ impl Machine {
         let node = self.replica.node.clone();
         let snapshot = node.engine.snapshot();
         let view = EngineView::new(&*snapshot, span).with_refusals(!self.refusals.is_empty());
+        let view = view.up_to(apply::last_key(body));
         let applied = apply::apply(body, &floors, &view)
             .map_err(|e| format!("entry {} of {}: {e}", entry.index, self.replica.range))?;
         let mut bytes = i128::from(state.bytes);
+        self.all_touched |= applied.mutations.len() > TOUCHED_MAX;
         for mutation in &applied.mutations {
             floors.absorb(mutation);
             bytes += size_change(mutation);
@@ -312,7 +317,9 @@ impl Machine {
             | Mutation::RaiseSafePoint(_)
             | Mutation::RaiseTxnFloor(_) => return,
         };
-        self.touched.insert(key.clone());
+        if !self.all_touched {
+            self.touched.insert(key.clone());
+        }
     }
 
     /// Another has taken over what was handed over in a term before this one.
@@ -544,6 +551,11 @@ fn read_locks(snapshot: &dyn EngineSnapshot, span: &KeySpan) -> Result<Vec<(Byte
     Ok(found)
 }
 
+/// The command of an entry. Its keys and values are parts of one copy, not a copy each.
+fn command_of(entry: LogEntry<'_>) -> Result<pb::Command, prost::DecodeError> {
+    pb::Command::decode(Bytes::copy_from_slice(entry.data))
+}
+
 /// Whether the command reads nothing that the unwritten batch may have changed.
 fn reads_untouched(command: &Command, touched: &BTreeSet<Bytes>) -> bool {
     let clean = |key: &Bytes| !touched.contains(key);
@@ -607,15 +619,15 @@ impl RangeMachine for Machine {
     }
 
     fn needs_written(&mut self, entry: LogEntry<'_>) -> bool {
-        let command = pb::Command::decode(entry.data).ok().and_then(|command| command.body);
         // What does not decode stops the node in `apply`.
-        self.all_touched || !command.is_some_and(|c| reads_untouched(&c, &self.touched))
+        let command = || command_of(entry).ok().and_then(|command| command.body);
+        self.all_touched || !command().is_some_and(|c| reads_untouched(&c, &self.touched))
     }
 
     fn takes_over(&mut self, entry: LogEntry<'_>, state: &pb::RangeState) -> Option<TakeOver> {
         state.taking.as_ref()?;
         // What does not decode stops the node in `apply`.
-        let command = pb::Command::decode(entry.data).ok()?;
+        let command = command_of(entry).ok()?;
         let descriptor = state.descriptor.clone().unwrap_or_default();
         let Some(Command::Merge(merge)) = &command.body else { return None };
         if self.refuses(&command, entry.term, &descriptor).is_some() {

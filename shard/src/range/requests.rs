@@ -131,6 +131,7 @@ impl Replica {
         deadline: Instant,
     ) -> Outcome {
         let metrics = &self.node.metrics;
+        // What is rare is in a box: every request moves what this future holds.
         match body {
             Ask::Read(r) => {
                 RangeMetrics::inc(&metrics.reads);
@@ -150,11 +151,11 @@ impl Replica {
             }
             Ask::Verdict(r) => {
                 RangeMetrics::inc(&metrics.verdicts);
-                self.verdict(epoch, r, deadline).await
+                Box::pin(self.verdict(epoch, r, deadline)).await
             }
             Ask::Close(r) => {
                 RangeMetrics::inc(&metrics.closes);
-                self.close(epoch, r, deadline).await
+                Box::pin(self.close(epoch, r, deadline)).await
             }
             Ask::Resolve(r) => {
                 RangeMetrics::inc(&metrics.resolves);
@@ -162,22 +163,22 @@ impl Replica {
             }
             Ask::Lookup(r) => {
                 RangeMetrics::inc(&metrics.lookups);
-                self.lookup(epoch, &r, deadline).await
+                Box::pin(self.lookup(epoch, &r, deadline)).await
             }
             Ask::Check(r) => self.retry(deadline, || self.check(epoch, &r)).await,
-            Ask::DropRecord(r) => self.drop_record(epoch, r, deadline).await,
+            Ask::DropRecord(r) => Box::pin(self.drop_record(epoch, r, deadline)).await,
             Ask::Heartbeat(r) => self.heartbeat(epoch, &r),
             Ask::Hint(r) => self.hint(epoch, &r),
             Ask::Lock(r) => self.lock(epoch, &r, deadline).await,
             Ask::Unlock(r) => self.unlock(&r),
-            Ask::Split(r) => self.split(epoch, r, deadline).await,
-            Ask::Merge(r) => self.merge(&r, deadline).await,
-            Ask::Freeze(r) => self.freeze(&r, deadline).await,
+            Ask::Split(r) => Box::pin(self.split(epoch, r, deadline)).await,
+            Ask::Merge(r) => Box::pin(self.merge(&r, deadline)).await,
+            Ask::Freeze(r) => Box::pin(self.freeze(&r, deadline)).await,
             Ask::IsTaking(r) => self.is_taking(&r),
-            Ask::KeepApart(r) => self.keep_apart(r.apart, deadline).await,
-            Ask::TransferLeader(r) => self.transfer(&r, deadline).await,
-            Ask::ChangeReplicas(r) => self.change_replicas(&r, deadline).await,
-            Ask::RaiseSafePoint(r) => self.raise_safe_point(&r, deadline).await,
+            Ask::KeepApart(r) => Box::pin(self.keep_apart(r.apart, deadline)).await,
+            Ask::TransferLeader(r) => Box::pin(self.transfer(&r, deadline)).await,
+            Ask::ChangeReplicas(r) => Box::pin(self.change_replicas(&r, deadline)).await,
+            Ask::RaiseSafePoint(r) => Box::pin(self.raise_safe_point(&r, deadline)).await,
             Ask::CloseTimestamp(r) => {
                 self.retry(deadline, || self.close_timestamp(epoch, &r)).await
             }

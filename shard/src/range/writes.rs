@@ -144,7 +144,8 @@ impl Replica {
         // Taken under the mutex: a key that left the lock table is visible in it (rule P1).
         let snapshot = node.engine.snapshot();
         let refusals = self.refusals.load(Ordering::Acquire) > 0;
-        let view = EngineView::new(&*snapshot, bounds).with_refusals(refusals);
+        let last_key = keys.iter().max().map(|key| &key[..]);
+        let view = EngineView::new(&*snapshot, bounds).with_refusals(refusals).up_to(last_key);
         let mut clock = || node.clock.now();
         let admission = admit(leader, &floors, &view, &mut clock).map_err(|e| self.broken(&e))?;
         drop(view);

@@ -309,6 +309,19 @@ pub(crate) fn id_of(id: &[u8]) -> Result<TxnId, pb::RangeError> {
     TxnId::from_bytes(id).ok_or_else(|| invalid("a transaction id has 16 bytes"))
 }
 
+/// The greatest key that a command writes or resolves, if it does.
+pub fn last_key(body: &pb::command::Body) -> Option<&[u8]> {
+    use pb::command::Body;
+    let last = match body {
+        Body::Prepare(pb::PrepareCommand { writes, .. })
+        | Body::Commit(pb::CommitCommand { writes, .. }) => writes.iter().map(|w| &w.key).max(),
+        Body::Verdict(pb::VerdictCommand { resolve: keys, .. })
+        | Body::Resolve(pb::ResolveCommand { keys, .. }) => keys.iter().max(),
+        _ => None,
+    };
+    last.map(|key| &key[..])
+}
+
 /// Applies one transaction command to the state before it. Within one command the view does not
 /// see the command's own mutations.
 ///
