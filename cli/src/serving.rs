@@ -184,6 +184,7 @@ impl Serving {
             process::spawn(gateway.catalog().clone().keep_fresh()),
             process::spawn(gateway.clone().take_back_abandoned()),
             process::spawn(gateway.clone().fence_silent_nodes()),
+            process::spawn(gateway.clone().keep_statistics_fresh()),
         ];
         if let Some(listener) = listeners.http {
             let http = quorate_gateway::http::serve(listener, gateway.clone(), node.clone());

@@ -56,6 +56,7 @@ pub mod session;
 pub mod splits;
 mod sql_side;
 pub mod statements;
+mod statistics;
 mod stopping;
 #[cfg(test)]
 mod testing;

@@ -102,6 +102,12 @@ impl<K: Hash + Eq + Clone, V> PlanCache<K, V> {
         value
     }
 
+    /// Forgets what is kept under a key.
+    pub fn remove(&self, key: &K) {
+        let Entries { map, text } = &mut *self.entries.lock();
+        *text -= map.remove(key).map_or(0, |entry| entry.text);
+    }
+
     /// Counters.
     pub fn stats(&self) -> CacheStats {
         CacheStats {

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_proto::Timestamp;
 
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlResult};
 pub use crate::program::ScanProgram;
 
 /// An open transaction, as SQL sees it: reads at one timestamp that also show the transaction's own
@@ -25,6 +25,15 @@ pub trait KvTxn: Send + Sync + Debug {
     /// One page of a scan. Own buffered writes are visible. The caller goes on with
     /// [`ScanPage::resume`] until it is `None` or it has had enough.
     async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError>;
+
+    /// One page of each of several scans, read side by side where that is possible.
+    async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
+        let mut pages = Vec::with_capacity(scans.len());
+        for scan in scans {
+            pages.push(self.scan(scan).await);
+        }
+        pages
+    }
 
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;
@@ -146,6 +155,8 @@ pub struct ScanPage {
     pub output: Option<Bytes>,
     /// What is left to scan; `None`: done.
     pub resume: Option<Span>,
+    /// Stored rows that were looked at.
+    pub rows_read: u64,
 }
 
 /// One buffered write.

@@ -7,6 +7,7 @@
 //! * [`keyenc`], [`row`]: rows as keys and values.
 //! * [`names`]: what the names in a query stand for.
 //! * [`plan`], [`cache`]: statements planned once.
+//! * [`statistics`]: how many rows a plan will meet.
 //! * [`exec`], [`dml`], [`program`]: plans at work.
 //! * [`copy`](mod@copy): rows as files have them.
 //! * [`memory`]: what queries and transactions may hold.
@@ -16,6 +17,7 @@
 //! * [`error`]: what a client is told.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
+mod at_once;
 pub mod cache;
 pub mod catalog;
 mod collation;
@@ -38,6 +40,7 @@ pub mod plan;
 pub mod program;
 pub mod row;
 pub mod semantics;
+pub mod statistics;
 pub mod testing;
 pub mod types;
 mod walk;

@@ -102,15 +102,8 @@ impl Executor {
                 Ok(tag(done.clone()))
             }
             StatementKind::LockTable(lock) => self.lock_tables(lock).await,
-            StatementKind::Maintenance(done) => self.maintenance(done),
+            StatementKind::Maintenance(asked) => Box::pin(self.maintenance(asked)).await,
         }
-    }
-
-    fn maintenance(&self, done: &'static str) -> Result<Outcome, SqlError> {
-        if done == "VACUUM" {
-            self.outside_a_block(done)?;
-        }
-        Ok(tag(done))
     }
 
     async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {

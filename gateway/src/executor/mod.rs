@@ -26,6 +26,7 @@ mod cursors;
 mod implicit_tests;
 mod jobs;
 mod known;
+mod maintenance;
 mod modes;
 mod named;
 mod open;

@@ -104,7 +104,9 @@ impl Executor {
         self.go_by_newest();
         match (&ready.plan, &ready.planned_for) {
             (Some(plan), Some((catalog, settings)))
-                if Arc::ptr_eq(catalog, &self.catalog()) && *settings == self.planner_settings =>
+                if Arc::ptr_eq(catalog, &self.catalog())
+                    && *settings == self.planner_settings
+                    && plan.is_current() =>
             {
                 Ok(plan.clone())
             }

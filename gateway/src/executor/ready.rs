@@ -78,6 +78,7 @@ impl Ready {
                 | StatementKind::Declare(_)
                 | StatementKind::Fetch(_)
                 | StatementKind::LockTable(_)
+                | StatementKind::Maintenance(_)
         )
     }
 }

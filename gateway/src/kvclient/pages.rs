@@ -1,13 +1,18 @@
 //! Pages of scans: which part of a span a range can answer, and what is left after a page.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use futures::future::join_all;
 use quorate_planner::error::SqlError;
-use quorate_planner::kv::{ScanRequest, Span};
+use quorate_planner::kv::{KvTxn as _, ScanPage, ScanRequest, Span};
 use quorate_proto::pb::{range_request, range_response};
 use quorate_proto::{Timestamp, pb};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::sender::Outgoing;
 use super::txn::Txn;
+use crate::runtime;
 
 /// Rows of a page are asked for up to about this many bytes.
 const PAGE_BYTES: u64 = 1 << 20;
@@ -53,6 +58,23 @@ pub fn progress(
 }
 
 impl Txn {
+    /// A page of each scan, each in a task of its own. None of them outlives the call.
+    pub(super) async fn side_by_side(
+        self: Arc<Self>,
+        scans: Vec<ScanRequest>,
+    ) -> Vec<Result<ScanPage, SqlError>> {
+        let tasks = scans.into_iter().map(|scan| {
+            let txn = Arc::clone(&self);
+            AbortOnDropHandle::new(runtime::spawn(async move {
+                // Sockets are looked at before all threads are taken.
+                tokio::task::yield_now().await;
+                txn.scan(scan).await
+            }))
+        });
+        let broke = |error| Err(SqlError::internal(format!("a scan broke down: {error}")));
+        join_all(tasks).await.into_iter().map(|page| page.unwrap_or_else(broke)).collect()
+    }
+
     /// One page of raw rows or program output from storage, and when it was read. `Ok(None)` asks
     /// the caller to start the page again.
     pub(super) async fn stored_page(

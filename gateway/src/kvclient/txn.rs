@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::error::{SqlError, SqlResult, SqlState};
 use quorate_planner::kv::{
     KvStats, KvTxn, LockStrength, RowLock, ScanPage, ScanRequest, Span, WriteOp,
 };
@@ -673,22 +673,27 @@ impl KvTxn for Txn {
             }
             self.patience(started, "scanning")?;
         };
-        self.counters.rows_read.fetch_add(page.rows_read, Ordering::Relaxed);
+        let rows_read = page.rows_read;
+        self.counters.rows_read.fetch_add(rows_read, Ordering::Relaxed);
         if !own_rows {
             let output = req.program.is_some().then_some(page.output);
             let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
-            return Ok(ScanPage { rows, output, resume });
+            return Ok(ScanPage { rows, output, resume, rows_read });
         }
         let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
         let rows = self.written(|written| written.overlay(rows, &covered, req.reverse));
         match &req.program {
-            None => Ok(ScanPage { rows, output: None, resume }),
+            None => Ok(ScanPage { rows, output: None, resume, rows_read }),
             Some(program) => {
                 let (output, go_on) = self.kv.run_program(program, &rows)?;
                 let resume = resume.filter(|_| go_on);
-                Ok(ScanPage { rows: Vec::new(), output: Some(output), resume })
+                Ok(ScanPage { rows: Vec::new(), output: Some(output), resume, rows_read })
             }
         }
+    }
+
+    async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
+        self.side_by_side(scans).await
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {

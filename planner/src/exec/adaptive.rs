@@ -11,8 +11,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
-use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
@@ -21,15 +20,12 @@ use datafusion::physical_plan::{
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 
+use super::scan::plain_properties;
 use crate::error::SqlError;
+use crate::statistics::Estimate;
 
 fn properties(schema: SchemaRef) -> Arc<PlanProperties> {
-    Arc::new(PlanProperties::new(
-        EquivalenceProperties::new(schema),
-        Partitioning::UnknownPartitioning(1),
-        EmissionType::Incremental,
-        Boundedness::Bounded,
-    ))
+    Arc::new(plain_properties(&schema))
 }
 
 /// Rows on their way to the join that takes them.
@@ -45,14 +41,16 @@ impl fmt::Debug for Handover {
 /// The side that was read first, as both joins have it.
 #[derive(Debug, Clone)]
 pub struct ReadSideExec {
+    /// What statistics expect of the side.
+    pub estimate: Option<Estimate>,
     rows: Arc<Handover>,
     properties: Arc<PlanProperties>,
 }
 
 impl ReadSideExec {
     /// In place of a side with this schema.
-    pub fn new(schema: SchemaRef) -> Self {
-        Self { rows: Arc::default(), properties: properties(schema) }
+    pub fn new(schema: SchemaRef, estimate: Option<Estimate>) -> Self {
+        Self { estimate, rows: Arc::default(), properties: properties(schema) }
     }
 }
 

@@ -33,18 +33,26 @@ use futures::{StreamExt, stream};
 
 use super::access::{AccessPath, whole_prefix};
 use super::adaptive::{AdaptiveJoinExec, ReadSideExec};
+use super::estimates::{estimate, sides};
+use super::filter::evaluate_filter;
 use super::run::RunState;
-use super::scan::{GETS_PER_REQUEST, ScanExec, evaluate_filter};
+use super::scan::{GETS_PER_REQUEST, ScanExec};
 use crate::catalog::{IndexDef, IndexId};
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::{self, Datum};
 use crate::kv::ScanRequest;
+use crate::statistics::Estimate;
 
 /// Outer rows that are looked up together.
 const OUTER_ROWS: usize = 1024;
 
 /// Up to how many outer rows it is worth to scan a part of an index for each.
 const FEW_SCANS: usize = 128;
+
+/// Rows that a scan reads in the time of one lookup,
+const ROWS_PER_LOOKUP: f64 = 20.0;
+/// and outer rows that are kept at most until it is known whether they are few.
+const FEW_MAX: usize = 100_000;
 
 /// Joins outer rows with the inner rows their keys name.
 #[derive(Debug, Clone)]
@@ -107,6 +115,17 @@ impl LookupJoinExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         ))
+    }
+
+    /// What statistics expect of it, with such outer rows.
+    pub(super) fn estimate(&self, outer: &Estimate) -> Option<Estimate> {
+        let keys = self.on.iter().map(|(outer, inner)| (Some(*outer), Some(*inner)));
+        let kind = match self.mode {
+            Mode::Inner => JoinType::Inner,
+            Mode::Left => JoinType::Left,
+            Mode::SemiInner => JoinType::RightSemi,
+        };
+        Some(outer.joined(&self.inner.estimate()?, keys, kind))
     }
 
     /// The keys (or prefixes) of each outer row; `None` for a NULL, which equals nothing.
@@ -424,7 +443,11 @@ impl PhysicalOptimizerRule for LookupJoins {
             let Some(join) = node.downcast_ref::<HashJoinExec>() else {
                 return Ok(Transformed::no(node));
             };
-            let lookup = match replace(join)? {
+            // A part of a key may leave many rows all the same.
+            let are_many = sides(join).is_some_and(|(left, right)| {
+                left.min(right) > (left.max(right) / ROWS_PER_LOOKUP).max(OUTER_ROWS as f64)
+            });
+            let lookup = match if are_many { None } else { replace(join)? } {
                 None => replace_if_few(&node)?,
                 sure => sure,
             };
@@ -544,23 +567,28 @@ pub(super) fn replace(join: &HashJoinExec) -> DfResult<Option<Arc<dyn ExecutionP
     Ok(None)
 }
 
-/// The join that is by lookups if a side has few rows, which nothing tells before it is read. A
-/// side with a condition is the likelier one.
+/// The join that is by lookups if a side has few rows, which nothing tells before it is read.
+/// Without statistics, a side with a condition is the likelier one.
 fn replace_if_few(node: &Arc<dyn ExecutionPlan>) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {
     let Some(join) = node.downcast_ref::<HashJoinExec>() else { return Ok(None) };
     let Some(candidate) = Candidate::of(join) else { return Ok(None) };
-    let right_first = !is_narrowed(join.left()) && is_narrowed(join.right());
+    let right_first = match sides(join) {
+        Some((left, right)) => right < left,
+        None => !is_narrowed(join.left()) && is_narrowed(join.right()),
+    };
     for swap in [right_first, !right_first] {
         let Some(mode) = candidate.mode(swap) else { continue };
         let (outer, inner, on, filter) = candidate.sides(swap);
-        let side = ReadSideExec::new(outer.schema());
+        let side = ReadSideExec::new(outer.schema(), estimate(outer.as_ref()));
         let read: Arc<dyn ExecutionPlan> = Arc::new(side.clone());
         let Some((lookup, points)) = lookup(&read, inner, &on, filter, mode)? else { continue };
         let lookup = candidate.finish(lookup, mode, swap)?;
-        let sides = if swap { [inner, &read] } else { [&read, inner] };
+        let inputs = if swap { [inner, &read] } else { [&read, inner] };
         let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        let hash = Arc::clone(node).replace_children(sides.map(Arc::clone).into(), options)?;
+        let hash = Arc::clone(node).replace_children(inputs.map(Arc::clone).into(), options)?;
         let few = if points { OUTER_ROWS } else { FEW_SCANS };
+        let worth = estimate(inner.as_ref()).map_or(0.0, |inner| inner.rows / ROWS_PER_LOOKUP);
+        let few = few.max((worth as usize).min(FEW_MAX) * few / OUTER_ROWS);
         let first = Arc::clone(outer);
         return Ok(Some(Arc::new(AdaptiveJoinExec::new(first, &side, lookup, hash, few))));
     }

@@ -5,6 +5,9 @@
 //! * [`ways`]: through which index a table is read, and what is left to filter.
 //! * [`lazy`]: conditions whose right side is computed only where it counts.
 //! * [`scan`]: the scan of a table through one of its indexes.
+//! * `pages`: the pages of a scan, several at a time.
+//! * [`partial`]: aggregates beside the data.
+//! * [`estimates`]: the rows that statistics expect of a node.
 //! * [`fetch`]: reading rows and decoding them, shared by scans and joins.
 //! * [`lookup`]: the join that looks its inner rows up by key.
 //! * [`index_order`]: ORDER BY with LIMIT by an index.
@@ -27,7 +30,9 @@ pub mod advisory;
 pub mod concat;
 pub mod correlated;
 pub mod deferred;
+pub mod estimates;
 pub mod fetch;
+pub mod filter;
 pub mod index_order;
 pub mod lazy;
 pub mod limit;
@@ -36,6 +41,8 @@ pub mod lookup;
 pub mod notify;
 pub mod ordered;
 pub mod outer;
+mod pages;
+pub mod partial;
 mod relations;
 mod rights;
 pub mod rows;

@@ -10,13 +10,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use datafusion::arrow::array::{Array, BooleanArray, RecordBatch};
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::compute::filter_record_batch;
-use datafusion::arrow::compute::kernels::boolean::and_kleene;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::Result as DfResult;
-use datafusion::common::cast::as_boolean_array;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::{Column, lit};
@@ -33,12 +31,15 @@ use futures::stream;
 
 use super::access::{AccessPath, KeySet, Pruning, describe};
 use super::fetch::RowReader;
+use super::filter::evaluate_filter;
+use super::pages::Pages;
 use super::run::{RunCell, RunState};
 use super::ways::Wanted;
 use crate::catalog::{IndexId, TableDef};
 use crate::error::SqlResult;
-use crate::kv::{ScanProgram, ScanRequest, Span};
-use crate::program;
+use crate::kv::{ScanProgram, ScanRequest};
+use crate::program::{self, Output, Summary, Task};
+use crate::statistics::Estimate;
 
 /// Point gets that one request to storage may carry.
 pub const GETS_PER_REQUEST: usize = 1024;
@@ -211,7 +212,19 @@ impl ScanExec {
                 .is_some_and(|index| super::access::covers(table, index, self.layout.columns()))
     }
 
-    fn run(&self) -> SqlResult<ScanRun> {
+    /// Its rows, or what a summary makes of each page of them.
+    pub(super) fn batches(
+        &self,
+        summary: Option<Arc<Summary>>,
+    ) -> DfResult<SendableRecordBatchStream> {
+        let schema = Arc::clone(summary.as_deref().map_or(&self.schema, Summary::schema));
+        let batches = stream::try_unfold(Box::new(self.run(summary)?), |mut run| async move {
+            Ok(run.next().await?.map(|batch| (batch, run)))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
+    }
+
+    fn run(&self, summary: Option<Arc<Summary>>) -> SqlResult<ScanRun> {
         let state = self.cell.get()?;
         let spared = match &self.pruning {
             Some(pruning) => pruning.spares(self.table(), &state)?,
@@ -232,7 +245,7 @@ impl ScanExec {
                 if self.reverse {
                     spans.reverse();
                 }
-                Work::Spans(spans.into())
+                Work::Spans(Pages::new(spans))
             }
         };
         let reads_all = self.filter.is_none() && !self.is_selective() && self.reads_rows();
@@ -246,31 +259,44 @@ impl ScanExec {
             },
             reads_all,
             covering: self.is_covering(),
-            program: self.program()?,
+            program: self.program(summary.as_deref())?,
+            summary,
             scan: self.clone(),
         })
     }
 
     /// The program that runs beside the data instead of [`RowReader::decode`] and the filter here:
     /// worth it where a filter throws rows away before they travel.
-    fn program(&self) -> SqlResult<Option<Arc<ScanProgram>>> {
+    fn program(&self, summary: Option<&Summary>) -> SqlResult<Option<Arc<ScanProgram>>> {
         match &self.filter {
-            Some(filter) if self.reads_rows() => self.program_of(filter),
+            Some(filter) if self.reads_rows() => self.program_of(filter, summary),
             _ => Ok(None),
         }
     }
 
-    fn program_of(&self, filter: &Arc<dyn PhysicalExpr>) -> SqlResult<Option<Arc<ScanProgram>>> {
-        program::build(&self.layout, filter, &self.projection, self.limit)
+    fn program_of(
+        &self,
+        filter: &Arc<dyn PhysicalExpr>,
+        summary: Option<&Summary>,
+    ) -> SqlResult<Option<Arc<ScanProgram>>> {
+        let (projection, limit) = (&self.projection, self.limit);
+        program::build(&self.layout, &Task { filter, projection, limit, summary, halvings: 0 })
+    }
+
+    /// What statistics expect of it.
+    pub fn estimate(&self) -> Option<Estimate> {
+        let columns = self.projection.iter().map(|place| self.layout.columns()[*place]);
+        Some(self.wanted.as_ref()?.estimate(columns)?.at_most(self.limit))
     }
 
     /// Whether it reads spans of rows, not of entries.
-    fn reads_rows(&self) -> bool {
+    pub(super) fn reads_rows(&self) -> bool {
         self.path.index == IndexId::PRIMARY && !self.path.points
     }
 }
 
-fn plain_properties(schema: &SchemaRef) -> PlanProperties {
+/// Of a node whose rows come in no order.
+pub(super) fn plain_properties(schema: &SchemaRef) -> PlanProperties {
     PlanProperties::new(
         EquivalenceProperties::new(Arc::clone(schema)),
         Partitioning::UnknownPartitioning(1),
@@ -282,7 +308,7 @@ fn plain_properties(schema: &SchemaRef) -> PlanProperties {
 /// Keys not read yet.
 enum Work {
     Points(VecDeque<Bytes>),
-    Spans(VecDeque<Span>),
+    Spans(Pages),
 }
 
 /// Rows or entries just read.
@@ -291,7 +317,8 @@ type Pairs = Vec<(Bytes, Bytes)>;
 /// What one read brought.
 enum Read {
     Pairs(Pairs),
-    Batches(Vec<RecordBatch>),
+    /// Of a program.
+    Output(Bytes),
 }
 
 /// One execution of a scan.
@@ -307,6 +334,8 @@ struct ScanRun {
     /// It has read no page yet of all rows there are.
     reads_all: bool,
     program: Option<Arc<ScanProgram>>,
+    /// What is put out in the place of the rows.
+    summary: Option<Arc<Summary>>,
 }
 
 impl ScanRun {
@@ -319,10 +348,14 @@ impl ScanRun {
             let Some(read) = self.read().await? else { return Ok(None) };
             let batch = match read {
                 Read::Pairs(pairs) if pairs.is_empty() => continue,
-                Read::Pairs(pairs) => self.finish(pairs).await?,
-                Read::Batches(batches) => {
-                    datafusion::arrow::compute::concat_batches(&self.scan.schema, &batches)?
+                Read::Pairs(pairs) => Output::Rows(self.finish(pairs).await?),
+                Read::Output(output) => {
+                    Output::decode(&output, &self.scan.schema, self.summary.as_deref())?
                 }
+            };
+            let batch = match (batch, &self.summary) {
+                (Output::Rows(rows), Some(summary)) => summary.of(&rows)?,
+                (Output::Rows(batch) | Output::States(batch), _) => batch,
             };
             if batch.num_rows() == 0 {
                 continue;
@@ -350,8 +383,7 @@ impl ScanRun {
                 let found = some.into_iter().zip(values);
                 Ok(Some(Read::Pairs(found.filter_map(|(k, v)| Some((k, v?))).collect())))
             }
-            Work::Spans(spans) => {
-                let Some(span) = spans.pop_front() else { return Ok(None) };
+            Work::Spans(pages) => {
                 let rows_max = match &self.scan.filter {
                     None => [self.left, self.page].into_iter().flatten().min(),
                     // Each entry costs a row.
@@ -359,26 +391,21 @@ impl ScanRun {
                     Some(_) => None,
                 };
                 self.page = self.page.map(|page| page.saturating_mul(PAGE_GROWTH));
-                let request = ScanRequest {
-                    span,
-                    reverse: self.scan.reverse,
-                    rows_max,
-                    program: self.program.clone(),
+                let (reverse, program) = (self.scan.reverse, &self.program);
+                let request =
+                    |span| ScanRequest { span, reverse, rows_max, program: program.clone() };
+                let ahead = !reverse && self.left.is_none() && self.scan.first_page.is_none();
+                let Some(page) = pages.next(&self.state.txn, request, ahead).await? else {
+                    return Ok(None);
                 };
-                let page = self.state.txn.scan(request).await?;
-                if std::mem::take(&mut self.reads_all) && page.resume.is_some() {
+                if std::mem::take(&mut self.reads_all) && pages.has_more() {
                     // There are many: from now on only the columns that are needed travel.
-                    self.program = self.scan.program_of(&lit(true))?;
+                    self.program = self.scan.program_of(&lit(true), self.summary.as_deref())?;
                 }
-                if let Some(rest) = page.resume.filter(|rest| !rest.is_empty()) {
-                    spans.push_front(rest);
-                }
-                match page.output {
-                    Some(output) => {
-                        Ok(Some(Read::Batches(program::decode_output(&self.scan.schema, &output)?)))
-                    }
-                    None => Ok(Some(Read::Pairs(page.rows))),
-                }
+                Ok(Some(match page.output {
+                    Some(output) => Read::Output(output),
+                    None => Read::Pairs(page.rows),
+                }))
             }
         }
     }
@@ -416,20 +443,6 @@ impl ScanRun {
         }
         Ok(out)
     }
-}
-
-/// The rows a filter keeps; NULL counts as no.
-pub fn evaluate_filter(
-    filter: &Arc<dyn PhysicalExpr>,
-    batch: &RecordBatch,
-) -> SqlResult<BooleanArray> {
-    let array = filter.evaluate(batch)?.into_array(batch.num_rows())?;
-    let mask = as_boolean_array(&array)?;
-    Ok(if mask.null_count() > 0 {
-        and_kleene(mask, &datafusion::arrow::compute::is_not_null(mask)?)?
-    } else {
-        mask.clone()
-    })
 }
 
 impl DisplayAs for ScanExec {
@@ -522,10 +535,6 @@ impl ExecutionPlan for ScanExec {
         _partition: usize,
         _context: Arc<TaskContext>,
     ) -> DfResult<SendableRecordBatchStream> {
-        let run = self.run()?;
-        let batches = stream::try_unfold(run, |mut run| async move {
-            Ok(run.next().await?.map(|batch| (batch, run)))
-        });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches)))
+        self.batches(None)
     }
 }

@@ -11,13 +11,17 @@ use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::physical_expr::create_physical_expr;
 
-use super::access::{AccessPath, Parts, Pruning, choices, conjuncts};
+use super::access::{AccessPath, Parts, Pruning, choices, conjuncts, covers};
 use super::fetch::RowReader;
 use super::lazy;
 use super::run::RunCell;
 use super::scan::ScanExec;
-use crate::catalog::TableDef;
+use crate::catalog::{IndexId, TableDef};
 use crate::error::SqlError;
+use crate::statistics::{Estimate, TableStatistics};
+
+/// An entry of an index and the row behind it cost as much as so many rows of a scan.
+const FETCH_COST: f64 = 10.0;
 
 /// What a query wants of a table.
 #[derive(Debug)]
@@ -29,6 +33,7 @@ pub struct Wanted {
     /// The columns it gets, as places in the table.
     output: Vec<usize>,
     cell: Arc<RunCell>,
+    statistics: Option<Arc<TableStatistics>>,
 }
 
 impl Wanted {
@@ -39,9 +44,15 @@ impl Wanted {
         filters: &[Expr],
         output: Vec<usize>,
         cell: Arc<RunCell>,
+        statistics: Option<Arc<TableStatistics>>,
     ) -> DfResult<Arc<Self>> {
         let conjuncts = conjuncts(filters).into_iter().map(unqualified).collect::<DfResult<_>>()?;
-        Ok(Arc::new(Self { table, parts, conjuncts, output, cell }))
+        Ok(Arc::new(Self { table, parts, conjuncts, output, cell, statistics }))
+    }
+
+    /// What statistics expect of the rows, with the columns at these places of the table.
+    pub fn estimate(&self, places: impl IntoIterator<Item = usize>) -> Option<Estimate> {
+        Some(self.statistics.as_ref()?.estimate(&self.table, &self.conjuncts, places))
     }
 
     /// The columns that must be read, those of all filters among them.
@@ -55,8 +66,23 @@ impl Wanted {
         needed
     }
 
+    /// The best first. Statistics choose among indexes that narrow the rows down. They never prefer
+    /// anything to a whole key, nor all rows to an index: the value asked for may be a rare one.
     fn choices(&self) -> Vec<(AccessPath, Vec<usize>)> {
-        choices(&self.table, &self.parts, &self.conjuncts, &self.needed())
+        let needed = self.needed();
+        let mut all = choices(&self.table, &self.parts, &self.conjuncts, &needed);
+        let Some(statistics) = &self.statistics else { return all };
+        let cost = |(path, answered): &(AccessPath, Vec<usize>)| {
+            let conjuncts = answered.iter().map(|i| &self.conjuncts[*i]);
+            let rows = statistics.estimate(&self.table, conjuncts, []).rows;
+            let index = self.table.index(path.index).filter(|_| path.index != IndexId::PRIMARY);
+            let fetches = index.is_some_and(|index| !covers(&self.table, index, &needed));
+            if fetches { rows * FETCH_COST } else { rows }
+        };
+        let narrows = |path: &AccessPath| !path.points && (path.strength() > 0 || path.is_range());
+        let narrowing = all.iter().take_while(|(path, _)| narrows(path)).count();
+        all[..narrowing].sort_by(|a, b| cost(a).total_cmp(&cost(b)));
+        all
     }
 
     /// The scan that finds the rows best.

@@ -7,8 +7,8 @@ use super::comments;
 use super::reader::Reader;
 use super::tokens::{position, text_of, word};
 use super::{
-    StatementKind, absent, backups, blocks, channels, cluster, copying, cursors, databases, roles,
-    schedules, schemas, sequences, sets, split, txn_status, user_types, views,
+    StatementKind, absent, backups, blocks, channels, cluster, copying, cursors, databases,
+    maintenance, roles, schedules, schemas, sequences, sets, split, txn_status, user_types, views,
 };
 use crate::error::{SqlError, SqlResult};
 
@@ -90,6 +90,9 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
         "deallocate" => deallocate(&mut r)?,
         "prepare" | "execute" => return named(&mut r, &first).map(Some),
         "comment" => StatementKind::Ddl(comments::comment(&mut r)?),
+        "vacuum" | "analyze" | "analyse" => {
+            StatementKind::Maintenance(maintenance::read(first == "vacuum", &mut r)?)
+        }
         "lock" => absent::lock_table(&mut r)?,
         word if REFUSED.contains(&word) => {
             return Err(SqlError::unsupported(first.to_uppercase()));
@@ -146,8 +149,6 @@ fn without_effect(first: &str) -> Option<StatementKind> {
         "cluster" => StatementKind::Nothing("CLUSTER"),
         "reindex" => StatementKind::Nothing("REINDEX"),
         "checkpoint" => StatementKind::Nothing("CHECKPOINT"),
-        "vacuum" => StatementKind::Maintenance("VACUUM"),
-        "analyze" | "analyse" => StatementKind::Maintenance("ANALYZE"),
         _ => return None,
     })
 }

@@ -33,6 +33,7 @@ mod having;
 mod inference;
 mod likes;
 mod locate;
+mod maintenance;
 pub(crate) mod moments;
 pub mod names;
 mod operators;
@@ -89,6 +90,7 @@ pub use cluster::{ClusterCommand, JobAction};
 pub use commands::{IsolationLevel, TxnModes};
 pub use cursors::{Declare, Direction, Fetch};
 pub use inference::Inference;
+pub use maintenance::Maintenance;
 pub use schedules::ScheduleCommand;
 pub use search_path::SearchPath;
 pub use sets::SetValue;
@@ -211,8 +213,8 @@ pub enum StatementKind {
     Fetch(Fetch),
     /// `CLOSE`; `None`: `ALL`.
     CloseCursor(Option<String>),
-    /// `VACUUM`, `ANALYZE`: there is nothing to do; the tag to answer.
-    Maintenance(&'static str),
+    /// `VACUUM`, `ANALYZE`
+    Maintenance(Maintenance),
     /// There is nothing to do, of which the client is told: the tag to answer, and why.
     Noted(String, Box<SqlError>),
     /// `LOCK TABLE`
@@ -374,6 +376,7 @@ impl Statement {
             StatementKind::Ddl(_)
                 | StatementKind::Copy(_)
                 | StatementKind::LockTable(_)
+                | StatementKind::Maintenance(_)
                 | StatementKind::Cluster(_)
                 | StatementKind::SplitAt(..)
                 | StatementKind::UnsplitAt(..)

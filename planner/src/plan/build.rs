@@ -1,5 +1,6 @@
 //! From one statement to a plan template: names, parameter types, passes.
 
+use std::cell::RefCell;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use datafusion::sql::sqlparser::ast;
 
 use super::around::Around;
 use super::engine::{Engine, Names, PartsOf};
+use super::informed::informed;
 use super::instance::Template;
 use crate::catalog::defs::{Reads, ViewDef};
 use crate::catalog::views::refuse_write;
@@ -24,6 +26,7 @@ use crate::kv::LockStrength;
 use crate::names::{self, Output};
 use crate::parse::LockClause;
 use crate::parse::names::folded;
+use crate::statistics::{Basis, Statistics};
 use crate::types::PgType;
 use crate::walk;
 
@@ -77,6 +80,10 @@ pub struct Build<'a> {
     pub around: Around,
     /// The strongest lock of a subquery.
     pub locked: Option<LockStrength>,
+    /// What is known of the rows of tables,
+    pub statistics: Option<&'a Statistics>,
+    /// and what of that it has gone by.
+    pub bases: RefCell<Vec<Basis>>,
 }
 
 /// What [`Scope::own`] is called: no table that a client names is taken for it, in whatever
@@ -129,6 +136,8 @@ impl<'a> Build<'a> {
             parts_of: None,
             around: Around::default(),
             locked: None,
+            statistics: None,
+            bases: RefCell::default(),
         }
     }
 
@@ -271,7 +280,12 @@ impl Build<'_> {
     }
 
     /// The template of a plan.
-    pub fn template(&self, plan: LogicalPlan) -> SqlResult<Arc<Template>> {
+    pub fn template(&self, mut plan: LogicalPlan) -> SqlResult<Arc<Template>> {
+        if let Some(statistics) = self.statistics {
+            let bases;
+            (plan, bases) = informed(plan, statistics)?;
+            self.bases.borrow_mut().extend(bases);
+        }
         Template::new(Arc::clone(self.engine), self.engine.optimize(plan)?)
     }
 

@@ -3,10 +3,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::future::Future;
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -38,6 +35,7 @@ use super::around::part_table;
 use super::nodes::Nodes;
 use super::table::KvTable;
 use super::{constants, correlated, extremes, rules};
+use crate::at_once::run_to_end;
 use crate::catalog::defs::{Reads, ViewDef};
 use crate::catalog::{CatalogSnapshot, IndexId, TableDef};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -51,10 +49,6 @@ use crate::memory::Account;
 use crate::parse::names::OWN_SCHEMA;
 use crate::plan::meaning as semantics;
 use crate::types::PgType;
-
-/// Polls that a future of the physical planner gets. It waits for nothing, and yields only to be
-/// fair.
-const PLANNING_POLLS_MAX: usize = 100_000;
 
 /// Temporary files of all statements together; beyond it they fail with `53200`.
 const SPILL_BYTES_MAX: u64 = 1 << 30;
@@ -207,19 +201,6 @@ impl Engine {
 pub(super) fn physical_planner(cell: &Arc<RunCell>) -> DefaultPhysicalPlanner {
     let nodes = Nodes { cell: Arc::clone(cell) };
     DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(nodes)])
-}
-
-/// Runs a future that waits for nothing. DataFusion's planner takes tokio's locks, which are never
-/// free once the task has used up its turn: here turns do not count.
-fn run_to_end<F: Future>(future: F) -> SqlResult<F::Output> {
-    let mut future = pin!(tokio::task::unconstrained(future));
-    let mut context = Context::from_waker(Waker::noop());
-    for _ in 0..PLANNING_POLLS_MAX {
-        if let Poll::Ready(output) = future.as_mut().poll(&mut context) {
-            return Ok(output);
-        }
-    }
-    Err(SqlError::internal("planning waits for something"))
 }
 
 /// Gives placeholders and tables the cell of a plan instance.
@@ -509,25 +490,5 @@ impl ContextProvider for Names<'_> {
 
     fn udwf_names(&self) -> Vec<String> {
         self.engine.state.window_functions().keys().cloned().collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn planning_goes_on_when_the_turn_of_its_task_is_over() {
-        const LOCKS_IN_A_TURN: usize = 1_000;
-        let lock = tokio::sync::Mutex::new(());
-        let planned = std::future::poll_fn(|context| {
-            let mut is_over = false;
-            for _ in 0..LOCKS_IN_A_TURN {
-                is_over |= pin!(lock.lock()).poll(context).is_pending();
-            }
-            assert!(is_over, "a turn has an end");
-            Poll::Ready(run_to_end(async { drop(lock.lock().await) }))
-        });
-        planned.await.expect("nobody holds the lock");
     }
 }

@@ -16,6 +16,7 @@ use super::{Body, ExecContext, Execution};
 use crate::dml::{DmlKind, DmlPlan};
 use crate::error::SqlResult;
 use crate::exec::correlated::CorrelatedExec;
+use crate::exec::estimates::estimate;
 use crate::exec::steps::StepsExec;
 use crate::exec::{outer, yielding};
 use crate::kv::KvStats;
@@ -36,7 +37,8 @@ impl std::fmt::Display for Node<'_> {
 
 fn line(node: &Arc<dyn ExecutionPlan>, depth: usize) -> String {
     let indent = if depth == 0 { String::new() } else { "  ".repeat(depth) + "->  " };
-    format!("{indent}{}", Node(node.as_ref()))
+    let rows = estimate(node.as_ref()).map(|own| format!(" (rows={:.0})", own.rows));
+    format!("{indent}{}{}", Node(node.as_ref()), rows.unwrap_or_default())
 }
 
 /// The lines of a plan: a node each, children further in.

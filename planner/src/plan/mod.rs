@@ -22,7 +22,9 @@ pub mod explain;
 mod extremes;
 pub mod functions;
 pub mod guard;
+mod informed;
 pub mod instance;
+mod join_order;
 mod locks;
 pub mod meaning;
 mod merge;
@@ -57,6 +59,7 @@ use crate::error::{SqlError, SqlResult};
 use crate::exec::{RunState, SessionValues};
 use crate::kv::{KvTxn, LockStrength};
 use crate::parse::Literal;
+use crate::statistics::Basis;
 use crate::types::{PgType, style};
 use instance::{PlanStream, Template};
 
@@ -91,6 +94,8 @@ pub struct Prepared {
     pub keyed_by: Option<TableId>,
     /// `WHERE CURRENT OF`: the cursor and the table. The key of its row follows the parameters.
     pub current_of: Option<(String, Arc<TableDef>)>,
+    /// The statistics that it was made by.
+    bases: Vec<Basis>,
 }
 
 /// What one execution brings with it.
@@ -146,6 +151,11 @@ impl ExecContext {
 }
 
 impl Prepared {
+    /// Whether the statistics that it was made by still hold. If not, another plan may be faster.
+    pub fn is_current(&self) -> bool {
+        self.bases.iter().all(Basis::holds)
+    }
+
     /// The tables the statement writes to.
     pub fn writes_tables(&self) -> impl Iterator<Item = TableId> {
         self.writing().into_iter().map(|plan| plan.table.id)

@@ -19,6 +19,7 @@ use crate::dml;
 use crate::error::{SqlError, SqlResult};
 use crate::exec::advisory::Function;
 use crate::parse::{Parsed, Statement, StatementKind, search_path};
+use crate::statistics::Statistics;
 use crate::types::{PgType, Style, style};
 use crate::walk;
 
@@ -82,6 +83,7 @@ struct CacheKey {
 pub struct Planner {
     engine: Arc<Engine>,
     cache: PlanCache<CacheKey, Prepared>,
+    statistics: Statistics,
 }
 
 static SHARED: LazyLock<Arc<Engine>> =
@@ -100,7 +102,23 @@ impl Planner {
         Self {
             engine: Arc::clone(Engine::shared()),
             cache: PlanCache::new(config.cached_statements_max),
+            statistics: Statistics::default(),
         }
+    }
+
+    /// What it knows of the rows of tables.
+    pub fn statistics(&self) -> &Statistics {
+        &self.statistics
+    }
+
+    /// A plan that is kept, unless newer statistics may give a better one.
+    fn kept(&self, key: &CacheKey) -> Option<Arc<Prepared>> {
+        let found = self.cache.get(key)?;
+        if found.is_current() {
+            return Some(found);
+        }
+        self.cache.remove(key);
+        None
     }
 
     /// Keeps a plan for others.
@@ -168,12 +186,12 @@ impl Planner {
         };
         let lifted_key = key(&statement.fingerprint, false);
         let tells = statement.lifted.iter().any(|literal| catalog.is_in_condition(&literal.value));
-        if !tells && let Some(found) = self.cache.get(&lifted_key) {
+        if !tells && let Some(found) = self.kept(&lifted_key) {
             return Ok(found);
         }
         let literal_key = key(&statement.text, true);
         if !statement.lifted.is_empty()
-            && let Some(found) = self.cache.get(&literal_key)
+            && let Some(found) = self.kept(&literal_key)
         {
             return Ok(found);
         }
@@ -216,6 +234,7 @@ impl Planner {
             overriding: parsed.overriding,
             fills: settings.fills,
             cursor: settings.cursor,
+            statistics: Some(&self.statistics),
             parts_of: Some(dml::parts::as_read),
             around: Around { locks: parsed.inner_locks.into(), ..Around::default() },
             ..Build::new(&self.engine, catalog, &settings.database)
@@ -237,6 +256,7 @@ impl Planner {
             needs,
             keyed_by: build.keyed_by,
             current_of,
+            bases: build.bases.take(),
         })
     }
 }

@@ -16,6 +16,7 @@
 //! * `eliminate_outer_join`: only operators are taken for strict, none of our functions.
 //! * `push_down_limit`: an outer join has a row for each of its outer rows.
 //! * `push_down_filter`: columns that are equal are the same bytes. See also [`PushFilters`].
+//! * Ours for the order of inner joins ([`super::join_order`]).
 //! * `common_subexpr_eliminate`: what AND, OR and CASE may leave out is not computed before them.
 //! * `optimize_projections`: functional dependencies come from primary keys alone.
 //!
@@ -30,8 +31,8 @@
 //! # Physical rules
 //!
 //! * `OutputRequirements`, first and last: the order of the result outlives the others.
-//! * `join_selection`, then orders by indexes and our lookup joins: a null-aware join keeps its
-//!   sides.
+//! * `join_selection`, then ours for the sides of joins, orders by indexes and lookup joins: a
+//!   null-aware join keeps its sides.
 //! * Ours for constants below outer joins ([`crate::exec::outer`]), before anything is sorted.
 //! * Ours that keeps the order of subqueries ([`crate::exec::ordered`]).
 //! * `LimitedDistinctAggregation`: any of the groups will do.
@@ -40,8 +41,8 @@
 //!   which order their rows come.
 //!
 //! Left out: `LimitPushPastWindows`, `TopKAggregation` and `WindowTopN`, which stop early by what
-//! they know of DataFusion's functions, not of ours; and the rules for statistics, dynamic filters
-//! and several partitions, none of which we have.
+//! they know of DataFusion's functions, not of ours; and the rules that answer from statistics,
+//! for dynamic filters and for several partitions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -82,12 +83,15 @@ use datafusion::physical_optimizer::pushdown_sort::PushdownSort;
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_optimizer::update_aggr_exprs::OptimizeAggregateOrder;
 
+use super::join_order::JoinOrder;
 use crate::exec::concat::WithoutTasks;
+use crate::exec::estimates::JoinSides;
 use crate::exec::index_order::IndexOrders;
 use crate::exec::lock::SmallFirstPages;
 use crate::exec::lookup::LookupJoins;
 use crate::exec::ordered::KeepOrders;
 use crate::exec::outer::OuterConstants;
+use crate::exec::partial::PartialAggregates;
 use crate::exec::steps::Steps;
 use crate::exec::yielding::Yielding;
 
@@ -109,6 +113,7 @@ pub fn logical() -> Vec<Logical> {
         // Filters do not pass limits: they go down after them.
         Arc::new(PushDownLimit::new()),
         Arc::new(PushFilters(PushDownFilter::new())),
+        Arc::new(JoinOrder),
         Arc::new(CommonParts(CommonSubexprEliminate::new())),
         Arc::new(OptimizeProjections::new()),
     ]
@@ -129,6 +134,7 @@ pub fn physical() -> Vec<Physical> {
     vec![
         Arc::new(OutputRequirements::new_add_mode()),
         Arc::new(JoinSelection::new()),
+        Arc::new(JoinSides),
         Arc::new(IndexOrders),
         Arc::new(LookupJoins),
         Arc::new(OuterConstants),
@@ -142,6 +148,7 @@ pub fn physical() -> Vec<Physical> {
         Arc::new(LimitPushdown::new()),
         Arc::new(ProjectionPushdown::new()),
         Arc::new(PushdownSort::new()),
+        Arc::new(PartialAggregates),
         Arc::new(WithoutTasks),
         Arc::new(SmallFirstPages),
         Arc::new(Yielding),

@@ -14,6 +14,7 @@ use crate::catalog::TableDef;
 use crate::exec::RunCell;
 use crate::exec::access::Parts;
 use crate::exec::ways::Wanted;
+use crate::statistics::TableStatistics;
 
 /// A stored table. Its columns are those of the definition, hidden ones last; a query sees hidden
 /// ones only where a statement of ours asks for them.
@@ -23,6 +24,8 @@ pub struct KvTable {
     pub table: Arc<TableDef>,
     /// The cell of the plan instance being built; none before.
     pub cell: Option<Arc<RunCell>>,
+    /// What is known of its rows.
+    pub statistics: Option<Arc<TableStatistics>>,
     /// The computed parts of its indexes, as conditions have them.
     parts: Parts,
     schema: SchemaRef,
@@ -42,6 +45,7 @@ impl KvTable {
         Self {
             table,
             cell: None,
+            statistics: None,
             parts: vec![],
             schema: Arc::new(Schema::new(fields)),
             constraints,
@@ -106,7 +110,8 @@ impl TableProvider for KvTable {
         let output: Vec<usize> = projection.cloned().unwrap_or_else(all);
         let cell = self.cell.clone().unwrap_or_default();
         let (table, parts) = (Arc::clone(&self.table), self.parts.clone());
-        let scan = Wanted::new(table, parts, filters, output, cell)?.scan()?;
+        let scan =
+            Wanted::new(table, parts, filters, output, cell, self.statistics.clone())?.scan()?;
         Ok(Arc::new(scan.with_limit(limit)))
     }
 }

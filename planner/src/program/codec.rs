@@ -5,11 +5,12 @@ use std::sync::{Arc, LazyLock};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result as DfResult, ScalarValue};
-use datafusion::execution::{FunctionRegistry, TaskContext};
+use datafusion::execution::{FunctionRegistry, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF};
 use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::prelude::SessionConfig;
 use datafusion_proto::physical_plan::from_proto::parse_physical_expr;
 use datafusion_proto::physical_plan::to_proto::serialize_physical_expr;
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
@@ -18,12 +19,16 @@ use prost::Message;
 
 use crate::error::{SqlError, SqlResult};
 use crate::exec::run::ParameterUdf;
-use crate::plan::engine::Engine;
+use crate::plan::functions;
 use crate::types::enums::is_tag;
+use crate::types::{Style, style};
 
 /// The functions every node has. By the name of DataFusion's `regexp_replace` version 0.1 means it.
-static FUNCTIONS: LazyLock<Arc<TaskContext>> = LazyLock::new(|| {
-    let mut functions = TaskContext::from(Engine::shared().state());
+pub static FUNCTIONS: LazyLock<Arc<TaskContext>> = LazyLock::new(|| {
+    let config = SessionConfig::new().with_target_partitions(1);
+    let state = SessionStateBuilder::new().with_config(config).with_default_features().build();
+    let state = style::with(Style::default(), || functions::register(state));
+    let mut functions = TaskContext::from(&state.expect("DataFusion takes our functions"));
     functions
         .register_udf(datafusion::functions::regex::regexp_replace())
         .expect("it takes any function");

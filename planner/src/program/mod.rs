@@ -1,19 +1,25 @@
-//! Scan programs: the part of a scan that runs beside the data (filter, projection, limit), as
-//! bytes that a gateway sends with a scan and a node runs over the rows it reads.
+//! Scan programs: the part of a scan that runs beside the data (filter, projection, limit,
+//! partial aggregates), as bytes that a gateway sends with a scan and a node runs over its rows.
 //!
 //! A program is the layout of the rows, a filter over the columns decoded, the columns to put out
 //! and a limit. The filter is DataFusion's physical expression in its own protobuf form, with
 //! parameters replaced by their values; functions travel by name and must be ones every node has.
 //! The output is an Arrow IPC stream.
+//!
+//! A node of an older release overlooks a [`Summary`] or a sample and puts out the rows. So the
+//! output says what it is, and the gateway does what was left undone.
 
 mod codec;
+mod summary;
 
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hasher as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::{concat_batches, filter_record_batch};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::ipc::reader::StreamReader;
 use datafusion::arrow::ipc::writer::StreamWriter;
@@ -22,8 +28,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{SqlError, SqlResult};
 use crate::exec::fetch::RowReader;
-use crate::exec::scan::evaluate_filter;
+use crate::exec::filter::evaluate_filter;
 use crate::row::{Decoding, RowLayout, TableDecoder};
+
+pub use summary::{Aggregates, Summary};
+
+/// In the metadata of an output that has states of aggregates.
+const STATES: &str = "quorate.states";
 
 /// Rows that are decoded before the filter looks at them.
 const BATCH_ROWS: usize = 1024;
@@ -59,21 +70,36 @@ struct Parts {
     filter: Vec<u8>,
     projection: Vec<usize>,
     limit: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    aggregates: Option<Aggregates>,
+    #[serde(default)]
+    halvings: u32,
+}
+
+/// What a program shall do with the columns that it decodes.
+pub struct Task<'a> {
+    /// Which rows it keeps.
+    pub filter: &'a Arc<dyn PhysicalExpr>,
+    /// Which of their columns.
+    pub projection: &'a [usize],
+    /// How many of them at most.
+    pub limit: Option<usize>,
+    /// What it puts out in their place.
+    pub summary: Option<&'a Summary>,
+    /// For a sample: it looks at one row in two to the power of this.
+    pub halvings: u32,
 }
 
 /// A program for a scan; `None` if its filter cannot travel.
-pub fn build(
-    reader: &RowReader,
-    filter: &Arc<dyn PhysicalExpr>,
-    projection: &[usize],
-    limit: Option<usize>,
-) -> SqlResult<Option<Arc<ScanProgram>>> {
-    let Some(filter) = codec::encode(filter)? else { return Ok(None) };
+pub fn build(reader: &RowReader, task: &Task<'_>) -> SqlResult<Option<Arc<ScanProgram>>> {
+    let Some(filter) = codec::encode(task.filter)? else { return Ok(None) };
     let parts = Parts {
         layout: reader.row_layout().clone(),
         filter,
-        projection: projection.to_vec(),
-        limit: limit.map(|n| n as u64),
+        projection: task.projection.to_vec(),
+        limit: task.limit.map(|n| n as u64),
+        aggregates: task.summary.map(|summary| summary.aggregates().clone()),
+        halvings: task.halvings,
     };
     let mut bytes = vec![VERSION];
     serde_json::to_writer(&mut bytes, &parts)
@@ -81,24 +107,33 @@ pub fn build(
     Ok((bytes.len() <= PROGRAM_BYTES_MAX).then(|| Arc::new(ScanProgram::from_bytes(bytes))))
 }
 
-/// The batches of a program's output, which must have this schema.
-pub fn decode_output(schema: &SchemaRef, output: &[u8]) -> SqlResult<Vec<RecordBatch>> {
-    if output.is_empty() {
-        return Ok(Vec::new());
+/// What a program has put out for a page.
+pub enum Output {
+    /// Rows.
+    Rows(RecordBatch),
+    /// What its [`Summary`] has made of them.
+    States(RecordBatch),
+}
+
+impl Output {
+    /// Of a program for rows of this schema, with this summary.
+    pub fn decode(bytes: &[u8], rows: &SchemaRef, summary: Option<&Summary>) -> SqlResult<Self> {
+        if bytes.is_empty() {
+            return Ok(Self::Rows(RecordBatch::new_empty(Arc::clone(rows))));
+        }
+        let reader = StreamReader::try_new(bytes, None)?;
+        let summary = summary.filter(|_| reader.schema().metadata().contains_key(STATES));
+        let schema = summary.map_or(rows, Summary::schema);
+        let batches = reader.map(|batch| with_schema(&batch?, schema));
+        let batch = concat_batches(schema, &batches.collect::<SqlResult<Vec<_>>>()?)?;
+        Ok(if summary.is_some() { Self::States(batch) } else { Self::Rows(batch) })
     }
-    let reader = StreamReader::try_new(output, None)?;
-    let mut batches = Vec::new();
-    for batch in reader {
-        let columns = batch?;
-        let options = datafusion::arrow::array::RecordBatchOptions::new()
-            .with_row_count(Some(columns.num_rows()));
-        batches.push(RecordBatch::try_new_with_options(
-            Arc::clone(schema),
-            columns.columns().to_vec(),
-            &options,
-        )?);
-    }
-    Ok(batches)
+}
+
+/// The same columns under other names.
+fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> SqlResult<RecordBatch> {
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), batch.columns().to_vec(), &options)?)
 }
 
 /// Runs programs. Whatever the bytes, it answers an error and never panics.
@@ -128,7 +163,10 @@ impl ProgramEngine {
         }
         let filter = guarded(|| codec::decode(&parts.filter, &schema))?;
         let projected = Arc::new(schema.project(&parts.projection)?);
+        let summary = parts.aggregates.map(|own| guarded(|| Summary::new(own, &projected)));
         Ok(ProgramRun {
+            summary: summary.transpose()?,
+            halvings: parts.halvings,
             decoder: TableDecoder::new(Arc::new(Decoding::new(parts.layout)), 0)?,
             filter,
             projection: parts.projection,
@@ -154,6 +192,15 @@ pub struct ProgramRun {
     left: Option<u64>,
     schema: SchemaRef,
     done: Vec<RecordBatch>,
+    summary: Option<Summary>,
+    halvings: u32,
+}
+
+/// Whether a row is among those that are left after halving all so often.
+fn is_drawn(key: &[u8], halvings: u32) -> bool {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(key);
+    hasher.finish().trailing_zeros() >= halvings
 }
 
 impl ProgramRun {
@@ -161,6 +208,9 @@ impl ProgramRun {
     pub fn row(&mut self, key: &[u8], value: &[u8]) -> SqlResult<bool> {
         if self.left == Some(0) {
             return Ok(false);
+        }
+        if self.halvings > 0 && !is_drawn(key, self.halvings) {
+            return Ok(true);
         }
         self.decoder.append(key, value)?;
         // With a limit, rows beyond the one that fills it should not be read.
@@ -195,11 +245,18 @@ impl ProgramRun {
     /// What came out, and an end to the run.
     pub fn output(&mut self) -> SqlResult<Bytes> {
         self.flush()?;
-        let batches = std::mem::take(&mut self.done);
+        let mut batches = std::mem::take(&mut self.done);
         if batches.is_empty() {
             return Ok(Bytes::new());
         }
-        let mut writer = StreamWriter::try_new(Vec::new(), &self.schema)?;
+        let mut schema = self.schema.as_ref().clone();
+        if let Some(summary) = &self.summary {
+            let rows = concat_batches(&self.schema, &batches)?;
+            batches = vec![guarded(|| summary.of(&rows))?];
+            let mark = HashMap::from([(STATES.to_owned(), String::new())]);
+            schema = summary.schema().as_ref().clone().with_metadata(mark);
+        }
+        let mut writer = StreamWriter::try_new(Vec::new(), &schema)?;
         for batch in &batches {
             writer.write(batch)?;
         }

@@ -4,8 +4,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef};
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::arrow::array::{Array, ArrayRef, ArrowNumericType, AsArray as _};
+use datafusion::arrow::compute;
+use datafusion::arrow::datatypes::{
+    DataType, Date32Type, Field, FieldRef, Int32Type, Int64Type, TimestampMicrosecondType,
+};
 use datafusion::common::{DFSchema, Result as DfResult, ScalarValue};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
@@ -410,20 +413,30 @@ struct Extreme {
 
 impl Extreme {
     fn update(&mut self, array: &ArrayRef) -> SqlResult<()> {
-        for row in 0..array.len() {
-            if array.is_null(row) {
-                continue;
-            }
-            let value = Datum::of_cell(array.as_ref(), row)?;
-            let key = ops::order_bytes(&value, self.ret)?;
-            let better = self
-                .best
-                .as_ref()
-                // Of equal values PostgreSQL keeps the last.
-                .is_none_or(|(best, _)| key == *best || (key > *best) == self.greatest);
-            if better {
-                self.best = Some((key, crate::keyenc::owned(value)));
-            }
+        let of_integers = self
+            .of_integers::<Int32Type>(array)
+            .or_else(|| self.of_integers::<Int64Type>(array))
+            .or_else(|| self.of_integers::<Date32Type>(array))
+            .or_else(|| self.of_integers::<TimestampMicrosecondType>(array));
+        if let Some(value) = of_integers {
+            return self.consider(Datum::Int(value));
+        }
+        let mut rows = (0..array.len()).filter(|row| array.is_valid(*row));
+        rows.try_for_each(|row| self.consider(Datum::of_cell(array.as_ref(), row)?))
+    }
+
+    /// The extreme of an array, if that is of this type and has one.
+    fn of_integers<T: ArrowNumericType<Native: Into<i64>>>(&self, array: &ArrayRef) -> Option<i64> {
+        let array = array.as_primitive_opt::<T>()?;
+        if self.greatest { compute::max(array) } else { compute::min(array) }.map(Into::into)
+    }
+
+    fn consider(&mut self, value: Datum<'_>) -> SqlResult<()> {
+        let key = ops::order_bytes(&value, self.ret)?;
+        // Of equal values PostgreSQL keeps the last.
+        let loses = |best: &Vec<u8>| key == *best || (key > *best) == self.greatest;
+        if self.best.as_ref().is_none_or(|(best, _)| loses(best)) {
+            self.best = Some((key, crate::keyenc::owned(value)));
         }
         Ok(())
     }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::arrow::array::{Array, ArrayRef};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray as _};
+use datafusion::arrow::datatypes::{ArrowPrimitiveType, Int16Type, Int32Type, Int64Type};
 use datafusion::common::{Result as DfResult, ScalarValue};
 use datafusion::logical_expr::Accumulator;
 
@@ -100,6 +101,11 @@ impl Sum {
     }
 
     fn update(&mut self, array: &ArrayRef) -> SqlResult<()> {
+        let count = array.len() - array.null_count();
+        if let Some(total) = total_of_integers(array).filter(|_| count > 0) {
+            self.count += count as i64;
+            return self.add_small(total);
+        }
         for row in 0..array.len() {
             if array.is_null(row) {
                 continue;
@@ -142,6 +148,20 @@ impl Sum {
                 .to_scalar(ret),
         }
     }
+}
+
+/// The sum of an array, if it is one of integers: 128 bits hold it.
+fn total_of_integers(array: &ArrayRef) -> Option<i128> {
+    fn total<T: ArrowPrimitiveType<Native: Into<i128>>>(array: &ArrayRef) -> Option<i128> {
+        let array = array.as_primitive_opt::<T>()?;
+        Some(match array.null_count() {
+            0 => array.values().iter().map(|value| (*value).into()).sum(),
+            _ => array.iter().flatten().map(Into::<i128>::into).sum(),
+        })
+    }
+    total::<Int32Type>(array)
+        .or_else(|| total::<Int64Type>(array))
+        .or_else(|| total::<Int16Type>(array))
 }
 
 impl Accumulator for Sum {

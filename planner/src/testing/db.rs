@@ -22,6 +22,7 @@ use crate::kv::KvTxn;
 use crate::parse::{Statement, StatementKind, parse};
 use crate::plan::ddl::{OpenDefault, open_defaults, with_values};
 use crate::plan::{ExecContext, Execution, OutColumn, Planner, PlannerConfig, Prepared, Settings};
+use crate::statistics::sample::Sample;
 use crate::types::PgType;
 use crate::types::relations::{self, Names};
 use crate::types::text::{from_text, to_text};
@@ -131,12 +132,23 @@ impl MemDb {
                 Ok(command("ROLLBACK"))
             }
             StatementKind::Ddl(op) => self.change(op).await,
+            StatementKind::Maintenance(_) => self.analyze().await,
             _ => self.execute(&statement, params).await,
         };
         if answer.is_err() {
             self.block.lock().take();
         }
         answer
+    }
+
+    /// Gathers the statistics of all tables.
+    async fn analyze(&self) -> SqlResult<Answer> {
+        for table in self.catalog()?.tables() {
+            let mut sample = Sample::new(table)?;
+            while sample.read_page(&*self.store.begin(false)).await? {}
+            self.planner.statistics().put(table, sample.finish());
+        }
+        Ok(command("ANALYZE"))
     }
 
     async fn execute(&self, statement: &Statement, params: Vec<ScalarValue>) -> SqlResult<Answer> {

@@ -204,7 +204,8 @@ impl KvTxn for MemTxn {
         } else {
             rows.into_iter().take(most).collect()
         };
-        self.rows_read.fetch_add(page.len() as u64, Ordering::SeqCst);
+        let rows_read = page.len() as u64;
+        self.rows_read.fetch_add(rows_read, Ordering::SeqCst);
         let mut resume = match page.last() {
             Some((last, _)) if page.len() < total => Some(if req.reverse {
                 Span { start: req.span.start.clone(), end: last.clone() }
@@ -214,7 +215,7 @@ impl KvTxn for MemTxn {
             _ => None,
         };
         let Some(program) = req.program else {
-            return Ok(ScanPage { rows: page, output: None, resume });
+            return Ok(ScanPage { rows: page, output: None, resume, rows_read });
         };
         let mut run = ProgramEngine::new().start(program.bytes())?;
         for (key, value) in &page {
@@ -223,7 +224,7 @@ impl KvTxn for MemTxn {
                 break;
             }
         }
-        Ok(ScanPage { rows: Vec::new(), output: Some(run.output()?), resume })
+        Ok(ScanPage { rows: Vec::new(), output: Some(run.output()?), resume, rows_read })
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {

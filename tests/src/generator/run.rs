@@ -123,6 +123,11 @@ impl Worker<'_> {
         if !self.make_tables().await? {
             return Ok(());
         }
+        if round % 2 == 1 {
+            // Other plans, the same answers.
+            let names = schema::NAMES.map(|name| format!("{name}{}", self.pair.suffix));
+            self.pair.ours.run(&format!("ANALYZE {}", names.join(", "))).await?;
+        }
         for batch in 0..BATCHES_PER_ROUND {
             if self.shared.is_over() {
                 break;

@@ -23,8 +23,8 @@ use futures::{StreamExt, stream};
 
 use super::{Answers, Gives};
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::exec::filter::evaluate_filter;
 use crate::exec::run::{RunCell, RunState, is_stateless};
-use crate::exec::scan::evaluate_filter;
 
 /// Rows of one batch: a limit above wants no more answers than it shows.
 const BATCH_ROWS: usize = 256;

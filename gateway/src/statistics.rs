@@ -1,0 +1,60 @@
+//! Gathers the statistics of tables: when a client asks, and by itself for the tables whose plans
+//! have a choice. An idle node reads nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_planner::catalog::{TableDef, TableId};
+use quorate_planner::error::SqlError;
+use quorate_planner::statistics::sample::Sample;
+
+use crate::kvclient::Txn;
+use crate::{Gateway, runtime};
+
+/// Between two looks for tables that are due. A new table waits as long once more.
+const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// A table rests for so many times as long as it took to read it.
+const REST: u32 = 100;
+
+impl Gateway {
+    /// Gathers the statistics of a table. Each page is read by itself: no old version is kept for
+    /// it, and no transaction depends on it.
+    pub(crate) async fn analyze(&self, table: &Arc<TableDef>) -> Result<(), SqlError> {
+        let mut sample = Sample::new(table)?;
+        while sample.read_page(&Txn::begin(self.kv().clone(), false)).await? {
+            tokio::task::yield_now().await;
+        }
+        self.planner().statistics().put(table, sample.finish());
+        Ok(())
+    }
+
+    /// Gathers those that are wanted and due. `due` has the time for each storage.
+    async fn analyze_due(&self, due: &mut BTreeMap<TableId, Duration>) {
+        let catalog = self.catalog().current();
+        let find = |id| catalog.table_by_id(id).cloned();
+        let wanted = self.planner().statistics().wanted(find);
+        let now = || self.kv().clock().monotonic();
+        let is_wanted = |storage: &TableId| wanted.iter().any(|own| own.storage_id == *storage);
+        due.retain(|storage, at| *at > now() || is_wanted(storage));
+        for table in &wanted {
+            let began = now();
+            if *due.entry(table.storage_id).or_insert(began + LOOK_EVERY) > began {
+                continue;
+            }
+            if let Err(error) = self.analyze(table).await {
+                tracing::info!(table = table.name, %error, "no statistics were gathered");
+            }
+            due.insert(table.storage_id, now() + now().saturating_sub(began) * REST);
+        }
+    }
+
+    /// Keeps statistics fresh; it never ends by itself.
+    pub async fn keep_statistics_fresh(self: Arc<Self>) {
+        let mut due = BTreeMap::new();
+        loop {
+            runtime::pause(LOOK_EVERY).await;
+            self.analyze_due(&mut due).await;
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Statistics change plans, and no answer.
+
+use futures::executor::block_on;
+
+use crate::testing::MemDb;
+
+fn lines(db: &MemDb, sql: &str) -> Vec<String> {
+    let answer = block_on(db.run(sql)).unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+    let line = |row: Vec<Option<String>>| row.into_iter().flatten().collect::<Vec<_>>().join("|");
+    answer.rows.into_iter().map(line).collect()
+}
+
+fn shop() -> MemDb {
+    let db = MemDb::new();
+    for sql in [
+        "CREATE TABLE sale (id int PRIMARY KEY, item int, shop int, paid bool, amount int)",
+        "CREATE INDEX by_paid ON sale (paid)",
+        "CREATE INDEX by_item ON sale (item)",
+        "CREATE TABLE item (id int PRIMARY KEY, kind int)",
+        "CREATE TABLE shop (id int PRIMARY KEY, town text)",
+        "INSERT INTO sale SELECT i, i % 300, i % 10, i % 7 > 0, nullif(i % 4, 0) \
+         FROM generate_series(1, 3000) i",
+        "INSERT INTO item SELECT i, i % 100 FROM generate_series(0, 299) i",
+        "INSERT INTO shop SELECT i, 'town ' || i % 2 FROM generate_series(0, 9) i",
+    ] {
+        lines(&db, sql);
+    }
+    db
+}
+
+/// The plans of a query without statistics and with them; both give the same rows.
+fn plans(sql: &str) -> [String; 2] {
+    let db = shop();
+    let plan = || lines(&db, &format!("EXPLAIN {sql}")).join("\n");
+    let (rows, before) = (lines(&db, sql), plan());
+    assert!(!rows.is_empty() && !before.contains("(rows="), "{before}");
+    lines(&db, "ANALYZE");
+    assert_eq!(lines(&db, sql), rows);
+    [before, plan()]
+}
+
+#[test]
+fn explain_shows_how_many_rows_are_expected() {
+    for (condition, rows) in [
+        ("true", 3000),
+        ("shop = 3", 300),
+        ("amount IS NULL", 750),
+        ("amount = 1 AND shop IN (1, 3, 5, 7, 9)", 375),
+        ("id BETWEEN 5 AND 9", 15),
+        ("id = 7", 1),
+    ] {
+        let [_, plan] = plans(&format!("SELECT id FROM sale WHERE {condition}"));
+        assert!(plan.ends_with(&format!("(rows={rows})")), "{condition}: {plan}");
+    }
+}
+
+#[test]
+fn the_index_that_leaves_the_fewest_rows_is_read() {
+    let [before, after] =
+        plans("SELECT id FROM sale WHERE paid IS NOT NULL AND item > 3 AND id > 9");
+    assert!(before.contains("index=sale_pkey") && after.contains("index=sale_pkey"), "{after}");
+    let [before, after] =
+        plans("SELECT amount FROM sale WHERE paid = (1 < $$2$$::int) AND item = 5");
+    assert!(after.contains("index=by_item"), "{before}\n{after}");
+    let [before, after] =
+        plans("SELECT amount FROM sale WHERE item IN (1, 2, 3, 4) AND id BETWEEN 1 AND 3");
+    assert!(before.contains("index=by_item") && after.contains("index=sale_pkey"), "{after}");
+}
+
+#[test]
+fn joins_begin_with_the_fewest_rows() {
+    let [before, after] = plans(
+        "SELECT s.id, town FROM sale s JOIN shop p ON p.id = s.shop \
+         JOIN item i ON i.id = s.item AND i.id + p.id > 5 WHERE i.kind = 7 ORDER BY 1",
+    );
+    let first = |plan: &str| plan.split("table=").nth(1).map(|rest| rest[..4].to_owned());
+    assert_ne!(first(&before).as_deref(), Some("item"), "{before}");
+    assert_eq!(first(&after).as_deref(), Some("item"), "{after}");
+    assert!(after.contains("LookupJoin: inner, table=sale, index=by_item"), "{after}");
+}
+
+#[test]
+fn the_smaller_side_is_hashed() {
+    let [before, after] =
+        plans("SELECT count(*), sum(i.id) FROM sale s LEFT JOIN item i ON i.kind = s.amount");
+    assert!(before.contains("join_type=Left") && after.contains("join_type=Right"), "{after}");
+}
+
+#[test]
+fn few_groups_are_aggregated_beside_the_data() {
+    let calls = "count(*), count(amount), sum(amount), avg(amount), min(amount), max(id)";
+    let [before, after] = plans(&format!("SELECT shop, {calls} FROM sale GROUP BY 1 ORDER BY 1"));
+    assert!(!before.contains("beside") && after.contains("beside the data"), "{after}");
+    let [_, many] = plans("SELECT count(*) FROM sale GROUP BY item, shop ORDER BY 1");
+    assert!(!many.contains("beside"), "{many}");
+    let db = shop();
+    let all = format!("SELECT {calls} FROM sale");
+    assert!(lines(&db, &format!("EXPLAIN {all}")).concat().contains("beside the data"));
+    assert_eq!(lines(&db, &all), ["3000|2250|4500|2.0000000000000000|1|3000"]);
+    assert_eq!(lines(&db, &format!("{all} WHERE shop = 11")), ["0|0"]);
+}
+
+#[test]
+fn plans_are_kept_until_statistics_change_by_much() {
+    let db = shop();
+    let plan = || db.prepare("SELECT amount FROM sale WHERE item = $1", &[]).expect("a plan");
+    let wanted = || {
+        let catalog = db.catalog().expect("a catalog");
+        let wanted = db.planner.statistics().wanted(|id| catalog.table_by_id(id).cloned());
+        wanted.iter().map(|table| table.name.clone()).collect::<Vec<_>>()
+    };
+    let blind = plan();
+    assert_eq!(wanted(), ["sale"]);
+    lines(&db, "ANALYZE");
+    assert!(wanted().is_empty() && !blind.is_current());
+    let informed = plan();
+    lines(&db, "DELETE FROM sale WHERE id < 20");
+    lines(&db, "ANALYZE");
+    assert!(informed.is_current());
+    lines(&db, "DELETE FROM sale WHERE id < 2000");
+    lines(&db, "ANALYZE");
+    assert!(!informed.is_current() && plan().is_current());
+}
