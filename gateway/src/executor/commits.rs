@@ -49,7 +49,9 @@ impl Executor {
         self.cursors.before_commit().await?;
         self.write_token(&open)?;
         let said = open.said.clone();
-        Box::pin(self.before_saying(&said, &open.txn)).await?;
+        if !said.is_silent() || !said.channels().is_empty() {
+            Box::pin(self.before_saying(&said, &open.txn)).await?;
+        }
         let before = (self.monotonic(), open.txn.costs());
         let done = self.gateway.commit(&open.txn, &open.pin).await;
         let after = (self.monotonic(), open.txn.costs());

@@ -46,6 +46,7 @@ mod temporary;
 mod tests;
 mod timeline;
 mod tokens;
+mod usual;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -305,7 +306,8 @@ impl Executor {
 
     /// Longest the session may wait for its client now.
     pub fn idle_timeout(&self) -> Option<Duration> {
-        self.settings.idle_timeout(self.in_block())
+        let usual = self.settings.usual();
+        if self.in_block() { usual.idle_in_block } else { usual.idle }
     }
 
     /// Monotonic time.
@@ -315,7 +317,7 @@ impl Executor {
 
     /// Longest a statement may take.
     pub fn statement_timeout(&self) -> Option<Duration> {
-        self.settings.statement_timeout()
+        self.settings.usual().statement_timeout
     }
 
     /// Whether settings were changed that are put back if what comes before the next `Sync` fails.
@@ -325,12 +327,12 @@ impl Executor {
 
     /// Whether a statement of its own that lost a race is run again.
     pub fn repeats_statements(&self) -> bool {
-        self.settings.repeats_statements()
+        self.settings.usual().repeats_statements
     }
 
     /// Whether a block that lost a race is run again.
     pub fn repeats_transactions(&self) -> bool {
-        self.settings.repeats_transactions()
+        self.settings.usual().repeats_transactions
     }
 
     /// Begins the open block anew: it has not run anything, as of the same `now()`. Answers whether
@@ -626,7 +628,7 @@ impl Executor {
         let (State::Implicit(open) | State::Block(open)) = &self.state else {
             return Err(SqlError::internal("a plan runs without a transaction"));
         };
-        let begun = micros(open.txn.begun_at());
+        let (begun, role) = (micros(open.txn.begun_at()), self.role());
         // What is written between its portions is not part of it.
         let txn =
             if portions { Arc::new(open.txn.snapshot_of_writes()?) } else { open.txn.clone() };
@@ -637,7 +639,7 @@ impl Executor {
             session: SessionValues {
                 user: self.role_name(),
                 session_user: self.user.clone(),
-                role: self.role(),
+                role,
                 database: self.database.clone(),
                 backend_pid: self.backend_pid,
                 txn_time_us: begun,
@@ -651,7 +653,7 @@ impl Executor {
                     self.gateway.clone(),
                     open.catalog().clone(),
                     self.sequences.clone(),
-                    self.role(),
+                    role,
                 ))),
                 notify: Some(open.said.clone()),
                 activity: Some(self.gateway.cancels.clone()),
@@ -670,7 +672,7 @@ impl Executor {
 
     fn begin_txn(&self, explicit: bool) -> Open {
         let pin = self.gateway.catalog().pin_of(&self.home);
-        let level = self.settings.isolation();
+        let level = self.settings.usual().isolation;
         let txn = Txn::begin_at(self.gateway.kv().clone(), explicit, level);
         Open::new(txn, pin, &self.advisory)
     }
@@ -685,9 +687,9 @@ impl Executor {
 
     fn terms(&self, text: &Arc<str>) -> StatementInfo {
         StatementInfo {
-            application: self.settings.application_name(),
+            application: self.settings.usual().application_name.clone(),
             statement: text.clone(),
-            lock_timeout: self.settings.lock_timeout(),
+            lock_timeout: self.settings.usual().lock_timeout,
             session: self.advisory.session(),
         }
     }

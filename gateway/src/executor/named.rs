@@ -65,7 +65,7 @@ impl Executor {
             statement: prepared.statement.clone(),
             param_types: prepared.param_types.clone(),
             plan: prepared.plan.clone(),
-            planned_for: prepared.planned_for.clone(),
+            latest: prepared.latest.clone(),
             columns: prepared.columns.clone(),
             query: None,
             args: Some(args.into()),

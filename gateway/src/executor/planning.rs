@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_planner::catalog::{CatalogSnapshot, IndexState, TableId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::yielding::in_place;
@@ -9,6 +10,7 @@ use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::Prepared;
 use quorate_planner::types::PgType;
 
+use super::ready::Planned;
 use super::{Executor, Ready, State, backups, cluster, commands, schedules, tokens};
 
 /// Bytes of a text from which on planning may take so long that other tasks should not wait for it.
@@ -58,11 +60,11 @@ impl Executor {
         self.settle_meaning(&statement);
         statement = self.looked_up(statement).await?;
         let param_types = param_types.to_vec();
-        let mut planned_for = None;
+        let mut latest = None;
         let (plan, columns) = match &statement.kind {
             StatementKind::Plan => {
                 let (plan, catalog) = self.plan_and_catalog(&statement, &param_types).await?;
-                planned_for = Some((catalog, self.planner_settings.clone()));
+                latest = Some(self.planned(&plan, &catalog));
                 let columns = plan.columns.clone();
                 (Some(plan), columns)
             }
@@ -91,7 +93,7 @@ impl Executor {
             statement,
             param_types,
             plan,
-            planned_for,
+            latest: Arc::new(Mutex::new(latest)),
             columns,
             query,
             args: None,
@@ -102,16 +104,22 @@ impl Executor {
     /// others by now.
     pub(super) async fn current_plan(&mut self, ready: &Ready) -> Result<Arc<Prepared>, SqlError> {
         self.go_by_newest();
-        match (&ready.plan, &ready.planned_for) {
-            (Some(plan), Some((catalog, settings)))
-                if Arc::ptr_eq(catalog, &self.catalog())
-                    && *settings == self.planner_settings
-                    && plan.is_current() =>
-            {
-                Ok(plan.clone())
-            }
-            _ => Box::pin(self.plan(&ready.statement, &ready.param_types)).await,
+        if let Some(Planned { plan, catalog, settings }) = &*ready.latest.lock()
+            && catalog.as_ptr() == Arc::as_ptr(&self.catalog())
+            && *settings == self.planner_settings
+            && plan.is_current()
+        {
+            return Ok(plan.clone());
         }
+        let planning = self.plan_and_catalog(&ready.statement, &ready.param_types);
+        let (plan, catalog) = Box::pin(planning).await?;
+        *ready.latest.lock() = Some(self.planned(&plan, &catalog));
+        Ok(plan)
+    }
+
+    fn planned(&self, plan: &Arc<Prepared>, catalog: &Arc<CatalogSnapshot>) -> Planned {
+        let (catalog, settings) = (Arc::downgrade(catalog), self.planner_settings.clone());
+        Planned { plan: plan.clone(), catalog, settings }
     }
 
     /// The statement with the names of a command looked up; a schema that is not known here may

@@ -1,7 +1,8 @@
 //! Statements that are ready to run.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{Prepared, Settings};
@@ -9,13 +10,22 @@ use quorate_planner::types::PgType;
 
 use super::OutColumn;
 
+/// A plan with what it was made for.
+pub(super) struct Planned {
+    pub(super) plan: Arc<Prepared>,
+    /// Not kept alive by a statement that nobody runs.
+    pub(super) catalog: Weak<CatalogSnapshot>,
+    /// The settings that change meaning.
+    pub(super) settings: Settings,
+}
+
 /// A statement that can be run, again and again.
 pub struct Ready {
     pub(super) statement: Statement,
     pub(super) param_types: Vec<Option<PgType>>,
     pub(super) plan: Option<Arc<Prepared>>,
-    /// What the plan was made for: the catalog, and the settings that change meaning.
-    pub(super) planned_for: Option<(Arc<CatalogSnapshot>, Settings)>,
+    /// The plan it was last run by; `plan` stays the one the client was told of.
+    pub(super) latest: Arc<Mutex<Option<Planned>>>,
     pub(super) columns: Option<Arc<[OutColumn]>>,
     /// The query of a `DECLARE`.
     pub(super) query: Option<Arc<Ready>>,

@@ -22,7 +22,7 @@ use crate::Gateway;
 use crate::pg::scram;
 
 /// The setting of `SET ROLE`.
-const ROLE: &str = "role";
+pub(super) const ROLE: &str = "role";
 /// Its value for the role that the session has logged in as.
 pub(super) const NO_ROLE: &str = "none";
 /// It has no rights at all.
@@ -116,20 +116,15 @@ impl Executor {
 
     /// The role that it acts as.
     pub(super) fn role(&self) -> TableId {
-        match self.set_role() {
-            Some(name) => role_called(&self.catalog(), &name, false),
+        match &self.settings.usual().role {
+            Some(name) => role_called(&self.catalog(), name, false),
             None => self.own_role(),
         }
     }
 
-    fn set_role(&self) -> Option<String> {
-        let name = self.settings.known(ROLE);
-        (name != NO_ROLE).then(|| name.into_owned())
-    }
-
     /// `current_user`
     pub(super) fn role_name(&self) -> String {
-        self.set_role().unwrap_or_else(|| self.user.clone())
+        self.settings.usual().role.as_ref().unwrap_or(&self.user).clone()
     }
 
     /// The roles that the session can act as.

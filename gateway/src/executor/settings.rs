@@ -3,20 +3,20 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::settings::SettingRow;
 use quorate_planner::fulltext::config::Config;
-use quorate_planner::parse::{IsolationLevel, SearchPath};
+use quorate_planner::parse::SearchPath;
 use quorate_planner::types::style::{DateStyle, IntervalStyle};
 use quorate_planner::types::{Style, Zone};
 
 use super::known::{
-    INTERVAL_STYLES, Kind, Known, MESSAGE_LEVELS, TABLE, TEXT_BYTES_MAX, cannot_be_changed,
-    counted, millis,
+    INTERVAL_STYLES, Kind, Known, MESSAGE_LEVELS, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted,
 };
+use super::usual::Usual;
 
 /// What is said of a single transaction.
 const OF_A_TRANSACTION: &[&str] = &[
@@ -48,7 +48,7 @@ type Values = BTreeMap<Name, String>;
 ///
 /// # Invariants
 /// * `values` holds names of the table, as the table spells them, and custom ones.
-/// * `style` and `path` are what the values say.
+/// * `style` and `path` are what the values say; so is `usual`, or it is empty.
 #[derive(Debug, Clone)]
 pub struct SessionSettings {
     values: Arc<Values>,
@@ -62,6 +62,7 @@ pub struct SessionSettings {
     custom: Arc<BTreeSet<String>>,
     style: Style,
     path: SearchPath,
+    usual: OnceLock<Arc<Usual>>,
 }
 
 /// Settings as they were at a savepoint, shared until they are changed.
@@ -165,6 +166,7 @@ impl SessionSettings {
             custom: Arc::default(),
             style: Style::default(),
             path: SearchPath::default(),
+            usual: OnceLock::new(),
         }
     }
 
@@ -179,6 +181,7 @@ impl SessionSettings {
             .with_hint("It is of one transaction: set it there."));
         }
         Arc::make_mut(&mut self.at_start).insert(name, value);
+        self.usual.take();
         self.find_meaning();
         Ok(())
     }
@@ -222,7 +225,17 @@ impl SessionSettings {
         }
     }
 
-    fn own_value(&self, name: &str) -> Option<&String> {
+    fn values_mut(&mut self) -> &mut Values {
+        self.usual.take();
+        Arc::make_mut(&mut self.values)
+    }
+
+    /// What every statement asks for.
+    pub fn usual(&self) -> &Usual {
+        self.usual.get_or_init(|| Arc::new(Usual::of(self)))
+    }
+
+    pub(super) fn own_value(&self, name: &str) -> Option<&String> {
         self.values.get(name).or_else(|| self.at_start.get(name))
     }
 
@@ -294,7 +307,7 @@ impl SessionSettings {
                 of_transaction.remove(&name);
             }
         }
-        let values = Arc::make_mut(&mut self.values);
+        let values = self.values_mut();
         match value {
             Some(value) => values.insert(name.clone(), value),
             None => values.remove(&name),
@@ -363,7 +376,7 @@ impl SessionSettings {
         let of_session = |name: &&Name| !OF_A_TRANSACTION.contains(&&***name);
         let names: Vec<Name> = self.values.keys().filter(of_session).cloned().collect();
         for name in names {
-            let before = Arc::make_mut(&mut self.values).remove(&name);
+            let before = self.values_mut().remove(&name);
             if in_transaction {
                 Arc::make_mut(&mut self.undo).entry(name.clone()).or_insert(before);
                 Arc::make_mut(&mut self.local).remove(&name);
@@ -375,12 +388,15 @@ impl SessionSettings {
 
     /// The transaction ended: its `SET LOCAL` are undone, after a rollback its `SET` too.
     pub fn transaction_ended(&mut self, committed: bool) {
+        if self.undo.is_empty() {
+            return;
+        }
         let meaning = OF_MEANING.iter().any(|name| self.undo.contains_key(*name));
         for (name, before) in Arc::unwrap_or_clone(std::mem::take(&mut self.undo)) {
             if committed && !self.local.contains(&name) && !OF_A_TRANSACTION.contains(&&*name) {
                 continue;
             }
-            let values = Arc::make_mut(&mut self.values);
+            let values = self.values_mut();
             match before {
                 Some(value) => values.insert(name.clone(), value),
                 None => values.remove(&name),
@@ -409,34 +425,6 @@ impl SessionSettings {
         reported.map(|known| (known.name.to_string(), self.value(known).into_owned())).collect()
     }
 
-    fn is_on(&self, name: &str) -> bool {
-        self.known(name) == "on"
-    }
-
-    /// Whether the open transaction, or the next, may not write.
-    pub fn read_only(&self) -> bool {
-        self.is_on("transaction_read_only")
-    }
-
-    /// The level of the open transaction, or of the next.
-    pub fn isolation(&self) -> IsolationLevel {
-        match &*self.known("transaction_isolation") {
-            "serializable" => IsolationLevel::Serializable,
-            "read committed" | "read uncommitted" => IsolationLevel::ReadCommitted,
-            _ => IsolationLevel::RepeatableRead,
-        }
-    }
-
-    /// Whether statements outside a block that lost a race are run again.
-    pub fn repeats_statements(&self) -> bool {
-        self.is_on("quorate.repeat_statements")
-    }
-
-    /// Whether blocks that lost a race are run again.
-    pub fn repeats_transactions(&self) -> bool {
-        self.is_on("quorate.repeat_transactions")
-    }
-
     /// What a savepoint keeps of the settings.
     pub fn saved(&self) -> Saved {
         Saved { values: self.values.clone(), undo: self.undo.clone(), local: self.local.clone() }
@@ -448,44 +436,10 @@ impl SessionSettings {
         let changed = names.filter(|name| self.values.get(*name) != saved.values.get(*name));
         self.changed.extend(changed.cloned().collect::<Vec<_>>());
         self.values.clone_from(&saved.values);
+        self.usual.take();
         self.undo.clone_from(&saved.undo);
         self.local.clone_from(&saved.local);
         self.find_meaning();
-    }
-
-    /// Longest a statement waits for a lock.
-    pub fn lock_timeout(&self) -> Option<Duration> {
-        self.limit("lock_timeout")
-    }
-
-    /// From how long on a statement is logged.
-    pub fn log_after(&self) -> Option<Duration> {
-        let shown = self.own_value("log_min_duration_statement")?;
-        millis(shown).map(Duration::from_millis)
-    }
-
-    /// What the client calls itself.
-    pub fn application_name(&self) -> String {
-        self.known("application_name").into_owned()
-    }
-
-    /// Longest a statement may take.
-    pub fn statement_timeout(&self) -> Option<Duration> {
-        self.limit("statement_timeout")
-    }
-
-    /// Longest a session may wait for its client, in a block or outside.
-    pub fn idle_timeout(&self, in_block: bool) -> Option<Duration> {
-        self.limit(if in_block {
-            "idle_in_transaction_session_timeout"
-        } else {
-            "idle_session_timeout"
-        })
-    }
-
-    fn limit(&self, name: &str) -> Option<Duration> {
-        let millis = millis(&self.known(name))?;
-        (millis > 0).then(|| Duration::from_millis(millis))
     }
 }
 
@@ -501,7 +455,7 @@ mod tests {
     fn a_name_is_cut_off_and_a_longer_text_refused() {
         let mut s = settings();
         s.set("application_name", Some(&"ä".repeat(40)), false, false).unwrap();
-        assert_eq!(s.application_name(), "ä".repeat(31));
+        assert_eq!(s.usual().application_name, "ä".repeat(31));
         let long = "x".repeat(TEXT_BYTES_MAX + 1);
         let error = s.set("search_path", Some(&long), false, false).unwrap_err();
         assert_eq!(error.sqlstate, SqlState::INVALID_PARAMETER_VALUE);
@@ -566,7 +520,7 @@ mod tests {
         ] {
             s.set("statement_timeout", Some(given), false, false).unwrap();
             assert_eq!(s.get("statement_timeout").unwrap(), shown);
-            assert_eq!(s.statement_timeout(), Some(Duration::from_millis(millis)));
+            assert_eq!(s.usual().statement_timeout, Some(Duration::from_millis(millis)));
         }
         for wrong in ["2147483648", "-1", "1 fortnight", "", "."] {
             let state = s.set("lock_timeout", Some(wrong), false, false).unwrap_err().sqlstate;
@@ -574,9 +528,9 @@ mod tests {
         }
         s.set("statement_timeout", Some("0"), false, false).unwrap();
         assert_eq!(s.get("statement_timeout").unwrap(), "0");
-        assert_eq!(s.statement_timeout(), None);
+        assert_eq!(s.usual().statement_timeout, None);
         s.set("statement_timeout", None, false, false).unwrap();
-        assert_eq!(s.statement_timeout(), None);
+        assert_eq!(s.usual().statement_timeout, None);
     }
 
     #[test]

@@ -112,12 +112,20 @@ const STATEMENT_SHOWN: usize = 160;
 
 /// The beginning of a text, for people.
 pub fn shortened(text: &str) -> String {
-    let some = text.char_indices().nth(4 * STATEMENT_SHOWN).map_or(text, |(end, _)| &text[..end]);
-    let line = some.split_whitespace().collect::<Vec<_>>().join(" ");
-    match line.char_indices().nth(STATEMENT_SHOWN) {
-        Some((end, _)) => format!("{}…", &line[..end]),
-        None => line,
+    let some = &text[..text.floor_char_boundary(4 * STATEMENT_SHOWN)];
+    let mut line = String::with_capacity(some.len());
+    for word in some.split_ascii_whitespace() {
+        if !line.is_empty() {
+            line.push(' ');
+        }
+        line.push_str(word);
     }
+    let longer = line.len() > STATEMENT_SHOWN;
+    if let Some((end, _)) = longer.then(|| line.char_indices().nth(STATEMENT_SHOWN)).flatten() {
+        line.truncate(end);
+        line.push('…');
+    }
+    line
 }
 
 fn session(who: &pb::LockOwner) -> String {

@@ -221,7 +221,9 @@ impl Locks {
         state.order.clear();
         drop(state);
         self.kv.lock_owners.remove(self.owner.id);
-        self.give_up(held.into_keys().chain(doubted.into_keys()).collect());
+        if !held.is_empty() || !doubted.is_empty() {
+            self.give_up(held.into_keys().chain(doubted.into_keys()).collect());
+        }
     }
 
     /// The transaction is tried once more: it keeps what it has, so that it comes further, but each
