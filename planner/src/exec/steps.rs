@@ -30,6 +30,27 @@ use futures::{Stream, StreamExt};
 /// The name of [`StepsExec`].
 pub const STEPS: &str = "StepsExec";
 
+/// Nodes of ours that read or hand on rows with no operator or metric of DataFusion's.
+const OF_THE_SHORT_PATH: [&str; 11] = [
+    STEPS,
+    "ScanExec",
+    "LookupJoinExec",
+    "LockRowsExec",
+    "ConcatExec",
+    "ParamLimitExec",
+    "ValuesExec",
+    "ParamValuesExec",
+    // In the place of that in EXPLAIN, which keeps its constants.
+    "DataSourceExec",
+    super::yielding::YIELD,
+    super::outer::OUTER_SIDE,
+];
+
+/// Whether a plan takes the short path: it is made of such nodes alone.
+pub fn is_short(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    OF_THE_SHORT_PATH.contains(&plan.name()) && plan.children().into_iter().all(is_short)
+}
+
 /// What is done with a batch.
 #[derive(Debug)]
 enum Step {
@@ -237,3 +258,6 @@ impl PhysicalOptimizerRule for Steps {
         true
     }
 }
+
+#[cfg(test)]
+mod tests;

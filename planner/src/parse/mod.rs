@@ -449,15 +449,17 @@ fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Parsed> {
     rows::of_subqueries(&mut statement);
     let has_moments = moments::into_functions(&mut statement);
     let (locks, inner_locks) = take_locks(&mut statement, tokens)?;
-    if let ast::Statement::Explain { analyze, options, .. } = &mut statement {
-        let named = |o: &ast::UtilityOption| o.name.value.eq_ignore_ascii_case("analyze");
+    if let ast::Statement::Explain { analyze, verbose, options, .. } = &mut statement {
         let on = |o: &ast::UtilityOption| {
             o.arg.as_ref().is_none_or(|arg| {
                 let word = arg.to_string().to_lowercase();
                 matches!(word.trim_matches('\''), "true" | "on" | "1")
             })
         };
-        *analyze |= options.iter().flatten().any(|o| named(o) && on(o));
+        for (name, flag) in [("analyze", analyze), ("verbose", verbose)] {
+            let named = |o: &ast::UtilityOption| o.name.value.eq_ignore_ascii_case(name);
+            *flag |= options.iter().flatten().any(|o| named(o) && on(o));
+        }
     }
     Ok(Parsed { statement, locks, inner_locks, overriding, has_moments })
 }

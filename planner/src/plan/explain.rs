@@ -17,7 +17,7 @@ use crate::dml::{DmlKind, DmlPlan};
 use crate::error::SqlResult;
 use crate::exec::correlated::CorrelatedExec;
 use crate::exec::estimates::estimate;
-use crate::exec::steps::StepsExec;
+use crate::exec::steps::{StepsExec, is_short};
 use crate::exec::{outer, yielding};
 use crate::kv::KvStats;
 use crate::types::PgType;
@@ -101,9 +101,18 @@ fn lines(body: &Body) -> SqlResult<Vec<String>> {
 pub(super) async fn execute(
     body: &Body,
     analyze: bool,
+    verbose: bool,
     context: ExecContext,
 ) -> SqlResult<SendableRecordBatchStream> {
     let mut lines = lines(body)?;
+    if verbose {
+        let short = match body {
+            Body::Query(template) => template.with_plan(is_short)?,
+            Body::Dml(dml) => dml.source.with_plan(is_short)?,
+            Body::With(_) | Body::Explain { .. } => false,
+        };
+        lines.push(format!("Path: {}", if short { "short" } else { "long" }));
+    }
     if analyze {
         let txn = Arc::clone(&context.txn);
         let before = txn.stats();

@@ -109,6 +109,13 @@ impl Template {
         Ok(answer)
     }
 
+    /// Changes the physical plan that the next execution takes.
+    #[cfg(test)]
+    pub fn change_plan(&self, by: impl FnOnce(Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan>) {
+        let instance = self.take().unwrap();
+        self.pool.lock().push(Instance { plan: by(instance.plan), ..instance });
+    }
+
     fn take(&self) -> SqlResult<Instance> {
         if let Some(instance) = self.pool.lock().pop() {
             return Ok(instance);

@@ -69,7 +69,7 @@ pub(crate) enum Body {
     Query(Arc<Template>),
     Dml(Box<DmlPlan>),
     With(with::With),
-    Explain { inner: Box<Body>, analyze: bool },
+    Explain { inner: Box<Body>, analyze: bool, verbose: bool },
 }
 
 /// A statement that is planned.
@@ -173,7 +173,7 @@ impl Prepared {
 
     fn writing(&self) -> Vec<&DmlPlan> {
         let body = match &self.body {
-            Body::Explain { inner, analyze: true } => inner.as_ref(),
+            Body::Explain { inner, analyze: true, .. } => inner.as_ref(),
             body => body,
         };
         match body {
@@ -236,8 +236,9 @@ impl Prepared {
                 Ok(Execution::of_command(tag, returning))
             }
             Body::With(with) => Box::pin(with.execute(context)).await,
-            Body::Explain { inner, analyze } => {
-                Box::pin(explain::execute(inner, *analyze, context)).await.map(Execution::Rows)
+            Body::Explain { inner, analyze, verbose } => {
+                let lines = explain::execute(inner, *analyze, *verbose, context);
+                Box::pin(lines).await.map(Execution::Rows)
             }
         }
     }

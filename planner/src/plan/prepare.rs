@@ -278,9 +278,10 @@ fn asks_for_advisory_locks(statement: &ast::Statement) -> bool {
 type Planned = (Body, Option<Vec<super::OutColumn>>);
 
 fn plan_statement(build: &mut Build<'_>, statement: ast::Statement) -> SqlResult<Planned> {
-    if let ast::Statement::Explain { statement, analyze, .. } = statement {
+    if let ast::Statement::Explain { statement, analyze, verbose, .. } = statement {
         let (inner, _) = plan_statement(build, *statement)?;
-        return Ok((Body::Explain { inner: Box::new(inner), analyze }, Some(explain::columns())));
+        let body = Body::Explain { inner: Box::new(inner), analyze, verbose };
+        return Ok((body, Some(explain::columns())));
     }
     let (parts, statement) = with::parts(build, statement)?;
     if let ast::Statement::Merge(merge) = statement {
