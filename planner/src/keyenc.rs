@@ -212,6 +212,11 @@ pub fn is_lossy(ty: PgType) -> bool {
     key_type(ty).is_some()
 }
 
+/// Whether a key has not the blanks at the end of a value, and no length to put them back by.
+pub fn drops_blanks(ty: PgType) -> bool {
+    matches!(ty, PgType::Char(None) | PgType::Array(Element::Char(None)))
+}
+
 /// The type of what values of a type are compared by, for those types that a key column can be made
 /// of it.
 pub fn key_type(ty: PgType) -> Option<DataType> {
@@ -297,9 +302,15 @@ pub fn encode(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()>
             out.extend_from_slice(&(*v as u128 ^ 1 << 127).to_be_bytes());
         }
         (PgType::Numeric(None), Datum::Bytes(v)) => out.extend_from_slice(key_of(v)),
-        (PgType::Char(_), Datum::Bytes(v)) => {
-            let end = v.iter().rposition(|b| *b != b' ').map_or(0, |i| i + 1);
-            put_bytes(&v[..end], out);
+        (PgType::Char(_), Datum::Bytes(v)) => put_bytes(without_blanks(v), out),
+        (PgType::Array(Element::Char(None)), Datum::Bytes(v)) => {
+            let mut array = PgArray::from_bytes(v, PgType::Char(None))?;
+            for item in &mut array.items {
+                if let Datum::Bytes(text) = item {
+                    *text = Cow::Owned(without_blanks(text).to_vec());
+                }
+            }
+            put_bytes(&array.to_bytes(PgType::Char(None))?, out);
         }
         _ if has_sort_bytes(ty) => put_bytes(&sort_bytes(value, ty)?, out),
         (
@@ -319,6 +330,10 @@ pub fn encode(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()>
         (ty, value) => return Err(SqlError::internal(format!("{value:?} is no {ty}"))),
     }
     Ok(())
+}
+
+fn without_blanks(text: &[u8]) -> &[u8] {
+    &text[..text.iter().rposition(|b| *b != b' ').map_or(0, |i| i + 1)]
 }
 
 fn narrow<T: TryFrom<i64>>(value: i64) -> SqlResult<T> {

@@ -306,7 +306,8 @@ pub(crate) fn value_bytes(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> S
         Datum::Decimal(v) => short_int(*v, out),
         Datum::Float4(v) => out.extend_from_slice(&v.to_le_bytes()),
         Datum::Float8(v) => out.extend_from_slice(&v.to_le_bytes()),
-        Datum::Bytes(v) if matches!(ty, PgType::Char(_)) => {
+        // Without a length the blanks at the end could not be put back.
+        Datum::Bytes(v) if matches!(ty, PgType::Char(Some(_))) => {
             let end = v.iter().rposition(|b| *b != b' ').map_or(0, |i| i + 1);
             out.extend_from_slice(&v[..end]);
         }

@@ -321,10 +321,11 @@ fn candidate(
 pub fn covers(table: &TableDef, index: &IndexDef, needed: &[usize]) -> bool {
     let suffix = table.primary().columns.iter().map(|c| c.column);
     let held: Vec<_> = index.columns.iter().map(|c| c.column).chain(suffix).collect();
+    let is_whole = |ty| !keyenc::is_lossy(ty) && !keyenc::drops_blanks(ty);
     needed
         .iter()
         .map(|&place| &table.columns[place])
-        .all(|column| held.contains(&column.id) && !keyenc::is_lossy(column.ty))
+        .all(|column| held.contains(&column.id) && is_whole(column.ty))
 }
 
 /// Whether a condition holds wherever these all do.

@@ -55,7 +55,12 @@ impl PhysicalOptimizerRule for KeepOrders {
             };
             let (one, fetch) = (Distribution::SinglePartition, plan.fetch());
             let kept = OutputRequirementExec::new(Arc::clone(&plan), Some(order), one, fetch);
-            Ok(Transformed::yes(Arc::new(kept) as Arc<dyn ExecutionPlan>))
+            let kept: Arc<dyn ExecutionPlan> = Arc::new(kept);
+            // DataFusion loses the limit of a sort that it moves down and then finds needless.
+            Ok(Transformed::yes(match fetch {
+                Some(_) => Arc::new(GlobalLimitExec::new(kept, 0, fetch)),
+                None => kept,
+            }))
         });
         kept.data()
     }

@@ -1,9 +1,10 @@
-//! Columns that are constant below an outer join, and not above it.
+//! Columns that are constant below an outer join or grouping sets, and not above.
 //!
 //! DataFusion keeps of both sides of a join which columns have one value only, and leaves those out
 //! when it sorts. Where a row has no partner the columns of the other side are NULL, so there it
 //! would sort wrongly, and windows would take rows for peers that are none. [`OuterConstants`] puts
-//! a node between such a side and its join that does not pass this knowledge on.
+//! a node between such a side and its join that does not pass this knowledge on. The same goes for
+//! the input of grouping sets, where a column is NULL in the sets that it is no part of.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use datafusion::common::{JoinType, Result as DfResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties,
@@ -97,7 +99,8 @@ impl ExecutionPlan for OuterSideExec {
     }
 }
 
-/// Puts an [`OuterSideExec`] over each side of an outer join that has constants and may be NULL.
+/// Puts an [`OuterSideExec`] over each side of an outer join that has constants and may be NULL,
+/// and over such an input of grouping sets.
 #[derive(Debug, Default)]
 pub struct OuterConstants;
 
@@ -112,6 +115,7 @@ impl PhysicalOptimizerRule for OuterConstants {
                 Some(JoinType::Left) => [false, true],
                 Some(JoinType::Right) => [true, false],
                 Some(JoinType::Full) => [true, true],
+                None if has_grouping_sets(&node) => [true, false],
                 _ => return Ok(Transformed::no(node)),
             };
             let hides = |side: &Arc<dyn ExecutionPlan>, may_be_null: bool| {
@@ -139,6 +143,10 @@ impl PhysicalOptimizerRule for OuterConstants {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+fn has_grouping_sets(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.downcast_ref::<AggregateExec>().is_some_and(|own| own.group_expr().has_grouping_set())
 }
 
 fn join_type(node: &Arc<dyn ExecutionPlan>) -> Option<JoinType> {

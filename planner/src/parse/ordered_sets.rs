@@ -72,7 +72,14 @@ fn is_number(expr: &Expr) -> bool {
 /// Brings the values into an array, behind the other arguments.
 pub(super) fn as_array(call: &mut Function) {
     let ([order], Some(_)) = (call.within_group.as_slice(), is_one(call)) else { return };
-    let mut list = function("array_agg", vec![element(order.expr.clone())]);
+    let value = match &order.expr {
+        // It may be an array.
+        Expr::Value(own) if matches!(own.value, Value::Placeholder(_)) => {
+            function("pg_element", vec![order.expr.clone()])
+        }
+        other => element(other.clone()),
+    };
+    let mut list = function("array_agg", vec![value]);
     if let Expr::Function(list) = &mut list {
         if let (FunctionArguments::List(args), false) = (&mut list.args, is_number(&order.expr)) {
             args.clauses.push(FunctionArgumentClause::OrderBy(vec![order.clone()]));

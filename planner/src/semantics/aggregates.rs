@@ -77,6 +77,7 @@ pub fn for_windows(name: &str) -> Option<Arc<AggregateUDF>> {
     match name {
         "bool_and" => Some(udaf("pg_every")),
         "bool_or" => Some(udaf("pg_some")),
+        "count" => Some(super::window_count::udaf()),
         _ => None,
     }
 }

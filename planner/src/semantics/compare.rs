@@ -23,7 +23,7 @@ pub fn is_comparison(op: Operator) -> bool {
 /// Whether values of a type are compared, grouped and sorted by a key instead.
 pub fn needs_key(ty: PgType) -> bool {
     match ty {
-        PgType::Array(element) => needs_key(element.ty()),
+        PgType::Array(element) => needs_key(element.ty()) || element.ty() == PgType::Char(None),
         ty => crate::keyenc::is_lossy(ty),
     }
 }

@@ -294,8 +294,9 @@ impl Shown {
 
     /// Fields that are numbers, and how many digits they have at least.
     fn number(&self, name: &str) -> Option<(i64, usize)> {
-        let shown_year = if self.year > 0 { self.year } else { 1 - self.year };
+        let shown = |year: i64| if year > 0 { year } else { 1 - year };
         let (iso_year, week) = iso_week(self.days);
+        let (shown_year, iso_year) = (shown(self.year), shown(iso_year));
         let of_year = self.days - days_from_civil(self.year, 1, 1) + 1;
         let weekday = (self.days + 4).rem_euclid(7);
         let hour = self.micros / (3600 * SECOND);

@@ -270,6 +270,7 @@ fn kind(value: &Json) -> &'static str {
 /// The part of an object or array that a key or place names; places from the end are negative.
 fn part(node: Node, key: &Datum<'_>, is_path: bool) -> SqlResult<Option<Node>> {
     Ok(match (node.value, key) {
+        (_, Datum::Null) => None,
         (Json::Object(pairs), Datum::Bytes(_)) => {
             let key = string(key)?;
             pairs.into_iter().rev().find(|(name, _)| name == key).map(|(_, node)| node)
@@ -408,7 +409,7 @@ pub fn to_json(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
         }
         return Ok(out + "}");
     }
-    let text = cast::to_string(value, ty)?;
+    let text = as_shown(value, ty)?;
     let is_finite = |text: &str| !text.contains(['N', 'I']);
     Ok(match ty {
         PgType::Bool | PgType::Json | PgType::Jsonb => text,
@@ -469,10 +470,15 @@ fn build_object(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             });
         }
         let mut key = String::new();
-        write_string(&cast::to_string(&pair[0], types[0])?, &mut key);
+        write_string(&as_shown(&pair[0], types[0])?, &mut key);
         parts.push(format!("{key} : {}", to_json(&pair[1], types[1])?));
     }
     done(call, format!("{{{}}}", parts.join(", ")))
+}
+
+/// A value as text; a `char(n)` has its blanks.
+fn as_shown(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
+    cast::to_string(value, if matches!(ty, PgType::Char(_)) { PgType::Text } else { ty })
 }
 
 /// A row as an object, and a key with its value.
@@ -485,7 +491,7 @@ fn parts_of_lists(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>>
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         let mut key = String::new();
-        write_string(&cast::to_string(&pair[0], types[0])?, &mut key);
+        write_string(&as_shown(&pair[0], types[0])?, &mut key);
         parts.push(format!("{key}{between}{}", to_json(&pair[1], types[1])?));
     }
     let parts = parts.join(",");

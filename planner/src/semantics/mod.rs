@@ -56,6 +56,7 @@ pub mod text_search;
 pub mod time;
 mod unicode;
 pub mod values;
+mod window_count;
 pub mod windows;
 
 use std::sync::Arc;

@@ -93,7 +93,7 @@ fn picture(format: &str) -> SqlResult<Picture> {
 /// `to_char(number, format)`
 pub fn to_char(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let value = number(&v[0], call.types[0])?;
-    let picture = picture(string(&v[1])?)?;
+    let mut picture = picture(string(&v[1])?)?;
     if !matches!(value, Numeric::Finite { .. }) {
         return Err(SqlError::unsupported("to_char of NaN or an infinity"));
     }
@@ -101,14 +101,13 @@ pub fn to_char(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let digit = |e: &Element| matches!(e, Element::Digit(_));
     let split = point.unwrap_or(picture.elements.len());
     let whole_places = picture.elements[..split].iter().filter(|e| digit(e)).count();
-    let decimals = picture.elements[split..].iter().filter(|e| digit(e)).count();
-    let rounded = value.round(i32::try_from(decimals).unwrap_or(0))?;
-    let mut text = Vec::new();
-    rounded.write(&mut text);
-    let mut text = String::from_utf8_lossy(&text).into_owned();
-    if let Some(binary) = halfway_to_even(&v[0], &text, decimals) {
-        text = binary;
-    }
+    let wanted = picture.elements[split..].iter().filter(|e| digit(e)).count();
+    let rounded = value.round(i32::try_from(wanted).unwrap_or(0))?;
+    let (text, decimals) = float_digits(&v[0], wanted).unwrap_or_else(|| {
+        let mut text = Vec::new();
+        rounded.write(&mut text);
+        (String::from_utf8_lossy(&text).into_owned(), wanted)
+    });
     // A float keeps its sign when nothing else is left of it.
     let float = matches!(call.types[0], PgType::Float4 | PgType::Float8);
     let negative = (if float { &value } else { &rounded }).sign() == Some(-1);
@@ -116,20 +115,29 @@ pub fn to_char(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let whole = if whole == "0" && decimals > 0 { "" } else { whole };
     let overflow = whole.len() > whole_places;
+    if decimals < wanted {
+        let ends_plainly = picture.elements[split + 1..].iter().all(digit);
+        if !ends_plainly || !matches!(picture.sign, Sign::Plain | Sign::Lead) {
+            let what = "to_char with more digits than the float has, and something behind them";
+            return Err(SqlError::unsupported(what).with_hint("Cast the value to numeric."));
+        }
+        picture.elements.truncate(split + usize::from(overflow || decimals > 0) + decimals);
+    }
     let body =
         picture.body(split, whole_places, if overflow { None } else { Some(whole) }, fraction);
     Ok(of_string(picture.signed(&body, negative)))
 }
 
-/// A float of which a half is cut off is rounded as the C library does: `2.5` to `2`.
-fn halfway_to_even(value: &Datum<'_>, rounded: &str, decimals: usize) -> Option<String> {
+/// A float as the C library rounds it (`2.5` to `2`), and with how many decimals: no more of those
+/// that are wanted than its type has digits left for.
+fn float_digits(value: &Datum<'_>, wanted: usize) -> Option<(String, usize)> {
     let (value, digits_max) = match value {
-        Datum::Float4(value) => (f64::from(*value), 6),
+        Datum::Float4(value) => (f64::from(*value), 6_usize),
         Datum::Float8(value) => (*value, 15),
         _ => return None,
     };
-    let digits = rounded.bytes().filter(u8::is_ascii_digit).count();
-    (digits <= digits_max).then(|| format!("{value:.decimals$}"))
+    let decimals = wanted.min(digits_max.saturating_sub(format!("{:.0}", value.abs()).len()));
+    Some((format!("{value:.decimals$}"), decimals))
 }
 
 /// `to_number(text, format)`: what lies otherwise than the format says is refused.

@@ -46,10 +46,14 @@ fn shortest(
     reads_back: impl Fn(&str) -> bool,
     with_digits: impl Fn(usize) -> String,
 ) -> String {
-    if !is_halfway(found, float) {
-        return found.to_owned();
-    }
     let behind_point = |text: &str| text.find('e').unwrap_or(text.len()).saturating_sub(2);
+    if !is_halfway(found, float) {
+        // Of two that are as near, the even one. Only floats with few decimals can have two.
+        let lowest_bit = float.exponent + float.mantissa.trailing_zeros() as i32;
+        let nearest = || with_digits(behind_point(found.trim_start_matches('-')));
+        let even = (-27..0).contains(&lowest_bit).then(nearest).filter(|text| reads_back(text));
+        return even.unwrap_or_else(|| found.to_owned());
+    }
     let more = (behind_point(found).max(1)..=17).map(with_digits);
     let mut fitting = more.filter(|text| reads_back(text) && !is_halfway(text, float));
     fitting.next().unwrap_or_else(|| found.to_owned())
@@ -101,6 +105,7 @@ mod tests {
         assert_eq!(of_float8(0.0), "0e0");
         assert_eq!(of_float4(16_777_216.0), "1.6777216e7");
         assert_eq!(of_float4(1.5), "1.5e0");
+        assert_eq!(of_float4(-3_355_443.0 - 0.25), "-3.3554432e6");
     }
 
     proptest! {

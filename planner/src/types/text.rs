@@ -179,7 +179,9 @@ fn parse_int<T: FromStr>(text: &str, trimmed: &str, ty: PgType) -> SqlResult<T> 
         return Ok(value);
     }
     let digits = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
-    if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
+    // Too many digits are told of before what stands behind them.
+    let rest = digits.trim_start_matches(|c: char| c.is_ascii_digit());
+    if rest.len() == digits.len() || trimmed[..trimmed.len() - rest.len()].parse::<T>().is_ok() {
         return Err(invalid(ty, text));
     }
     Err(SqlError::new(

@@ -37,8 +37,6 @@ pub(super) fn put(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult
     let mut bytes = Vec::new();
     let is_there = *value != Datum::Null;
     if is_there {
-        // Without a length the blanks at the end could not be put back.
-        let ty = if ty == PgType::Char(None) { PgType::Text } else { ty };
         value_bytes(value, ty, &mut bytes)?;
     }
     put_sized(is_there.then_some(&bytes), out);
