@@ -44,14 +44,23 @@ pub const FREEDOMS: &[Freedom] = &[
     WHICH_TIME_CODE,
     STRICTER,
     OWN_OIDS,
+    NULL_FLAG,
 ];
 
 /// Statements with one possible meaning, which Quorate gives them.
 pub const STRICTER: Freedom = Freedom {
     name: "what PostgreSQL refuses though its meaning is plain",
     reason: "it forgets the type of a row beside a subquery or in nullif, does not take a row for \
-             grouped whose columns all are, and has citext in a schema, where ours is built in",
+             grouped whose columns all are, nor a grouped expression in a subquery, and has citext \
+             in a schema, where ours is built in",
     kept_out_by: "these errors of PostgreSQL are no answers to compare with",
+};
+
+/// `('{1,NULL}'::int[])[1:1]` in binary.
+pub const NULL_FLAG: Freedom = Freedom {
+    name: "the flag for NULLs of an array in binary",
+    reason: "PostgreSQL leaves it set in what is made of an array that had one",
+    kept_out_by: "rows that differ in nothing else are not compared",
 };
 
 /// `pg_typeof` in binary.
@@ -220,7 +229,7 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
             return Verdict::Free(&WHICH_ERROR);
         }
         // Of several rows or columns one is looked at first.
-        (their, our) if their.starts_with("23") && our.starts_with("23") => {
+        (their, our) if their.starts_with("23") && (our.starts_with("23") || is_of_values(our)) => {
             return Verdict::Free(&WHICH_ERROR);
         }
         // Quorate is done with the rows that it writes before it looks at RETURNING.
@@ -260,6 +269,9 @@ fn judge_rows(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
         }
         if their_types == our_types && !is_cut && has_own_oid(theirs) {
             return Verdict::Free(&OWN_OIDS);
+        }
+        if their_types == our_types && differ_in_null_flag(theirs, ours) {
+            return Verdict::Free(&NULL_FLAG);
         }
         if their_types == our_types || !is_equal {
             return Verdict::Differs(Kind::Rows, String::new());
@@ -370,7 +382,29 @@ fn is_stricter(statement: &Node, message: &str) -> bool {
     message == "subquery has too few columns" && has("::text)::pair")
         || message.contains(" record") && has("nullif(")
         || message.contains(".*\" must appear in the GROUP BY clause")
+        || message.starts_with("subquery uses ungrouped column") && groups_by_a_call(statement)
         || message == "type \"citext\" does not exist"
+}
+
+fn groups_by_a_call(statement: &Node) -> bool {
+    let is_call = |list: &str| list.split(')').next().is_some_and(|first| first.contains('('));
+    statement.sql().split("GROUP BY").skip(1).any(is_call)
+}
+
+/// Whether two answers are the same but for [`NULL_FLAG`], the second of an array's numbers.
+fn differ_in_null_flag(theirs: &Answer, ours: &Answer) -> bool {
+    const FLAG: usize = "[00, 00, 00, 01, 00, 00, 00, 0".len();
+    let without = |answer: &Answer| {
+        let mut rows = answer.rows.clone();
+        for (cell, column) in rows.iter_mut().flat_map(|row| row.iter_mut().zip(&answer.columns)) {
+            let is_array = type_name(column.oid).ends_with("[]");
+            if let Some(bytes) = cell.as_mut().filter(|own| is_array && own.starts_with("[00, ")) {
+                bytes.replace_range(FLAG..=FLAG, "0");
+            }
+        }
+        rows
+    };
+    theirs.rows != ours.rows && without(theirs) == without(ours)
 }
 
 /// "function date_part(unknown, unknown) is not unique"
