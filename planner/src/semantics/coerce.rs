@@ -425,7 +425,16 @@ fn case_expr(case: Case, schema: &DFSchema) -> SqlResult<Expr> {
     let mut whens = Vec::with_capacity(when_then_expr.len());
     for (when, then) in when_then_expr {
         let when = match &expr {
-            Some(subject) => compare(Operator::Eq, (**subject).clone(), *when, schema)?,
+            Some(subject) => {
+                let mut subject = (**subject).clone();
+                // Without a type it is text, which makes a text of a `citext`.
+                if arg(&subject, schema)?.ty == PgType::Unknown
+                    && arg(&when, schema)?.ty == PgType::Simple(Simple::Citext)
+                {
+                    subject = implicit(subject, PgType::Text, schema)?;
+                }
+                compare(Operator::Eq, subject, *when, schema)?
+            }
             None => boolean(*when, "CASE/WHEN", schema)?,
         };
         whens.push((Box::new(when), Box::new(value_of(*then, ty, schema)?)));
@@ -510,6 +519,7 @@ fn our_call(name: &'static str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlRe
     }
     let types = args.iter().map(|e| arg(e, schema)).collect::<SqlResult<Vec<_>>>()?;
     let resolved = resolve::function(name, &types)?;
+    resolve::check_arrays(name, &types, &resolved)?;
     match name {
         "coalesce" => return coalesce(args, &resolved, schema),
         "nullif" => return nullif(args, schema),

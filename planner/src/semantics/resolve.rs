@@ -24,6 +24,18 @@ pub fn function(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
     overload(name, args)
 }
 
+/// Refuses a call that wants an array where none can be made of the argument.
+pub fn check_arrays(name: &str, args: &[Arg], resolved: &Resolved) -> SqlResult<()> {
+    let fits = |(arg, to): (&Arg, &PgType)| {
+        !matches!(to, PgType::Array(_)) || super::cast::allowed(arg.ty, *to).is_some()
+    };
+    match table::operator_symbol(name) {
+        _ if args.iter().zip(&resolved.args).all(fits) => Ok(()),
+        "" => Err(undefined_function(name, args)),
+        op => Err(undefined_operator(op, args)),
+    }
+}
+
 fn undefined_operator(op: &str, args: &[Arg]) -> SqlError {
     let shown: Vec<String> = args.iter().map(|a| a.ty.sql_name().to_owned()).collect();
     let call = match shown.as_slice() {

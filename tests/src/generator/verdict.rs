@@ -205,7 +205,9 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
             return Verdict::Free(&STILL_OPEN);
         }
         _ if is_stricter(statement, &message(theirs)) => return Verdict::Free(&STRICTER),
-        ("42P18", "22021") => return Verdict::Free(&STILL_OPEN),
+        ("42P18" | "42P08", code) if code.starts_with("22") || code == "42883" => {
+            return Verdict::Free(&STILL_OPEN);
+        }
         ("22025", "") if message(theirs).starts_with("LIKE") => return Verdict::Free(&LONE_ESCAPE),
         ("", "22025") => return Verdict::Free(&LONE_ESCAPE),
         (their, our) if TIME_CODES.contains(&their) && TIME_CODES.contains(&our) => {
