@@ -5,7 +5,6 @@ use super::cast::{number, of_number, of_string, string};
 use super::evaluator::Call;
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::Datum;
-use crate::types::PgType;
 use crate::types::numeric::Numeric;
 
 /// Where the sign goes.
@@ -109,8 +108,7 @@ pub fn to_char(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         (String::from_utf8_lossy(&text).into_owned(), wanted)
     });
     // A float keeps its sign when nothing else is left of it.
-    let float = matches!(call.types[0], PgType::Float4 | PgType::Float8);
-    let negative = (if float { &value } else { &rounded }).sign() == Some(-1);
+    let negative = text.starts_with('-');
     let text = text.trim_start_matches('-');
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let whole = if whole == "0" && decimals > 0 { "" } else { whole };

@@ -270,7 +270,11 @@ fn day_field(unit: &str, days: i64) -> Option<i64> {
         }
         "doy" => days - days_from_civil(year, 1, 1) + 1,
         "week" => iso_week(days).1,
-        "isoyear" => iso_week(days).0,
+        "isoyear" => match iso_week(days).0 {
+            // There is no year 0.
+            year @ ..=0 => year - 1,
+            year => year,
+        },
         "decade" => year.div_euclid(10),
         "century" => {
             if year > 0 {

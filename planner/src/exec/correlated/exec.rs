@@ -13,6 +13,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result as DfResult, ScalarValue};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{Distribution, EquivalenceProperties, Partitioning, PhysicalExpr};
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, reset_plan_states};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
@@ -127,8 +128,11 @@ impl ExecutionPlan for CorrelatedExec {
         vec![&self.input]
     }
 
+    /// Not said of several partitions: DataFusion would merge them in order, and give that merge a
+    /// `LIMIT` from above the filter that reads the answers.
     fn maintains_input_order(&self) -> Vec<bool> {
-        vec![true]
+        let several = self.input.properties().output_partitioning().partition_count() > 1;
+        vec![!several && !self.input.is::<CoalescePartitionsExec>()]
     }
 
     fn input_distribution_requirements(&self) -> InputDistributionRequirements {
