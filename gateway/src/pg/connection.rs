@@ -117,6 +117,7 @@ impl Connection {
                 parameter_formats: bind.parameter_format_codes,
                 parameters: bind.parameters,
                 result_formats: bind.result_column_format_codes,
+                encoding: self.wire.encoding(),
             };
             return self.ask(Request::Bind(binding)).await;
         }

@@ -1,6 +1,6 @@
 //! Messages from and to a client whose text is not UTF-8.
 //!
-//! A client that sends text in binary sends it as UTF-8: only the statement knows the types.
+//! Binary parameters are left to the session: only the statement knows their types.
 
 use bytes::{BufMut as _, BytesMut};
 use quorate_planner::encodings::TextEncoding;

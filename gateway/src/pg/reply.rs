@@ -16,7 +16,7 @@ use pgwire::messages::response::{
 use pgwire::messages::startup::ParameterStatus;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::types::{Format, PgType, encode_cell};
+use quorate_planner::types::{Format, PgType, encode_cell, recode};
 
 use crate::executor::{Notice, OutColumn, Status};
 use crate::session::output::Answer;
@@ -150,12 +150,12 @@ impl Cells<'_> {
     /// Puts the text of a cell into the client's encoding.
     fn recode(&self, ty: &PgType, format: Format, cell: &mut Vec<u8>) -> Result<(), SqlError> {
         let Some(encoding) = self.encoding else { return Ok(()) };
-        if (format == Format::Text || ty.is_string())
-            && !cell.is_ascii()
-            && let Ok(text) = std::str::from_utf8(cell)
-        {
-            *cell = encoding.encode(text)?.into_owned();
-        }
+        let encode =
+            |text: &[u8]| Ok(encoding.encode(&String::from_utf8_lossy(text))?.into_owned());
+        *cell = match format {
+            Format::Text => encode(cell)?,
+            Format::Binary => recode::binary(cell, *ty, &encode)?.into_owned(),
+        };
         Ok(())
     }
 }

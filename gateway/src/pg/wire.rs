@@ -118,6 +118,11 @@ impl Wire {
         }
     }
 
+    /// What the client's text is in, if that is not UTF-8.
+    pub fn encoding(&self) -> Option<TextEncoding> {
+        self.encoding
+    }
+
     /// Whether the client has closed its end, as far as that is known without waiting.
     pub fn is_gone(&self) -> bool {
         let mut byte = [0];

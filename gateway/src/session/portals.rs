@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::common::ScalarValue;
+use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::types::{Format, PgType, parse_value};
+use quorate_planner::types::{Format, PgType, parse_value, recode};
 
 use super::output::{Answer, Output};
 use super::transaction_retry::size_of_params;
@@ -37,6 +38,8 @@ pub struct Binding {
     pub parameters: Vec<Option<Bytes>>,
     /// How the columns of the result shall travel.
     pub result_formats: Vec<i16>,
+    /// What the texts within binary parameters are in, if that is not UTF-8.
+    pub encoding: Option<TextEncoding>,
 }
 
 /// A bound statement, perhaps half fetched.
@@ -164,7 +167,7 @@ impl Portals {
         let formats = parameter_formats(&bind.parameter_formats, types.len())?;
         let mut params = Params::with_capacity(types.len());
         for ((value, ty), format) in bind.parameters.iter().zip(types).zip(formats) {
-            params.push(parse_parameter(value.as_deref(), *ty, format)?);
+            params.push(parse_parameter(value.as_deref(), *ty, format, bind.encoding)?);
         }
         let columns = ready.columns().map_or(0, <[_]>::len);
         let formats = column_formats(&bind.result_formats, columns)?;
@@ -269,8 +272,13 @@ fn parse_parameter(
     value: Option<&[u8]>,
     ty: PgType,
     format: Format,
+    encoding: Option<TextEncoding>,
 ) -> Result<ScalarValue, SqlError> {
     match value {
+        Some(bytes) if let (Some(encoding), Format::Binary) = (encoding, format) => {
+            let decode = |text: &[u8]| Ok(encoding.decode(text)?.into_owned().into_bytes());
+            parse_value(&recode::binary(bytes, ty, &decode)?, ty, format)
+        }
         Some(bytes) => parse_value(bytes, ty, format),
         None => ScalarValue::try_from(&ty.arrow()).map_err(SqlError::from),
     }

@@ -41,6 +41,7 @@ pub mod json;
 pub mod letters;
 pub mod numeric;
 pub mod powers;
+pub mod recode;
 pub mod relations;
 pub mod rounded;
 pub mod simple;
