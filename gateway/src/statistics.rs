@@ -13,7 +13,7 @@ use crate::kvclient::Txn;
 use crate::{Gateway, runtime};
 
 /// Between two looks for tables that are due. A new table waits as long once more.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// A table rests for so many times as long as it took to read it.
 const REST: u32 = 100;
 
@@ -30,7 +30,7 @@ impl Gateway {
     }
 
     /// Gathers those that are wanted and due. `due` has the time for each storage.
-    async fn analyze_due(&self, due: &mut BTreeMap<TableId, Duration>) {
+    pub(crate) async fn analyze_due(&self, due: &mut BTreeMap<TableId, Duration>) {
         let catalog = self.catalog().current();
         let find = |id| catalog.table_by_id(id).cloned();
         let wanted = self.planner().statistics().wanted(find);

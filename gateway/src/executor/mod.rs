@@ -41,6 +41,8 @@ mod savepoints;
 mod schedules;
 mod settings;
 mod slow;
+#[cfg(test)]
+mod statistics_tests;
 mod temporary;
 #[cfg(test)]
 mod tests;
