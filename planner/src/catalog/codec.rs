@@ -151,8 +151,12 @@ pub fn rights_in(key: &[u8]) -> Option<TableId> {
 
 fn definition(def: &impl Serialize) -> SqlResult<Vec<u8>> {
     let mut value = vec![FORMAT];
-    serde_json::to_writer(&mut value, def)
-        .map_err(|e| SqlError::internal(format!("a definition: {e}")))?;
+    serde_json::to_writer(&mut value, def).map_err(|error| match error.to_string() {
+        why if why.contains("Simple::RegProc") => {
+            SqlError::unsupported("a column of type regproc").with_hint("Use text or oid.")
+        }
+        why => SqlError::internal(format!("a definition: {why}")),
+    })?;
     Ok(value)
 }
 

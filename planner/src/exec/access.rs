@@ -1,13 +1,13 @@
 //! Which keys a scan reads: the part of a WHERE clause that a key answers, chosen when a statement
 //! is planned and turned into keys when it is executed.
 //!
-//! An index is used for equalities on a prefix of its columns (single values or IN lists) and for
-//! one range on the column after them. `IS NULL` is an equality, too: NULL has a place behind all
-//! values, where ranges end. A part of an index may be an expression that the condition has, and
-//! the index may be one of some rows if the condition says that it wants no others. The rule that
-//! picks an index: the whole primary key by equality, then a whole unique index by equality, then
-//! the longest prefix, then a range, then the primary key in full; among equals one that holds
-//! every column needed.
+//! An index is used for equalities on a prefix of its columns (single values, IN lists or `= ANY`
+//! of an array) and for one range on the column after them. `IS NULL` is an equality, too: NULL has
+//! a place behind all values, where ranges end. A part of an index may be an expression that the
+//! condition has, and the index may be one of some rows if the condition says that it wants no
+//! others. The rule that picks an index: the whole primary key by equality, then a whole unique
+//! index by equality, then the longest prefix, then a range, then the primary key in full; among
+//! equals one that holds every column needed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use quorate_txn::keys::prefix_end;
 
@@ -28,9 +28,10 @@ use crate::catalog::defs::IndexColumn;
 use crate::catalog::{ColumnDef, ColumnId, IndexDef, IndexId, IndexState, TableDef};
 use crate::error::{SqlError, SqlResult};
 use crate::exec::fetch::encode_key_value;
-use crate::keyenc;
+use crate::keyenc::{self, Datum};
 use crate::kv::Span;
 use crate::types::PgType;
+use crate::types::array::{PgArray, array_of, element_of};
 use crate::types::numeric::Numeric;
 use crate::types::text::to_text;
 
@@ -51,6 +52,13 @@ pub enum Source {
     Slot(Slot),
     /// An expression without columns.
     Computed(Arc<dyn PhysicalExpr>),
+    /// `= ANY`: each element of an array of this type.
+    Elements(Box<Source>, PgType),
+}
+
+/// How many values these stand for, as far as that is known before an execution.
+pub fn count(values: &[Source]) -> usize {
+    if let [Source::Elements(..)] = values { POINTS_MAX } else { values.len() }
 }
 
 impl Source {
@@ -85,6 +93,7 @@ impl Source {
             Source::Null => Ok(ScalarValue::Null),
             Source::Literal(value) => Ok(value.clone()),
             Source::Slot(slot) => slot.value(state),
+            Source::Elements(array, _) => array.value(state),
             Source::Computed(expr) => {
                 let one = RecordBatchOptions::new().with_row_count(Some(1));
                 let batch =
@@ -104,6 +113,12 @@ impl fmt::Display for Source {
             Source::Literal(value) => write!(f, "{value}"),
             Source::Slot(slot) => f.write_str(&slot.placeholder()),
             Source::Computed(expr) => write!(f, "{expr}"),
+            Source::Elements(array, element) => match (array.as_ref(), array_of(*element)) {
+                (Source::Literal(value), Ok(ty)) if let Ok(Some(text)) = to_text(value, ty) => {
+                    write!(f, "ANY ('{text}')")
+                }
+                _ => write!(f, "ANY ({array})"),
+            },
         }
     }
 }
@@ -210,14 +225,31 @@ fn alternatives(expr: &Expr) -> Option<(&Expr, Vec<&Expr>)> {
     }
 }
 
+/// `column = ANY (array)`, if the elements are values of that column: it, and they.
+fn elements(expr: &Expr, table: &TableDef, parts: &Parts) -> Option<(ColumnId, Source)> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let ("pg_any", [value, array, Expr::Literal(op, _)]) = (call.name(), call.args.as_slice())
+    else {
+        return None;
+    };
+    let (column, _) = part_of(value, table, parts).filter(|_| op.to_string() == "=")?;
+    let source = Source::of(array)?;
+    let (_, field) = array.to_field(&DFSchema::empty()).ok()?;
+    let element = element_of(PgType::of_field(&field).ok()?)?;
+    let fits = match (column.ty.plain(), element) {
+        (PgType::Varchar(_), PgType::Text) | (PgType::Char(_), PgType::Char(_)) => true,
+        (own, element) => own == element || own.is_integer() && element.is_integer(),
+    };
+    fits.then(|| (column.id, Source::Elements(Box::new(source), element)))
+}
+
 fn key_conditions(table: &TableDef, parts: &Parts, conjuncts: &[Expr]) -> Vec<KeyCondition> {
     let mut out = Vec::new();
     for (conjunct, expr) in conjuncts.iter().enumerate() {
         let mut add = |column_side: &Expr, op: Operator, values: &[&Expr]| {
             let Some((column, keyed)) = part_of(column_side, table, parts) else { return };
             let typed = |value: &&Expr| {
-                let ty =
-                    datafusion::logical_expr::ExprSchemable::get_type(*value, &DFSchema::empty());
+                let ty = value.get_type(&DFSchema::empty());
                 ty.is_ok_and(|ty| comparable(column, keyed, &ty))
             };
             if !values.iter().all(typed) {
@@ -259,7 +291,12 @@ fn key_conditions(table: &TableDef, parts: &Parts, conjuncts: &[Expr]) -> Vec<Ke
                 add(&between.expr, Operator::GtEq, &[&between.low]);
                 add(&between.expr, Operator::LtEq, &[&between.high]);
             }
-            _ => {}
+            _ => out.extend(elements(expr, table, parts).map(|(column, all)| KeyCondition {
+                column,
+                op: Operator::Eq,
+                values: vec![all],
+                conjunct,
+            })),
         }
     }
     out
@@ -285,10 +322,10 @@ fn candidate(
         let own = || conditions.iter().filter(|c| c.column == key_column.column);
         let equal = own()
             .filter(|c| c.op == Operator::Eq)
-            .filter(|c| points.saturating_mul(c.values.len()) <= POINTS_MAX)
-            .min_by_key(|c| c.values.len());
+            .filter(|c| points.saturating_mul(count(&c.values)) <= POINTS_MAX)
+            .min_by_key(|c| count(&c.values));
         if let Some(equal) = equal {
-            points = points.saturating_mul(equal.values.len());
+            points = points.saturating_mul(count(&equal.values));
             path.equal.push(equal.values.clone());
             answered.push(equal.conjunct);
             continue;
@@ -457,7 +494,7 @@ impl AccessPath {
 
     /// How many columns of the index have one value throughout the scan.
     pub fn constant_columns(&self) -> usize {
-        self.equal.iter().take_while(|values| values.len() == 1).count()
+        self.equal.iter().take_while(|values| count(values) == 1).count()
     }
 
     /// The keys of this execution.
@@ -599,17 +636,22 @@ pub(super) fn extend_prefixes(
     state: &RunState,
 ) -> SqlResult<Vec<Vec<u8>>> {
     let mut tails = Vec::with_capacity(values.len());
+    let tail = |value: ScalarValue| -> SqlResult<Option<Vec<u8>>> {
+        let Narrowed::Value(value) = narrow(value, column)? else { return Ok(None) };
+        let mut tail = Vec::new();
+        (!value.is_null())
+            .then(|| encode_key_value(&mut tail, column, &value).map(|()| tail))
+            .transpose()
+    };
     for source in values {
-        if matches!(source, Source::Null) {
-            tails.push(vec![keyenc::NULL]);
-            continue;
-        }
-        if let Narrowed::Value(value) = narrow(source.value(state)?, column)?
-            && !value.is_null()
-        {
-            let mut tail = Vec::new();
-            encode_key_value(&mut tail, column, &value)?;
-            tails.push(tail);
+        match (source, source.value(state)?) {
+            (Source::Null, _) => tails.push(vec![keyenc::NULL]),
+            (Source::Elements(_, ty), array) if !array.is_null() => {
+                for item in PgArray::from_bytes(Datum::of_scalar(&array)?.bytes()?, *ty)?.items {
+                    tails.extend(tail(item.to_scalar(*ty)?)?);
+                }
+            }
+            (_, value) => tails.extend(tail(value)?),
         }
     }
     tails.sort_unstable();

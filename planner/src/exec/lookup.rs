@@ -31,7 +31,7 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, stream};
 
-use super::access::{AccessPath, whole_prefix};
+use super::access::{AccessPath, count, whole_prefix};
 use super::adaptive::{AdaptiveJoinExec, ReadSideExec};
 use super::estimates::{estimate, sides};
 use super::filter::evaluate_filter;
@@ -703,7 +703,7 @@ fn prefix_of(
             .columns
             .iter()
             .position(|c| c.column == part.column)
-            .filter(|i| scan.path.equal.get(*i).is_some_and(|values| values.len() == 1));
+            .filter(|i| scan.path.equal.get(*i).is_some_and(|values| count(values) == 1));
         match (joined, fixed) {
             (_, Some(i)) => prefix.push(KeyPart::Fixed(i)),
             (Some((left, _)), None) => prefix.push(KeyPart::Outer(*left)),

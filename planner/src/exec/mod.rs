@@ -55,6 +55,7 @@ pub mod settings;
 pub mod steps;
 pub mod values;
 pub mod ways;
+pub mod window_order;
 pub mod yielding;
 
 pub use run::{RunCell, RunState, SessionValues, Slot};

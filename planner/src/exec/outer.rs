@@ -33,7 +33,7 @@ pub struct OuterSideExec {
 }
 
 impl OuterSideExec {
-    fn new(input: Arc<dyn ExecutionPlan>) -> Self {
+    pub(super) fn new(input: Arc<dyn ExecutionPlan>) -> Self {
         let orders = input.equivalence_properties().oeq_class().iter().cloned();
         let properties = PlanProperties::new(
             EquivalenceProperties::new_with_orderings(input.schema(), orders),

@@ -6,7 +6,7 @@ use datafusion::common::ScalarValue;
 use super::text;
 
 /// Types whose name the function's follows without a line between them.
-const PLAIN: [&str; 21] = [
+const PLAIN: [&str; 23] = [
     "bool",
     "bpchar",
     "bytea",
@@ -22,6 +22,8 @@ const PLAIN: [&str; 21] = [
     "oid",
     "oidvector",
     "regclass",
+    "regconfig",
+    "regproc",
     "regtype",
     "text",
     "tsquery",
@@ -44,6 +46,7 @@ pub(super) fn names(typname: &str, kind: &str, base: &str) -> [ScalarValue; 4] {
         "c" => ("record", "record"),
         "r" => ("range", "range"),
         "m" => ("multirange", "multirange"),
+        _ if typname == "money" => ("cash", "cash"),
         _ if typname.starts_with('_') => ("array", "array"),
         _ => (typname, typname),
     };

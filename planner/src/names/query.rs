@@ -54,10 +54,11 @@ impl Binder<'_> {
             SetExpr::Query(query) => self.query(query, level),
             SetExpr::SetOperation { left, right, .. } => {
                 let mut columns = self.body(left, level)?;
-                self.body(right, level)?;
-                for column in &mut columns {
-                    // The other side may have another one, and is stored elsewhere.
-                    (column.ty, column.origin) = (None, None);
+                let others = self.body(right, level)?;
+                for (i, column) in columns.iter_mut().enumerate() {
+                    // The other side may have another type, and is stored elsewhere.
+                    let other = others.get(i).and_then(|other| other.ty);
+                    (column.ty, column.origin) = (other.filter(|_| other == column.ty), None);
                 }
                 Ok(columns)
             }
@@ -245,21 +246,25 @@ pub(super) fn ambiguous(clause: &str, name: &str) -> SqlError {
 /// The column, from 0, that a number in ORDER BY or GROUP BY stands for; `None` if the expression
 /// is no constant.
 pub(super) fn position(expr: &Expr, clause: &str, columns: usize) -> SqlResult<Option<usize>> {
-    if let Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr: number } = unnested(expr)
-        && matches!(number.as_ref(), Expr::Value(value) if matches!(value.value, Value::Number(..)))
-    {
-        let message = format!("{clause} position -{number} is not in select list");
-        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+    // A minus before a number is a part of it.
+    let (mut constant, mut signs) = (expr, 0);
+    while let Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = unnested(constant) {
+        (constant, signs) = (unnested(expr), signs + 1);
     }
-    let Expr::Value(value) = expr else { return Ok(None) };
+    let Expr::Value(value) = constant else { return Ok(None) };
     let number = match &value.value {
         Value::Number(digits, _) => digits.parse::<usize>().ok(),
         Value::Placeholder(_) => return Ok(None),
+        _ if signs > 0 => return Ok(None),
         _ => None,
     };
     let Some(number) = number else {
         return Err(SqlError::syntax(format!("non-integer constant in {clause}")));
     };
+    if signs % 2 == 1 {
+        let message = format!("{clause} position -{number} is not in select list");
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+    }
     match number.checked_sub(1).filter(|at| *at < columns) {
         Some(at) => Ok(Some(at)),
         None => {

@@ -5,6 +5,7 @@
 //! `findTargetlistEntrySQL92`).
 
 use std::collections::HashSet;
+use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, CastKind, DataType, Distinct, ExactNumberInfo, Expr, GroupByExpr, ObjectName,
@@ -19,6 +20,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::{column_name, folded};
 use crate::parse::rewrite::{function, text};
 use crate::types::{PgType, RowType};
+use crate::walk;
 
 /// An entry of a select list.
 struct Item {
@@ -49,14 +51,25 @@ impl Item {
     /// What groups by it. A number would be taken for a place in the select list again.
     fn grouped(&self) -> Expr {
         match unnested(&self.expr) {
-            Expr::Value(value) if matches!(value.value, Value::Number(..)) => Expr::Cast {
-                kind: CastKind::Cast,
-                expr: Box::new(self.expr.clone()),
-                data_type: DataType::Numeric(ExactNumberInfo::None),
-                array: false,
-                format: None,
-            },
+            Expr::Value(value) if matches!(value.value, Value::Number(..)) => {
+                cast(&self.expr, DataType::Numeric(ExactNumberInfo::None))
+            }
             _ => self.expr.clone(),
+        }
+    }
+
+    /// DataFusion would read it in the place of the same untyped text within a sort key, which may
+    /// take that for another type.
+    fn keep_apart_from(&mut self, key: &Expr) {
+        let own = unnested(&self.expr);
+        if matches!(own, Expr::Value(own) if matches!(own.value, Value::SingleQuotedString(_)))
+            && walk::expressions(key, |part| match part == own {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            })
+            .is_break()
+        {
+            self.expr = cast(&self.expr, DataType::Text);
         }
     }
 
@@ -123,6 +136,7 @@ impl Binder<'_> {
                                    list";
                     return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
                 }
+                items.iter_mut().for_each(|item| item.keep_apart_from(expr));
             }
         }
         let outputs = items.iter().map(output).collect();
@@ -269,6 +283,11 @@ impl Binder<'_> {
     }
 }
 
+fn cast(expr: &Expr, data_type: DataType) -> Expr {
+    let expr = Box::new(expr.clone());
+    Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None }
+}
+
 /// The entry of an output name. Several that compute the same are one.
 fn named<'i>(items: &'i [Item], name: &str, clause: &str) -> SqlResult<Option<&'i Item>> {
     let mut found = items.iter().filter(|item| item.name == name);
@@ -321,7 +340,9 @@ fn name_items(items: &mut [Item], level: &Level<'_>, free: bool) {
     for i in 0..items.len() {
         let (before, rest) = items.split_at_mut(i);
         let item = &mut rest[0];
-        let kept = item.plain().filter(|plain| match free {
+        // DataFusion has a name of its own for a column of a query around.
+        let own = item.plain().filter(|_| level.tables.reads(&item.expr));
+        let kept = own.filter(|plain| match free {
             true => before.iter().all(|other| other.expr != item.expr),
             false => *plain == item.name && !taken.contains(*plain),
         });

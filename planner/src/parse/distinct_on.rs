@@ -54,8 +54,9 @@ fn align_query(query: &mut Query) -> SqlResult<()> {
             Some(_) if others => return Err(mismatch()),
             Some(i) => {
                 left.remove(i);
-                on.push(own.clone());
-                sorts.push(OrderByExpr { expr: own, ..sort });
+                // As it is written: what it stands for may be a place or a name again.
+                on.push(sort.expr.clone());
+                sorts.push(sort);
             }
             None => {
                 others = true;
@@ -67,7 +68,6 @@ fn align_query(query: &mut Query) -> SqlResult<()> {
         return Err(mismatch());
     }
     for expr in left {
-        let expr = meant(&expr, projection).clone();
         let options = OrderByOptions { asc: None, nulls_first: None };
         sorts.push(OrderByExpr { expr: expr.clone(), options, with_fill: None });
         on.push(expr);

@@ -26,7 +26,7 @@ pub(super) fn rewrite(statement: &mut Statement) -> SqlResult<()> {
         }
 
         fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
-            match compared(expr).map(|text| parse(&text)) {
+            match compared(expr).map(|text| parse(&text?)) {
                 Some(Ok(compared)) => *expr = compared,
                 Some(Err(error)) => return ControlFlow::Break(error),
                 None => {}
@@ -41,7 +41,7 @@ pub(super) fn rewrite(statement: &mut Statement) -> SqlResult<()> {
 }
 
 /// The comparison with an array, if an aggregate is compared.
-fn compared(expr: &Expr) -> Option<String> {
+fn compared(expr: &Expr) -> Option<SqlResult<String>> {
     let (left, op, query, quantifier) = match expr {
         Expr::AnyOp { left, compare_op, right, .. } => (left, compare_op, rows(right)?, "ANY"),
         Expr::AllOp { left, compare_op, right } => (left, compare_op, rows(right)?, "ALL"),
@@ -61,8 +61,10 @@ fn compared(expr: &Expr) -> Option<String> {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(()),
     });
-    (found.is_break() && super::rewrite::columns(left).is_none())
-        .then(|| format!("pg_element({left}) {op} {quantifier} (ARRAY({query}))"))
+    found.is_break().then(|| match super::rewrite::columns(left) {
+        Some(_) => Err(SqlError::unsupported("a row of aggregates beside a subquery")),
+        None => Ok(format!("pg_element({left}) {op} {quantifier} (ARRAY({query}))")),
+    })
 }
 
 fn rows(right: &Expr) -> Option<&Query> {

@@ -356,7 +356,7 @@ fn one_sided_call(name: &str, arg: Expr) -> Option<Expr> {
 /// A value that is taken for one element of an array: the pass refuses it if it is an array itself.
 pub(super) fn element(value: Expr) -> Expr {
     match value {
-        Expr::Value(_) => value,
+        Expr::Value(ref own) if !matches!(own.value, ast::Value::Placeholder(_)) => value,
         value => function("pg_element", vec![value]),
     }
 }

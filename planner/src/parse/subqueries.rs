@@ -280,11 +280,7 @@ fn anywhere(expr: &mut Expr) -> SqlResult<()> {
         _ => return Ok(()),
     };
     let Some(list) = list else { return of_array(expr) };
-    // Two parameters that are compared by themselves would be texts.
-    let is_parameter =
-        |e: &Expr| matches!(e, Expr::Value(v) if matches!(v.value, Value::Placeholder(_)));
-    let is_mixed = list.iter().any(is_parameter) && !list.iter().all(is_parameter);
-    if is_parameter(left) && is_mixed {
+    if needs_array(left, &list) && is_comparison(op) {
         return of_array(expr);
     }
     // A query alone in a list would be one whose rows are the list.
@@ -305,6 +301,23 @@ fn anywhere(expr: &mut Expr) -> SqlResult<()> {
     Ok(())
 }
 
+/// Whether the elements need the type that they have together. Compared one by one, a computed one
+/// would keep its own, and two parameters would be texts.
+fn needs_array(left: &Expr, list: &[Expr]) -> bool {
+    let is_parameter =
+        |e: &Expr| matches!(e, Expr::Value(v) if matches!(v.value, Value::Placeholder(_)));
+    let is_computed = |e: &Expr| {
+        !matches!(bare(e), Expr::Value(_) | Expr::Cast { .. } | Expr::UnaryOp { .. })
+            && super::rewrite::columns(e).is_none()
+    };
+    is_parameter(left) && list.iter().any(is_parameter) && !list.iter().all(is_parameter)
+        || list.len() > 1 && list.iter().any(is_computed)
+}
+
+fn is_comparison(op: &Op) -> bool {
+    matches!(op, Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq)
+}
+
 /// A comparison with the elements of an array that is a value.
 fn of_array(expr: &mut Expr) -> SqlResult<()> {
     let (left, op, right, name) = match expr {
@@ -315,7 +328,7 @@ fn of_array(expr: &mut Expr) -> SqlResult<()> {
     if matches!(right.as_ref(), Expr::Subquery(_)) {
         return Ok(());
     }
-    if !matches!(op, Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq) {
+    if !is_comparison(op) {
         return Err(SqlError::unsupported(format_args!("{op} ANY or ALL of an array")));
     }
     *expr = parse(&format!("{name}({left}, {right}, '{op}')"))?;

@@ -56,6 +56,8 @@ pub struct Build<'a> {
     pub database: &'a str,
     /// Types of the parameters, as far as they are known.
     pub params: Vec<Option<PgType>>,
+    /// From this one on they are literals of its text.
+    pub first_literal: usize,
     /// Its locking clauses.
     pub locks: Vec<LockClause>,
     /// It reads a moment of the past.
@@ -124,6 +126,7 @@ impl<'a> Build<'a> {
             catalog,
             database,
             params: vec![],
+            first_literal: usize::MAX,
             locks: vec![],
             past: false,
             overriding: false,
@@ -220,6 +223,11 @@ impl Build<'_> {
         };
         // Where it has no meaning, the reason is not that parameters would be text.
         let (typed, wrong) = typed.map_or_else(|error| (None, Some(error)), |typed| (typed, None));
+        let has_literals = self.params.iter().skip(self.first_literal).any(|ty| !is_known(*ty));
+        if let Some(wrong) = wrong.as_ref().filter(|_| has_literals) {
+            // It is planned again as it is written.
+            return Err(wrong.clone());
+        }
         if self.learn(typed.as_ref().unwrap_or(&plan))? {
             let again = self.engine.logical(statement, &names, &self.params);
             let fails = |plan: &LogicalPlan| super::meaning::meaning(plan.clone()).is_err();

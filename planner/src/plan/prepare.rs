@@ -229,6 +229,7 @@ impl Planner {
         let needs = needs::of(&parsed, catalog);
         let mut build = Build {
             params,
+            first_literal: own,
             locks: parsed.locks,
             past: settings.past,
             overriding: parsed.overriding,

@@ -90,7 +90,7 @@ fn of_catalog(expr: &mut Expr, catalog: &CatalogSnapshot) -> SqlResult<()> {
             *expr = match of.as_ref() {
                 Expr::Value(value) => match &value.value {
                     // The catalog has functions by their names.
-                    ast::Value::SingleQuotedString(text) if kind.starts_with("regproc") => {
+                    ast::Value::SingleQuotedString(text) if kind == "regprocedure" => {
                         let name = text.split('(').next().unwrap_or_default();
                         let name = name.trim().trim_start_matches("pg_catalog.");
                         parse(&format!("CAST('{}' AS text)", name.replace('\'', "''")))?
@@ -142,9 +142,8 @@ fn named_type(expr: &Expr) -> SqlResult<Option<u32>> {
     }
 }
 
-/// Types that show an oid as a name, beside `regclass` and `regtype`.
-const NAMED: [&str; 8] = [
-    "regproc",
+/// Types that show an oid as a name, beside `regclass`, `regtype` and `regproc`.
+const NAMED: [&str; 7] = [
     "regprocedure",
     "regoper",
     "regoperator",

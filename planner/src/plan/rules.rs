@@ -39,6 +39,7 @@
 //! * `EnsureRequirements`, `CombinePartialFinalAggregate`, `OptimizeAggregateOrder`,
 //!   `ProjectionPushdown`, `LimitPushdown`, `PushdownSort`, `SanityCheckPlan`: scans say truly in
 //!   which order their rows come.
+//! * Ours that sorts where a window no longer finds its order ([`crate::exec::window_order`]).
 //!
 //! Left out: `LimitPushPastWindows`, `TopKAggregation` and `WindowTopN`, which stop early by what
 //! they know of DataFusion's functions, not of ours; and the rules that answer from statistics,
@@ -47,6 +48,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, NullEquality, Result as DfResult, ScalarValue};
 use datafusion::logical_expr::expr::InList;
@@ -82,6 +84,7 @@ use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_optimizer::pushdown_sort::PushdownSort;
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_optimizer::update_aggr_exprs::OptimizeAggregateOrder;
+use datafusion::physical_plan::ExecutionPlan;
 
 use super::join_order::JoinOrder;
 use crate::exec::concat::WithoutTasks;
@@ -93,6 +96,7 @@ use crate::exec::ordered::KeepOrders;
 use crate::exec::outer::OuterConstants;
 use crate::exec::partial::PartialAggregates;
 use crate::exec::steps::Steps;
+use crate::exec::window_order::WindowOrders;
 use crate::exec::yielding::Yielding;
 
 type Logical = Arc<dyn OptimizerRule + Send + Sync>;
@@ -143,11 +147,12 @@ pub fn physical() -> Vec<Physical> {
         Arc::new(EnsureRequirements::new()),
         Arc::new(CombinePartialFinalAggregate::new()),
         Arc::new(OptimizeAggregateOrder::new()),
-        Arc::new(ProjectionPushdown::new()),
+        Arc::new(PushProjections(ProjectionPushdown::new())),
         Arc::new(OutputRequirements::new_remove_mode()),
         Arc::new(LimitPushdown::new()),
-        Arc::new(ProjectionPushdown::new()),
+        Arc::new(PushProjections(ProjectionPushdown::new())),
         Arc::new(PushdownSort::new()),
+        Arc::new(WindowOrders),
         Arc::new(PartialAggregates),
         Arc::new(WithoutTasks),
         Arc::new(SmallFirstPages),
@@ -155,6 +160,29 @@ pub fn physical() -> Vec<Physical> {
         Arc::new(SanityCheckPlan::new()),
         Arc::new(Steps),
     ]
+}
+
+/// DataFusion's rule that moves select lists down. Above joins whose columns are equal it may lose
+/// track of one and fail; the plan is right without it.
+#[derive(Debug)]
+struct PushProjections(ProjectionPushdown);
+
+impl PhysicalOptimizerRule for PushProjections {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        Ok(self.0.optimize(Arc::clone(&plan), config).unwrap_or(plan))
+    }
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
 }
 
 /// DataFusion's simplification, kept from seeing two IN lists over one value.
@@ -308,9 +336,10 @@ impl OptimizerRule for EmptyRelations {
         match &plan {
             LogicalPlan::Join(join) if join.join_type.is_outer() => Ok(Transformed::no(plan)),
             LogicalPlan::Union(union) => {
-                let mut parts = union.inputs.iter().filter(|part| {
-!matches!(&***part, LogicalPlan::EmptyRelation(empty) if !empty.produce_one_row)
-});
+                let mut parts = union.inputs.iter().filter(|part| match part.as_ref() {
+                    LogicalPlan::EmptyRelation(empty) => empty.produce_one_row,
+                    _ => true,
+                });
                 let (Some(part), None) = (parts.next(), parts.next()) else {
                     return self.0.rewrite(plan, config);
                 };

@@ -56,7 +56,11 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
                 let message = "op ANY/ALL (array) requires array on right side";
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
-            let ty = comparable(value, &own, "=")?;
+            let ty = match comparable(value, &own, "=")? {
+                // An element may be longer than the value.
+                PgType::Char(_) => PgType::Char(None),
+                ty => ty,
+            };
             to(vec![ty, array_of(ty)?, Text], Bool)
         }
         ("pg_concat", [array, item])

@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{Datum, owned};
 use crate::types::datetime::{self, DAY};
 use crate::types::numeric::{Numeric, out_of_range};
-use crate::types::simple::{money, network, zoned_time};
+use crate::types::simple::{money, network, procedure, zoned_time};
 use crate::types::{PgType, RowType, Simple, text, zone};
 
 /// How a cast came to be: each allows what the ones before allow.
@@ -66,6 +66,9 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (Int8, Numeric(_) | Float4 | Float8 | Oid | RegType | RegClass) => Implicit,
         (Oid, RegType | RegClass) | (RegType | RegClass, Oid) => Implicit,
         (Text | Varchar(_), RegClass) => Implicit,
+        (Int2 | Int4 | Int8 | Oid, PgType::Simple(Simple::RegProc)) => Implicit,
+        (PgType::Simple(Simple::RegProc), Oid) => Implicit,
+        (PgType::Simple(Simple::RegProc), Int4 | Int8) => Assignment,
         (Numeric(_), Float4 | Float8) | (Float4, Float8) => Implicit,
         (Int4, Int2) | (Int8, Int2 | Int4) => Assignment,
         (Numeric(_), Int2 | Int4 | Int8) => Assignment,
@@ -229,6 +232,10 @@ pub fn convert(
         (_, PgType::Simple(Simple::Bit(_) | Simple::VarBit(_)))
         | (PgType::Simple(Simple::Bit(_)), Int4 | PgType::Int8) => cast_bits(value, to, explicit)?,
         (_, PgType::Simple(Simple::Money)) if from.is_number() => cast_money(number(value, from)?)?,
+        (_, PgType::Simple(Simple::RegProc)) if whole(from) => to_procedure(value)?,
+        (PgType::Simple(Simple::RegProc), _) if whole(to) => {
+            fit_int(procedure::oid_of(value.bytes()?)?.into(), to)?
+        }
         (PgType::Simple(Simple::Row(from)), PgType::Simple(Simple::Row(to))) => {
             convert_row(value.bytes()?, from, to, explicit)?.into()
         }
@@ -252,6 +259,11 @@ pub fn convert(
         (Date | Timestamp | TimestampTz, _) => to_time(value, from, to)?,
         _ => to_number(value, from, to)?,
     })
+}
+
+fn to_procedure(oid: &Datum<'_>) -> SqlResult<Datum<'static>> {
+    let oid = u32::try_from(oid.int()?).map_err(|_| out_of_range("OID"))?;
+    Ok(procedure::bytes_of(oid).into())
 }
 
 fn to_byte(value: &Datum<'_>) -> SqlResult<Datum<'static>> {

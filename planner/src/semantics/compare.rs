@@ -173,6 +173,17 @@ fn settle_items(list: &mut InList, schema: &DFSchema) -> SqlResult<()> {
 
 /// `IN` with a list.
 pub fn in_list(mut list: InList, schema: &DFSchema) -> SqlResult<Expr> {
+    // An untyped literal has one type beside the constants, and one beside each of the others.
+    let columns = list.list.iter().filter(|item| item.any_column_refs()).count();
+    if matches!(*list.expr, Expr::Literal(..))
+        && (1..list.list.len()).contains(&columns)
+        && arg(&list.expr, schema)?.ty == PgType::Unknown
+    {
+        let (others, constants) = list.list.into_iter().partition(Expr::any_column_refs);
+        let part = |items| in_list(InList::new(list.expr.clone(), items, false), schema);
+        let any = part(constants)?.or(part(others)?);
+        return Ok(if list.negated { Expr::Not(Box::new(any)) } else { any });
+    }
     settle_items(&mut list, schema)?;
     let InList { mut expr, list, negated } = list;
     if let (Expr::Placeholder(_), Some(first)) = (&*expr, list.first()) {
@@ -194,11 +205,10 @@ pub fn in_list(mut list: InList, schema: &DFSchema) -> SqlResult<Expr> {
             None => literal_in_columns_digits(&subject, &item_arg),
             Some(_) => None,
         };
-        let ty = match exact {
-            Some(ty) => ty,
-            // Untyped, it is compared with each item by itself.
-            None if !plain => resolve::comparable(&subject, &item_arg, "=")?,
-            None => resolve::comparable(&common, &item_arg, "=")?,
+        // What does not go together is compared one by one, and the first that fails tells why.
+        let Some(ty) = exact.or_else(|| resolve::comparable(&common, &item_arg, "=").ok()) else {
+            plain = false;
+            break;
         };
         plain &= !needs_key(ty) && !matches!(ty, PgType::Char(_));
         // DataFusion tries a list on no rows to see if it is constant; a CASE passes that test.

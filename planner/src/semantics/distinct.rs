@@ -49,6 +49,7 @@ pub fn aggregate(aggregate: Aggregate) -> SqlResult<LogicalPlan> {
     let schema = Arc::clone(input.schema());
     // What is named twice is one column of the aggregation.
     let group_expr = without_repeats(group_expr);
+    let has_sets = group_expr.iter().any(|expr| matches!(expr, Expr::GroupingSet(_)));
     let mut groups = Vec::with_capacity(group_expr.len());
     let mut firsts: Vec<Expr> = Vec::new();
     let mut parts: Vec<(Part, Option<TableReference>, String)> = Vec::new();
@@ -69,7 +70,7 @@ pub fn aggregate(aggregate: Aggregate) -> SqlResult<LogicalPlan> {
         if is_key(&expr) || !needs_key(ty) {
             parts.push((Part::Group(groups.len()), relation, name));
             groups.push(expr);
-        } else if changes_type(ty) {
+        } else if changes_type(ty) || !has_sets {
             let value = expr.unalias();
             parts.push((Part::First(firsts.len()), relation, name));
             groups.push(call("pg_key", vec![value.clone()]).alias(key_name(groups.len())));

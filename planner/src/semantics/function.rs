@@ -14,8 +14,8 @@ use datafusion::logical_expr::{
 
 use super::builtins::BUILTINS;
 use super::evaluator::{Arg, Call};
-use super::{ops, resolve, table};
-use crate::error::{SqlError, SqlResult};
+use super::{membership, ops, resolve, table};
+use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::Datum;
 use crate::row::ColumnBuilder;
 use crate::types::{PgType, Style, style};
@@ -140,7 +140,7 @@ impl ScalarUDFImpl for PgFunction {
         let resolved = match resolve::function(self.name, &types) {
             Ok(resolved) => resolved,
             // The pass finds out.
-            Err(_) if !self.settled && types.iter().any(is_a_guess) => {
+            Err(error) if !self.settled && types.iter().any(|arg| is_a_guess(arg, &error)) => {
                 return Ok(PgType::Unknown.field(self.name, true).into());
             }
             Err(error) => return Err(error.into()),
@@ -195,9 +195,10 @@ fn reads_or_writes_text(name: &str) -> bool {
 }
 
 /// While it plans, DataFusion takes for text what begins with an untyped one, and small numbers for
-/// large ones, whose sums are `numeric`. Of a `CASE` it knows only how Arrow holds it.
-fn is_a_guess(Arg { ty, literal }: &Arg) -> bool {
-    *ty == PgType::Unknown && literal.is_none()
+/// large ones, whose sums are `numeric`. Of a `CASE` it knows only how Arrow holds its first value,
+/// which may be narrower than the others and fit several functions.
+fn is_a_guess(Arg { ty, literal }: &Arg, error: &SqlError) -> bool {
+    literal.is_none() && (*ty == PgType::Unknown || error.sqlstate == SqlState::AMBIGUOUS_FUNCTION)
         || matches!(ty, PgType::Text | PgType::Int8 | PgType::Numeric(_) | PgType::Enum(_))
         || matches!(ty, PgType::Jsonb | PgType::Array(crate::types::Element::Text))
 }
@@ -226,6 +227,9 @@ fn invoke(name: &'static str, call: &ScalarFunctionArgs) -> SqlResult<ColumnarVa
     }
     if let Some(done) = ops::vectorized(name, &arrays, ret, rows)? {
         return Ok(done);
+    }
+    if let Some(answers) = membership::of_rows(name, &types, &arrays)? {
+        return Ok(ColumnarValue::Array(answers));
     }
     // NULL adds an element to an array, and nothing to it as an array.
     let lists = name == "pg_concat" && matches!(ret, PgType::Array(_));

@@ -143,7 +143,10 @@ fn trigonometry(name: &str) -> Option<Evaluator> {
         "cosh" => |call, v| Ok(Datum::Float8(float_arg(call, v, 0)?.cosh())),
         "tanh" => |call, v| Ok(Datum::Float8(float_arg(call, v, 0)?.tanh())),
         "degrees" => float_function!(|x| x / (std::f64::consts::PI / 180.0)),
-        "radians" => float_function!(|x| x * (std::f64::consts::PI / 180.0)),
+        "radians" => |call, v| {
+            let x = float_arg(call, v, 0)?;
+            Ok(Datum::Float8(check_float(x * (std::f64::consts::PI / 180.0), false, x != 0.0)?))
+        },
         _ => return None,
     })
 }

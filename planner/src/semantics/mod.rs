@@ -34,6 +34,7 @@ mod json_edit;
 pub mod lists;
 pub mod math;
 pub mod md5;
+mod membership;
 mod moving;
 pub mod network;
 pub mod number_format;

@@ -100,7 +100,7 @@ fn percentiles(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 
 /// What lies so far on the way from one value to the next.
 fn between(low: &Datum<'_>, high: &Datum<'_>, part: f64) -> SqlResult<Datum<'static>> {
-    if low == high {
+    if part == 0.0 {
         return Ok(owned(low.clone()));
     }
     Ok(match (low, high) {

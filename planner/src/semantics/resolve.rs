@@ -491,6 +491,16 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
         (l, r) if l.is_oid() && r.is_integer() => Int8,
         (l, r) if l.is_integer() && r.is_oid() => Int8,
         (l, r) if l.is_oid() && r.is_oid() => Oid,
+        // The catalog has some functions by their oids and some by their names.
+        (PgType::Simple(Simple::RegProc), t) | (t, PgType::Simple(Simple::RegProc))
+            if t.is_oid() || t.is_integer() || t.is_string() =>
+        {
+            if t.is_string() {
+                Text
+            } else {
+                Int8
+            }
+        }
         (Date, Timestamp) | (Timestamp, Date) => Timestamp,
         (Date | Timestamp, TimestampTz) | (TimestampTz, Date | Timestamp) => TimestampTz,
         (PgType::Simple(Simple::Citext), r) if r.is_string() => Text,

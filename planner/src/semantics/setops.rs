@@ -90,7 +90,13 @@ fn alike(what: &str, mut parts: Vec<LogicalPlan>) -> SqlResult<Vec<LogicalPlan>>
     let mut types = Vec::with_capacity(width);
     for i in 0..width {
         let args = parts.iter().map(|part| column(part, i)).collect::<SqlResult<Vec<_>>>()?;
-        types.push(common_type(what, &args)?);
+        // DISTINCT has made a text of a NULL. Where no text fits, it stays open.
+        let settled = |(part, arg): (_, &Arg)| match arg.ty {
+            PgType::Unknown if open(part, i).is_none() => Arg { ty: PgType::Text, literal: None },
+            _ => arg.clone(),
+        };
+        let settled: Vec<Arg> = parts.iter().zip(&args).map(settled).collect();
+        types.push(common_type(what, &settled).or_else(|_| common_type(what, &args))?);
     }
     for part in &mut parts {
         let open: Vec<_> =

@@ -10,6 +10,9 @@ use crate::catalog::{ColumnId, TableDef};
 /// The share of rows that are equal to a value, or between two, if no more is known: PostgreSQL's.
 const FEW: f64 = 0.005;
 
+/// The elements that an array is taken to have: as in PostgreSQL.
+const ELEMENTS: f64 = 10.0;
+
 /// Figures that differ by less than this factor give the same plans, more or less.
 const ALIKE: f64 = 1.1;
 
@@ -84,6 +87,9 @@ impl TableStatistics {
             Expr::InList(list) => {
                 let share = equal(&list.expr).unwrap_or(FEW) * list.list.len() as f64;
                 unless(list.negated, share.min(1.0))
+            }
+            Expr::ScalarFunction(call) if call.name() == "pg_any" => {
+                (call.args.first().and_then(equal).unwrap_or(FEW) * ELEMENTS).min(1.0)
             }
             Expr::Between(between) => unless(between.negated, FEW),
             Expr::IsNull(value) => nulls(value),

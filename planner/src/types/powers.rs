@@ -218,9 +218,16 @@ pub fn power(x: &Numeric, y: &Numeric) -> SqlResult<Numeric> {
     if mantissa.is_negative() {
         return error("a negative number raised to a non-integer power yields a complex result");
     }
-    let log = logarithm(*mantissa, *scale)?.checked_mul(*by).ok_or_else(too_long)?;
-    let log = quotient(log, power_of_ten(u32::from(*by_scale))?);
-    let weight = (near(log) * std::f64::consts::LOG10_E) as i32;
+    let of_base = logarithm(*mantissa, *scale)?;
+    let times_y = |log: i256| -> SqlResult<i256> {
+        let product = log.checked_mul(*by).ok_or_else(too_long)?;
+        Ok(quotient(product, power_of_ten(u32::from(*by_scale))?))
+    };
+    // PostgreSQL tells how many digits it shows by a logarithm of eight digits.
+    let unit = power_of_ten((PLACES - 8 + log_weight(x, of_base)?).clamp(0, PLACES) as u32)?;
+    let rough = |log: i256| quotient(log, unit).wrapping_mul(unit);
+    let weight = (near(rough(times_y(rough(of_base))?)) * std::f64::consts::LOG10_E) as i32;
+    let log = times_y(of_base)?;
     exponential(log)?.shown(places(weight, &[*scale, *by_scale]), false)
 }
 
@@ -276,6 +283,7 @@ mod tests {
             ("1.05", "-2", "0.9070294784580499"),
             ("2", "0.5", "1.4142135623730950"),
             ("100.5", "2.5", "101254.69140381225"),
+            ("99999999.99", "0.50", "9999.999999500000"),
             ("0.1", "5", "0.0000100000000000"),
         ] {
             assert_eq!(shown(power(&n(x), &n(y))), result, "{x} ^ {y}");

@@ -8,6 +8,7 @@ pub mod composite;
 pub mod money;
 pub mod network;
 mod parts;
+pub mod procedure;
 pub mod range;
 pub mod search;
 pub mod zoned_time;
@@ -56,6 +57,9 @@ pub enum Simple {
     Multirange(Subtype),
     /// A composite type
     Row(RowType),
+    /// `regproc`. No definition of the catalog holds it: no format has it.
+    #[serde(skip)]
+    RegProc,
 }
 
 /// Which types are converted among themselves before others are looked at.
@@ -349,6 +353,22 @@ pub const RECORDS: &[Record] = &[
             // A version comes first.
             receive: |bytes| parse_path(std::str::from_utf8(bytes.strip_prefix(&[1])?).ok()?).ok(),
             send: |bytes, out| plain(&[&[1], bytes].concat(), out),
+        }),
+    },
+    Record {
+        ty: Simple::RegProc,
+        name: "regproc",
+        array: "_regproc",
+        sql_names: ("regproc", "regproc[]"),
+        oids: (24, 1008),
+        length: 4,
+        kind: Kind::Own,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: procedure::parse,
+            write: procedure::write,
+            receive: |bytes| (bytes.len() == 4).then(|| bytes.to_vec()),
+            send: plain,
         }),
     },
     ranges!(Range, Int4, "int4range", (3904, 3905)),
