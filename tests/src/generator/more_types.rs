@@ -110,6 +110,7 @@ pub const FUNCTIONS: &[(&str, &[&str])] = &[
     ("en", &["{enum_first|enum_last}({en}::mood)"]),
     ("pr", &["ROW({i4}::int4, {text}::text)::pair"]),
     ("bool", &["({ia}::int4[] {@>|<@|&&} {ia})", "({i4}::int4 = {ANY|ALL} ({ia}::int4[]))",
+        "({text}::text {= ANY|<> ALL} ({ta}::text[]))", "({i4} = ANY ({ia}::int4[]))",
         "({jb}::jsonb {@>|<@} {jb})", "({jb}::jsonb ? {text})",
         "({jb}::jsonb {@?|@@} {path}::jsonpath)", "({ip}::inet {<<|>>=|&&} {net})",
         "({ir}::int4range {@>|<@|&&|<<|>>|&<|&>} {mr}::int4multirange)",

@@ -161,13 +161,15 @@ impl Maker<'_> {
     /// `GROUP BY` and `HAVING`; the scope of what comes after them.
     fn group(&mut self, scope: Scope, tail: &mut Vec<Node>, depth: usize) -> Scope {
         let count = self.rng.random_range(0..=2);
+        let sets = self.chance(8);
         let mut fields = Vec::new();
         for _ in 0..count {
             let Some(field) = scope.fields.choose(&mut self.rng).cloned() else {
                 break;
             };
             if self.chance(20) {
-                let node = self.expression(field.ty, &scope, 1);
+                // See `verdict::CONSTANT_KEYS`.
+                let node = if sets { field.node } else { self.expression(field.ty, &scope, 1) };
                 let node = Node::plain(vec!["coalesce(".into(), node, ", NULL)".into()]);
                 fields.push(Field { node, name: None, ty: field.ty });
             } else {
@@ -184,7 +186,6 @@ impl Maker<'_> {
         };
         let mut parts = Vec::new();
         if !keys.is_empty() {
-            let sets = self.chance(8);
             let (open, close) = if sets { (" GROUP BY ROLLUP (", ")") } else { (" GROUP BY ", "") };
             parts.extend([open.into(), Node::list(", ", 1, keys), close.into()]);
         }

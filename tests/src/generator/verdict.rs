@@ -3,6 +3,7 @@
 use super::answer::{Answer, HANG, LOST, type_name};
 use super::tree::{Node, Role};
 use super::types::Type;
+use crate::binary::oid;
 
 /// Something that PostgreSQL does not promise, so that another answer is right too.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,14 +46,23 @@ pub const FREEDOMS: &[Freedom] = &[
     STRICTER,
     OWN_OIDS,
     NULL_FLAG,
+    CONSTANT_KEYS,
 ];
+
+/// `SELECT abs(1) + 1 GROUP BY ROLLUP (abs(1))`
+pub const CONSTANT_KEYS: Freedom = Freedom {
+    name: "an expression around a key of ROLLUP that has constants",
+    reason: "PostgreSQL 15 looks for keys after it has worked constants out, and so by its plan",
+    kept_out_by: "such keys have no constants",
+};
 
 /// Statements with one possible meaning, which Quorate gives them.
 pub const STRICTER: Freedom = Freedom {
     name: "what PostgreSQL refuses though its meaning is plain",
     reason: "it forgets the type of a row beside a subquery or in nullif, does not take a row for \
-             grouped whose columns all are, nor a grouped expression in a subquery, and has citext \
-             in a schema, where ours is built in",
+             grouped whose columns all are, nor a grouped expression in a subquery, knows position \
+             of bytes by that name alone, refuses COLLATE \"C\" of what is no text, and has \
+             citext in a schema, where ours is built in",
     kept_out_by: "these errors of PostgreSQL are no answers to compare with",
 };
 
@@ -102,8 +112,9 @@ pub const WHICH_TIME_CODE: Freedom = Freedom {
 /// What a function of the C library gives.
 pub const LAST_DIGIT: Freedom = Freedom {
     name: "last digit of roots, logarithms and angles",
-    reason: "PostgreSQL gives what the C library does, which changes from release to release",
-    kept_out_by: "fifteen digits count where such functions are called",
+    reason: "PostgreSQL gives what the C library does, which changes from release to release, and \
+             rounds a power of a numeric twice",
+    kept_out_by: "fifteen digits count where such functions are called, of a power all but one",
 };
 
 /// An expression without columns fails though there is no row.
@@ -141,6 +152,9 @@ pub const EQUAL_VALUES: Freedom = Freedom {
     reason: "1.0 = 1.00 and '1 day' = '24:00:00': a group shows one of them, min and max too",
     kept_out_by: "it is ignored where values are grouped, compared or cut off",
 };
+
+/// The type of a row without a name.
+const RECORD: u32 = 2249;
 
 const TIME_CODES: [&str; 3] = ["22007", "22008", "22015"];
 
@@ -199,21 +213,10 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
             );
         }
         _ if their_code == our_code => return Verdict::Same,
-        ("0A000", _) => return Verdict::Free(&REFUSED_THERE),
-        ("42725", _) if is_untyped(&message(theirs)) => return Verdict::Free(&AMBIGUOUS),
-        ("42883" | "42804" | "42P18" | "42P08", "") if is_still_open(&message(theirs)) => {
-            return Verdict::Free(&STILL_OPEN);
-        }
-        _ if is_stricter(statement, &message(theirs)) => return Verdict::Free(&STRICTER),
-        ("42P18" | "42P08", code) if code.starts_with("22") || code == "42883" => {
-            return Verdict::Free(&STILL_OPEN);
-        }
-        ("22025", "") if message(theirs).starts_with("LIKE") => return Verdict::Free(&LONE_ESCAPE),
-        ("", "22025") => return Verdict::Free(&LONE_ESCAPE),
-        (their, our) if TIME_CODES.contains(&their) && TIME_CODES.contains(&our) => {
-            return Verdict::Free(&WHICH_TIME_CODE);
-        }
         _ => {}
+    }
+    if let Some(freedom) = freedom_of_codes(statement, theirs, our_code) {
+        return Verdict::Free(freedom);
     }
     let is_of_values = |code: &str| code.starts_with("22") || code == "54000";
     if (theirs.is_empty() && is_of_values(our_code))
@@ -231,7 +234,10 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
             return Verdict::Free(&WHICH_ERROR);
         }
         // Of several rows or columns one is looked at first.
-        (their, our) if their.starts_with("23") && (our.starts_with("23") || is_of_values(our)) => {
+        (their, our)
+            if their.starts_with("23")
+                && (our.starts_with("23") || is_of_values(our) && !is_one_row(statement)) =>
+        {
             return Verdict::Free(&WHICH_ERROR);
         }
         // Quorate is done with the rows that it writes before it looks at RETURNING.
@@ -245,7 +251,8 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
     };
     // While keys change one after the other, whether two are equal for a moment hangs on the order.
     let is_passing = [their_code, our_code].contains(&"23505") && statement.has("UPDATE");
-    let hangs_on_plan = |code: &str| code.is_empty() || ["21", "22", "23"].contains(&&code[..2]);
+    let hangs_on_plan =
+        |code: &str| code.is_empty() || is_of_values(code) || ["21", "23"].contains(&&code[..2]);
     if (!is_certain || is_passing) && hangs_on_plan(their_code) && hangs_on_plan(our_code) {
         return Verdict::Free(freedom);
     }
@@ -253,6 +260,29 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
     let their_code = if their_code.is_empty() { "rows" } else { their_code };
     let our_code = if our_code.is_empty() { "rows" } else { our_code };
     Verdict::Differs(kind, format!("{their_code} → {our_code} {}", pattern(&message(answer))))
+}
+
+/// What lets two answers differ in their codes, whatever the plans.
+fn freedom_of_codes(statement: &Node, theirs: &Answer, our_code: &str) -> Option<&'static Freedom> {
+    Some(match (theirs.code(), our_code) {
+        ("0A000", _) => &REFUSED_THERE,
+        ("42725", _) if is_untyped(&message(theirs)) => &AMBIGUOUS,
+        ("42883" | "42804" | "42P18" | "42P08", code)
+            if (code.is_empty() || code.starts_with("22")) && is_still_open(&message(theirs)) =>
+        {
+            &STILL_OPEN
+        }
+        _ if is_stricter(statement, &message(theirs)) => &STRICTER,
+        ("42P18" | "42P08", code) if code.starts_with('2') || code == "42883" => &STILL_OPEN,
+        // Quorate looks names up before anything else.
+        (their, "42703") if !their.is_empty() => &WHICH_ERROR,
+        ("22025", "") if message(theirs).starts_with("LIKE") => &LONE_ESCAPE,
+        ("", "22025") => &LONE_ESCAPE,
+        (their, our) if TIME_CODES.contains(&their) && TIME_CODES.contains(&our) => {
+            &WHICH_TIME_CODE
+        }
+        _ => return None,
+    })
 }
 
 fn judge_rows(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
@@ -269,6 +299,9 @@ fn judge_rows(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
         if their_types == our_types && calls_library(statement) && near(theirs) == near(ours) {
             return Verdict::Free(&LAST_DIGIT);
         }
+        if their_types == our_types && differ_in_last_digit_of_power(statement, theirs, ours) {
+            return Verdict::Free(&LAST_DIGIT);
+        }
         if their_types == our_types && !is_cut && has_own_oid(theirs) {
             return Verdict::Free(&OWN_OIDS);
         }
@@ -281,6 +314,9 @@ fn judge_rows(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
     }
     if their_types != our_types {
         let pairs = their_types.iter().zip(&our_types).filter(|(their, our)| their != our);
+        if statement.sql().contains("nullif(") && pairs.clone().all(|(their, _)| *their == RECORD) {
+            return Verdict::Free(&STRICTER);
+        }
         let mut pairs: Vec<String> = pairs
             .map(|(their, our)| format!("{} → {}", type_name(*their), type_name(*our)))
             .collect();
@@ -358,6 +394,18 @@ fn calls_library(statement: &Node) -> bool {
     statement.labels(false).iter().any(is_one)
 }
 
+fn differ_in_last_digit_of_power(statement: &Node, theirs: &Answer, ours: &Answer) -> bool {
+    let cut = |answer: &Answer| {
+        let mut rows = answer.rows.clone();
+        for (cell, column) in rows.iter_mut().flat_map(|row| row.iter_mut().zip(&answer.columns)) {
+            cell.iter_mut().filter(|_| column.oid == oid::NUMERIC).for_each(|own| _ = own.pop());
+        }
+        sorted(rows)
+    };
+    let differ = sorted(theirs.rows.clone()) != sorted(ours.rows.clone());
+    statement.has("power({num}, {num})") && differ && cut(theirs) == cut(ours)
+}
+
 /// Whether every expression is computed once for every row, whatever the plan.
 fn reaches_all(statement: &Node) -> bool {
     const PLAIN: [&str; 5] = ["order", "INSERT", "UPDATE", "RETURNING", "VALUES"];
@@ -367,7 +415,9 @@ fn reaches_all(statement: &Node) -> bool {
     };
     // A call with a NULL argument may be worked out without its other arguments.
     let is_spared = calls(statement) > 1 && statement.sql().contains("NULL");
-    statement.labels(false).iter().all(is_plain) && !is_spared
+    // So may an order that tells no rows apart.
+    let sorts_by_call = statement.sql().split("ORDER BY").skip(1).any(|keys| keys.contains('('));
+    statement.labels(false).iter().all(is_plain) && !is_spared && !sorts_by_call
 }
 
 /// Whether a `regtype` in binary is beyond PostgreSQL's own, which are below 0x4000.
@@ -385,6 +435,8 @@ fn is_stricter(statement: &Node, message: &str) -> bool {
         || message.contains(" record") && has("nullif(")
         || message.contains(".*\" must appear in the GROUP BY clause")
         || message.starts_with("subquery uses ungrouped column") && groups_by_a_call(statement)
+        || message.starts_with("function strpos(bytea")
+        || message.starts_with("collations are not supported by type")
         || message == "type \"citext\" does not exist"
 }
 
@@ -404,9 +456,9 @@ fn differ_in_null_flag(theirs: &Answer, ours: &Answer) -> bool {
                 bytes.replace_range(FLAG..=FLAG, "0");
             }
         }
-        rows
+        sorted(rows)
     };
-    theirs.rows != ours.rows && without(theirs) == without(ours)
+    sorted(theirs.rows.clone()) != sorted(ours.rows.clone()) && without(theirs) == without(ours)
 }
 
 /// "function date_part(unknown, unknown) is not unique"
@@ -423,6 +475,12 @@ fn is_still_open(message: &str) -> bool {
         || (message.starts_with("operator does not exist") && names("text"))
         || (message.ends_with("cannot be matched") && names("text"))
         || message.ends_with("but expression is of type text")
+}
+
+/// Whether it is an INSERT of a single row.
+fn is_one_row(statement: &Node) -> bool {
+    let sql = statement.sql();
+    sql.starts_with("INSERT") && !sql.contains("SELECT") && !sql.contains("), (")
 }
 
 /// Whether it reads rows of a table.
@@ -477,7 +535,6 @@ fn pattern(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::binary::oid;
     use crate::generator::answer::Column;
 
     fn answer(types: &[u32], rows: &[&[&str]]) -> Answer {
