@@ -56,7 +56,7 @@ pub enum Source {
     Elements(Box<Source>, PgType),
 }
 
-/// How many values these stand for, as far as that is known before an execution.
+/// How many values these stand for. An array may have any number, and counts as the most.
 pub fn count(values: &[Source]) -> usize {
     if let [Source::Elements(..)] = values { POINTS_MAX } else { values.len() }
 }
@@ -225,7 +225,7 @@ fn alternatives(expr: &Expr) -> Option<(&Expr, Vec<&Expr>)> {
     }
 }
 
-/// `column = ANY (array)`, if the elements are values of that column: it, and they.
+/// The column and the array of `column = ANY (array)`, if keys of it can be made of the elements.
 fn elements(expr: &Expr, table: &TableDef, parts: &Parts) -> Option<(ColumnId, Source)> {
     let Expr::ScalarFunction(call) = expr else { return None };
     let ("pg_any", [value, array, Expr::Literal(op, _)]) = (call.name(), call.args.as_slice())

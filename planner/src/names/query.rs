@@ -246,22 +246,21 @@ pub(super) fn ambiguous(clause: &str, name: &str) -> SqlError {
 /// The column, from 0, that a number in ORDER BY or GROUP BY stands for; `None` if the expression
 /// is no constant.
 pub(super) fn position(expr: &Expr, clause: &str, columns: usize) -> SqlResult<Option<usize>> {
-    // A minus before a number is a part of it.
-    let (mut constant, mut signs) = (expr, 0);
-    while let Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = unnested(constant) {
-        (constant, signs) = (unnested(expr), signs + 1);
-    }
+    let (constant, is_negative) = match unnested(expr) {
+        Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => (expr.as_ref(), true),
+        _ => (expr, false),
+    };
     let Expr::Value(value) = constant else { return Ok(None) };
     let number = match &value.value {
         Value::Number(digits, _) => digits.parse::<usize>().ok(),
         Value::Placeholder(_) => return Ok(None),
-        _ if signs > 0 => return Ok(None),
+        _ if is_negative => return Ok(None),
         _ => None,
     };
     let Some(number) = number else {
         return Err(SqlError::syntax(format!("non-integer constant in {clause}")));
     };
-    if signs % 2 == 1 {
+    if is_negative {
         let message = format!("{clause} position -{number} is not in select list");
         return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
     }

@@ -84,7 +84,9 @@ use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_optimizer::pushdown_sort::PushdownSort;
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_optimizer::update_aggr_exprs::OptimizeAggregateOrder;
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
+use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
+use datafusion::physical_plan::{ExecutionPlan, expressions};
 
 use super::join_order::JoinOrder;
 use crate::exec::concat::WithoutTasks;
@@ -162,8 +164,8 @@ pub fn physical() -> Vec<Physical> {
     ]
 }
 
-/// DataFusion's rule that moves select lists down. Above joins whose columns are equal it may lose
-/// track of one and fail; the plan is right without it.
+/// DataFusion's rule that moves projections down, kept from filters that have a projection of their
+/// own: it would take the places of a filter's output for those of its input.
 #[derive(Debug)]
 struct PushProjections(ProjectionPushdown);
 
@@ -173,7 +175,7 @@ impl PhysicalOptimizerRule for PushProjections {
         plan: Arc<dyn ExecutionPlan>,
         config: &ConfigOptions,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        Ok(self.0.optimize(Arc::clone(&plan), config).unwrap_or(plan))
+        self.0.optimize(plan.transform_up(projection_above_filter).data()?, config)
     }
 
     fn name(&self) -> &str {
@@ -183,6 +185,25 @@ impl PhysicalOptimizerRule for PushProjections {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// A filter's own projection as a node above it.
+fn projection_above_filter(
+    plan: Arc<dyn ExecutionPlan>,
+) -> DfResult<Transformed<Arc<dyn ExecutionPlan>>> {
+    let filter = plan.downcast_ref::<FilterExec>();
+    let Some((filter, places)) = filter.and_then(|own| Some((own, own.projection().clone()?)))
+    else {
+        return Ok(Transformed::no(plan));
+    };
+    let whole = FilterExecBuilder::from(filter).apply_projection(None)?.build()?;
+    let schema = whole.schema();
+    let column = |place: &usize| {
+        let alias = schema.field(*place).name().clone();
+        ProjectionExpr { expr: Arc::new(expressions::Column::new(&alias, *place)), alias }
+    };
+    let above = ProjectionExec::try_new(places.iter().map(column), Arc::new(whole))?;
+    Ok(Transformed::yes(Arc::new(above)))
 }
 
 /// DataFusion's simplification, kept from seeing two IN lists over one value.

@@ -88,8 +88,12 @@ impl TableStatistics {
                 let share = equal(&list.expr).unwrap_or(FEW) * list.list.len() as f64;
                 unless(list.negated, share.min(1.0))
             }
-            Expr::ScalarFunction(call) if call.name() == "pg_any" => {
-                (call.args.first().and_then(equal).unwrap_or(FEW) * ELEMENTS).min(1.0)
+            Expr::ScalarFunction(call)
+                if let ("pg_any", [value, _, Expr::Literal(op, _)]) =
+                    (call.name(), &*call.args)
+                    && op.to_string() == "=" =>
+            {
+                (equal(value).unwrap_or(FEW) * ELEMENTS).min(1.0)
             }
             Expr::Between(between) => unless(between.negated, FEW),
             Expr::IsNull(value) => nulls(value),

@@ -274,8 +274,8 @@ fn freedom_of_codes(statement: &Node, theirs: &Answer, our_code: &str) -> Option
         }
         _ if is_stricter(statement, &message(theirs)) => &STRICTER,
         ("42P18" | "42P08", code) if code.starts_with('2') || code == "42883" => &STILL_OPEN,
-        // Quorate looks names up before anything else.
-        (their, "42703") if !their.is_empty() => &WHICH_ERROR,
+        // Quorate looks columns up before it reads literals and names of types.
+        ("22P02" | "42704", "42703") => &WHICH_ERROR,
         ("22025", "") if message(theirs).starts_with("LIKE") => &LONE_ESCAPE,
         ("", "22025") => &LONE_ESCAPE,
         (their, our) if TIME_CODES.contains(&their) && TIME_CODES.contains(&our) => {
