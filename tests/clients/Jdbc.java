@@ -1,14 +1,21 @@
 import java.io.StringReader;
 import java.math.BigDecimal;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.sql.Types;
 import java.time.LocalDate;
+import java.time.LocalDateTime;
+import java.time.LocalTime;
 import java.time.OffsetDateTime;
+import java.time.OffsetTime;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.UUID;
@@ -19,7 +26,7 @@ final class Jdbc {
     public static void main(String[] args) throws Exception {
         try (Connection db = DriverManager.getConnection(Checks.URL)) {
             Checks.check("types, also where results become binary", () -> types(db));
-            Checks.check("each type of types.txt", () -> eachType(db));
+            eachType(db);
             Checks.check("batches and generated keys", () -> batches(db));
             Checks.check("transactions, savepoints and errors", () -> transactions(db));
             Checks.check("results read in parts", () -> parts(db));
@@ -31,24 +38,94 @@ final class Jdbc {
     private static void eachType(Connection db) throws Exception {
         db.createStatement().execute("SET timezone = 'UTC'; DROP TABLE IF EXISTS each_type;"
             + "DROP TYPE IF EXISTS each_mood, each_pair, each_count");
-        for (String line : java.nio.file.Files.readAllLines(java.nio.file.Path.of("types.txt"))) {
+        for (String line : Files.readAllLines(Path.of("types.txt"))) {
             if (line.startsWith("CREATE")) {
                 db.createStatement().execute(line);
+            } else if (!line.startsWith("#")) {
+                List<String> parts = List.of(line.replaceFirst("^!", "").split(" \\| "));
+                String type = parts.get(0);
+                List<String> texts = parts.subList(1, parts.size());
+                Checks.check(type, () -> {
+                    asValues(db, type, texts);
+                    if (!line.startsWith("!")) {
+                        inTables(db, type, texts);
+                    }
+                });
             }
-            String[] parts = line.replaceFirst("^!", "").split(" \\| ");
-            String sql = "SELECT v, v::text FROM (SELECT ?::" + parts[0] + " AS v) x";
-            try (PreparedStatement ask = db.prepareStatement(sql)) {
-                for (int time = 0; parts.length > 1 && time < 8; time++) {
-                    String text = parts[1 + time % (parts.length - 1)];
-                    ask.setObject(1, text, java.sql.Types.OTHER);
-                    ResultSet rows = ask.executeQuery();
-                    rows.next();
-                    Checks.equal(rows.getString(2), text);
-                    // The driver reads no amount of a thousand or more as an object.
-                    Objects.requireNonNull(parts[0].equals("money") ? rows.getString(1) : rows.getObject(1));
+        }
+    }
+
+    private static void asValues(Connection db, String type, List<String> texts) throws SQLException {
+        String sql = "SELECT v, v::text FROM (SELECT ?::" + type + " AS v) x";
+        try (PreparedStatement ask = db.prepareStatement(sql);
+            PreparedStatement back = db.prepareStatement("SELECT ?::" + type + "::text")) {
+            // From the sixth time on the driver asks for what it can read in binary.
+            for (int time = 0; time < 6 + texts.size(); time++) {
+                String text = texts.get(time % texts.size());
+                ask.setObject(1, text, Types.OTHER);
+                ResultSet rows = ask.executeQuery();
+                rows.next();
+                Checks.equal(rows.getString(2), text);
+                back.setObject(1, object(rows, type));
+                Checks.equal(column(back), List.of(text));
+            }
+            ask.setNull(1, Types.OTHER);
+            Checks.equal(column(ask), Collections.singletonList(null));
+        }
+    }
+
+    /** The first value, as an object that keeps all of it. */
+    private static Object object(ResultSet rows, String type) throws SQLException {
+        return switch (type) {
+            // The driver reads no amount of a thousand or more as an object.
+            case "money" -> rows.getString(1);
+            case "date" -> rows.getObject(1, LocalDate.class);
+            case "time" -> rows.getObject(1, LocalTime.class);
+            case "timetz" -> rows.getObject(1, OffsetTime.class);
+            case "timestamp" -> rows.getObject(1, LocalDateTime.class);
+            case "timestamptz" -> rows.getObject(1, OffsetDateTime.class);
+            default -> rows.getObject(1);
+        };
+    }
+
+    private static void inTables(Connection db, String type, List<String> texts) throws SQLException {
+        // The driver would go on with the statements that it prepared for the type before.
+        db.createStatement().execute("DROP TABLE IF EXISTS each_type; DEALLOCATE ALL");
+        String create = "CREATE TABLE each_type (k %1$s PRIMARY KEY, v %1$s UNIQUE)";
+        db.createStatement().execute(create.formatted(type));
+        List<String> falling = new ArrayList<>(texts);
+        Collections.reverse(falling);
+        try (PreparedStatement add = db.prepareStatement("INSERT INTO each_type VALUES (?, ?)")) {
+            for (String text : falling) {
+                add.setObject(1, text, Types.OTHER);
+                add.setObject(2, text, Types.OTHER);
+                add.addBatch();
+            }
+            add.executeBatch();
+        }
+        String select = "SELECT a.k::text AS t FROM each_type a";
+        String grouped = select + ", each_type b GROUP BY a.k ORDER BY a.k DESC";
+        Checks.equal(column(db.prepareStatement(grouped)), falling);
+        for (String key : List.of("k", "v")) {
+            Checks.equal(column(db.prepareStatement(select + " ORDER BY " + key)), texts);
+            String sql = select + " WHERE " + key + " = ?::" + type;
+            try (PreparedStatement find = db.prepareStatement(sql)) {
+                for (String text : texts) {
+                    find.setObject(1, text, Types.OTHER);
+                    Checks.equal(column(find), List.of(text));
                 }
             }
         }
+    }
+
+    private static List<String> column(PreparedStatement ask) throws SQLException {
+        List<String> texts = new ArrayList<>();
+        try (ResultSet rows = ask.executeQuery()) {
+            while (rows.next()) {
+                texts.add(rows.getString(1));
+            }
+        }
+        return texts;
     }
 
     private static void types(Connection db) throws SQLException {
