@@ -44,6 +44,8 @@ pub struct PendingSchema {
     pub(crate) garbage: Vec<Span>,
     /// Sequences that go on from elsewhere.
     pub(crate) sequences: Vec<TableId>,
+    /// Those of them that it has restarted: until it ends they count in its own writes.
+    pub(crate) restarted: Vec<TableId>,
     /// Tables it has made: nobody else can write them.
     made: BTreeSet<TableId>,
     /// Indexes with entries of rows that its snapshot may not show: it finds no rows by them.
@@ -158,6 +160,9 @@ impl Gateway {
             pending.version = Some(version);
         }
         pending.garbage.extend(change.garbage);
+        let changed = catalog.sequences().filter(|def| change.sequences.contains(&def.id));
+        let restarted = changed.filter(|def| change.writes.iter().any(|w| w.key == def.key()));
+        pending.restarted.extend(restarted.map(|def| def.id));
         pending.sequences.extend(change.sequences);
         let after = CatalogSnapshot::clone(&Arc::new(read(&txn).await?).of(&home));
         let after = after.without_reading_by(&pending.unread);

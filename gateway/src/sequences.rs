@@ -3,7 +3,8 @@
 //!
 //! A value is given at most once, unless somebody sets the sequence back. What is left of a block
 //! is lost when the node stops. When a sequence is set, every gateway that answers gives up its
-//! block.
+//! block. A transaction that restarts a sequence counts on in its own writes: others see the
+//! restart, and the values taken since, when it commits.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -107,6 +108,14 @@ impl Gateway {
         Ok(run.first)
     }
 
+    /// The next value of a sequence that a transaction has restarted.
+    async fn next_in(&self, txn: &Txn, def: &SequenceDef) -> Result<i64, SqlError> {
+        let _one = self.sequences.taking.lock().await;
+        let (run, after) = def.take(self.sequence_state(txn, def).await?, 1)?;
+        txn.write(WriteOp::put(def.key(), after.encode()))?;
+        Ok(run.first)
+    }
+
     /// Reads where a sequence is, and writes where it is then.
     async fn move_sequence<T>(
         &self,
@@ -179,6 +188,8 @@ pub struct Access {
     catalog: Arc<CatalogSnapshot>,
     session: Arc<SessionSequences>,
     role: TableId,
+    /// The statement's transaction, and the sequences that it has restarted.
+    restarted: Option<(Arc<Txn>, Vec<TableId>)>,
 }
 
 impl fmt::Debug for Access {
@@ -195,7 +206,17 @@ impl Access {
         session: Arc<SessionSequences>,
         role: TableId,
     ) -> Self {
-        Self { gateway, catalog, session, role }
+        Self { gateway, catalog, session, role, restarted: None }
+    }
+
+    /// The same within a transaction that has restarted these sequences.
+    pub fn after_restarts(self, txn: &Arc<Txn>, ids: &[TableId]) -> Self {
+        Self { restarted: (!ids.is_empty()).then(|| (txn.clone(), ids.to_vec())), ..self }
+    }
+
+    /// The transaction whose writes have the value of a sequence, if it is not in the store.
+    fn keeper(&self, def: &SequenceDef) -> Option<&Txn> {
+        self.restarted.as_ref().filter(|(_, ids)| ids.contains(&def.id)).map(|(txn, _)| &**txn)
     }
 
     /// The sequence of a name, for a role that has one of these rights. That of an identity gives
@@ -269,8 +290,9 @@ fn waited<T>(work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlEr
 impl SequenceAccess for Access {
     fn next(&self, of: &SequenceName) -> Result<i64, SqlError> {
         let def = self.find_for(of, NEXT)?;
-        let value = match self.gateway.sequences.next(def.id) {
-            Some(value) => value,
+        let value = match self.keeper(def) {
+            Some(txn) => waited(self.gateway.next_in(txn, def))?,
+            None if let Some(value) = self.gateway.sequences.next(def.id) => value,
             None => waited(self.gateway.next_value(def))?,
         };
         let mut last = self.session.0.lock();
@@ -296,18 +318,23 @@ impl SequenceAccess for Access {
 
     fn place(&self, of: &SequenceName) -> Result<(i64, bool), SqlError> {
         let def = self.find(of)?;
-        if let Some(last) = self.gateway.sequences.last(def.id) {
+        let keeper = self.keeper(def);
+        if let Some(last) = self.gateway.sequences.last(def.id).filter(|_| keeper.is_none()) {
             return Ok((last, true));
         }
         let txn = Txn::begin(self.gateway.kv().clone(), true);
-        let state = waited(self.gateway.sequence_state(&txn, def))?;
+        let state = waited(self.gateway.sequence_state(keeper.unwrap_or(&txn), def))?;
         Ok((state.last, state.called))
     }
 
     fn set(&self, of: &SequenceName, value: i64, called: bool) -> Result<i64, SqlError> {
         let def = self.find_for(of, Rights::UPDATE)?;
         def.check(value)?;
-        waited(self.gateway.set_value(def, SequenceState { last: value, called }))?;
+        let state = SequenceState { last: value, called };
+        match self.keeper(def) {
+            Some(txn) => txn.write(WriteOp::put(def.key(), state.encode()))?,
+            None => waited(self.gateway.set_value(def, state))?,
+        }
         if called {
             let mut last = self.session.0.lock();
             last.of = Some(def.id);

@@ -225,6 +225,7 @@ impl Executor {
         self.settings.reset_all(false);
         self.advisory.unlock_all();
         self.unlisten();
+        self.sequences = std::sync::Arc::default();
         self.discard_temporary().await?;
         self.deallocated.push(None);
         Ok(tag("DISCARD ALL"))

@@ -651,12 +651,15 @@ impl Executor {
                 schema: self.planner_settings.path.iter().find(|own| !is_temporary(own)).cloned(),
                 names: Some((open.catalog().clone(), self.planner_settings.path.clone())),
                 settings: self.in_use.clone().map(|in_use| in_use as Arc<dyn SettingsAccess>),
-                sequences: Some(Arc::new(sequences::Access::new(
-                    self.gateway.clone(),
-                    open.catalog().clone(),
-                    self.sequences.clone(),
-                    role,
-                ))),
+                sequences: Some(Arc::new(
+                    sequences::Access::new(
+                        self.gateway.clone(),
+                        open.catalog().clone(),
+                        self.sequences.clone(),
+                        role,
+                    )
+                    .after_restarts(&open.txn, &open.schema.restarted),
+                )),
                 notify: Some(open.said.clone()),
                 activity: Some(self.gateway.cancels.clone()),
                 advisory: Some(self.advisory.clone()),

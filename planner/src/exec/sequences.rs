@@ -7,6 +7,7 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array};
 use datafusion::arrow::datatypes::{DataType, Int64Type, UInt32Type};
 
 use super::run::SessionValues;
+use crate::catalog::named::with_names_of;
 use crate::error::{SqlError, SqlResult};
 use crate::semantics::session::{CURRVAL, LASTVAL, NEXTVAL, SEQUENCE_PLACE};
 
@@ -88,6 +89,10 @@ pub(super) fn call(
         }
         .map(Some)
     };
-    let answers = (0..rows).map(answer).collect::<SqlResult<Vec<_>>>()?;
+    let all = || (0..rows).map(answer).collect::<SqlResult<Vec<_>>>();
+    let answers = match &session.names {
+        Some((catalog, path)) => with_names_of(catalog, path, all)?,
+        None => all()?,
+    };
     Ok(Arc::new(Int64Array::from(answers)))
 }
