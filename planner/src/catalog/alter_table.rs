@@ -643,14 +643,11 @@ fn set_type(
 /// Adds a condition, and answers its name; one that is not `valid` holds for new rows only.
 pub(super) fn add_check(table: &mut TableDef, check: &NewCheck, valid: bool) -> SqlResult<String> {
     let of = local(&table.name);
-    let base = match check.columns.as_slice() {
-        [column] => format!("{of}_{column}_check"),
-        _ => format!("{of}_check"),
-    };
+    let column = if let [column] = check.columns.as_slice() { column } else { "" };
     let taken = |name: &str| {
         table.checks.iter().any(|known| known.name == name) || table.index_named(name).is_some()
     };
-    let mut named = check.named(&base, taken).map_err(|error| error.on_table(&table.name))?;
+    let mut named = check.named(of, column, taken).map_err(|error| error.on_table(&table.name))?;
     named.valid = valid;
     let name = named.name.clone();
     table.checks.push(named);

@@ -91,7 +91,7 @@ fn alter_domain(
         TypeAlteration::SetDefault(default) => domain.default.clone_from(default),
         TypeAlteration::SetNullable(nullable) => domain.nullable = *nullable,
         TypeAlteration::AddCheck(check) => {
-            let check = check.named(&format!("{}_check", local(name)), |own| place(own).is_ok())?;
+            let check = check.named(local(name), "", |own| place(own).is_ok())?;
             domain.checks.push(check);
         }
         TypeAlteration::DropCheck(check, if_exists) => match place(check) {

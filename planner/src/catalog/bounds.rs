@@ -61,7 +61,7 @@ pub enum Bound {
     Default,
 }
 
-/// From a key on, and up to another one.
+/// From a key on, and up to another one; NULL, the last key, ends at an empty one.
 pub type KeySpan = (Vec<u8>, Vec<u8>);
 
 /// The bound that a partition shall have.
@@ -85,7 +85,8 @@ pub const BOUND: &str = "\u{FFFE}bound";
 
 /// Whether keys are in both.
 pub fn overlap(a: &KeySpan, b: &KeySpan) -> bool {
-    (&a.0).max(&b.0) < (&a.1).min(&b.1)
+    let start = (&a.0).max(&b.0);
+    [&a.1, &b.1].into_iter().all(|end| end.is_empty() || start < end)
 }
 
 fn is_null(value: &str) -> bool {

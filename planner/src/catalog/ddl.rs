@@ -319,6 +319,17 @@ pub(super) fn free_name(
     name
 }
 
+/// The first name of a constraint that is not taken: `t_a_check`, `t_a_check1`, ….
+pub(super) fn constraint_name(
+    of: &str,
+    columns: &str,
+    label: &str,
+    taken: impl Fn(&str) -> bool,
+) -> String {
+    let labels = std::iter::once(label.to_owned()).chain((1..).map(|n| format!("{label}{n}")));
+    labels.map(|label| made_name(of, columns, &label)).find(|name| !taken(name)).unwrap_or_default()
+}
+
 /// Names and a label in one name. If there is no room for all, the longer name is cut, as in
 /// PostgreSQL (`makeObjectName`).
 fn made_name(table: &str, columns: &str, label: &str) -> String {

@@ -184,7 +184,12 @@ pub fn type_oid(text: &str) -> SqlResult<u32> {
 
 fn custom(name: &ObjectName, modifiers: &[String]) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
-    let undefined = || undefined_type(&last);
+    // Users may make types of these names.
+    const LACKING: &str = "box circle line lseg path polygon cid tid xid xid8 pg_lsn pg_snapshot";
+    let undefined = || match LACKING.split(' ').any(|own| own == last) {
+        true => SqlError::unsupported(format_args!("the type {last}")),
+        false => undefined_type(&last),
+    };
     let schema = name.0.len().checked_sub(2).and_then(|at| name.0[at].as_ident()).map(folded);
     let of_system = schema.as_ref().is_none_or(|schema| schema == "pg_catalog");
     // Quoted, `char` is another type than without.

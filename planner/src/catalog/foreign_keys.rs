@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::change::CatalogChange;
-use super::ddl::{changed, short_name};
+use super::ddl::{changed, constraint_name, short_name};
 use super::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, TableDef, TableId};
 use super::snapshot::CatalogSnapshot;
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -160,11 +160,8 @@ impl NewForeignKey {
                 || table.foreign_keys.iter().any(|key| key.name == name)
                 || table.index_named(name).is_some()
         };
-        let base = format!("{}_{}_fkey", local(&table.name), self.columns.join("_"));
-        let numbered = (1..).map(|n| short_name(&format!("{base}{n}")));
-        let mut names = std::iter::once(short_name(&base)).chain(numbered);
-        let own = self.name.as_deref().map(short_name);
-        own.unwrap_or_else(|| names.find(|name| !taken(name)).unwrap_or_default())
+        let made = || constraint_name(local(&table.name), &self.columns.join("_"), "fkey", taken);
+        self.name.as_deref().map_or_else(made, short_name)
     }
 }
 

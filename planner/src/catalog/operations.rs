@@ -8,7 +8,7 @@ use super::bounds::{NewBound, Partitioning, Strategy};
 pub use super::change::{CatalogChange, Work};
 use super::codec::{Definition, definition_in};
 use super::databases::DatabaseOp;
-use super::ddl::short_name;
+use super::ddl::{constraint_name, short_name};
 use super::defs::{CheckDef, ColumnId, DefaultExpr, TableId};
 use super::foreign_keys::NewForeignKey;
 use super::grants::AccessOp;
@@ -88,18 +88,19 @@ impl NewCheck {
     ///
     /// # Errors
     /// `42710` if the name it was given is taken.
-    pub(super) fn named(&self, base: &str, taken: impl Fn(&str) -> bool) -> SqlResult<CheckDef> {
+    pub(super) fn named(
+        &self,
+        of: &str,
+        column: &str,
+        taken: impl Fn(&str) -> bool,
+    ) -> SqlResult<CheckDef> {
         let name = match &self.name {
             Some(name) if taken(name) => {
                 let message = format!("constraint \"{name}\" already exists");
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
             Some(name) => short_name(name),
-            None => {
-                let numbered = (1..).map(|n| short_name(&format!("{base}{n}")));
-                let mut names = std::iter::once(short_name(base)).chain(numbered);
-                names.find(|name| !taken(name)).unwrap_or_default()
-            }
+            None => constraint_name(of, column, "check", taken),
         };
         Ok(CheckDef { name, sql: self.sql.clone(), valid: true, comment: None })
     }

@@ -188,6 +188,10 @@ pub(super) fn attach(
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
     let other = catalog.expect_table(parent)?;
+    let above = |own: &&Arc<TableDef>| catalog.table_by_id(own.partition_of.as_ref()?.parent);
+    if std::iter::successors(Some(other), above).any(|own| own.id == table.id) {
+        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed"));
+    }
     let shown = |table: &TableDef| -> Vec<(String, PgType)> {
         table.visible_columns().map(|column| (column.name.clone(), column.ty)).collect()
     };
@@ -208,7 +212,36 @@ pub(super) fn attach(
         return Err(SqlError::unsupported("a partition with more columns, or in another order"));
     }
     catalog.make_partition(table, parent, bound)?;
+    take_constraints(catalog, table, other)?;
     table.valid_then.push(BOUND.to_owned());
+    Ok(())
+}
+
+/// Gives a new partition the conditions and foreign keys of its table that it lacks.
+fn take_constraints(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    of: &TableDef,
+) -> SqlResult<()> {
+    let mut checks = of.checks.clone();
+    checks.retain(|new| table.checks.iter().all(|own| own.name != new.name && own.sql != new.sql));
+    let mut keys = catalog.foreign_keys_like(&of.name, table);
+    keys.retain(|new| {
+        let is_like = |own: &ForeignKeyDef| own.columns == new.columns && own.parent == new.parent;
+        !table.foreign_keys.iter().any(|own| own.name == new.name || is_like(own))
+    });
+    if checks.len() + keys.len() > 0 && catalog.partitions(table.id).next().is_some() {
+        let what = "a partition that has partitions and lacks constraints of its table";
+        return Err(SqlError::unsupported(what).with_hint("Add them to it first."));
+    }
+    for mut check in checks {
+        table.valid_then.extend(std::mem::take(&mut check.valid).then(|| check.name.clone()));
+        table.checks.push(check);
+    }
+    for mut key in keys {
+        table.valid_then.extend(std::mem::take(&mut key.valid).then(|| key.name.clone()));
+        table.foreign_keys.push(key);
+    }
     Ok(())
 }
 

@@ -175,6 +175,11 @@ impl DdlOp {
                 ops
             }
             Self::AlterTable { table, alterations, .. }
+                if let [.., Alteration::Attach(parent, _)] = alterations.as_slice() =>
+            {
+                [self.clone()].into_iter().chain(default(parent, table)).collect()
+            }
+            Self::AlterTable { table, alterations, .. }
                 if !alterations.contains(&Alteration::Only) =>
             {
                 let inner = inner(table);

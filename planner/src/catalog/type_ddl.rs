@@ -96,7 +96,7 @@ pub(super) fn create(
             let mut named: Vec<CheckDef> = Vec::with_capacity(checks.len());
             for check in checks {
                 let taken = |name: &str| named.iter().any(|known| known.name == name);
-                named.push(check.named(&format!("{}_check", full_name::local(&name)), taken)?);
+                named.push(check.named(full_name::local(&name), "", taken)?);
             }
             named.sort_by(|a, b| a.name.cmp(&b.name));
             let (nullable, default) = (*nullable, default.clone());

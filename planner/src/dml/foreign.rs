@@ -25,6 +25,7 @@ use crate::exec::fetch::BatchRow;
 use crate::exec::scan::GETS_PER_REQUEST;
 use crate::keyenc::{self, Datum, owned};
 use crate::kv::Span;
+use crate::parse::Overriding;
 use crate::plan::build::{Build, Scope};
 use crate::plan::engine::Engine;
 use crate::plan::instance::Template;
@@ -75,8 +76,38 @@ pub struct Touched {
     wanted: Wanted,
     /// New values of unique constraints that can be deferred.
     unique: Vec<Later>,
-    /// The foreign key, the values that are gone, and those in their place.
-    gone: Vec<(usize, Vec<Datum<'static>>, Option<Vec<Datum<'static>>>)>,
+    gone: Vec<Gone>,
+}
+
+/// The foreign key, the values that are gone, and those in their place.
+type Gone = (usize, Vec<Datum<'static>>, Option<Vec<Datum<'static>>>);
+
+/// Puts changes of keys so that no row follows two of them: 2 to 3 comes before 1 to 2.
+fn in_order(gone: Vec<Gone>, references: &References, table: &TableDef) -> SqlResult<Vec<Gone>> {
+    let (mut from, mut to) = (HashMap::new(), vec![None; gone.len()]);
+    for (at, (i, before, after)) in gone.iter().enumerate() {
+        let key = &references.children[*i].0;
+        if let Some(after) = after.as_ref().filter(|_| key.on_update == Action::Cascade) {
+            to[at] = Some((*i, key_of(table, &key.parent_columns, after)?));
+        }
+        from.insert((*i, key_of(table, &key.parent_columns, before)?), at);
+    }
+    let mut left: Vec<Option<Gone>> = gone.into_iter().map(Some).collect();
+    let mut ordered = Vec::with_capacity(left.len());
+    for first in 0..left.len() {
+        let (mut chain, mut next) = (Vec::new(), Some(first));
+        while let Some(at) = next
+            && let Some(change) = left[at].take()
+        {
+            chain.push(change);
+            next = to[at].as_ref().and_then(|key| from.get(key)).copied();
+        }
+        if chain.len() > 1 && next == Some(first) {
+            return Err(SqlError::unsupported("keys that change places under ON UPDATE CASCADE"));
+        }
+        ordered.extend(chain.into_iter().rev());
+    }
+    Ok(ordered)
 }
 
 pub(super) fn values(
@@ -195,16 +226,18 @@ impl Touched {
             }
         }
         let mut plans: HashMap<usize, Planned> = HashMap::new();
-        for (i, before, after) in self.gone {
+        for (i, before, after) in in_order(self.gone, references, table)? {
             let (key, child) = &references.children[i];
-            if let Some(same) = key_of(table, &key.parent_columns, &before)?
+            let action = if after.is_some() { key.on_update } else { key.on_delete };
+            // Only `NO ACTION` lets another row take the place of the one that went.
+            if action == Action::NoAction
+                && let Some(same) = key_of(table, &key.parent_columns, &before)?
                 && txn.get(vec![same]).await?.iter().any(Option::is_some)
             {
                 continue;
             }
             let (start, end) = span_of(child, key, &before)?;
             txn.keep(Span::new(start, end))?;
-            let action = if after.is_some() { key.on_update } else { key.on_delete };
             let planned = match plans.entry(i) {
                 std::collections::hash_map::Entry::Occupied(found) => found.into_mut(),
                 std::collections::hash_map::Entry::Vacant(new) => {
@@ -313,7 +346,7 @@ pub(super) fn planned(
     let types = columns.iter().map(|column| Some(column.ty.without_modifier()));
     let mut build = Build {
         params: types.clone().chain(types).collect(),
-        overriding: true,
+        overriding: Overriding::System,
         ..Build::new(Engine::shared(), &context.catalog, &context.session.database)
     };
     with_types_of(&context.catalog, || match parse_own(&sql)? {

@@ -19,6 +19,7 @@ use crate::catalog::{ColumnDef, TableDef};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::exec::values::{Rows, ValuesTable};
 use crate::full_name::{PUBLIC, local};
+use crate::parse::Overriding;
 use crate::parse::dialect::Postgres;
 use crate::parse::names::folded;
 use crate::parse::query_of_expressions;
@@ -53,6 +54,10 @@ fn default_sql(column: &ColumnDef) -> SqlResult<String> {
     Ok(expr.to_string())
 }
 
+fn is_overridden(column: &ColumnDef, overriding: Overriding) -> bool {
+    column.identity.is_some() && overriding == Overriding::User
+}
+
 fn is_default(expr: &ast::Expr) -> bool {
     matches!(expr, ast::Expr::Identifier(name)
         if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
@@ -81,8 +86,9 @@ fn no_repeats(table: &TableDef, places: &[usize], update: bool) -> SqlResult<()>
 }
 
 /// Whether a column always gets a value of its own.
-fn gets_its_own(column: &ColumnDef, overriding: bool) -> bool {
-    column.generated.is_some() || (column.identity == Some(true) && !overriding)
+fn gets_its_own(column: &ColumnDef, overriding: Overriding) -> bool {
+    column.generated.is_some()
+        || (column.identity == Some(true) && overriding != Overriding::System)
 }
 
 /// `428C9` for a value of a column that always gets its own.
@@ -222,7 +228,7 @@ fn insert_source(
             let mut cells = row.content;
             for (expr, place) in cells.iter_mut().zip(places.iter()) {
                 let column = &table.columns[*place];
-                if is_default(expr) {
+                if is_default(expr) || is_overridden(column, build.overriding) {
                     *expr = parse_expr(&default_sql(column)?)?;
                 } else if gets_its_own(column, build.overriding) {
                     return Err(generated(column, "insert a non-DEFAULT value into column"));
@@ -248,6 +254,9 @@ fn insert_source(
     }
     let plan = build.logical(ast::Statement::Query(query), Scope::default())?;
     check_width(plan.schema().fields().len(), places, named)?;
+    if places.iter().any(|place| is_overridden(&table.columns[*place], build.overriding)) {
+        return Err(SqlError::unsupported("OVERRIDING USER VALUE of a query"));
+    }
     let always = |place: &&usize| gets_its_own(&table.columns[**place], build.overriding);
     if let Some(place) = places.iter().find(always) {
         let what = "insert a non-DEFAULT value into column";
@@ -544,7 +553,7 @@ pub(super) fn changed_rows(
     let mut list = all_columns(table, alias);
     for (i, (place, expr)) in assignments.into_iter().enumerate() {
         let column = &table.columns[place];
-        if gets_its_own(column, false) && !is_default(&expr) {
+        if gets_its_own(column, Overriding::Nothing) && !is_default(&expr) {
             let message = format!("column \"{}\" can only be updated to DEFAULT", column.name);
             let detail = generated(column, "").detail.clone().unwrap_or_default();
             return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message).with_detail(detail));

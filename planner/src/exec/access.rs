@@ -603,7 +603,8 @@ impl Pruning {
             return Ok(self.0.equal.len() == columns.len() && wanted.iter().all(is_elsewhere));
         }
         let behind = |key: &Vec<u8>| [&[0], key.as_slice()].concat();
-        let own: Vec<_> = of.spans.iter().map(|(from, to)| (behind(from), behind(to))).collect();
+        let end = |key: &Vec<u8>| if key.is_empty() { vec![] } else { behind(key) };
+        let own: Vec<_> = of.spans.iter().map(|(from, to)| (behind(from), end(to))).collect();
         let meets = |span: &Span| {
             let span = (span.start.to_vec(), span.end.to_vec());
             own.iter().any(|own| overlap(own, &span))

@@ -413,21 +413,23 @@ impl Query {
             (Some(any), Some(all)) => Some(Node::Or(any.into(), all.into())),
             (any, all) => any.or(all),
         };
+        let is_gap = |c: char| c.is_whitespace() || "!&|()<".contains(c);
         let mut rest = text;
         loop {
-            rest = rest.trim_start();
+            rest = rest.trim_start_matches(is_gap);
             if rest.is_empty() {
                 break;
             }
             let or = rest.get(..2).is_some_and(|word| word.eq_ignore_ascii_case("or"))
-                && !rest[2..].starts_with(|c: char| c.is_alphanumeric());
+                && !rest[2..].starts_with(|c: char| c.is_alphanumeric() || matches!(c, '-' | '_'))
+                && !rest[2..].trim_start().is_empty();
             if or && all.is_some() {
                 any = join_or(any, all.take());
                 rest = &rest[2..];
                 continue;
             }
             let not = rest.starts_with('-') && rest[1..].starts_with(|c: char| !c.is_whitespace());
-            rest = if not { &rest[1..] } else { rest };
+            rest = if not { rest[1..].trim_start_matches(is_gap) } else { rest };
             let node = match rest.strip_prefix('"') {
                 Some(quoted) => {
                     let end = quoted.find('"').unwrap_or(quoted.len());
@@ -435,8 +437,9 @@ impl Query {
                     words(config, &quoted[..end], Join::Phrase, 0, false)
                 }
                 None => {
-                    let end = rest.find(|c: char| c.is_whitespace() || c == '"');
-                    let (word, after) = rest.split_at(end.unwrap_or(rest.len()));
+                    let mut later = rest.char_indices().skip(1);
+                    let end = later.find(|(_, c)| is_gap(*c) || matches!(c, '"' | ':'));
+                    let (word, after) = rest.split_at(end.map_or(rest.len(), |(at, _)| at));
                     rest = after;
                     words(config, word, Join::Phrase, 0, false)
                 }

@@ -60,7 +60,7 @@ impl Vector {
         let (mut entries, mut last) = (Vec::new(), 0);
         for text in texts {
             let (own, end) = Self::of_text(config, text, last);
-            last = if end > last { end + 1 } else { end };
+            last = if own.is_empty() { end } else { end + 1 };
             entries.extend(own);
         }
         Self::of(entries)

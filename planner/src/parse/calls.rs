@@ -17,6 +17,9 @@ const PARAMETERS: &[(&str, &[&str], Option<&str>)] = &[
 pub(super) fn in_places(expr: &mut Expr) -> SqlResult<()> {
     let Expr::Function(call) = expr else { return Ok(()) };
     let name = call.name.to_string().to_lowercase();
+    if !call.within_group.is_empty() && (name.ends_with("rank") || name == "cume_dist") {
+        return Err(SqlError::unsupported(format_args!("{name} WITHIN GROUP")));
+    }
     let known = PARAMETERS.iter().find(|(function, ..)| *function == name);
     if let (Some((name, names, default)), ast::FunctionArguments::List(list)) =
         (known, &mut call.args)

@@ -173,6 +173,24 @@ impl Visitor for Check<'_> {
         }
     }
 
+    fn pre_visit_statement(&mut self, statement: &ast::Statement) -> ControlFlow<SqlError> {
+        let returning = match statement {
+            ast::Statement::Insert(insert) => &insert.returning,
+            ast::Statement::Update(update) => &update.returning,
+            ast::Statement::Delete(delete) => &delete.returning,
+            _ => return ControlFlow::Continue(()),
+        };
+        for item in returning.iter().flatten() {
+            if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
+                && has_window(expr)
+            {
+                let message = "window functions are not allowed in RETURNING";
+                return ControlFlow::Break(SqlError::new(SqlState::WINDOWING_ERROR, message));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<SqlError> {
         match factor {
             TableFactor::Table { alias: Some(alias), .. }

@@ -22,6 +22,10 @@ pub(super) fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<Token
         if of_table && depth == i32::from(creates) && of_element(&mut r, creates, &mut out)? {
             continue;
         }
+        // What has no log in PostgreSQL has one here.
+        if creates && r.at == 1 && r.take("unlogged") {
+            continue;
+        }
         if creates && closed && depth == 0 && of_storage(&mut r)? {
             continue;
         }

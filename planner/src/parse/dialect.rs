@@ -25,6 +25,23 @@ macro_rules! same {
     };
 }
 
+/// Whether `((SELECT …) UNION …)` begins here, which sqlparser takes for a value in brackets.
+fn is_set_operation(parser: &Parser) -> bool {
+    let token = |at: usize| &parser.token_at(parser.index() + at).token;
+    let is_one =
+        |at, all: &[Keyword]| matches!(token(at), Token::Word(w) if all.contains(&w.keyword));
+    let opened = (0..).take_while(|at| *token(*at) == Token::LParen).count();
+    if opened < 2 || !is_one(opened, &[Keyword::SELECT, Keyword::WITH, Keyword::VALUES]) {
+        return false;
+    }
+    let (mut depth, mut at) = (1, 2);
+    while depth > 0 && *token(at) != Token::EOF {
+        depth += i32::from(*token(at) == Token::LParen) - i32::from(*token(at) == Token::RParen);
+        at += 1;
+    }
+    is_one(at, &[Keyword::UNION, Keyword::INTERSECT, Keyword::EXCEPT])
+}
+
 impl Dialect for Postgres {
     fn dialect(&self) -> TypeId {
         INNER.dialect()
@@ -69,9 +86,22 @@ impl Dialect for Postgres {
 
     /// `inet '::1'`: sqlparser reads such literals only for the types that it knows.
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        if is_set_operation(parser) {
+            parser.advance_token();
+            let query = parser.parse_query().map(Expr::Subquery);
+            return Some(
+                query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| query)),
+            );
+        }
         let Token::Word(word) = &parser.peek_token_ref().token else { return None };
-        let is_literal = word.keyword == Keyword::NoKeyword
-            && matches!(parser.peek_nth_token_ref(1).token, Token::SingleQuotedString(_));
+        let is_text =
+            |at| matches!(parser.peek_nth_token_ref(at).token, Token::SingleQuotedString(_));
+        let is_literal = match word.keyword {
+            Keyword::NoKeyword | Keyword::NAME => is_text(1),
+            // `interval(3) '1 s'`
+            Keyword::INTERVAL => parser.peek_nth_token_ref(1).token == Token::LParen && is_text(4),
+            _ => false,
+        };
         is_literal.then(|| {
             let data_type = parser.parse_data_type()?;
             let expr = Box::new(Expr::Value(parser.parse_value()?));

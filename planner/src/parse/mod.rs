@@ -31,6 +31,7 @@ mod expanded;
 pub mod fingerprint;
 mod having;
 mod inference;
+mod lacking;
 mod likes;
 mod locate;
 mod maintenance;
@@ -253,8 +254,8 @@ pub struct Parsed {
     pub locks: Vec<LockClause>,
     /// Those of subqueries, in the order in which these end; there they are still in the tree.
     pub inner_locks: Vec<Vec<LockClause>>,
-    /// `OVERRIDING SYSTEM VALUE`
-    pub overriding: bool,
+    /// `OVERRIDING … VALUE`
+    pub overriding: Overriding,
     /// It says `'today'::date` or the like.
     pub has_moments: bool,
 }
@@ -464,18 +465,31 @@ fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Parsed> {
     Ok(Parsed { statement, locks, inner_locks, overriding, has_moments })
 }
 
-/// The tokens of an INSERT without `OVERRIDING … VALUE`, and whether it said `SYSTEM`.
-fn without_overriding(tokens: &[TokenWithSpan]) -> (Cow<'_, [TokenWithSpan]>, bool) {
+/// Whose value of an identity column does not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overriding {
+    /// The column says it.
+    Nothing,
+    /// That of its sequence.
+    System,
+    /// That of the statement.
+    User,
+}
+
+/// The tokens of an INSERT without `OVERRIDING … VALUE`, and what that said.
+fn without_overriding(tokens: &[TokenWithSpan]) -> (Cow<'_, [TokenWithSpan]>, Overriding) {
     let is = |at: usize, word| tokens::is_word(tokens.get(at), word);
     if !is(0, "insert") {
-        return (Cow::Borrowed(tokens), false);
+        return (Cow::Borrowed(tokens), Overriding::Nothing);
     }
     let clause = |at: &usize| {
         is(*at, "overriding") && (is(at + 1, "system") || is(at + 1, "user")) && is(at + 2, "value")
     };
-    let Some(at) = (1..tokens.len()).find(clause) else { return (Cow::Borrowed(tokens), false) };
+    let Some(at) = (1..tokens.len()).find(clause) else {
+        return (Cow::Borrowed(tokens), Overriding::Nothing);
+    };
     let left = [&tokens[..at], &tokens[at + 3..]].concat();
-    (Cow::Owned(left), is(at + 1, "system"))
+    (Cow::Owned(left), if is(at + 1, "system") { Overriding::System } else { Overriding::User })
 }
 
 fn tree(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
@@ -483,12 +497,14 @@ fn tree(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
     let mut parser = Parser::new(&Postgres)
         .with_recursion_limit(DEPTH_MAX)
         .with_tokens_with_locations(tokens.clone());
-    let tree = parser.parse_statement().map_err(|e| tokens::syntax_error(&e, &tokens, whole))?;
-    let next = parser.peek_token();
-    if next.token != datafusion::sql::sqlparser::tokenizer::Token::EOF {
-        return Err(tokens::error_near(&next, whole));
-    }
-    Ok(tree)
+    let error = match (parser.parse_statement(), parser.peek_token()) {
+        (Ok(tree), next) if next.token == datafusion::sql::sqlparser::tokenizer::Token::EOF => {
+            return Ok(tree);
+        }
+        (Ok(_), next) => tokens::error_near(&next, whole),
+        (Err(error), _) => tokens::syntax_error(&error, &tokens, whole),
+    };
+    Err(lacking::refusal(&tokens, whole).unwrap_or(error))
 }
 
 /// A locking clause.

@@ -217,7 +217,7 @@ fn special_call(call: &mut ast::Function) -> Option<Expr> {
         return Some(rounded);
     }
     if let "bool_and" | "bool_or" | "every" = name.as_str() {
-        parameter_as_bool(call);
+        argument_as_bool(call);
     }
     None
 }
@@ -303,21 +303,27 @@ fn clock_with_digits(call: &ast::Function, name: &str) -> Option<Expr> {
     Some(Expr::Cast { kind, expr: moment, data_type, array: false, format: None })
 }
 
-/// DataFusion asks for the type of a parameter before it has one.
-fn parameter_as_bool(call: &mut ast::Function) {
+fn argument_as_bool(call: &mut ast::Function) {
     if let ast::FunctionArguments::List(list) = &mut call.args
         && let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(arg))] =
             list.args.as_mut_slice()
-        && matches!(arg, Expr::Value(value) if matches!(value.value, ast::Value::Placeholder(_)))
+        && let Some(typed) = untyped_as_bool(arg)
     {
-        *arg = Expr::Cast {
-            kind: ast::CastKind::Cast,
-            expr: Box::new(arg.clone()),
-            data_type: ast::DataType::Boolean,
-            array: false,
-            format: None,
-        };
+        *arg = typed;
     }
+}
+
+/// DataFusion asks for the type of a parameter or a text before it has one.
+fn untyped_as_bool(expr: &Expr) -> Option<Expr> {
+    use ast::Value::{Placeholder, SingleQuotedString};
+    let Expr::Value(value) = expr else { return None };
+    matches!(value.value, Placeholder(_) | SingleQuotedString(_)).then(|| Expr::Cast {
+        kind: ast::CastKind::Cast,
+        expr: Box::new(expr.clone()),
+        data_type: ast::DataType::Boolean,
+        array: false,
+        format: None,
+    })
 }
 
 /// An operator in front of what it is a function of.
@@ -327,19 +333,17 @@ fn one_sided(op: &ast::UnaryOperator, expr: &Expr) -> Option<Expr> {
         ast::UnaryOperator::PGSquareRoot => {
             return one_sided_call("sqrt", function("float8", vec![expr.clone()]));
         }
+        ast::UnaryOperator::Not => {
+            return Some(Expr::UnaryOp { op: *op, expr: Box::new(untyped_as_bool(expr)?) });
+        }
         ast::UnaryOperator::PGCubeRoot => "cbrt",
         ast::UnaryOperator::PGAbs => "abs",
         ast::UnaryOperator::PGPrefixFactorial => "pg_ts_not",
         // The least numbers of a type: without the sign they would be of the next.
-        ast::UnaryOperator::Minus if is_least(expr) => {
-            return Some(Expr::value(ast::Value::Number(format!("-{expr}"), false)));
-        }
-        ast::UnaryOperator::Minus if is_least_below_zero(expr) => {
-            let number = expr.to_string().replace(['(', ')', '-'], "");
-            return Some(Expr::value(ast::Value::Number(number, false)));
-        }
+        ast::UnaryOperator::Minus if is_least(expr) => return Some(number(format!("-{expr}"))),
         // A number keeps its sign.
         _ if is_number(expr) => return None,
+        ast::UnaryOperator::Minus if signed_number(expr).is_some() => return negated(expr),
         ast::UnaryOperator::Minus => "pg_neg",
         ast::UnaryOperator::Plus => "pg_plus",
         _ => return None,
@@ -370,12 +374,33 @@ fn is_least(expr: &Expr) -> bool {
     is_number(expr) && ["2147483648", "9223372036854775808"].contains(&&*expr.to_string())
 }
 
-/// What [`is_least`] became, in brackets.
-fn is_least_below_zero(expr: &Expr) -> bool {
+/// The digits of a number in any brackets, and whether a minus stands before them.
+fn signed_number(expr: &Expr) -> Option<(&str, bool)> {
     match expr {
-        Expr::Nested(inner) => is_least_below_zero(inner),
-        expr => is_number(expr) && expr.to_string().starts_with('-'),
+        Expr::Nested(inner) => signed_number(inner),
+        Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => {
+            signed_number(expr).map(|(digits, is_negative)| (digits, !is_negative))
+        }
+        Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(text, _), .. }) => {
+            Some(text.strip_prefix('-').map_or((text, false), |digits| (digits, true)))
+        }
+        _ => None,
     }
+}
+
+/// A minus becomes part of a number, as in PostgreSQL's parser: `-(-1)` is the constant 1.
+fn negated(expr: &Expr) -> Option<Expr> {
+    let (digits, was_negative) = signed_number(expr)?;
+    let plain = number(digits.to_owned());
+    Some(match was_negative {
+        true => plain,
+        false if is_least(&plain) => number(format!("-{digits}")),
+        false => Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr: Box::new(plain) },
+    })
+}
+
+fn number(text: String) -> Expr {
+    Expr::value(ast::Value::Number(text, false))
 }
 
 fn is_number(expr: &Expr) -> bool {

@@ -12,7 +12,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use super::dialect::Postgres;
 use crate::error::{SqlError, SqlResult};
 use crate::parse::aggregates;
-use crate::parse::names::column_name;
+use crate::parse::names::{column_name, folded};
 use crate::semantics::series::NAMES;
 use crate::walk;
 
@@ -23,6 +23,15 @@ pub(super) fn to_from(statement: &mut Statement) -> SqlResult<()> {
     struct Selects;
     impl VisitorMut for Selects {
         type Break = SqlError;
+
+        fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<SqlError> {
+            match comes_after_distinct(query) {
+                true => ControlFlow::Break(SqlError::unsupported(
+                    "a function that gives rows behind DISTINCT ON",
+                )),
+                false => ControlFlow::Continue(()),
+            }
+        }
 
         fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<SqlError> {
             if let Err(error) = moved(select) {
@@ -50,6 +59,32 @@ pub(super) fn to_from(statement: &mut Statement) -> SqlResult<()> {
     }
 }
 
+/// Whether there are series and none is sorted by: PostgreSQL makes their rows after `DISTINCT ON`.
+fn comes_after_distinct(query: &ast::Query) -> bool {
+    let ast::SetExpr::Select(select) = query.body.as_ref() else { return false };
+    let Some(ast::Distinct::On(on)) = &select.distinct else { return false };
+    let sorts = query.order_by.iter().flat_map(|order| match &order.kind {
+        ast::OrderByKind::Expressions(sorts) => sorts.as_slice(),
+        ast::OrderByKind::All(_) => &[],
+    });
+    let keys: Vec<&Expr> = on.iter().chain(sorts.map(|sort| &sort.expr)).collect();
+    let mut are_keys = select.projection.iter().zip(1..).filter_map(|(item, place)| {
+        let (expr, name) = match item {
+            SelectItem::UnnamedExpr(expr) => (expr, column_name(expr)),
+            SelectItem::ExprWithAlias { expr, alias } => (expr, folded(alias)),
+            _ => return None,
+        };
+        let mut seen = Seen::default();
+        let _: ControlFlow<()> = walk::visit(expr, &mut seen);
+        let is_it = |key: &&Expr| match key {
+            Expr::Identifier(own) => folded(own) == name,
+            key => *key == expr || key.to_string().parse() == Ok::<usize, _>(place),
+        };
+        (!seen.series.is_empty()).then(|| keys.iter().any(is_it))
+    });
+    are_keys.next().is_some_and(|first| !first && !are_keys.any(|is| is))
+}
+
 /// A call in FROM, as what the parser makes of one that follows the word LATERAL.
 fn as_function(relation: &mut TableFactor, lateral: bool) {
     if let TableFactor::Table { name, args: Some(args), alias, with_ordinality, .. } = relation {
@@ -73,6 +108,7 @@ fn call_name(function: &ast::Function) -> String {
 struct Seen {
     series: Vec<ast::Function>,
     aggregates: bool,
+    windows: bool,
     depth: usize,
 }
 
@@ -99,6 +135,7 @@ impl Visitor for Seen {
             }
             // Beside them a series would be counted after the grouping.
             self.aggregates |= aggregates::is_one(&name) && function.over.is_none();
+            self.windows |= function.over.is_some();
         }
         ControlFlow::Continue(())
     }
@@ -161,6 +198,9 @@ fn moved(select: &mut ast::Select) -> SqlResult<()> {
     let grouped = !matches!(&select.group_by, ast::GroupByExpr::Expressions(e, _) if e.is_empty());
     if seen.aggregates || grouped || select.having.is_some() {
         return Err(SqlError::unsupported(format_args!("{name} beside aggregates or GROUP BY")));
+    }
+    if seen.windows {
+        return Err(SqlError::unsupported(format_args!("{name} beside window functions")));
     }
     let mut calls: Vec<ast::Function> = Vec::new();
     for call in seen.series {

@@ -120,7 +120,7 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         }
         Some("asymmetric") if before == Some("between") => 1,
         // `text ARRAY`
-        Some("array") if !out.is_empty() && !opens(next) => {
+        Some("array") if !out.is_empty() && before != Some("as") && !opens(next) => {
             let brackets = [Token::LBracket, Token::RBracket];
             out.extend(brackets.map(|bracket| TokenWithSpan::new(bracket, token.span)));
             1
@@ -135,10 +135,33 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         Some("fetch") if !out.is_empty() && is_of_query(next) => fetch(tokens, out),
         // `trim(leading from x)`
         Some("from") if before.is_some_and(|word| is_trim_end(word, out)) => 1,
+        // `f(…) AS (a int)`
+        Some("as") if out.last().is_some_and(|t| t.token == Token::RParen) && defines(tokens) => {
+            let alias = Token::make_word("quorate_record", None);
+            out.extend([token.clone(), TokenWithSpan::new(alias, token.span)]);
+            1
+        }
+        // `'1 day'::interval PRECEDING`
+        Some("interval") if ["preceding", "following"].iter().any(|end| is_word(next, end)) => {
+            match out.pop_if(|before| before.token == Token::DoubleColon) {
+                Some(_) => 1,
+                None => return Ok(None),
+            }
+        }
         Some("using") => using(token, next, out),
         Some("similar") if !is_word(next, "to") => similar(tokens, out),
         _ => return Ok(None),
     }))
+}
+
+/// Whether columns with their types follow an `AS`, and no statement.
+fn defines(tokens: &[TokenWithSpan]) -> bool {
+    const STATEMENTS: [&str; 8] =
+        ["select", "values", "with", "table", "insert", "update", "delete", "merge"];
+    let [_, open, name, ty, ..] = tokens else { return false };
+    open.token == Token::LParen
+        && [name, ty].iter().all(|own| matches!(own.token, Token::Word(_)))
+        && !STATEMENTS.iter().any(|first| is_word(Some(name), first))
 }
 
 fn opens(next: Option<&TokenWithSpan>) -> bool {

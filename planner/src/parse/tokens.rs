@@ -9,9 +9,6 @@ use crate::full_name::{BETWEEN, IN_DATABASE};
 use crate::kv::LockStrength;
 use crate::types::text::cut_name;
 
-/// What follows EXCLUDE in the frame of a window, which sqlparser does not know.
-const EXCLUDED: [&str; 4] = ["current", "group", "ties", "no"];
-
 /// The tokens of a text without white space and comments.
 pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     let mut tokens = super::operators::tokenize(text).map_err(|e| {
@@ -27,6 +24,10 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     })?;
     tokens.retain(|t| !matches!(t.token, Token::Whitespace(_)));
     refuse_full_names(text, &tokens)?;
+    if let Some(token) = tokens.iter().find(|token| is_hexadecimal_number(token)) {
+        let error = SqlError::syntax("trailing junk after numeric literal");
+        return Err(error.at(position(text, token.span.start)));
+    }
     // Placeholders with names are our own, within plans.
     let number = |p: &str| p.len() > 1 && p[1..].bytes().all(|b| b.is_ascii_digit());
     let mut slices = Slices::default();
@@ -41,6 +42,13 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
         return Err(error.at(position(text, token.span.start)));
     }
     Ok(joined(tokens))
+}
+
+/// sqlparser reads `0x1f` as `x'1f'`, which is one character longer.
+fn is_hexadecimal_number(token: &TokenWithSpan) -> bool {
+    let (start, end) = (token.span.start, token.span.end);
+    matches!(&token.token, Token::HexStringLiteral(digits)
+        if start.line == end.line && end.column == start.column + digits.len() as u64 + 2)
 }
 
 /// Names have no character by which they could be taken for full ones.
@@ -205,11 +213,6 @@ pub fn syntax_error(error: &ParserError, tokens: &[TokenWithSpan], text: &str) -
         }
         ParserError::ParserError(m) | ParserError::TokenizerError(m) => m,
     };
-    // In a subquery sqlparser names a place further on.
-    if let Some(excluded) = tokens.windows(3).find(|three| is_excluding(three)) {
-        let error = SqlError::unsupported("EXCLUDE in the frame of a window");
-        return error.at(position(text, excluded[1].span.start));
-    }
     if let Some(place) = place_in(message)
         && let Some(at) = tokens.iter().position(|t| t.span.start == place)
     {
@@ -219,12 +222,6 @@ pub fn syntax_error(error: &ParserError, tokens: &[TokenWithSpan], text: &str) -
         return SqlError::syntax("syntax error at end of input").at(text.chars().count() + 1);
     }
     SqlError::syntax(format!("syntax error: {message}"))
-}
-
-/// The end of a frame, EXCLUDE, and what it leaves out.
-fn is_excluding(three: &[TokenWithSpan]) -> bool {
-    let is_one = |at: usize, words: &[&str]| words.iter().any(|word| is_word(three.get(at), word));
-    is_one(0, &["row", "following", "preceding"]) && is_one(1, &["exclude"]) && is_one(2, &EXCLUDED)
 }
 
 /// `… at Line: 3, Column: 7`

@@ -25,6 +25,7 @@ use crate::full_name::{PUBLIC, in_schema};
 use crate::kv::LockStrength;
 use crate::names::{self, Output};
 use crate::parse::LockClause;
+use crate::parse::Overriding;
 use crate::parse::names::folded;
 use crate::statistics::{Basis, Statistics};
 use crate::types::PgType;
@@ -62,8 +63,8 @@ pub struct Build<'a> {
     pub locks: Vec<LockClause>,
     /// It reads a moment of the past.
     pub past: bool,
-    /// `OVERRIDING SYSTEM VALUE`
-    pub overriding: bool,
+    /// `OVERRIDING … VALUE`
+    pub overriding: Overriding,
     /// The columns of the query that was planned last.
     pub outputs: Vec<Output>,
     /// The tables and views that it names.
@@ -129,7 +130,7 @@ impl<'a> Build<'a> {
             first_literal: usize::MAX,
             locks: vec![],
             past: false,
-            overriding: false,
+            overriding: Overriding::Nothing,
             outputs: vec![],
             reads: vec![],
             inside: None,

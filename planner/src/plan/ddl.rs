@@ -480,9 +480,10 @@ fn orphans(
         equal.push(format!("p.{other} = c.{own}"));
     }
     let sql = format!(
-        "SELECT 1 FROM {} AS c WHERE {} AND NOT EXISTS (SELECT 1 FROM {} AS p WHERE {}) LIMIT 1",
+        "SELECT 1 FROM {} AS c WHERE ({}) AND NOT EXISTS (SELECT 1 FROM {} AS p WHERE {}) LIMIT 1",
         full_name::sql(&table.name),
-        given.join(" AND "),
+        // With `MATCH FULL` a key of which a part is NULL refers to none.
+        given.join(if key.full { " OR " } else { " AND " }),
         full_name::sql(&parent.name),
         equal.join(" AND ")
     );

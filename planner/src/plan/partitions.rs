@@ -29,6 +29,7 @@ use crate::dml::{DmlKind, derived};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::{local, parts, sql_with_schema};
 use crate::keyenc;
+use crate::parse::Overriding;
 use crate::parse::names::folded;
 use crate::parse::query_of_expressions;
 use crate::plan::OutColumn;
@@ -53,7 +54,10 @@ fn key_of(
         let text = style::with(Style::default(), || text::to_text(&value, ty))?;
         let text = text.unwrap_or_default();
         *sql = match ty.plain() {
-            PgType::Int4 | PgType::Numeric(_) | PgType::Bool if !text.starts_with('-') => text,
+            PgType::Bool => (text == "t").to_string(),
+            PgType::Int4 | PgType::Numeric(_) if text.starts_with(|c: char| c.is_ascii_digit()) => {
+                text
+            }
             _ => format!("'{}'", text.replace('\'', "''")),
         };
     }
@@ -407,7 +411,7 @@ impl Early<'_, '_> {
             quoted(&alias),
             moved.join(" UNION ALL ")
         );
-        let overriding = std::mem::replace(&mut self.build.overriding, true);
+        let overriding = std::mem::replace(&mut self.build.overriding, Overriding::System);
         let rows = self.write(parse_own(&insert)?);
         self.build.overriding = overriding;
         Ok(rows?.into_iter().collect())

@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
 };
 
 use super::builtins::ranges::subtype_of;
+use super::cast::is_text;
 use super::evaluator::Arg;
 use super::folds::{self, Folded};
 use super::function::call;
@@ -27,7 +28,7 @@ use super::{coerce, compare, lists, ops, resolve, statistics, table};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::Datum;
 use crate::types::array::array_of;
-use crate::types::{PgType, Simple};
+use crate::types::{PgType, Simple, Style, style};
 
 /// Names of our aggregates.
 pub const OURS: [&str; 14] = [
@@ -52,6 +53,8 @@ pub const OURS: [&str; 14] = [
 pub struct PgAggregate {
     name: &'static str,
     signature: Signature,
+    /// For those that write values as text: the session's, when the statement was planned.
+    style: Style,
 }
 
 impl PgAggregate {
@@ -68,8 +71,18 @@ impl PgAggregate {
 pub use crate::parse::aggregates::is_one;
 
 fn udaf(name: &'static str) -> Arc<AggregateUDF> {
+    udaf_in(name, Style::default())
+}
+
+fn udaf_in(name: &'static str, style: Style) -> Arc<AggregateUDF> {
     let signature = Signature::variadic_any(Volatility::Immutable);
-    Arc::new(AggregateUDF::new_from_impl(PgAggregate { name, signature }))
+    Arc::new(AggregateUDF::new_from_impl(PgAggregate { name, signature, style }))
+}
+
+/// One that writes values as text, in the time zone and style of the session.
+pub fn styled(name: &str) -> Option<Arc<AggregateUDF>> {
+    let name = ["json_agg", "jsonb_agg"].into_iter().find(|own| *own == name)?;
+    Some(udaf_in(name, style::current()))
 }
 
 /// Ours for one of DataFusion's that cannot follow a moving frame.
@@ -78,16 +91,16 @@ pub fn for_windows(name: &str) -> Option<Arc<AggregateUDF>> {
         "bool_and" => Some(udaf("pg_every")),
         "bool_or" => Some(udaf("pg_some")),
         "count" => Some(super::window_count::udaf()),
-        _ => None,
+        name => styled(name),
     }
 }
 
 /// What a [`Moving`] frame is added up with.
-fn empty(name: &'static str, ty: PgType, ret: PgType) -> Box<dyn Accumulator> {
+fn empty(name: &'static str, ty: PgType, ret: PgType, style: Style) -> Box<dyn Accumulator> {
     match name {
         "sum" | "avg" => Box::new(Sum::new(ty, ret, name == "avg")),
         "string_agg" => Box::new(StringAgg { parts: vec![], distinct: false, descending: vec![] }),
-        name if lists::is_one(name) => Box::new(lists::Listed::new(ty, ret, false, vec![])),
+        name if lists::is_one(name) => Box::new(lists::Listed::new(ty, ret, false, vec![], style)),
         name => statistics::accumulator(name, ty),
     }
 }
@@ -167,8 +180,8 @@ fn result_type(name: &str, ty: PgType) -> SqlResult<PgType> {
         ("string_agg", PgType::Bytea) => {
             return Err(SqlError::unsupported("string_agg of bytea"));
         }
-        ("string_agg", ty) if ty.is_string() || ty == PgType::Unknown => PgType::Text,
-        ("sum" | "avg", PgType::Interval) => ty,
+        ("string_agg", ty) if is_text(ty) => PgType::Text,
+        ("sum" | "avg", PgType::Interval | PgType::Time) => PgType::Interval,
         _ => return Err(undefined(name, ty)),
     })
 }
@@ -188,20 +201,20 @@ pub fn arguments(
     if OURS.contains(&name) {
         let Some(first) = types.first() else { return Err(undefined(name, PgType::Void)) };
         result_type(name, *first)?;
-        let is_text = |ty: &&PgType| ty.is_string() || **ty == PgType::Unknown;
-        if name == "string_agg" && !types.iter().all(|ty| is_text(&ty)) {
+        if name == "string_agg" && !types.iter().copied().all(is_text) {
             let types: Vec<Arg> = types.iter().map(|ty| Arg { ty: *ty, literal: None }).collect();
             return Err(resolve::undefined_function(name, &types));
         }
         let is_sum = matches!(name, "sum" | "avg");
-        if distinct && is_sum && (compare::needs_key(*first) || matches!(first, PgType::Simple(_)))
-        {
+        let is_odd = matches!(first, PgType::Simple(_) | PgType::Time);
+        if distinct && is_sum && (compare::needs_key(*first) || is_odd) {
             return Err(SqlError::unsupported(format_args!("{name}(DISTINCT …) of {first}")));
         }
         return args
             .into_iter()
             .zip(types)
             .map(|(e, ty)| match (name, ty) {
+                ("sum" | "avg", PgType::Time) => coerce::convert(e, ty, PgType::Interval, false),
                 ("string_agg", ty) => coerce::convert(e, ty, PgType::Text, false),
                 ("min" | "max" | "array_agg" | "json_agg" | "jsonb_agg", PgType::Unknown) => {
                     coerce::convert(e, ty, PgType::Text, false)
@@ -312,7 +325,13 @@ impl AggregateUDFImpl for PgAggregate {
             let ret = PgType::of_field(&args.return_field)?;
             let order = args.order_bys.iter();
             let order = order.map(|sort| (sort.options.descending, sort.options.nulls_first));
-            return Ok(Box::new(lists::Listed::new(ty, ret, args.is_distinct, order.collect())));
+            return Ok(Box::new(lists::Listed::new(
+                ty,
+                ret,
+                args.is_distinct,
+                order.collect(),
+                self.style,
+            )));
         }
         let ret = PgType::of_field(&args.return_field)?;
         let sum = |average| Sum::new(ty, ret, average);
@@ -383,7 +402,8 @@ impl AggregateUDFImpl for PgAggregate {
             return Ok(Box::new(Folded::new(operator, ret, true)));
         }
         if let Some(field) = args.expr_fields.first().filter(|_| !args.is_distinct)
-            && let Some(moving) = Moving::of(self.name, PgType::of_field(field)?, ret, empty)
+            && let Some(moving) =
+                Moving::of(self.name, PgType::of_field(field)?, ret, self.style, empty)
         {
             return Ok(Box::new(moving));
         }

@@ -1,26 +1,28 @@
 //! Which functions and operators of arrays there are, and their types; [`super::arrays`] computes
 //! them.
 
-use super::cast::{Context, allowed};
+use super::cast::is_text;
 use super::common::common_type;
 use super::evaluator::{Arg, Resolved};
-use super::resolve::comparable;
+use super::resolve::{comparable, undefined};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::PgType;
 use crate::types::array::{array_of, element_of};
 
-/// What an array and a value beside it have in common: the types of both.
-fn both(array: &Arg, item: &Arg) -> SqlResult<(PgType, PgType)> {
-    let untyped = if item.ty == PgType::Unknown { PgType::Text } else { item.ty };
-    let own = element_of(array.ty).unwrap_or(untyped);
-    let args = [Arg { ty: own, literal: None }, item.clone()];
-    let ty = common_type("ARRAY", &args)?.without_modifier();
+/// What arrays and the values beside them have in common: the types of both.
+fn both(name: &str, args: &[Arg], array_at: usize) -> SqlResult<(PgType, PgType)> {
+    let mut types: Vec<Arg> =
+        args.iter().take(if name == "array_replace" { 3 } else { 2 }).cloned().collect();
+    let own = element_of(args[array_at].ty).unwrap_or(PgType::Unknown);
+    types[array_at] = Arg { ty: own, literal: None };
+    let ty = common(name, args, &types)?;
     Ok((array_of(ty)?, ty))
 }
 
-/// Whether it is taken where a text is expected.
-pub fn is_text(arg: &Arg) -> bool {
-    allowed(arg.ty, PgType::Text) == Some(Context::Implicit)
+/// The one type of some types in a call, which does not exist without it.
+fn common(name: &str, args: &[Arg], types: &[Arg]) -> SqlResult<PgType> {
+    let ty = common_type("ARRAY", types).map_err(|_| undefined(name, args))?;
+    Ok(ty.without_modifier())
 }
 
 fn is_array(arg: &Arg) -> bool {
@@ -66,20 +68,20 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         ("pg_concat", [array, item])
             if is_array(array) && !is_array(item) && item.ty != PgType::Unknown =>
         {
-            let (all, one) = both(array, item)?;
+            let (all, one) = both(name, args, 0)?;
             to(vec![all, one], all)
         }
         ("pg_concat", [item, array])
             if is_array(array) && !is_array(item) && item.ty != PgType::Unknown =>
         {
-            let (all, one) = both(array, item)?;
+            let (all, one) = both(name, args, 1)?;
             to(vec![one, all], all)
         }
         ("pg_overlaps" | "pg_contains" | "pg_contained" | "array_cat" | "pg_concat", [a, b])
             if is_array(a) || is_array(b) =>
         {
             let ret = |ty| if matches!(name, "array_cat" | "pg_concat") { ty } else { Bool };
-            let ty = common_type("ARRAY", args)?.without_modifier();
+            let ty = common(name, args, args)?;
             to(vec![ty, ty], ret(ty))
         }
         (name, args) => types_of_function(name, args),
@@ -95,26 +97,26 @@ fn types_of_function(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         }
         ("array_ndims" | "cardinality", [array]) if is_array(array) => to(vec![array.ty], Int4),
         ("array_dims", [array]) if is_array(array) => to(vec![array.ty], Text),
-        ("array_append" | "array_remove", [array, item]) => {
-            let (all, one) = both(array, item)?;
+        ("array_append" | "array_remove", [_, _]) => {
+            let (all, one) = both(name, args, 0)?;
             to(vec![all, one], all)
         }
-        ("array_prepend", [item, array]) => {
-            let (all, one) = both(array, item)?;
+        ("array_prepend", [_, _]) => {
+            let (all, one) = both(name, args, 1)?;
             to(vec![one, all], all)
         }
-        ("array_replace", [array, item, _]) => {
-            let (all, one) = both(array, item)?;
+        ("array_replace", [_, _, _]) => {
+            let (all, one) = both(name, args, 0)?;
             to(vec![all, one, one], all)
         }
-        ("array_position", [array, item, rest @ ..]) if rest.len() < 2 => {
-            let (all, one) = both(array, item)?;
+        ("array_position", [_, _, rest @ ..]) if rest.len() < 2 => {
+            let (all, one) = both(name, args, 0)?;
             let mut types = vec![all, one];
             types.extend(rest.iter().map(|_| Int4));
             to(types, Int4)
         }
-        ("array_positions", [array, item]) => {
-            let (all, one) = both(array, item)?;
+        ("array_positions", [_, _]) => {
+            let (all, one) = both(name, args, 0)?;
             to(vec![all, one], array_of(Int4)?)
         }
         ("trim_array", [array, _]) if is_array(array) => to(vec![array.ty, Int4], array.ty),
@@ -132,7 +134,7 @@ fn types_of_function(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             types.extend(rest.iter().map(|_| Text));
             to(types, Text)
         }
-        ("string_to_array", [_, _] | [_, _, _]) if args.iter().all(is_text) => {
+        ("string_to_array", [_, _] | [_, _, _]) if args.iter().all(|arg| is_text(arg.ty)) => {
             to(vec![Text; args.len()], array_of(Text)?)
         }
         _ => Ok(None),

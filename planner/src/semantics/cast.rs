@@ -80,17 +80,21 @@ pub fn allowed(from: PgType, to: PgType) -> Option<Context> {
         (Text | Varchar(_) | Char(_), Text | Varchar(_)) | (Name, Text) => Implicit,
         (Text | Varchar(_), Char(_)) => Implicit,
         (Text | Varchar(_) | Char(_), Name) => Implicit,
-        (Name, Char(_)) => Assignment,
         (Date, Timestamp | TimestampTz) | (Timestamp, TimestampTz) => Implicit,
         (Timestamp | TimestampTz, Date) | (TimestampTz, Timestamp) => Assignment,
         // Through the text form: any type to a string by assignment, back only explicitly.
-        (_, Text | Varchar(_) | Char(_) | PgType::Simple(Simple::Citext)) => Assignment,
+        (_, Text | Varchar(_) | Char(_) | Name | PgType::Simple(Simple::Citext)) => Assignment,
         (PgType::Simple(Simple::Citext), _) => Explicit,
         (Text | Varchar(_) | Char(_) | Name | Byte, _) => Explicit,
         (Int2 | Int4 | Int8, Bytea) => return None,
         (Interval, _) | (_, Interval) => return None,
         _ => return None,
     })
+}
+
+/// Whether a type is taken where a text is expected.
+pub fn is_text(ty: PgType) -> bool {
+    allowed(ty, PgType::Text) == Some(Context::Implicit)
 }
 
 /// A row without a name becomes any whose fields take its own; its texts may be untyped literals.
@@ -159,7 +163,14 @@ pub fn float(value: &Datum<'_>, ty: PgType) -> SqlResult<f64> {
         Datum::Float8(v) => *v,
         Datum::Float4(v) => f64::from(*v),
         Datum::Int(v) => *v as f64,
-        other => number(other, ty)?.to_f64(),
+        other => {
+            let exact = number(other, ty)?;
+            let near = exact.to_f64();
+            if near == 0.0 && exact.sign() != Some(0) {
+                return Err(out_of_range("double precision"));
+            }
+            near
+        }
     })
 }
 

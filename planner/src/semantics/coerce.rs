@@ -9,7 +9,7 @@ use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Expr, ExprSchemable, Operator, ReturnFieldArgs,
 };
 
-use super::cast::{Context, allowed};
+use super::cast::{Context, allowed, is_text};
 use super::common::common_type;
 use super::compare::{compare, in_list, in_subquery, is_comparison, range, set_comparison};
 use super::evaluator::{Arg, Resolved};
@@ -68,6 +68,12 @@ pub fn tagged(value: ScalarValue, ty: PgType) -> Expr {
 /// What the field of an expression tells of its type.
 pub fn told_type(expr: &Expr, schema: &DFSchema) -> DfResult<Option<String>> {
     Ok(field_of(expr, schema)?.metadata().get(TYPE_KEY).cloned())
+}
+
+/// The same of a branch. One whose label hides what its value tells needs that label around it.
+fn told_by_branch(expr: &Expr, schema: &DFSchema) -> DfResult<Option<String>> {
+    let has_label = matches!(expr, Expr::ScalarFunction(f) if called(&f.func) == Some("pg_label"));
+    Ok(told_type(expr, schema)?.or_else(|| has_label.then(String::new)))
 }
 
 /// The expression with a field that tells exactly this, its type or nothing: unions and clients
@@ -374,14 +380,19 @@ fn binary_expr(binary: BinaryExpr, schema: &DFSchema) -> SqlResult<Expr> {
     our_call(name, vec![left, right], schema)
 }
 
-/// A string operand of LIKE and regular expressions, blanks of `char(n)` and all.
-fn text_operand(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
-    let ty = arg(&expr, schema)?.ty;
-    let expr = bare(expr);
-    match ty {
-        PgType::Char(_) => Ok(call("pg_raw", vec![expr])),
-        ty if ty.is_string() || ty == PgType::Unknown => convert(expr, ty, PgType::Text, false),
-        PgType::Simple(Simple::Citext) => convert(expr, ty, PgType::Text, false),
+/// What LIKE and regular expressions look into, blanks of `char(n)` and all.
+fn matched_text(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
+    match arg(&expr, schema)?.ty {
+        PgType::Char(_) => Ok(call("pg_raw", vec![bare(expr)])),
+        _ => pattern_text(expr, schema),
+    }
+}
+
+/// What they look for: a `char(n)` is taken as a text, without its blanks.
+fn pattern_text(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
+    match arg(&expr, schema)?.ty {
+        ty if is_text(ty) => convert(bare(expr), ty, PgType::Text, false),
+        PgType::Bytea => Err(SqlError::unsupported("a pattern of bytes")),
         ty => Err(SqlError::new(
             SqlState::UNDEFINED_FUNCTION,
             format!("operator does not exist: {} ~~ text", ty.sql_name()),
@@ -420,7 +431,8 @@ fn case_expr(case: Case, schema: &DFSchema) -> SqlResult<Expr> {
         std::iter::once(otherwise).chain(when_then_expr.iter().map(|(_, then)| then.as_ref()))
     };
     let types = results().map(|value| arg(value, schema)).collect::<SqlResult<Vec<_>>>()?;
-    let told = results().map(|value| told_type(value, schema)).collect::<DfResult<Vec<_>>>()?;
+    let told =
+        results().map(|value| told_by_branch(value, schema)).collect::<DfResult<Vec<_>>>()?;
     let ty = common_type("CASE", &types)?;
     let mut whens = Vec::with_capacity(when_then_expr.len());
     for (when, then) in when_then_expr {
@@ -453,8 +465,8 @@ fn like_expr(like: Like, schema: &DFSchema) -> SqlResult<Expr> {
     // What is compared in small letters is so here, too.
     let insensitive =
         like.case_insensitive || arg(&like.expr, schema)?.ty == PgType::Simple(Simple::Citext);
-    let expr = text_operand(*like.expr, schema)?;
-    let mut pattern = text_operand(*like.pattern, schema)?;
+    let expr = matched_text(*like.expr, schema)?;
+    let mut pattern = pattern_text(*like.pattern, schema)?;
     let escape = like.escape_char.filter(|c| *c != '\\');
     if let Some(escape) = escape.or_else(|| ends_in_escape(&pattern).then_some('\\')) {
         let escape = tagged(ScalarValue::Utf8(Some(escape.to_string())), PgType::Text);
@@ -519,7 +531,7 @@ fn our_call(name: &'static str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlRe
     }
     let types = args.iter().map(|e| arg(e, schema)).collect::<SqlResult<Vec<_>>>()?;
     let resolved = resolve::function(name, &types)?;
-    resolve::check_arrays(name, &types, &resolved)?;
+    resolve::check_arguments(name, &types, &resolved)?;
     match name {
         "coalesce" => return coalesce(args, &resolved, schema),
         "nullif" => return nullif(args, schema),
@@ -531,8 +543,9 @@ fn our_call(name: &'static str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlRe
                 (PgType::Simple(Simple::Citext), "pg_not_match") => "pg_not_imatch",
                 _ => name,
             };
-            let texts = args.into_iter().map(|arg| text_operand(arg, schema));
-            return Ok(call(name, texts.collect::<SqlResult<_>>()?));
+            let (pattern, text) = (args.pop().unwrap_or_default(), args.pop().unwrap_or_default());
+            let texts = vec![matched_text(text, schema)?, pattern_text(pattern, schema)?];
+            return Ok(call(name, texts));
         }
         "pg_label" => {
             let plain = ScalarValue::Utf8(Some(String::new()));
@@ -566,7 +579,7 @@ fn our_call(name: &'static str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlRe
 /// The first value that is not NULL; the others are not computed.
 fn coalesce(args: Vec<Expr>, resolved: &Resolved, schema: &DFSchema) -> SqlResult<Expr> {
     let ty = resolved.ret;
-    let told = args.iter().map(|e| told_type(e, schema)).collect::<DfResult<Vec<_>>>()?;
+    let told = args.iter().map(|e| told_by_branch(e, schema)).collect::<DfResult<Vec<_>>>()?;
     let mut values =
         args.into_iter().map(|e| value_of(e, ty, schema)).collect::<SqlResult<Vec<_>>>()?;
     let Some(last) = values.pop() else { return Err(SqlError::internal("COALESCE of nothing")) };
@@ -590,7 +603,7 @@ fn nullif(mut args: Vec<Expr>, schema: &DFSchema) -> SqlResult<Expr> {
         return Err(SqlError::internal("NULLIF of nothing"));
     };
     let ty = resolve::nullif_type(&arg(&value, schema)?, &arg(&other, schema)?)?;
-    let told = told_type(&value, schema)?;
+    let told = told_by_branch(&value, schema)?;
     let equal = compare(Operator::Eq, value.clone(), other, schema)?;
     let value = value_of(value, ty, schema)?;
     let null = tagged(ScalarValue::try_from(&ty.arrow())?, ty);

@@ -22,6 +22,8 @@ enum Category {
     Enum,
     Bits,
     Network,
+    Range,
+    Row,
     Pseudo,
     Unknown,
 }
@@ -35,6 +37,8 @@ fn category(ty: PgType) -> Category {
         PgType::Bytea | PgType::Uuid | PgType::Json | PgType::Jsonb => Category::User,
         PgType::Array(_) => Category::Array,
         PgType::Enum(_) => Category::Enum,
+        PgType::Simple(Simple::Range(_) | Simple::Multirange(_)) => Category::Range,
+        PgType::Simple(Simple::Row(_)) => Category::Row,
         PgType::Simple(own) => match own.record().kind {
             Kind::String => Category::String,
             Kind::Network => Category::Network,

@@ -11,8 +11,8 @@ use super::function::{call, called};
 use super::{cast, resolve};
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::Datum;
-use crate::types::PgType;
 use crate::types::numeric::Numeric;
+use crate::types::{PgType, Simple};
 
 /// Whether an operator is `=`, `<>`, `<`, `<=`, `>` or `>=`.
 pub fn is_comparison(op: Operator) -> bool {
@@ -130,6 +130,18 @@ fn char_sides(
 
 /// A comparison.
 pub fn compare(op: Operator, left: Expr, right: Expr, schema: &DFSchema) -> SqlResult<Expr> {
+    // Whether a value is distinct from NULL is known without an order of its type.
+    if matches!(op, Operator::IsDistinctFrom | Operator::IsNotDistinctFrom) {
+        for (value, other) in [(&left, &right), (&right, &left)] {
+            if matches!(other, Expr::Literal(ScalarValue::Null, _))
+                && matches!(arg(value, schema)?.ty, PgType::Json | PgType::Simple(Simple::JsonPath))
+            {
+                let test =
+                    if op == Operator::IsDistinctFrom { Expr::is_not_null } else { Expr::is_null };
+                return Ok(test(value.clone()));
+            }
+        }
+    }
     let (left, right) = comparison_sides(op, left, right, (schema, schema))?;
     Ok(Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right))))
 }

@@ -523,14 +523,18 @@ impl Read {
     }
 
     fn micros(&self, text: &str) -> SqlResult<i64> {
+        /// The first year whose microseconds cannot be counted.
+        const YEARS_END: i64 = 294_247;
         let year = match self.year {
-            Some(0) => return Err(out_of_range(text)),
+            Some(0 | YEARS_END..) => return Err(out_of_range(text)),
             Some(year) if self.bc => 1 - year,
             // Without a year it is 1 BC, as PostgreSQL counts.
             year => year.unwrap_or(0),
         };
         let days = match self.of_year {
-            Some(n) if (1..=366).contains(&n) => days_from_civil(year, 1, 1) + n - 1,
+            Some(n) if (1..=337 + days_in_month(year, 2)).contains(&n) => {
+                days_from_civil(year, 1, 1) + n - 1
+            }
             Some(_) => return Err(out_of_range(text)),
             None => {
                 let (month, day) = (self.month.unwrap_or(1), self.day.unwrap_or(1));

@@ -4,10 +4,11 @@
 use super::arrays;
 use super::cast::{self, of_string, string};
 use super::evaluator::{Arg, Call, Evaluator, Resolved};
+use super::json_values::{key_of, to_json};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{Datum, owned};
 use crate::types::PgType;
-use crate::types::array::{PgArray, array_of, element_of};
+use crate::types::array::{array_of, element_of};
 use crate::types::json::{Json, Node, parse, write_string};
 
 /// Their names, `pg_…` for operators.
@@ -44,11 +45,13 @@ pub const NAMES: &[&str] = &[
     "to_json",
     "to_jsonb",
     "jsonb_pretty",
-    "pg_json_delete",
     "pg_json_items",
     "json_object",
     "jsonb_object",
     "array_to_json",
+    "jsonb_exists",
+    "jsonb_exists_any",
+    "jsonb_exists_all",
 ];
 
 /// `{"a":1}` of names and values: a row as `row_to_json` gives it,
@@ -101,7 +104,7 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     let to = |args, ret| Ok(Some(Resolved { args, ret }));
     let own = if name.starts_with("jsonb") || name == "to_jsonb" { Jsonb } else { Json };
     let fits = |arg: &Arg| arg.ty == own || arg.ty == Unknown;
-    let stringy = |arg: &Arg| arg.ty.is_string() || arg.ty == Unknown;
+    let stringy = |arg: &Arg| cast::is_text(arg.ty);
     let whole = |arg: &Arg| matches!(arg.ty, PgType::Int2 | Int4);
     match (name, args) {
         ("pg_json_get" | "pg_json_text", [value @ Arg { ty: Json | Jsonb, .. }, place]) => {
@@ -120,12 +123,6 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             let ret = if name == "pg_json_path" { value.ty } else { Text };
             to(vec![value.ty, array_of(Text)?], ret)
         }
-        ("pg_json_has", [value, key]) if value.ty == Jsonb && stringy(key) => {
-            to(vec![Jsonb, Text], Bool)
-        }
-        ("pg_json_has_any" | "pg_json_has_all", [value, _]) if value.ty == Jsonb => {
-            to(vec![Jsonb, array_of(Text)?], Bool)
-        }
         ("pg_contains" | "pg_contained", [a, b])
             if (a.ty == Jsonb || b.ty == Jsonb)
                 && [a, b].iter().all(|arg| matches!(arg.ty, Jsonb | Unknown)) =>
@@ -134,7 +131,8 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         }
         ("pg_sub", [value, key]) if value.ty == Jsonb => {
             let texts = array_of(Text)?;
-            let key = [(key.ty == texts, texts), (whole(key), Int4), (stringy(key), Text)];
+            let are_texts = element_of(key.ty).is_some_and(|own| own.is_string());
+            let key = [(are_texts, texts), (whole(key), Int4), (stringy(key), Text)];
             let key = key.into_iter().find(|(fits, _)| *fits);
             key.map_or(Ok(None), |(_, ty)| to(vec![Jsonb, ty], Jsonb))
         }
@@ -163,15 +161,22 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     }
 }
 
-/// The same of those that make a JSON of lists, or take parts out of it.
+/// The same of those that make a JSON of lists, look for keys, or take parts out of it.
 fn types_of_lists(name: &str, args: &[Arg], own: PgType) -> SqlResult<Option<Resolved>> {
     use PgType::{Bool, Json, Jsonb, Text, Unknown};
+    let is_jsonb = |arg: &Arg| arg.ty == Jsonb || arg.ty == Unknown && own == Jsonb;
     let to = |args, ret| Ok(Some(Resolved { args, ret }));
     match (name, args) {
-        ("pg_json_items", [value]) if matches!(value.ty, Json | Jsonb) => to(vec![value.ty], Text),
-        ("pg_json_delete", [value, _]) if value.ty == Jsonb => {
-            to(vec![Jsonb, array_of(Text)?], Jsonb)
+        ("pg_json_has" | "jsonb_exists", [value, key])
+            if is_jsonb(value) && cast::is_text(key.ty) =>
+        {
+            to(vec![Jsonb, Text], Bool)
         }
+        (
+            "pg_json_has_any" | "pg_json_has_all" | "jsonb_exists_any" | "jsonb_exists_all",
+            [value, _],
+        ) if is_jsonb(value) => to(vec![Jsonb, array_of(Text)?], Bool),
+        ("pg_json_items", [value]) if matches!(value.ty, Json | Jsonb) => to(vec![value.ty], Text),
         ("json_object" | "jsonb_object", lists) if (1..=2).contains(&lists.len()) => {
             let texts = array_of(Text)?;
             let fits = lists.iter().all(|list| list.ty == texts || list.ty == Unknown);
@@ -196,6 +201,7 @@ pub fn evaluator(name: &str) -> Option<Evaluator> {
         | "json_extract_path_text"
         | "jsonb_extract_path_text" => get,
         "pg_json_has" | "pg_json_has_any" | "pg_json_has_all" => has,
+        "jsonb_exists" | "jsonb_exists_any" | "jsonb_exists_all" => has,
         "pg_contains" => |call, v| contained(call, &v[1], &v[0]),
         "pg_contained" => |call, v| contained(call, &v[0], &v[1]),
         "json_typeof" | "jsonb_typeof" => |_, v| Ok(of_string(kind(&read(&v[0])?.value))),
@@ -228,10 +234,6 @@ pub fn evaluator(name: &str) -> Option<Evaluator> {
             let mut out = String::new();
             write_pretty(&read(&v[0])?.value, 0, &mut out);
             Ok(of_string(out))
-        },
-        "pg_json_delete" => |call, v| {
-            let path = arrays::array(&v[1], call.types[1])?.items;
-            Ok(of_string(delete_at(read(&v[0])?.value, &path)?.text()))
         },
         "pg_json_items" => |_, v| {
             let mut out = String::new();
@@ -325,7 +327,7 @@ pub fn get(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 
 fn has(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let keys = match call.name {
-        "pg_json_has" => vec![owned(v[1].clone())],
+        "pg_json_has" | "jsonb_exists" => vec![owned(v[1].clone())],
         _ => arrays::array(&v[1], call.types[1])?.items,
     };
     let value = read(&v[0])?.value;
@@ -339,7 +341,7 @@ fn has(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     };
     let mut keys = keys.iter().filter(|key| !matches!(key, Datum::Null));
     Ok(Datum::Bool(match call.name {
-        "pg_json_has_all" => keys.all(is_there),
+        "pg_json_has_all" | "jsonb_exists_all" => keys.all(is_there),
         _ => keys.any(is_there),
     }))
 }
@@ -389,72 +391,6 @@ fn length(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     }
 }
 
-/// A value of any type as JSON.
-pub fn to_json(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
-    if matches!(value, Datum::Null) {
-        return Ok(String::from("null"));
-    }
-    if let Some(element) = element_of(ty) {
-        let array = arrays::array(value, ty)?;
-        let mut out = String::new();
-        write_array(&array, 0, &mut 0, element, &mut out)?;
-        return Ok(out);
-    }
-    if let Some(row) = crate::types::RowType::in_type(ty) {
-        let mut out = String::from("{");
-        for (field, (name, ty)) in row.unpack(value.bytes()?)?.iter().zip(&row.def().fields) {
-            out.extend((out.len() > 1).then_some(','));
-            write_string(name, &mut out);
-            out.extend([":", &to_json(field, ty.plain())?]);
-        }
-        return Ok(out + "}");
-    }
-    let text = as_shown(value, ty)?;
-    let is_finite = |text: &str| !text.contains(['N', 'I']);
-    Ok(match ty {
-        PgType::Bool | PgType::Json | PgType::Jsonb => text,
-        ty if ty.is_number() && is_finite(&text) => text,
-        PgType::Timestamp | PgType::TimestampTz => {
-            let mut text = text.replacen(' ', "T", 1);
-            // ISO 8601 wants the minutes of the zone.
-            if ty == PgType::TimestampTz
-                && text.as_bytes().iter().rev().nth(2).is_some_and(|b| matches!(b, b'+' | b'-'))
-            {
-                text.push_str(":00");
-            }
-            format!("\"{text}\"")
-        }
-        _ => {
-            let mut out = String::new();
-            write_string(&text, &mut out);
-            out
-        }
-    })
-}
-
-fn write_array(
-    array: &PgArray,
-    level: usize,
-    at: &mut usize,
-    element: PgType,
-    out: &mut String,
-) -> SqlResult<()> {
-    out.push('[');
-    for i in 0..array.dimensions.get(level).map_or(0, |(length, _)| *length) {
-        if i > 0 {
-            out.push(',');
-        }
-        if level + 1 < array.dimensions.len() {
-            write_array(array, level + 1, at, element, out)?;
-        } else {
-            out.push_str(&to_json(&array.items[*at], element)?);
-            *at += 1;
-        }
-    }
-    out.push(']');
-    Ok(())
-}
-
 fn build_object(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let wrong = |message: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     if v.len() % 2 == 1 {
@@ -469,16 +405,10 @@ fn build_object(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
                 _ => format!("argument {which} cannot be null"),
             });
         }
-        let mut key = String::new();
-        write_string(&as_shown(&pair[0], types[0])?, &mut key);
+        let key = key_of(&pair[0], types[0])?;
         parts.push(format!("{key} : {}", to_json(&pair[1], types[1])?));
     }
     done(call, format!("{{{}}}", parts.join(", ")))
-}
-
-/// A value as text; a `char(n)` has its blanks.
-fn as_shown(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
-    cast::to_string(value, if matches!(ty, PgType::Char(_)) { PgType::Text } else { ty })
 }
 
 /// A row as an object, and a key with its value.
@@ -490,8 +420,7 @@ fn parts_of_lists(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>>
             let message = "field name must not be null";
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        let mut key = String::new();
-        write_string(&as_shown(&pair[0], types[0])?, &mut key);
+        let key = key_of(&pair[0], types[0])?;
         parts.push(format!("{key}{between}{}", to_json(&pair[1], types[1])?));
     }
     let parts = parts.join(",");
@@ -572,39 +501,6 @@ fn write_pretty(value: &Json, level: usize, out: &mut String) {
     }
 }
 
-/// `jsonb #- path`
-pub(super) fn delete_at(value: Json, path: &[Datum<'_>]) -> SqlResult<Json> {
-    let Some((key, rest)) = path.split_first() else { return Ok(value) };
-    let key = string(key)?;
-    Ok(match value {
-        Json::Object(mut pairs) => {
-            if rest.is_empty() {
-                pairs.retain(|(name, _)| name != key);
-            } else if let Some((_, node)) = pairs.iter_mut().find(|(name, _)| name == key) {
-                node.value = delete_at(node.value.clone(), rest)?;
-            }
-            Json::Object(pairs)
-        }
-        Json::Array(mut items) => {
-            let place: i64 = key.trim().parse().map_err(|_| {
-                let message = format!("path element at position 1 is not an integer: \"{key}\"");
-                SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
-            })?;
-            let at = if place < 0 { place + items.len() as i64 } else { place };
-            match usize::try_from(at).ok().filter(|at| *at < items.len()) {
-                Some(at) if rest.is_empty() => _ = items.remove(at),
-                Some(at) => items[at].value = delete_at(items[at].value.clone(), rest)?,
-                None => {}
-            }
-            Json::Array(items)
-        }
-        _ => {
-            let message = "cannot delete path in scalar";
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
-    })
-}
-
 /// A list as the text of an array.
 fn write_items(value: &Json, out: &mut String) -> SqlResult<()> {
     match value {
@@ -644,6 +540,12 @@ fn object_of_texts(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>
     let lists = v.iter().zip(call.types).map(|(list, ty)| arrays::array(list, *ty));
     let lists = lists.collect::<SqlResult<Vec<_>>>()?;
     let pairs: Vec<(&Datum<'_>, &Datum<'_>)> = match lists.as_slice() {
+        [keys, values] if keys.dimensions.len().max(values.dimensions.len()) > 1 => {
+            return wrong(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts");
+        }
+        [all] if !matches!(all.dimensions[..], [] | [_] | [_, (2, _)]) => {
+            return wrong(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have two columns");
+        }
         [keys, values] if keys.items.len() != values.items.len() => {
             return wrong(SqlState::ARRAY_SUBSCRIPT_ERROR, "mismatched array dimensions");
         }

@@ -3,7 +3,7 @@
 use super::arrays;
 use super::cast::{of_string, string};
 use super::evaluator::{Arg, Call, Evaluator, Resolved};
-use super::json::{delete_at, read};
+use super::json::read;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{Datum, owned};
 use crate::types::PgType;
@@ -11,7 +11,10 @@ use crate::types::array::array_of;
 use crate::types::json::Json;
 
 /// Their names.
-pub const NAMES: &[&str] = &["jsonb_set", SET_LAX, "jsonb_insert"];
+pub const NAMES: &[&str] = &["jsonb_set", SET_LAX, "jsonb_insert", DELETE];
+
+/// `#-`
+const DELETE: &str = "pg_json_delete";
 
 /// The one that says what NULL means.
 pub const SET_LAX: &str = "jsonb_set_lax";
@@ -21,6 +24,9 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     use PgType::{Bool, Jsonb, Text, Unknown};
     let fits = |arg: &Arg| matches!(arg.ty, Jsonb | Unknown);
     match args {
+        [value, _] if name == DELETE && value.ty == Jsonb => {
+            Ok(Some(Resolved { args: vec![Jsonb, array_of(Text)?], ret: Jsonb }))
+        }
         [value, path, new, rest @ ..]
             if NAMES.contains(&name)
                 && fits(value)
@@ -48,6 +54,7 @@ pub fn evaluator(name: &str) -> Option<Evaluator> {
             change(call, v, how)
         },
         SET_LAX => set_lax,
+        DELETE => delete,
         _ => return None,
     })
 }
@@ -73,12 +80,79 @@ fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn change(call: &Call<'_>, v: &[Datum<'_>], how: How) -> SqlResult<Datum<'static>> {
-    let path = arrays::array(&v[1], call.types[1])?.items;
+/// The first two arguments: an array or object, and a path into it.
+fn value_and_path(
+    call: &Call<'_>,
+    v: &[Datum<'_>],
+    verb: &str,
+) -> SqlResult<(Json, Vec<Datum<'static>>)> {
+    let path = arrays::array(&v[1], call.types[1])?;
+    if path.dimensions.len() > 1 {
+        let message = "wrong number of array subscripts";
+        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+    }
     let value = read(&v[0])?.value;
     if !matches!(value, Json::Array(_) | Json::Object(_)) {
-        return Err(invalid("cannot set path in scalar"));
+        return Err(invalid(format!("cannot {verb} path in scalar")));
     }
+    Ok((value, path.items))
+}
+
+/// The `nth` key of a path.
+fn key_at<'a>(key: &'a Datum<'_>, nth: usize) -> SqlResult<&'a str> {
+    if matches!(key, Datum::Null) {
+        let message = format!("path element at position {nth} is null");
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+    }
+    string(key)
+}
+
+/// The same as a place among so many items, which may be before or behind them.
+fn place_at(key: &str, nth: usize, items: usize) -> SqlResult<i64> {
+    let place: i32 = key.trim().parse().map_err(|_| {
+        let message = format!("path element at position {nth} is not an integer: \"{key}\"");
+        SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
+    })?;
+    Ok(i64::from(place) + if place < 0 { items as i64 } else { 0 })
+}
+
+/// `jsonb #- path`
+fn delete(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let (mut value, path) = value_and_path(call, v, "delete")?;
+    let is_empty = matches!(&value, Json::Array(items) if items.is_empty())
+        || matches!(&value, Json::Object(pairs) if pairs.is_empty());
+    if !is_empty {
+        remove(&mut value, &path, 1)?;
+    }
+    Ok(of_string(value.text()))
+}
+
+/// Takes away what is at the end of a path, whose first key is the `nth` of all.
+fn remove(value: &mut Json, path: &[Datum<'_>], nth: usize) -> SqlResult<()> {
+    let Some((key, rest)) = path.split_first() else { return Ok(()) };
+    let key = key_at(key, nth)?;
+    match value {
+        Json::Object(pairs) if rest.is_empty() => pairs.retain(|(name, _)| name != key),
+        Json::Object(pairs) => {
+            if let Some((_, node)) = pairs.iter_mut().find(|(name, _)| name == key) {
+                remove(&mut node.value, rest, nth + 1)?;
+            }
+        }
+        Json::Array(items) => {
+            let at = place_at(key, nth, items.len())?;
+            match usize::try_from(at).ok().filter(|at| *at < items.len()) {
+                Some(at) if rest.is_empty() => _ = items.remove(at),
+                Some(at) => remove(&mut items[at].value, rest, nth + 1)?,
+                None => {}
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn change(call: &Call<'_>, v: &[Datum<'_>], how: How) -> SqlResult<Datum<'static>> {
+    let (value, path) = value_and_path(call, v, "set")?;
     if path.is_empty() {
         return Ok(owned(v[0].clone()));
     }
@@ -88,11 +162,7 @@ fn change(call: &Call<'_>, v: &[Datum<'_>], how: How) -> SqlResult<Datum<'static
 /// The value with `new` at the end of a path, whose first key is the `nth` of all.
 fn put(value: Json, (path, nth): (&[Datum<'_>], usize), new: &Json, how: How) -> SqlResult<Json> {
     let Some((key, rest)) = path.split_first() else { return Ok(new.clone()) };
-    if matches!(key, Datum::Null) {
-        let message = format!("path element at position {nth} is null");
-        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-    }
-    let (key, rest, last) = (string(key)?, (rest, nth + 1), rest.is_empty());
+    let (key, rest, last) = (key_at(key, nth)?, (rest, nth + 1), rest.is_empty());
     let inserts = matches!(how, How::Before | How::After);
     Ok(match value {
         Json::Object(mut pairs) => {
@@ -110,12 +180,7 @@ fn put(value: Json, (path, nth): (&[Datum<'_>], usize), new: &Json, how: How) ->
             Json::Object(pairs)
         }
         Json::Array(mut items) => {
-            let place: i64 = key.trim().parse().map_err(|_| {
-                let message =
-                    format!("path element at position {nth} is not an integer: \"{key}\"");
-                SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
-            })?;
-            let at = if place < 0 { place + items.len() as i64 } else { place };
+            let at = place_at(key, nth, items.len())?;
             match usize::try_from(at).ok().filter(|at| *at < items.len()) {
                 Some(at) if last && inserts => {
                     items.insert(at + usize::from(how == How::After), new.clone().into());
@@ -144,7 +209,7 @@ fn set_lax(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     };
     let how = if is(v.get(3), false) { How::Replace } else { How::Set };
     let known = ["raise_exception", "use_json_null", "delete_key", "return_target"];
-    if !known.contains(&treatment) {
+    if null(4) || null(2) && !known.contains(&treatment) {
         return Err(invalid(
             "null_value_treatment must be \"delete_key\", \"return_target\", \
              \"use_json_null\", or \"raise_exception\"",
@@ -166,10 +231,7 @@ fn set_lax(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
                 ))
         }
         "return_target" => Ok(owned(v[0].clone())),
-        "delete_key" => {
-            let path = arrays::array(&v[1], call.types[1])?.items;
-            Ok(of_string(delete_at(read(&v[0])?.value, &path)?.text()))
-        }
+        "delete_key" => delete(call, v),
         _ => {
             let values = [v[0].clone(), v[1].clone(), of_string("null")];
             change(call, &values, how)

@@ -8,12 +8,12 @@ use datafusion::logical_expr::Accumulator;
 
 use super::aggregates::sort_key;
 use super::cast::of_string;
-use super::json;
+use super::{json, json_values};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{Datum, encode_part, owned};
 use crate::row::{value_bytes, value_from};
 use crate::types::array::{PgArray, element_of};
-use crate::types::{PgType, Simple};
+use crate::types::{PgType, Simple, Style, style};
 
 /// Whether an aggregate is one of these.
 pub fn is_one(name: &str) -> bool {
@@ -34,12 +34,20 @@ pub struct Listed {
     items: Vec<Item>,
     /// With `DISTINCT`: what they are compared by.
     seen: HashSet<Vec<u8>>,
+    /// How values look in JSON.
+    style: Style,
 }
 
 impl Listed {
     /// No value yet, of those of type `ty`.
-    pub fn new(ty: PgType, ret: PgType, distinct: bool, order: Vec<(bool, bool)>) -> Self {
-        Self { ty, ret, distinct, order, items: Vec::new(), seen: HashSet::new() }
+    pub fn new(
+        ty: PgType,
+        ret: PgType,
+        distinct: bool,
+        order: Vec<(bool, bool)>,
+        style: Style,
+    ) -> Self {
+        Self { ty, ret, distinct, order, items: Vec::new(), seen: HashSet::new(), style }
     }
 
     fn is_new(&mut self, value: &Datum<'_>) -> SqlResult<bool> {
@@ -95,7 +103,7 @@ impl Listed {
         }
         let mut text = String::from("[");
         for (i, value) in values.iter().enumerate() {
-            let value = json::to_json(value, self.ty)?;
+            let value = json_values::to_json(value, self.ty)?;
             let line = value.strip_prefix(json::OWN_LINE);
             if i > 0 {
                 let own = line.is_some()
@@ -120,7 +128,7 @@ impl Accumulator for Listed {
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        Ok(self.list()?)
+        Ok(style::with(self.style, || self.list())?)
     }
 
     fn size(&self) -> usize {

@@ -128,11 +128,11 @@ fn trigonometry(name: &str) -> Option<Evaluator> {
         "atan2" => {
             |call, v| Ok(Datum::Float8(float_arg(call, v, 0)?.atan2(float_arg(call, v, 1)?)))
         }
-        "asinh" => float_function!(f64::asinh),
+        "asinh" => float_function!(asinh),
         "acosh" => |call, v| {
             let x = float_arg(call, v, 0)?;
             check_input(x.is_nan() || x >= 1.0)?;
-            Ok(Datum::Float8(x.acosh()))
+            Ok(Datum::Float8(acosh(x)))
         },
         "atanh" => |call, v| {
             let x = float_arg(call, v, 0)?;
@@ -385,4 +385,29 @@ fn inverse(call: &Call<'_>, v: &[Datum<'_>], f: fn(f64) -> f64) -> SqlResult<Dat
     let x = float_arg(call, v, 0)?;
     check_input(x.is_nan() || x.abs() <= 1.0)?;
     Ok(Datum::Float8(f(x)))
+}
+
+/// Beyond this a square and the square plus one are the same number.
+const HUGE: f64 = (1 << 28) as f64;
+
+/// By the same formulas as the C library; Rust's overflows, and has other last digits.
+fn asinh(x: f64) -> f64 {
+    let size = x.abs();
+    let root = (x * x + 1.0).sqrt();
+    let of_size = match size {
+        _ if size > HUGE => size.ln() + std::f64::consts::LN_2,
+        _ if size > 2.0 => (2.0 * size + 1.0 / (root + size)).ln(),
+        _ => (size + x * x / (1.0 + root)).ln_1p(),
+    };
+    of_size.copysign(x)
+}
+
+/// The same of its kin.
+fn acosh(x: f64) -> f64 {
+    let beyond = x - 1.0;
+    match x {
+        _ if x >= HUGE => x.ln() + std::f64::consts::LN_2,
+        _ if x > 2.0 => (2.0 * x - 1.0 / (x + (x * x - 1.0).sqrt())).ln(),
+        _ => (beyond + (2.0 * beyond + beyond * beyond).sqrt()).ln_1p(),
+    }
 }

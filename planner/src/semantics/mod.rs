@@ -31,6 +31,7 @@ pub mod format;
 pub mod function;
 pub mod json;
 mod json_edit;
+mod json_values;
 pub mod lists;
 pub mod math;
 pub mod md5;

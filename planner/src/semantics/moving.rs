@@ -14,10 +14,10 @@ use super::cast::number;
 use super::statistics;
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::Datum;
-use crate::types::PgType;
+use crate::types::{PgType, Style};
 
-/// Makes an aggregate without rows, by its name, the type of its values and that of its result.
-pub type Empty = fn(&'static str, PgType, PgType) -> Box<dyn Accumulator>;
+/// Makes an aggregate without rows, by its name, the types of its values and result, and its style.
+pub type Empty = fn(&'static str, PgType, PgType, Style) -> Box<dyn Accumulator>;
 
 /// An aggregate and the rows of its frame.
 #[derive(Debug)]
@@ -25,6 +25,7 @@ pub struct Moving {
     name: &'static str,
     ty: PgType,
     ret: PgType,
+    style: Style,
     empty: Empty,
     /// It lists its values: none can be taken out.
     lists: bool,
@@ -38,7 +39,13 @@ pub struct Moving {
 
 impl Moving {
     /// `None` for another aggregate, or values that can always be subtracted.
-    pub fn of(name: &'static str, ty: PgType, ret: PgType, empty: Empty) -> Option<Self> {
+    pub fn of(
+        name: &'static str,
+        ty: PgType,
+        ret: PgType,
+        style: Style,
+        empty: Empty,
+    ) -> Option<Self> {
         let lists = name == "string_agg" || super::lists::is_one(name);
         let adds = matches!(name, "sum" | "avg") || statistics::is_statistic(name);
         let stays = matches!(ty, PgType::Float4 | PgType::Float8 | PgType::Numeric(None));
@@ -47,6 +54,7 @@ impl Moving {
             name,
             ty,
             ret,
+            style,
             empty,
             lists,
             frame,
@@ -114,7 +122,7 @@ impl Accumulator for Moving {
         if let Some(total) = &mut self.total {
             return total.evaluate();
         }
-        let mut total = (self.empty)(self.name, self.ty, self.ret);
+        let mut total = (self.empty)(self.name, self.ty, self.ret, self.style);
         self.frame.iter().try_for_each(|values| total.update_batch(values))?;
         self.total.insert(total).evaluate()
     }

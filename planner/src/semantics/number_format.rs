@@ -101,6 +101,9 @@ pub fn to_char(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let split = point.unwrap_or(picture.elements.len());
     let whole_places = picture.elements[..split].iter().filter(|e| digit(e)).count();
     let wanted = picture.elements[split..].iter().filter(|e| digit(e)).count();
+    if split + 1 == picture.elements.len() {
+        picture.elements.pop();
+    }
     let rounded = value.round(i32::try_from(wanted).unwrap_or(0))?;
     let (text, decimals) = float_digits(&v[0], wanted).unwrap_or_else(|| {
         let mut text = Vec::new();
@@ -232,7 +235,7 @@ impl Picture {
                     false if self.fill => out.push(' '),
                     false => {}
                 },
-                Element::Group => {}
+                Element::Group => out.extend((self.fill || at <= shown).then_some(',')),
                 Element::Point => out.push('.'),
                 Element::Text(c) => out.push(*c),
             }

@@ -6,7 +6,7 @@ use super::cast::float;
 use super::evaluator::{Arg, Call, Evaluator, Resolved};
 use super::ops::scale_interval;
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::keyenc::{Datum, owned};
+use crate::keyenc::{self, Datum, owned};
 use crate::parse::ordered_sets::{CONTINUOUS, DISCRETE, MODE};
 use crate::types::PgType;
 use crate::types::array::{PgArray, array_of, element_of};
@@ -57,10 +57,17 @@ fn values(call: &Call<'_>, v: &[Datum<'_>], at: usize) -> SqlResult<Vec<Datum<'s
 
 /// The most frequent value, of several the first.
 fn mode(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let own = element_of(call.types[0]).ok_or_else(|| SqlError::internal("an array expected"))?;
+    let mut keyed = Vec::new();
+    for value in values(call, v, 0)? {
+        let mut key = Vec::new();
+        keyenc::encode_part(&value, own, &mut key)?;
+        keyed.push((key, value));
+    }
     let mut best: (usize, Datum<'static>) = (0, Datum::Null);
-    for equal in values(call, v, 0)?.chunk_by(|a, b| a == b) {
+    for equal in keyed.chunk_by(|a, b| a.0 == b.0) {
         if equal.len() > best.0 {
-            best = (equal.len(), equal[0].clone());
+            best = (equal.len(), equal[0].1.clone());
         }
     }
     Ok(best.1)

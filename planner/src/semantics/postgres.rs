@@ -20,24 +20,26 @@ use super::evaluator::Arg;
 use super::function::arg_of;
 use super::resolve::undefined_function;
 use crate::error::{SqlError, SqlResult};
-use crate::types::PgType;
+use crate::types::simple::procedure;
+use crate::types::{PgType, Simple};
 
 static CALLS: LazyLock<HashMap<&'static str, &'static str>> = LazyLock::new(|| {
     include_str!("postgres.txt").lines().filter_map(|line| line.split_once(' ')).collect()
 });
 
 /// What the grammar of PostgreSQL has and sqlparser takes for calls.
-const GRAMMAR: &[&str] = &["array", "grouping", "treat", "xmlconcat", "xmlelement"];
+const GRAMMAR: &[&str] =
+    &["array", "cube", "grouping", "rollup", "treat", "xmlconcat", "xmlelement"];
 
 /// Whether PostgreSQL has a function or operator of this name.
 pub fn knows(name: &str) -> bool {
-    CALLS.contains_key(name) || GRAMMAR.contains(&name)
+    CALLS.contains_key(name) || GRAMMAR.contains(&name) || procedure::exists(name)
 }
 
 /// Whether PostgreSQL has one of this name that takes such arguments.
 pub fn has(name: &str, args: &[Arg]) -> bool {
     let calls = CALLS.get(name).copied();
-    let calls = calls.unwrap_or(if GRAMMAR.contains(&name) { "*" } else { "" });
+    let calls = calls.unwrap_or_else(|| if knows(name) { "*" } else { "" });
     calls.split(' ').any(|call| takes(call, args))
 }
 
@@ -61,6 +63,12 @@ fn takes(call: &str, args: &[Arg]) -> bool {
 fn fits(ty: PgType, wanted: &str) -> bool {
     if ty == PgType::Unknown {
         return true;
+    }
+    if wanted == "record" {
+        return matches!(ty, PgType::Simple(Simple::Row(_)));
+    }
+    if wanted == "anycompatiblearray" {
+        return matches!(ty, PgType::Array(_));
     }
     if wanted.starts_with("any") {
         let one = ["any", "anyelement", "anynonarray", "anycompatible", "anycompatiblenonarray"];

@@ -1,6 +1,6 @@
 //! Which operator or function a call means, by the types of its arguments.
 
-use super::cast::allowed;
+use super::cast::{Context, allowed, is_text};
 use super::common::{Choice, choose, common_type};
 use super::evaluator::{Arg, Resolved};
 use super::table::{self, T};
@@ -24,15 +24,17 @@ pub fn function(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
     overload(name, args)
 }
 
-/// Refuses a call that wants an array where none can be made of the argument.
-pub fn check_arrays(name: &str, args: &[Arg], resolved: &Resolved) -> SqlResult<()> {
-    let fits = |(arg, to): (&Arg, &PgType)| {
-        !matches!(to, PgType::Array(_)) || super::cast::allowed(arg.ty, *to).is_some()
-    };
+/// Refuses a call that wants a type which cannot be made of its argument.
+pub fn check_arguments(name: &str, args: &[Arg], resolved: &Resolved) -> SqlResult<()> {
+    let fits = |(arg, to): (&Arg, &PgType)| allowed(arg.ty, *to).is_some();
+    if args.iter().zip(&resolved.args).all(fits) { Ok(()) } else { Err(undefined(name, args)) }
+}
+
+/// The error for a function or operator of ours that does not take these arguments.
+pub fn undefined(name: &str, args: &[Arg]) -> SqlError {
     match table::operator_symbol(name) {
-        _ if args.iter().zip(&resolved.args).all(fits) => Ok(()),
-        "" => Err(undefined_function(name, args)),
-        op => Err(undefined_operator(op, args)),
+        "" => undefined_function(name, args),
+        op => undefined_operator(op, args),
     }
 }
 
@@ -114,15 +116,17 @@ fn special(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         {
             all(vec![a.ty], PgType::Numeric(Some((38, 0))))
         }
-        ("round" | "trunc", [a, n]) if matches!(a.ty, PgType::Numeric(Some(_))) => {
-            match &n.literal {
-                Some(n) => {
-                    let digits = n.to_string().parse::<i8>().ok().filter(|d| (0..38).contains(d));
-                    match digits {
-                        Some(d) => all(vec![a.ty, PgType::Int4], PgType::Numeric(Some((38, d)))),
-                        None => Ok(None),
-                    }
-                }
+        ("round" | "trunc", [a, n])
+            if matches!(a.ty, PgType::Numeric(Some(_)))
+                && (n.literal.is_some()
+                    || allowed(n.ty, PgType::Int4) == Some(Context::Implicit)) =>
+        {
+            // The type must not change if the number of digits turns out to be a constant.
+            let Some(n) = &n.literal else {
+                return all(vec![PgType::Numeric(None), PgType::Int4], PgType::Numeric(None));
+            };
+            match n.to_string().parse::<i8>().ok().filter(|d| (0..38).contains(d)) {
+                Some(d) => all(vec![a.ty, PgType::Int4], PgType::Numeric(Some((38, d)))),
                 None => Ok(None),
             }
         }
@@ -185,18 +189,20 @@ fn by_rule(name: &'static str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
             let own = nullif_type(a, b)?;
             all(vec![own, ty], own)
         }
-        ("extract" | "date_part", [field, value]) => extract(name, field, value).map(Some),
+        ("extract" | "date_part", [field, value]) if is_text(field.ty) => {
+            extract(name, field, value).map(Some)
+        }
         ("concat", args) => all(args.iter().map(string_or_own).collect(), PgType::Text),
         (name, args) if super::session::NAMES.contains(&name) => {
             Ok(super::session::types(name, args))
         }
-        ("format", [format]) => all(vec![string_or_own(format)], PgType::Text),
-        ("concat_ws" | "format", [first, ..]) if array_types::is_text(first) => {
-            all(args.iter().map(string_or_own).collect(), PgType::Text)
+        ("concat_ws" | "format", [first, rest @ ..]) if is_text(first.ty) => {
+            let rest = rest.iter().map(string_or_own);
+            all(std::iter::once(PgType::Text).chain(rest).collect(), PgType::Text)
         }
         ("octet_length", [a]) if matches!(a.ty, PgType::Char(_)) => all(vec![a.ty], PgType::Int4),
         ("pg_raw", [a]) => all(vec![a.ty], PgType::Text),
-        ("quote_literal" | "quote_nullable", [a]) => all(vec![string_or_own(a)], PgType::Text),
+        ("quote_literal" | "quote_nullable", [a]) => all(vec![cast_to_text(a)], PgType::Text),
         ("num_nulls" | "num_nonnulls", args) if !args.is_empty() => {
             all(args.iter().map(string_or_own).collect(), PgType::Int4)
         }
@@ -432,12 +438,15 @@ fn concat(args: &[Arg], a: &Arg, b: &Arg) -> SqlResult<Resolved> {
     if !stringy(a.ty) && !stringy(b.ty) {
         return Err(undefined_operator("||", args));
     }
-    let own = |arg: &Arg| match arg.ty {
-        // What is joined is the value cast to text, which for an address has the mask.
+    Ok(Resolved { args: vec![cast_to_text(a), cast_to_text(b)], ret: PgType::Text })
+}
+
+/// The type of an argument that counts as cast to text, which for an address has the mask.
+fn cast_to_text(arg: &Arg) -> PgType {
+    match arg.ty {
         ty if ty.is_string() || ty == PgType::Simple(Simple::Inet) => PgType::Text,
         _ => string_or_own(arg),
-    };
-    Ok(Resolved { args: vec![own(a), own(b)], ret: PgType::Text })
+    }
 }
 
 /// `extract` is exact, `date_part` a float.
@@ -503,8 +512,12 @@ pub fn comparable(a: &Arg, b: &Arg, op: &str) -> SqlResult<PgType> {
         }
         (Date, Timestamp) | (Timestamp, Date) => Timestamp,
         (Date | Timestamp, TimestampTz) | (TimestampTz, Date | Timestamp) => TimestampTz,
-        (PgType::Simple(Simple::Citext), r) if r.is_string() => Text,
-        (l, PgType::Simple(Simple::Citext)) if l.is_string() => Text,
+        (PgType::Time, PgType::Interval) | (PgType::Interval, PgType::Time) => PgType::Interval,
+        (PgType::Simple(Simple::Citext), t) | (t, PgType::Simple(Simple::Citext))
+            if t.is_string() || t == Byte =>
+        {
+            Text
+        }
         (
             PgType::Simple(Simple::Inet | Simple::Cidr),
             PgType::Simple(Simple::Inet | Simple::Cidr),
@@ -543,7 +556,8 @@ const COMPARING: &[&str] = &[
     "regexp_split_to_table",
 ];
 
-fn overload(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
+/// `0A000` for those of [`COMPARING`] that PostgreSQL's `citext` has its own of.
+pub fn refuse_citext(name: &str, args: &[Arg]) -> SqlResult<()> {
     let citext = PgType::Simple(Simple::Citext);
     if COMPARING.contains(&name)
         && args.first().is_some_and(|arg| arg.ty == citext)
@@ -552,6 +566,11 @@ fn overload(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
         let what = format_args!("{name} of citext");
         return Err(SqlError::unsupported(what).with_hint("Cast it to text."));
     }
+    Ok(())
+}
+
+fn overload(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
+    refuse_citext(name, args)?;
     let op = table::operator_symbol(name);
     let found = match choose(args, !op.is_empty(), table::overloads(name)) {
         Choice::One(found) => found,

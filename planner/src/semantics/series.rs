@@ -247,8 +247,8 @@ fn container(function: &str, args: &[Arg]) -> SqlResult<PgType> {
 
 /// Two or three texts.
 fn texts(function: &str, args: &[Arg]) -> SqlResult<Vec<PgType>> {
-    let text = |arg: &Arg| arg.ty.is_string() || arg.ty == PgType::Unknown;
-    if !(2..=3).contains(&args.len()) || !args.iter().all(text) {
+    super::resolve::refuse_citext(function, args)?;
+    if !(2..=3).contains(&args.len()) || !args.iter().all(|arg| super::cast::is_text(arg.ty)) {
         return Err(super::resolve::undefined_function(function, args));
     }
     Ok(vec![PgType::Text; args.len()])

@@ -237,27 +237,27 @@ impl Floats {
             };
             self.y.squares += dy * dy * scale;
             self.xy += dx * dy * scale;
-            let infinite = [self.x.sum, self.y.sum, self.x.squares, self.y.squares, self.xy]
-                .iter()
-                .any(|v| v.is_infinite());
-            if infinite {
-                let was_finite = [before.0, before.1, x, y].iter().all(|v| v.is_finite());
-                if was_finite {
-                    return Err(overflow());
-                }
-                self.poison();
+            let was_finite = |before: f64, value: f64| before.is_finite() && value.is_finite();
+            let (of_x, of_y) = (was_finite(before.0, x), was_finite(before.1, y));
+            let is_over = |own: Moments| own.sum.is_infinite() || own.squares.is_infinite();
+            if is_over(self.x) && of_x
+                || is_over(self.y) && of_y
+                || self.xy.is_infinite() && of_x && of_y
+            {
+                return Err(overflow());
             }
-        } else if !x.is_finite() || !y.is_finite() {
-            self.poison();
+            // With an infinity among the values there is no variance.
+            for own in [&mut self.x.squares, &mut self.y.squares, &mut self.xy] {
+                *own = if own.is_infinite() { f64::NAN } else { *own };
+            }
+        } else {
+            for (value, own) in [(x, &mut self.x), (y, &mut self.y)] {
+                if !value.is_finite() {
+                    (own.squares, self.xy) = (f64::NAN, f64::NAN);
+                }
+            }
         }
         Ok(())
-    }
-
-    /// With an infinity or NaN among the values there is no variance.
-    fn poison(&mut self) {
-        self.x.squares = f64::NAN;
-        self.y.squares = f64::NAN;
-        self.xy = f64::NAN;
     }
 
     fn each(&mut self, values: &[ArrayRef]) -> SqlResult<()> {

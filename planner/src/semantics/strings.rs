@@ -605,6 +605,9 @@ fn format_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         };
         check_size(width)?;
         let kind = format.next().ok_or_else(|| wrong("unterminated format() type specifier"))?;
+        if kind == '*' {
+            return Err(SqlError::unsupported("a width of format() that is an argument"));
+        }
         if !matches!(kind, 's' | 'I' | 'L') {
             let message = format!("unrecognized format() type specifier \"{kind}\"");
             return Err(wrong(&message));

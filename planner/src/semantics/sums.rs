@@ -256,7 +256,7 @@ impl Accumulator for IntervalSum {
             (count, true) => ops::scale_interval(self.sum, |n| n / count as f64)?,
             (_, false) => self.sum,
         };
-        Ok(interval_scalar(value))
+        Ok(interval_scalar(value)?)
     }
 
     fn size(&self) -> usize {

@@ -39,6 +39,10 @@ pub fn evaluator(name: &str) -> Option<Evaluator> {
             Ok(Datum::Bytes(Cow::Owned(array.to_bytes(PgType::Text)?)))
         },
         "array_to_tsvector" => |call, v| {
+            if arrays::array(&v[0], call.types[0])?.items.contains(&Datum::Null) {
+                let message = "lexeme array may not contain nulls";
+                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+            }
             let lexemes = texts(call, v, 0)?.into_iter();
             let entries = lexemes.map(|lexeme| Entry { lexeme, places: vec![] });
             Ok(shown(&Vector::of(entries.collect())))

@@ -51,6 +51,9 @@ pub fn aggregate(mut function: AggregateFunction, schema: &DFSchema) -> SqlResul
     if let Some(filter) = params.filter.take() {
         params.filter = Some(Box::new(boolean(*filter, "FILTER", schema)?));
     }
+    if let Some(styled) = aggregates::styled(function.func.name()) {
+        function.func = styled;
+    }
     Ok(Expr::AggregateFunction(function))
 }
 
@@ -300,7 +303,7 @@ fn distance(text: &str, by: PgType) -> SqlResult<ScalarValue> {
             if by == PgType::TimestampTz && days && !zone::current().is_utc() {
                 return Err(refused("an offset of days from a timestamp with time zone"));
             }
-            crate::types::cell::interval_scalar(span)
+            crate::types::cell::interval_scalar(span)?
         }
         PgType::Numeric(Some((p, s))) => match Numeric::parse(text)? {
             number @ Numeric::Finite { scale, .. } if i64::from(scale) <= i64::from(s) => {

@@ -126,7 +126,7 @@ fn interval_from_binary(bytes: &[u8]) -> SqlResult<ScalarValue> {
         days: i32::from_be_bytes(*days),
         micros: i64::from_be_bytes(*time),
     };
-    Ok(ScalarValue::IntervalMonthDayNano(Some(cell::interval_to_arrow(value)?)))
+    cell::interval_scalar(value)
 }
 
 /// The bytes of a value; `None` for NULL.

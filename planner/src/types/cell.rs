@@ -141,17 +141,14 @@ pub fn interval_at(array: &dyn Array, row: usize) -> Interval {
     Interval { months: value.months, days: value.days, micros: value.nanoseconds / 1000 }
 }
 
-/// An interval as Arrow keeps it; `22008` beyond 292 years of microseconds.
+/// An interval as Arrow keeps it; `0A000` beyond 292 years of microseconds.
 pub fn interval_to_arrow(value: Interval) -> SqlResult<IntervalMonthDayNano> {
-    let nanos = value.micros.checked_mul(1000).ok_or_else(|| datetime::out_of_range("interval"))?;
+    let too_long = || SqlError::unsupported("an interval of more than 2,562,047 hours");
+    let nanos = value.micros.checked_mul(1000).ok_or_else(too_long)?;
     Ok(IntervalMonthDayNano::new(value.months, value.days, nanos))
 }
 
 /// An interval as a scalar.
-pub fn interval_scalar(value: Interval) -> ScalarValue {
-    ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(
-        value.months,
-        value.days,
-        value.micros.saturating_mul(1000),
-    )))
+pub fn interval_scalar(value: Interval) -> SqlResult<ScalarValue> {
+    Ok(ScalarValue::IntervalMonthDayNano(Some(interval_to_arrow(value)?)))
 }

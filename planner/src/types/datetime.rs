@@ -612,7 +612,7 @@ pub fn parse_interval(text: &str) -> SqlResult<Interval> {
     let lower = intervals::with_units(&lower).ok_or_else(wrong)?;
     let mut total = [0f64; 3];
     let mut micros: i128 = 0;
-    let spaced = space_units(&lower);
+    let spaced = space_units(&lower).replace("- ", "-").replace("+ ", "+");
     let words: Vec<&str> = spaced.split_whitespace().filter(|w| *w != "@").collect();
     let (words, ago) = match words.split_last() {
         Some((&"ago", rest)) => (rest, true),
@@ -637,6 +637,10 @@ pub fn parse_interval(text: &str) -> SqlResult<Interval> {
         let (slot, factor) = interval_unit(unit).ok_or_else(wrong)?;
         match slot {
             2 => micros += (count * factor).round_ties_even() as i128,
+            // A part of a year is whole months.
+            0 if factor > 1.0 => {
+                total[0] += count.trunc() * factor + (count.fract() * factor).round_ties_even();
+            }
             slot => {
                 let exact = count * factor;
                 total[slot] += exact.trunc();

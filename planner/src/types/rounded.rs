@@ -2,9 +2,9 @@
 
 use datafusion::common::ScalarValue;
 
-use super::datetime::{DAY, POSTGRES_EPOCH_DAYS};
+use super::datetime::{DAY, Interval, POSTGRES_EPOCH_DAYS};
 use super::simple::zoned_time;
-use super::{DIGITS_MAX, Moment};
+use super::{DIGITS_MAX, Moment, cell};
 use crate::error::SqlResult;
 
 impl Moment {
@@ -26,9 +26,9 @@ impl Moment {
             ScalarValue::TimestampMicrosecond(Some(micros), zone) => {
                 ScalarValue::TimestampMicrosecond(Some(near(micros)), zone)
             }
-            ScalarValue::IntervalMonthDayNano(Some(mut span)) => {
-                span.nanoseconds = near(span.nanoseconds / 1000).saturating_mul(1000);
-                ScalarValue::IntervalMonthDayNano(Some(span))
+            ScalarValue::IntervalMonthDayNano(Some(span)) => {
+                let micros = near(span.nanoseconds / 1000);
+                cell::interval_scalar(Interval { months: span.months, days: span.days, micros })?
             }
             ScalarValue::BinaryView(Some(bytes)) => {
                 let (micros, west) = zoned_time::parts(&bytes)?;

@@ -43,7 +43,7 @@ pub fn from_text(text: &str, ty: PgType) -> SqlResult<ScalarValue> {
             Some("+00:00".into()),
         ),
         PgType::Uuid => ScalarValue::FixedSizeBinary(16, Some(parse_uuid(text)?.to_vec())),
-        PgType::Interval => cell::interval_scalar(datetime::parse_interval(text)?),
+        PgType::Interval => cell::interval_scalar(datetime::parse_interval(text)?)?,
         PgType::Void => ScalarValue::Null,
         PgType::Json => {
             super::json::parse(text)?;

@@ -25,6 +25,11 @@ static FUNCTIONS: LazyLock<Functions> = LazyLock::new(|| {
     Functions { names: names.collect(), oids }
 });
 
+/// Whether PostgreSQL has a function of this name, be it one behind an operator or a type.
+pub fn exists(name: &str) -> bool {
+    FUNCTIONS.oids.contains_key(name)
+}
+
 /// The oids of the functions that a text names.
 fn named(text: &str) -> &'static [u32] {
     let part = |part: &str| {
