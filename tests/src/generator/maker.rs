@@ -32,6 +32,8 @@ pub struct Scope {
     pub outer: Vec<Field>,
     /// Columns that tell rows from one another.
     pub identity: Vec<Node>,
+    /// Whether rows may be equal even in those.
+    pub repeats: bool,
     /// In a grouped query, what arguments of aggregates can refer to.
     pub grouped: Option<Box<Scope>>,
     /// Names and types of the columns that `*` gives.

@@ -179,6 +179,7 @@ impl Maker<'_> {
         let keys: Vec<Node> = fields.iter().map(|field| field.node.clone()).collect();
         let grouped = Scope {
             identity: keys.clone(),
+            repeats: false,
             outer: scope.outer.clone(),
             grouped: Some(Box::new(scope)),
             star: Vec::new(),
@@ -212,10 +213,14 @@ impl Maker<'_> {
         let count = types.map_or_else(|| self.rng.random_range(1..=4), <[Type]>::len);
         let mut items = Vec::new();
         let mut columns = Vec::new();
+        let mut takes_window = !is_grouped;
         for position in 0..count {
             let (mut item, ty) = match types {
                 Some(types) => (self.expression(types[position], scope, depth), types[position]),
-                None if !is_grouped && self.chance(10) => self.window(scope, depth),
+                None if takes_window && self.chance(10) => {
+                    takes_window = !scope.repeats;
+                    self.window(scope, depth)
+                }
                 None => {
                     let ty = match scope.fields.choose(&mut self.rng) {
                         Some(field) if self.rng.random_bool(0.6) => field.ty,
@@ -397,6 +402,7 @@ impl Maker<'_> {
             fields: [left_scope.fields.clone(), right_scope.fields.clone()].concat(),
             outer: outer.to_vec(),
             identity: [left_scope.identity.clone(), right_scope.identity.clone()].concat(),
+            repeats: left_scope.repeats || right_scope.repeats,
             grouped: None,
             star: [left_scope.star.clone(), right_scope.star.clone()].concat(),
         };
@@ -587,7 +593,7 @@ fn scope_of(alias: &str, columns: &[(String, Type)]) -> Scope {
         .collect();
     let identity = fields.iter().map(|field| field.node.clone()).collect();
     let star = fields.iter().map(|field| (field.name.clone(), field.ty)).collect();
-    Scope { star, identity, fields, ..Scope::default() }
+    Scope { star, identity, fields, repeats: true, ..Scope::default() }
 }
 
 /// Names that both sides have once.

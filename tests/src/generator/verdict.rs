@@ -27,6 +27,11 @@ pub const FREEDOMS: &[Freedom] = &[
         kept_out_by: "every ORDER BY ends with all columns; without one rows are compared sorted",
     },
     Freedom {
+        name: "equal rows in two windows",
+        reason: "each window puts them in an order of its own, so their values pair by the plan",
+        kept_out_by: "a select list over rows that may be equal has one window at most",
+    },
+    Freedom {
         name: "last digit of a float sum",
         reason: "floats are added in the order of the plan",
         kept_out_by: "only whole numbers are added as floats, and those sums are exact",
@@ -414,7 +419,9 @@ fn reaches_all(statement: &Node) -> bool {
         PLAIN.contains(label) || (label.contains('{') && !chooses.iter().any(|c| label.contains(c)))
     };
     // A call with a NULL argument may be worked out without its other arguments.
-    let is_spared = calls(statement) > 1 && statement.sql().contains("NULL");
+    let gives_null = ["NULL", "nullif(", " -> ", " ->> ", " #> ", " #>> "];
+    let is_spared =
+        calls(statement) > 1 && gives_null.iter().any(|text| statement.sql().contains(text));
     // So may an order that tells no rows apart.
     let sorts_by_call = statement.sql().split("ORDER BY").skip(1).any(|keys| keys.contains('('));
     statement.labels(false).iter().all(is_plain) && !is_spared && !sorts_by_call
