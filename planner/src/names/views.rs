@@ -62,7 +62,11 @@ impl Binder<'_> {
                 relation.tableoid = Some(last.read.clone());
             }
         }
+        // Columns that it got later are not there for a view that reads it.
+        let known = self.columns_then(view.id).map_or(usize::MAX, |limit| limit as usize);
+        tables.columns.truncate(known);
         for relation in &mut tables.relations {
+            relation.columns.truncate(known);
             match named {
                 true => relation.hidden = Some(table.clone()).filter(|t| *t != relation.name),
                 false => relation.schema = Some(full_name::parts(&view.name).0.to_owned()),
@@ -84,13 +88,16 @@ impl Binder<'_> {
 
     /// Whether a column of a table is there for the query that is being bound.
     pub(super) fn knows(&self, table: &TableDef, column: &str) -> bool {
-        let inside = self.inside.borrow();
-        let Some(view) = inside.last() else { return true };
-        let limit = view.reads.iter().find(|(id, _)| *id == table.id);
-        match (limit, table.column_named(column)) {
-            (Some((_, limit)), Some(column)) => column.id.0 < *limit,
+        match (self.columns_then(table.id), table.column_named(column)) {
+            (Some(limit), Some(column)) => column.id.0 < limit,
             _ => true,
         }
+    }
+
+    /// How many columns a relation had when the view was made whose query is being bound.
+    fn columns_then(&self, id: TableId) -> Option<u32> {
+        let inside = self.inside.borrow();
+        inside.last()?.reads.iter().find(|(read, _)| *read == id).map(|(_, limit)| *limit)
     }
 }
 
