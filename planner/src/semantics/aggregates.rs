@@ -10,6 +10,7 @@ use datafusion::arrow::datatypes::{
     DataType, Date32Type, Field, FieldRef, Int32Type, Int64Type, TimestampMicrosecondType,
 };
 use datafusion::common::{DFSchema, Result as DfResult, ScalarValue};
+use datafusion::functions_aggregate::bit_and_or_xor;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
@@ -63,6 +64,7 @@ impl PgAggregate {
         OURS.into_iter()
             .filter(|name| !name.starts_with("pg_"))
             .chain(statistics::names())
+            .chain(["bit_and", "bit_or", "bit_xor"])
             .map(udaf)
             .collect()
     }
@@ -79,10 +81,17 @@ fn udaf_in(name: &'static str, style: Style) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::new_from_impl(PgAggregate { name, signature, style }))
 }
 
-/// One that writes values as text, in the time zone and style of the session.
-pub fn styled(name: &str) -> Option<Arc<AggregateUDF>> {
-    let name = ["json_agg", "jsonb_agg"].into_iter().find(|own| *own == name)?;
-    Some(udaf_in(name, style::current()))
+/// What computes an aggregate whose arguments are settled, if not what SQL text calls by its name.
+pub fn settled(name: &str) -> Option<Arc<AggregateUDF>> {
+    Some(match name {
+        "json_agg" => udaf_in("json_agg", style::current()),
+        "jsonb_agg" => udaf_in("jsonb_agg", style::current()),
+        // These refuse types that DataFusion only guesses, so ours stand in for them until now.
+        "bit_and" => bit_and_or_xor::bit_and_udaf(),
+        "bit_or" => bit_and_or_xor::bit_or_udaf(),
+        "bit_xor" => bit_and_or_xor::bit_xor_udaf(),
+        _ => return None,
+    })
 }
 
 /// Ours for one of DataFusion's that cannot follow a moving frame.
@@ -91,7 +100,7 @@ pub fn for_windows(name: &str) -> Option<Arc<AggregateUDF>> {
         "bool_and" => Some(udaf("pg_every")),
         "bool_or" => Some(udaf("pg_some")),
         "count" => Some(super::window_count::udaf()),
-        name => styled(name),
+        name => settled(name),
     }
 }
 
@@ -143,6 +152,7 @@ fn result_type(name: &str, ty: PgType) -> SqlResult<PgType> {
     }
     Ok(match (name, ty) {
         ("pg_first" | "pg_single" | "pg_every" | "pg_some", ty) => ty,
+        ("bit_and" | "bit_or" | "bit_xor", ty) => ty,
         ("sum", PgType::Simple(Simple::Money)) => ty,
         ("range_agg", ty) if let Some(of) = subtype_of(ty) => {
             PgType::Simple(Simple::Multirange(of))

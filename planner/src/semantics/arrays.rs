@@ -277,11 +277,10 @@ fn join(ty: PgType, a: &Datum<'_>, b: &Datum<'_>) -> SqlResult<Datum<'static>> {
         return (if a.items.is_empty() { b } else { a }).datum(own);
     }
     let (n, m) = (a.dimensions.len(), b.dimensions.len());
-    let lengths = |d: &[(i32, i32)]| d.iter().map(|(n, _)| *n).collect::<Vec<_>>();
     let mut dimensions = if n >= m { a.dimensions.clone() } else { b.dimensions.clone() };
     let (outer_a, outer_b) =
         (&a.dimensions[usize::from(n >= m)..], &b.dimensions[usize::from(m >= n)..]);
-    if n.abs_diff(m) > 1 || lengths(outer_a) != lengths(outer_b) {
+    if n.abs_diff(m) > 1 || outer_a != outer_b {
         let error = SqlError::new(
             SqlState::ARRAY_SUBSCRIPT_ERROR,
             "cannot concatenate incompatible arrays",

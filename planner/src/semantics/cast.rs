@@ -252,6 +252,7 @@ pub fn convert(
         }
         (PgType::Simple(from), PgType::Simple(to)) => between(value, from, to)?,
 
+        (PgType::Bool, Name) => of_string(if *value == Datum::Bool(true) { "t" } else { "f" }),
         (_, Name) => of_string(text::cut_name(&to_string(value, from)?)),
         (_, Text | Unknown) => of_string(to_string(value, from)?),
         (_, Varchar(limit)) => of_string(fit_string(&to_string(value, from)?, limit, explicit)?),

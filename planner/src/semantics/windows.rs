@@ -51,8 +51,8 @@ pub fn aggregate(mut function: AggregateFunction, schema: &DFSchema) -> SqlResul
     if let Some(filter) = params.filter.take() {
         params.filter = Some(Box::new(boolean(*filter, "FILTER", schema)?));
     }
-    if let Some(styled) = aggregates::styled(function.func.name()) {
-        function.func = styled;
+    if let Some(settled) = aggregates::settled(function.func.name()) {
+        function.func = settled;
     }
     Ok(Expr::AggregateFunction(function))
 }

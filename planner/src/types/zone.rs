@@ -270,13 +270,23 @@ fn is_infinite(micros: i64) -> bool {
     micros == i64::MAX || micros == i64::MIN
 }
 
-/// A time as `chrono` has it; times before or after its calendar are cut to its ends.
+/// A time as `chrono` has it; times before its calendar are cut to its beginning.
 fn naive(micros: i64) -> NaiveDateTime {
-    match DateTime::from_timestamp_micros(micros) {
-        Some(time) => time.naive_utc(),
-        None if micros > 0 => DateTime::<chrono::Utc>::MAX_UTC.naive_utc(),
-        None => DateTime::<chrono::Utc>::MIN_UTC.naive_utc(),
+    let time = DateTime::from_timestamp_micros(within_rules(micros));
+    time.unwrap_or(DateTime::<chrono::Utc>::MIN_UTC).naive_utc()
+}
+
+/// The tz database ends in 2099: a later time as that of its last year with the same calendar.
+fn within_rules(micros: i64) -> i64 {
+    const YEARS_END: i64 = 2100;
+    let first_day = |year| datetime::days_from_civil(year, 1, 1);
+    if micros < first_day(YEARS_END) * DAY {
+        return micros;
     }
+    let (year, ..) = datetime::civil_from_days(micros / DAY);
+    let calendar = |year| (first_day(year) % 7, datetime::days_in_month(year, 2));
+    let like = (1970..YEARS_END).rev().find(|other| calendar(*other) == calendar(year));
+    micros - (first_day(year) - first_day(like.unwrap_or(year))) * DAY
 }
 
 /// Spellings the tz database may have for a name typed in another case.
