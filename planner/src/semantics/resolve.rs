@@ -556,7 +556,7 @@ const COMPARING: &[&str] = &[
     "regexp_split_to_table",
 ];
 
-/// `0A000` for those of [`COMPARING`] that PostgreSQL's `citext` has its own of.
+/// `0A000` for a function that compares texts, of which PostgreSQL's `citext` has its own.
 pub fn refuse_citext(name: &str, args: &[Arg]) -> SqlResult<()> {
     let citext = PgType::Simple(Simple::Citext);
     if COMPARING.contains(&name)
