@@ -6,6 +6,14 @@
 //!   `min_write_buffer_number_to_merge = 1`.
 //! * S3: [`durable`](Engine::durable) reads with `ReadTier::Persisted`, which skips memtables.
 //! * S1: `history` has a compaction filter that reads the published, flushed safe points.
+//!
+//! # Filters and indexes
+//! A file's Bloom filter and index are partitioned into blocks of about 4 KiB, so a point read
+//! loads a few small blocks however large the file is. The partitions share the block cache with
+//! rows, at a higher priority. The small top-level blocks stay with the open file, outside the
+//! cache. So do the whole filters and indexes of files that older releases wrote, until a
+//! compaction rewrites those files: in the cache, a block larger than a shard would be evicted at
+//! once and loaded again by every read.
 
 use std::ffi::CStr;
 use std::fmt;
@@ -20,9 +28,10 @@ use quorate_proto::{NEWEST_FORMAT, OLDEST_FORMAT, Timestamp};
 use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
-    DBRawIterator, FlushOptions, IngestExternalFileOptions, Options, Range, ReadOptions, ReadTier,
-    Snapshot, SstFileWriter, WriteBatch, WriteOptions, properties,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
+    DBCompressionType, DBRawIterator, FlushOptions, IngestExternalFileOptions, LruCacheOptions,
+    Options, Range, ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
+    properties,
 };
 
 use super::safe_points::SafePointTable;
@@ -40,8 +49,15 @@ pub const WRITE_BUFFER_BYTES: usize = 32 << 20;
 pub const SMALL_WRITE_BUFFER_BYTES: usize = 8 << 20;
 /// All memtables of a node together.
 pub const WRITE_BUFFERS_BYTES_MAX: usize = 96 << 20;
-/// Files held open; more are opened and closed as needed.
-pub const OPEN_FILES_MAX: i32 = 512;
+/// RocksDB may keep at least this many files open,
+const OPEN_FILES_MIN: u64 = 512;
+/// and at most this many: 4 TiB in files of 64 MiB.
+const OPEN_FILES_MAX: u64 = 65_536;
+/// The least size of a shard of the block cache. A shard cannot hold a larger block, and RocksDB's
+/// own 512 KiB is less than one large row.
+const CACHE_SHARD_BYTES_MIN: usize = 4 << 20;
+/// The block cache has at most 64 shards, as by RocksDB's default.
+const CACHE_SHARD_BITS_MAX: u32 = 6;
 /// Threads for flushes and compactions of a node.
 pub const BACKGROUND_JOBS: i32 = 3;
 /// Level-0 files at which writes slow down; at twice as many they stop. Each replica that comes or
@@ -74,7 +90,11 @@ pub struct BlockCache(Cache);
 impl BlockCache {
     /// A cache of this many bytes.
     pub fn new(bytes: usize) -> Self {
-        Self(Cache::new_lru_cache(bytes))
+        let shard_bits = (bytes / CACHE_SHARD_BYTES_MIN).max(1).ilog2().min(CACHE_SHARD_BITS_MAX);
+        let mut options = LruCacheOptions::default();
+        options.set_capacity(bytes);
+        options.set_num_shard_bits(shard_bits.cast_signed());
+        Self(Cache::new_lru_cache_opts(&options))
     }
 }
 
@@ -265,6 +285,16 @@ fn check_folder(dir: &Path) -> Result<bool, EngineError> {
     }
 }
 
+/// A quarter of the process's limit of open files; sessions need the rest. A read that has to open
+/// its file again loads all of the file's filter and index, so files should stay open.
+#[expect(unsafe_code, reason = "resource limits have no safe interface in a crate we use")]
+fn open_files_max() -> i32 {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the call writes to a live rlimit and nothing else. If it fails, the limit stays 0.
+    unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) };
+    i32::try_from((limit.rlim_cur / 4).clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)).unwrap_or(i32::MAX)
+}
+
 fn db_options() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
@@ -274,7 +304,7 @@ fn db_options() -> Options {
     options.set_enable_pipelined_write(false);
     options.set_paranoid_checks(true);
     options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES_MAX);
-    options.set_max_open_files(OPEN_FILES_MAX);
+    options.set_max_open_files(open_files_max());
     options.set_max_background_jobs(BACKGROUND_JOBS);
     options.set_bytes_per_sync(1 << 20);
     options.set_skip_stats_update_on_db_open(true);
@@ -289,7 +319,11 @@ fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoi
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&config.cache.0);
     table.set_block_size(BLOCK_BYTES);
-    table.set_cache_index_and_filter_blocks(true);
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
+    // This applies to top-level and unpartitioned blocks; partitions always go through the cache.
+    table.set_cache_index_and_filter_blocks(false);
+    // A point read checks every level-0 file, so their partitions are never evicted.
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     table.set_format_version(5);
     let mut options = Options::default();

@@ -143,6 +143,83 @@ fn automatic_flush_keeps_the_applied_index_with_its_rows() {
     assert!(persisted(Cf::Latest, &applied.to_be_bytes()));
 }
 
+/// The filter of so many keys is larger than [`SMALL_CACHE_BYTES`].
+const MANY_KEYS: u64 = 250_000;
+const SMALL_CACHE_BYTES: usize = 256 << 10;
+
+/// Rows with even keys and values that do not compress.
+fn many_rows() -> impl Iterator<Item = ([u8; 8], [u8; 24])> {
+    use rand::{Rng as _, SeedableRng as _};
+    let mut rng = rand::rngs::StdRng::seed_from_u64(1);
+    (0..MANY_KEYS).map(move |row| ((2 * row).to_be_bytes(), rng.random()))
+}
+
+fn open_with_small_cache(dir: &Path) -> RocksEngine {
+    let config = RocksConfig { cache: BlockCache::new(SMALL_CACHE_BYTES), ..Default::default() };
+    RocksEngine::open(dir, config).expect("opens")
+}
+
+/// Reads scattered keys after a restart, and checks the bytes that RocksDB loads for each.
+fn check_bytes_per_lookup(dir: &Path) {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+    const LOOKUPS: u64 = 500;
+    let engine = open_with_small_cache(dir);
+    let stored: u64 = engine.metrics().file_bytes.iter().sum();
+    assert!(stored >= 20 * SMALL_CACHE_BYTES as u64, "{stored} bytes of files");
+    let snapshot = engine.snapshot();
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut counters = PerfContext::default();
+    // A hit loads a filter partition, an index partition and a data block; a miss only the first.
+    for (present, bytes_max) in [(true, 32 << 10), (false, 8 << 10)] {
+        counters.reset();
+        for lookup in 0..LOOKUPS {
+            let key = 2 * (lookup * 104_729 % MANY_KEYS) + u64::from(!present);
+            let found = snapshot.get(Cf::Latest, &key.to_be_bytes()).expect("reads");
+            assert_eq!(found.is_some(), present);
+        }
+        let bytes = counters.metric(PerfMetric::BlockReadByte) / LOOKUPS;
+        assert!(bytes <= bytes_max, "{bytes} bytes for each look-up (present: {present})");
+        assert!(bytes > 0 || !present, "the counter works");
+    }
+    let cached = engine.metrics().cache_bytes;
+    assert!(cached <= 2 * SMALL_CACHE_BYTES as u64, "{cached} bytes in the cache");
+}
+
+#[test]
+fn a_lookup_reads_a_few_blocks_when_the_data_is_twenty_times_the_cache() {
+    let folders = Folders::new();
+    let dir = folders.next();
+    let engine = open_with_small_cache(&dir);
+    let mut batch = Batch::new();
+    many_rows().for_each(|(key, value)| batch.put(Cf::Latest, &key, &value));
+    engine.write(&batch).expect("writes");
+    engine.compact(&KeySpan::default()).expect("compacts");
+    drop(engine);
+    check_bytes_per_lookup(&dir);
+    let outside = open_with_small_cache(&dir).metrics().reader_bytes;
+    assert!(outside < MANY_KEYS / 5, "the filter is partitioned: {outside} bytes stay in memory");
+}
+
+/// Such files are in the folders of older releases, and arrive in their snapshots.
+#[test]
+fn a_lookup_does_not_reload_the_whole_filter_of_an_older_file() {
+    let folders = Folders::new();
+    let (dir, file) = (folders.next(), folders.next().join("old.sst"));
+    let mut table = BlockBasedOptions::default();
+    table.set_block_size(BLOCK_BYTES);
+    table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
+    table.set_format_version(5);
+    let mut options = Options::default();
+    options.set_block_based_table_factory(&table);
+    options.set_compression_type(DBCompressionType::Lz4);
+    let mut writer = SstFileWriter::create(&options);
+    writer.open(&file).expect("opens");
+    many_rows().for_each(|(key, value)| writer.put(key, value).expect("writes"));
+    writer.finish().expect("finishes");
+    open_with_small_cache(&dir).ingest(&[(Cf::Latest, file)]).expect("ingests");
+    check_bytes_per_lookup(&dir);
+}
+
 #[derive(Debug, Clone)]
 enum Op {
     Put(Cf, Vec<u8>, Vec<u8>),
