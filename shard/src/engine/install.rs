@@ -1,10 +1,13 @@
 //! Installing a range's snapshot (rule S4), so that a crash at any moment leaves either the old
 //! range or, after [`resume_installs`] at the next start, the whole new one.
 //!
-//! durable mark in the Raft log → delete the range's rows → ingest → write the range's state
-//! → flush everything → clear the mark and set the Raft log to the snapshot's index, in one batch.
+//! sync the files' folder → durable mark in the Raft log → delete the range's rows → ingest
+//! → write the range's state → flush everything → clear the mark and set the Raft log to the
+//! snapshot's index, in one batch.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_proto::RangeId;
@@ -72,6 +75,7 @@ pub fn install(
     hard_state: Option<HardState>,
     told: &mut dyn FnMut(InstallStep),
 ) -> Result<(), InstallError> {
+    sync_folders(&install.files)?;
     // The mark makes the next start go on with the installation, whatever the engine has fallen
     // back to: what was applied before, perhaps a split that made another range here, is not
     // applied again (rule S3).
@@ -86,6 +90,16 @@ pub fn install(
     log.append(&mut batch)?;
     told(InstallStep::Marked);
     carry_out(engine, log, install, told)
+}
+
+/// The mark names the files, so their directory entries must be durable first. Otherwise a power
+/// failure leaves a mark without its files, and the node cannot start.
+fn sync_folders(files: &[(Cf, PathBuf)]) -> Result<(), EngineError> {
+    let folders: BTreeSet<&Path> = files.iter().filter_map(|(_, path)| path.parent()).collect();
+    folders.into_iter().try_for_each(|folder| {
+        let synced = File::open(folder).and_then(|folder| folder.sync_all());
+        synced.map_err(|error| EngineError::Storage(format!("{}: {error}", folder.display())))
+    })
 }
 
 /// Does again what a crash interrupted; call it at the start before anything is read. The ranges

@@ -102,6 +102,20 @@ fn cut_at(cut: InstallStep, flush_at_cut: bool, look: impl FnOnce(&MemEngine, &M
     look(&engine, &log, &what);
 }
 
+/// S4: the mark is written only after the folder of the files was synced.
+#[test]
+fn no_mark_is_written_if_the_folder_of_the_files_cannot_be_synced() {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    let (engine, log) = (MemEngine::new(), MemLog::new());
+    let what = old_rows_and_snapshot(&engine, &MemEngine::new(), dir.path());
+    dir.close().expect("it is removed");
+    let mut steps = Vec::new();
+    assert!(install(&engine, &log, &what, None, &mut |step| steps.push(step)).is_err());
+    assert_eq!(steps, []);
+    assert_eq!(resume_installs(&engine, &log), Ok(Vec::new()));
+    assert_eq!(moved(&engine), Some(false));
+}
+
 fn cuts() -> impl Iterator<Item = (InstallStep, bool)> {
     use InstallStep::{Cleared, Deleted, Flushed, Ingested, Marked, Written};
     let steps = [Marked, Deleted, Ingested, Written, Flushed, Cleared];
