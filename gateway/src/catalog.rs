@@ -23,15 +23,13 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_proto::{Locality, NodeId, Timestamp};
 use quorate_txn::injected_bugs::Bug;
+use quorate_txn::keys::SystemClass;
 use tokio::sync::Notify;
 
 use crate::kvclient::errors::check_own_clock;
 use crate::kvclient::intent::Hold;
 use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
-
-/// The part of the system keyspace with the marks of [`crate::absences`].
-const MARKS_CLASS: u8 = 0x48;
 
 /// How long a copy is good for commits after it was known to be the newest.
 pub const CATALOG_LEASE: Duration = Duration::from_secs(6);
@@ -439,7 +437,7 @@ pub async fn read(txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
 
 /// Where a gateway is marked as absent.
 pub(crate) fn mark_key(node: NodeId) -> bytes::Bytes {
-    quorate_txn::keys::system_key(MARKS_CLASS, &node.0.to_be_bytes())
+    quorate_txn::keys::system_key(SystemClass::AbsentGateways, &node.0.to_be_bytes())
 }
 
 /// Whether this transaction sees a mark of its own gateway. If so, it has ended by removing it.

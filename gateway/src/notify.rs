@@ -26,7 +26,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::run::NotifyAccess;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_proto::pb::{self, node_request};
-use quorate_txn::keys;
+use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -35,8 +35,6 @@ use crate::kvclient::Txn;
 use crate::schema::delete_all;
 use crate::{Gateway, runtime};
 
-/// Class of the rows in the system keyspace.
-const CLASS: u8 = 0x40;
 /// How long a row is kept: a gateway that cannot read for longer misses some.
 const KEPT: Duration = Duration::from_secs(60);
 /// How long the client of a commit may wait until every node has read what it says.
@@ -140,7 +138,10 @@ impl Said {
             let row = Notification { home, channel, payload, pid };
             let row = serde_json::to_vec(&row)
                 .map_err(|e| SqlError::internal(format!("a notification: {e}")))?;
-            let key = keys::system_key(CLASS, &[&prefix[..], &number.to_be_bytes()].concat());
+            let key = keys::system_key(
+                SystemClass::Notifications,
+                &[&prefix[..], &number.to_be_bytes()].concat(),
+            );
             txn.write(WriteOp::put(key, row))?;
         }
         Ok(())
@@ -230,7 +231,7 @@ pub struct Hub {
 }
 
 fn span() -> Span {
-    let start = keys::system_prefix(CLASS);
+    let start = keys::system_prefix(SystemClass::Notifications);
     let end = keys::prefix_end(&start);
     Span::new(start, end)
 }
@@ -311,8 +312,10 @@ impl Gateway {
         });
         join_all(asked).await;
         let before = self.kv().clock().physical().bound_before(KEPT).0;
-        let old =
-            Span::new(keys::system_prefix(CLASS), keys::system_key(CLASS, &before.to_be_bytes()));
+        let old = Span::new(
+            keys::system_prefix(SystemClass::Notifications),
+            keys::system_key(SystemClass::Notifications, &before.to_be_bytes()),
+        );
         let kv = self.kv().clone();
         runtime::spawn(async move {
             // Others may delete the same.

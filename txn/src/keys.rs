@@ -55,29 +55,48 @@ pub fn meta_settings() -> Bytes {
     Bytes::from_static(&[META_TAG, META_SETTINGS])
 }
 
-/// A part of the system keyspace: `class` is chosen by its owner, `rest` sorts inside it.
-pub fn system_key(class: u8, rest: &[u8]) -> Bytes {
+/// The parts of the system keyspace: the second byte of a key. The values are stored, so they never
+/// change, and the compiler rejects two classes with the same value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum SystemClass {
+    /// Definitions, roles and settings.
+    Catalog = 0x10,
+    /// Commit tokens.
+    CommitTokens = 0x20,
+    /// Keys that advisory locks and table locks take. This release stores nothing under them, but
+    /// releases up to fe8622e store their restore markers here.
+    AdvisoryLocks = 0x30,
+    /// Markers of restores that are in progress.
+    RestoreMarkers = 0x34,
+    /// Backup schedules.
+    Schedules = 0x38,
+    /// Messages of `NOTIFY`.
+    Notifications = 0x40,
+    /// Marks of gateways that did not answer a schema change (rule N5).
+    AbsentGateways = 0x48,
+}
+
+/// A key of the system keyspace; `rest` sorts inside the class.
+pub fn system_key(class: SystemClass, rest: &[u8]) -> Bytes {
     let mut key = BytesMut::with_capacity(rest.len() + 2);
-    key.put_slice(&[SYSTEM_TAG, class]);
+    key.put_slice(&[SYSTEM_TAG, class as u8]);
     key.put_slice(rest);
     key.freeze()
 }
 
-/// The part of the system keyspace in which advisory locks have their keys. Nothing is stored.
-const ADVISORY_CLASS: u8 = 0x30;
-
 /// What stands for an advisory lock.
 pub fn advisory_key(lock: &[u8]) -> Bytes {
-    system_key(ADVISORY_CLASS, lock)
+    system_key(SystemClass::AdvisoryLocks, lock)
 }
 
 /// The advisory lock of a key.
 pub fn advisory_lock(key: &[u8]) -> Option<&[u8]> {
-    key.strip_prefix(&[SYSTEM_TAG, ADVISORY_CLASS])
+    key.strip_prefix(&[SYSTEM_TAG, SystemClass::AdvisoryLocks as u8])
 }
 
 /// The prefix of a class of the system keyspace.
-pub fn system_prefix(class: u8) -> Bytes {
+pub fn system_prefix(class: SystemClass) -> Bytes {
     system_key(class, &[])
 }
 
@@ -273,7 +292,17 @@ mod tests {
         assert_eq!(meta_range(b"").as_ref(), b"\x01\x01\x02");
         assert_eq!(meta_allocator().as_ref(), b"\x01\x02");
         assert_eq!(meta_node(7).as_ref(), b"\x01\x03\0\0\0\0\0\0\0\x07");
-        assert_eq!(system_key(5, b"x").as_ref(), b"\x02\x05x");
+        for (class, byte) in [
+            (SystemClass::Catalog, 0x10),
+            (SystemClass::CommitTokens, 0x20),
+            (SystemClass::AdvisoryLocks, 0x30),
+            (SystemClass::RestoreMarkers, 0x34),
+            (SystemClass::Schedules, 0x38),
+            (SystemClass::Notifications, 0x40),
+            (SystemClass::AbsentGateways, 0x48),
+        ] {
+            assert_eq!(system_key(class, b"x").as_ref(), [0x02, byte, b'x']);
+        }
         assert_eq!(table_prefix(258).as_ref(), b"\x03\0\0\0\0\0\0\x01\x02");
         assert_eq!(index_prefix(1, 2).as_ref(), b"\x03\0\0\0\0\0\0\0\x01\0\0\0\x02");
         assert_eq!(escaped(b"a\0b"), b"a\0\xffb\0\x01");

@@ -3,6 +3,10 @@
 //!
 //! It is no row of the catalog: nodes of older releases read that, and would show the tables.
 //!
+//! Releases up to fe8622e keep the row among the keys of advisory locks. A gateway reads both
+//! classes, and updates each row in the class where it found it, which is where the row's restore
+//! looks. Older gateways do not read the new class, and leave those rows to newer ones.
+//!
 //! # Invariants
 //! * The row is there before the first row of the tables is.
 //! * Whoever makes the tables visible takes it away in the same transaction, and does not if it is
@@ -19,7 +23,7 @@ use quorate_planner::catalog::TableId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_txn::config::TXN_FLOOR_LAG;
-use quorate_txn::keys;
+use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
 use crate::Gateway;
@@ -28,8 +32,6 @@ use crate::kvclient::Txn;
 use crate::runtime;
 use crate::schema::delete_all;
 
-/// The part of the system keyspace these rows are in.
-const CLASS: u8 = 0x30;
 /// Longer than a commit can be admitted after it began.
 const LATE_COMMITS: Duration = TXN_FLOOR_LAG.saturating_mul(2);
 
@@ -42,24 +44,26 @@ pub struct Hidden {
     pub count: u64,
     /// It was given up; raised when something was written after that.
     given_up: u32,
+    /// An older release wrote the row, in the class of advisory locks.
+    #[serde(skip)]
+    legacy: bool,
 }
 
 /// Since when each row was seen without anybody who works on it.
 pub type DeadRestores = BTreeMap<Hidden, Duration>;
 
-fn all() -> Span {
-    let first = keys::system_prefix(CLASS);
-    Span::new(first.clone(), keys::prefix_end(&first))
+fn class(legacy: bool) -> SystemClass {
+    if legacy { SystemClass::AdvisoryLocks } else { SystemClass::RestoreMarkers }
 }
 
 impl Hidden {
     /// These ids.
     pub fn new(first: u64, count: u64) -> Self {
-        Self { first, count, given_up: 0 }
+        Self { first, count, given_up: 0, legacy: false }
     }
 
     fn key(&self) -> Bytes {
-        keys::system_key(CLASS, &self.first.to_be_bytes())
+        keys::system_key(class(self.legacy), &self.first.to_be_bytes())
     }
 
     fn put(&self) -> Result<WriteOp, SqlError> {
@@ -80,13 +84,14 @@ impl Hidden {
 
     async fn stored(&self, txn: &Txn) -> Result<Option<Self>, SqlError> {
         let value = txn.get(vec![self.key()]).await?.pop().flatten();
-        value.map(|value| decode(&value)).transpose()
+        value.map(|value| decode(&value, self.legacy)).transpose()
     }
 }
 
-fn decode(value: &[u8]) -> Result<Hidden, SqlError> {
-    serde_json::from_slice(value)
-        .map_err(|error| SqlError::corrupt(format!("the row of a restore is damaged: {error}")))
+fn decode(value: &[u8], legacy: bool) -> Result<Hidden, SqlError> {
+    let hidden: Hidden = serde_json::from_slice(value)
+        .map_err(|error| SqlError::corrupt(format!("the row of a restore is damaged: {error}")))?;
+    Ok(Hidden { legacy, ..hidden })
 }
 
 fn given_up() -> SqlError {
@@ -158,12 +163,16 @@ impl Gateway {
     /// All restores that are under way, or were when they died.
     pub(super) async fn hidden_tables(&self) -> Result<Vec<Hidden>, SqlError> {
         let txn = Txn::begin(self.kv().clone(), true);
-        let (mut found, mut left) = (Vec::new(), Some(all()));
-        while let Some(span) = left {
-            let page = txn.scan(ScanRequest::all(span)).await?;
-            left = page.resume;
-            for (_, value) in &page.rows {
-                found.push(decode(value)?);
+        let mut found = Vec::new();
+        for legacy in [true, false] {
+            let first = keys::system_prefix(class(legacy));
+            let mut left = Some(Span::new(first.clone(), keys::prefix_end(&first)));
+            while let Some(span) = left {
+                let page = txn.scan(ScanRequest::all(span)).await?;
+                left = page.resume;
+                for (_, value) in &page.rows {
+                    found.push(decode(value, legacy)?);
+                }
             }
         }
         Ok(found)

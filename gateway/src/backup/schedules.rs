@@ -22,7 +22,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::sql;
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_proto::Timestamp;
-use quorate_txn::keys;
+use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
 use super::publish::is_passing;
@@ -32,8 +32,6 @@ use crate::kvclient::Txn;
 use crate::kvclient::active_readers::Reader;
 use crate::runtime;
 
-/// The part of the system keyspace these rows are in.
-const CLASS: u8 = 0x38;
 /// How often a row is written that others write at the same time.
 const ATTEMPTS_MAX: usize = 20;
 
@@ -80,7 +78,7 @@ pub struct Watch {
 }
 
 fn key(name: &str) -> Bytes {
-    keys::system_key(CLASS, name.as_bytes())
+    keys::system_key(SystemClass::Schedules, name.as_bytes())
 }
 
 fn decode(value: &[u8]) -> Result<Schedule, SqlError> {
@@ -155,7 +153,7 @@ impl Gateway {
     /// # Errors
     /// They cannot be read.
     pub async fn schedules(&self) -> Result<Vec<Schedule>, SqlError> {
-        let first = keys::system_prefix(CLASS);
+        let first = keys::system_prefix(SystemClass::Schedules);
         let txn = Txn::begin(self.kv().clone(), true);
         let mut left = Some(Span::new(first.clone(), keys::prefix_end(&first)));
         let mut found = Vec::new();

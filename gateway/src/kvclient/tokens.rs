@@ -18,7 +18,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp};
 use quorate_planner::parse::IsolationLevel;
 use quorate_proto::Timestamp;
-use quorate_txn::keys;
+use quorate_txn::keys::{self, SystemClass};
 
 use super::statement_info::StatementInfo;
 use super::{KvClient, Txn};
@@ -28,8 +28,6 @@ use crate::runtime;
 pub const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 /// The longest token, in bytes.
 const TOKEN_BYTES_MAX: usize = 200;
-/// The part of the system keyspace tokens are in.
-const CLASS: u8 = 0x20;
 const COMMITTED: u8 = b'c';
 const CLOSED: u8 = b'a';
 /// One of so many commits with a token looks for old ones.
@@ -70,12 +68,12 @@ pub fn key_of(token: &str) -> Result<Bytes, SqlError> {
         let message = format!("a commit token has 1 to {TOKEN_BYTES_MAX} bytes");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    Ok(keys::system_key(CLASS, token.as_bytes()))
+    Ok(keys::system_key(SystemClass::CommitTokens, token.as_bytes()))
 }
 
 /// The keys of all tokens.
 pub fn all() -> Span {
-    let first = keys::system_prefix(CLASS);
+    let first = keys::system_prefix(SystemClass::CommitTokens);
     Span::new(first.clone(), keys::prefix_end(&first))
 }
 
@@ -86,7 +84,7 @@ pub fn is_kept(value: &[u8], now: Timestamp) -> bool {
 
 /// The token of a key.
 pub fn token_of(key: &[u8]) -> Option<String> {
-    let token = key.strip_prefix(keys::system_prefix(CLASS).as_ref())?;
+    let token = key.strip_prefix(keys::system_prefix(SystemClass::CommitTokens).as_ref())?;
     Some(String::from_utf8_lossy(token).into_owned())
 }
 

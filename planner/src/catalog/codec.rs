@@ -5,7 +5,7 @@
 //! version of the whole, which every DDL statement writes, so that two of them conflict.
 
 use bytes::Bytes;
-use quorate_txn::keys;
+use quorate_txn::keys::{self, SystemClass};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -17,8 +17,6 @@ use super::user_types::TypeDef;
 use crate::error::{SqlError, SqlResult};
 use crate::kv::{Span, WriteOp};
 
-/// Class of the catalog's rows in the system keyspace.
-const CATALOG_CLASS: u8 = 0x10;
 /// Under the class: the version.
 const VERSION_TAG: u8 = 0x00;
 /// Under the class: tables.
@@ -44,20 +42,20 @@ const FORMAT: u8 = 1;
 
 /// The keys of the whole catalog.
 pub fn catalog_span() -> Span {
-    let start = keys::system_prefix(CATALOG_CLASS);
+    let start = keys::system_prefix(SystemClass::Catalog);
     let end = keys::prefix_end(&start);
     Span::new(start, end)
 }
 
 /// The row every DDL statement reads and writes.
 pub fn version_key() -> Bytes {
-    keys::system_key(CATALOG_CLASS, &[VERSION_TAG])
+    keys::system_key(SystemClass::Catalog, &[VERSION_TAG])
 }
 
 fn key_of(tag: u8, id: TableId) -> Bytes {
     let mut rest = vec![tag];
     rest.extend_from_slice(&id.0.to_be_bytes());
-    keys::system_key(CATALOG_CLASS, &rest)
+    keys::system_key(SystemClass::Catalog, &rest)
 }
 
 /// The row of a table.
@@ -114,7 +112,7 @@ pub fn put_role(def: &RoleDef) -> SqlResult<WriteOp> {
 
 /// The write that keeps the settings of `ALTER SYSTEM`.
 pub fn put_system(settings: &SystemSettings) -> SqlResult<WriteOp> {
-    Ok(WriteOp::put(keys::system_key(CATALOG_CLASS, &[SYSTEM_TAG]), definition(settings)?))
+    Ok(WriteOp::put(keys::system_key(SystemClass::Catalog, &[SYSTEM_TAG]), definition(settings)?))
 }
 
 /// The row of what roles may do with an object.
@@ -126,7 +124,7 @@ pub fn access_key(on: On) -> Bytes {
     };
     let mut rest = vec![ACCESS_TAG, sort];
     rest.extend_from_slice(&id.0.to_be_bytes());
-    keys::system_key(CATALOG_CLASS, &rest)
+    keys::system_key(SystemClass::Catalog, &rest)
 }
 
 /// The write that keeps what roles may do with an object.
@@ -136,7 +134,7 @@ pub fn put_access(def: &AccessDef) -> SqlResult<WriteOp> {
 
 /// The object whose definition is in a row; `None` if it is another row.
 pub fn object_in(key: &[u8]) -> Option<TableId> {
-    let prefix = keys::system_prefix(CATALOG_CLASS);
+    let prefix = keys::system_prefix(SystemClass::Catalog);
     let (tag, id) = key.strip_prefix(prefix.as_ref())?.split_first()?;
     let defines = [TABLE_TAG, TYPE_TAG, SEQUENCE_TAG, VIEW_TAG, SCHEMA_TAG].contains(tag);
     defines.then(|| id.try_into().ok().map(|id| TableId(u64::from_be_bytes(id)))).flatten()
@@ -144,7 +142,7 @@ pub fn object_in(key: &[u8]) -> Option<TableId> {
 
 /// The object whose rights are in a row; `None` if it is another row.
 pub fn rights_in(key: &[u8]) -> Option<TableId> {
-    let rest = key.strip_prefix(keys::system_prefix(CATALOG_CLASS).as_ref())?;
+    let rest = key.strip_prefix(keys::system_prefix(SystemClass::Catalog).as_ref())?;
     let id = rest.strip_prefix(&[ACCESS_TAG, OF_OBJECT])?;
     id.try_into().ok().map(|id| TableId(u64::from_be_bytes(id)))
 }
@@ -205,7 +203,7 @@ impl Definition {
 
 /// The definition that a write keeps; `None` if it keeps none.
 pub fn definition_in(write: &WriteOp) -> SqlResult<Option<Definition>> {
-    let prefix = keys::system_prefix(CATALOG_CLASS);
+    let prefix = keys::system_prefix(SystemClass::Catalog);
     let (Some(rest), Some(value)) = (write.key.strip_prefix(prefix.as_ref()), &write.value) else {
         return Ok(None);
     };
@@ -241,7 +239,7 @@ pub fn decode_catalog<'a>(
     let (mut tables, mut types) = (Vec::new(), Vec::new());
     let (mut sequences, mut views, mut schemas) = (Vec::new(), Vec::new(), Vec::new());
     let (mut roles, mut access) = (Vec::new(), Vec::new());
-    let prefix = keys::system_prefix(CATALOG_CLASS);
+    let prefix = keys::system_prefix(SystemClass::Catalog);
     for (key, value) in rows {
         let rest = key
             .strip_prefix(prefix.as_ref())
