@@ -1,10 +1,13 @@
 //! What a gateway asks the cluster about nodes and ranges, and has it change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::locality::{Locality, total_nearness};
 use quorate_proto::pb::{self, node_request, node_response, range_request};
 
 use crate::Gateway;
@@ -42,7 +45,84 @@ fn wrong_answer() -> SqlError {
     SqlError::internal("the leader of the meta range gave another answer")
 }
 
+fn locality(node: &pb::NodeInfo) -> Locality {
+    node.locality.parse().unwrap_or_default()
+}
+
+/// What a range loses if its replicas move to these nodes.
+fn relocation_warning(
+    report: &pb::ReportResponse,
+    range: &pb::RangeDescriptor,
+    to: &[u64],
+) -> Option<String> {
+    let voters = range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
+    let from: BTreeSet<u64> = voters.map(|replica| replica.node_id).collect();
+    let to: BTreeSet<u64> = to.iter().copied().collect();
+    let id = range.range_id;
+    if to.len() < from.len() {
+        return Some(format!(
+            "range {id} now has fewer replicas ({} instead of {}) and survives fewer failures; \
+             the cluster adds replicas again if the table asks for more",
+            to.len(),
+            from.len()
+        ));
+    }
+    let nearness = |ids: &BTreeSet<u64>| {
+        let nodes = report.nodes.iter().filter(|node| ids.contains(&node.node_id));
+        let localities: Vec<Locality> = nodes.map(locality).collect();
+        total_nearness(&localities.iter().collect::<Vec<_>>())
+    };
+    (to.len() == from.len() && nearness(&to) > nearness(&from)).then(|| {
+        format!(
+            "range {id} now has more than one replica in the same zone or region, and may not \
+             survive its failure"
+        )
+    })
+}
+
+/// A warning if fewer nodes meet a table's constraints than it has replicas.
+fn constraints_warning(report: &pb::ReportResponse, table: &TableDef) -> Option<String> {
+    let within: Locality = table.constraints.as_ref()?.parse().ok()?;
+    let stays = |node: &&pb::NodeInfo| {
+        matches!(node.standing(), pb::NodeStanding::Member | pb::NodeStanding::Drained)
+    };
+    let nodes = report.nodes.iter().filter(stays);
+    let meeting = nodes.filter(|node| locality(node).is_within(&within)).count() as u64;
+    let replicas = table.replicas.map_or(report.replication_factor, u64::from);
+    let nodes = match meeting {
+        0 => String::from("no node meets"),
+        _ if meeting >= replicas => return None,
+        _ => format!("only {meeting} of the {replicas} nodes that are needed meet"),
+    };
+    let name = quorate_planner::full_name::plain(&table.name);
+    Some(format!(
+        "{nodes} the constraints \"{within}\" of table \"{name}\"; replicas are placed on other \
+         nodes until enough do"
+    ))
+}
+
 impl Gateway {
+    /// Warnings for tables whose placement changed between two catalogs, and whose constraints too
+    /// few nodes meet. There are none if the nodes cannot be listed: the change is already made.
+    pub(crate) async fn unmet_constraints(
+        &self,
+        before: &CatalogSnapshot,
+        after: &CatalogSnapshot,
+    ) -> Vec<String> {
+        let is_changed = |table: &&Arc<TableDef>| {
+            table.constraints.is_some()
+                && before.table_by_id(table.id).is_none_or(|old| {
+                    (&old.constraints, old.replicas) != (&table.constraints, table.replicas)
+                })
+        };
+        let changed: Vec<&Arc<TableDef>> = after.tables().filter(is_changed).collect();
+        if changed.is_empty() {
+            return Vec::new();
+        }
+        let Ok(report) = self.report().await else { return Vec::new() };
+        changed.into_iter().filter_map(|table| constraints_warning(&report, table)).collect()
+    }
+
     /// The ranges that overlap `[start, end)`, in the order of their keys.
     ///
     /// # Errors
@@ -117,7 +197,7 @@ impl Gateway {
         }
     }
 
-    /// Says what a node is to be; answers what is moved for it.
+    /// Says what a node is to be; returns the moves for it, and warnings.
     ///
     /// # Errors
     /// `55000` if something is in the way.
@@ -126,18 +206,17 @@ impl Gateway {
         node_id: u64,
         standing: pb::NodeStanding,
         dry_run: bool,
-    ) -> Result<Vec<pb::RangeMove>, SqlError> {
+    ) -> Result<pb::StandingResponse, SqlError> {
         let request = pb::StandingRequest { node_id, standing: standing as i32, dry_run };
         match self.ask_any_node(node_request::Body::Standing(request)).await? {
-            node_response::Body::Standing(answer) if answer.obstacles.is_empty() => {
-                Ok(answer.moves)
-            }
+            node_response::Body::Standing(answer) if answer.obstacles.is_empty() => Ok(answer),
             node_response::Body::Standing(answer) => Err(in_the_way(&answer.obstacles)),
             _ => Err(wrong_answer()),
         }
     }
 
-    /// Has the leader of a range change who has it.
+    /// Has the leader of a range change its replicas or its lead. Returns a warning if the range
+    /// survives fewer failures afterwards.
     ///
     /// # Errors
     /// `42704` for a range or node that is not there, `55000` for what its leader refuses.
@@ -146,7 +225,7 @@ impl Gateway {
         range: u64,
         nodes: &[u64],
         body: range_request::Body,
-    ) -> Result<(), SqlError> {
+    ) -> Result<Option<String>, SqlError> {
         let unknown = |what: String| SqlError::new(SqlState::UNDEFINED_OBJECT, what);
         let report = self.report().await?;
         let member = |node: &&u64| {
@@ -160,11 +239,17 @@ impl Gateway {
         let found = placed.into_iter().find(|placed| placed.descriptor.range_id == range);
         let found = found.ok_or_else(|| unknown(format!("range {range} does not exist")))?;
         if matches!(&body, range_request::Body::TransferLeader(to) if to.node_id == found.leader) {
-            return Ok(());
+            return Ok(None);
         }
+        let warning = match &body {
+            range_request::Body::ChangeReplicas(_) => {
+                relocation_warning(&report, &found.descriptor, nodes)
+            }
+            _ => None,
+        };
         let request = Outgoing { key: found.descriptor.start, body };
         let changed = self.kv().sender().settle(request, CHANGE_PATIENCE).await;
-        changed.map(drop).map_err(|failure| {
+        changed.map(|_| warning).map_err(|failure| {
             let message = format!("range {range} was not changed");
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_detail(failure.to_string())

@@ -52,8 +52,21 @@ impl fmt::Display for Locality {
 impl Locality {
     /// Whether it has all places of the other one, whatever else it has.
     pub fn is_within(&self, places: &Self) -> bool {
-        places.0.iter().all(|place| self.0.contains(place))
+        self.lacks(places) == 0
     }
+
+    /// How many places of the other one it does not have.
+    pub fn lacks(&self, places: &Self) -> usize {
+        places.0.iter().filter(|place| !self.0.contains(place)).count()
+    }
+}
+
+/// The sum of [`nearness`] over all pairs: the less, the better the nodes are spread.
+pub fn total_nearness(nodes: &[&Locality]) -> u64 {
+    let with_later = |(at, a): (usize, &&Locality)| -> u64 {
+        nodes[at + 1..].iter().map(|b| nearness(a, b)).sum()
+    };
+    nodes.iter().enumerate().map(with_later).sum()
 }
 
 /// How near two nodes stand: 0 if they have no place in common, and much more with each narrower

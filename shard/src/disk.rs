@@ -1,13 +1,20 @@
 //! The reserve of rule S5: raft-engine panics and RocksDB stops when the disk is full, so a node
 //! refuses writes while there is still room for its log, flushes, compactions and deletes.
+//!
+//! [`DiskGuard`] watches this node's disk. [`DiskView`] holds what a leader knows of the disks of
+//! all nodes, and decides what that means for a range.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use quorate_proto::{NodeId, pb};
+use quorate_txn::keys::DB_START;
 
 /// The least default reserve.
 pub const RESERVE_BYTES_MIN: u64 = 1 << 30;
@@ -16,6 +23,12 @@ pub const RESERVE_PERCENT: u64 = 5;
 /// Writes are taken again only when free space is above the reserve by this part of the reserve,
 /// in percent: not once per deleted row.
 pub const RESUME_PERCENT: u64 = 10;
+/// A follower accepts no entries once only this part of the reserve is left, in percent,
+const FLOOR_PERCENT: u64 = 25;
+/// or this many bytes, if that is less.
+const FLOOR_BYTES_MAX: u64 = 256 << 20;
+/// A node checks its disk again after so many bytes of writes.
+const POLL_EVERY_BYTES: u64 = 1 << 20;
 
 /// A disk's space, in bytes, as an unprivileged process may use it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -33,6 +46,32 @@ pub trait FreeSpace: Send + Sync + fmt::Debug {
     /// # Errors
     /// From the system.
     fn space(&self) -> io::Result<Space>;
+}
+
+/// A disk whose free space a test or the simulator sets.
+#[derive(Debug)]
+pub struct SetSpace(AtomicU64);
+
+impl SetSpace {
+    /// The size of the disk. Its default reserve is [`RESERVE_BYTES_MIN`].
+    pub const TOTAL_BYTES: u64 = 16 << 30;
+
+    /// Sets the bytes that are free.
+    pub fn set(&self, free: u64) {
+        self.0.store(free, Ordering::Relaxed);
+    }
+}
+
+impl Default for SetSpace {
+    fn default() -> Self {
+        Self(AtomicU64::new(Self::TOTAL_BYTES))
+    }
+}
+
+impl FreeSpace for SetSpace {
+    fn space(&self) -> io::Result<Space> {
+        Ok(Space { free: self.0.load(Ordering::Relaxed), total: Self::TOTAL_BYTES })
+    }
 }
 
 /// The file system a folder is on.
@@ -88,6 +127,54 @@ pub enum DiskState {
     },
 }
 
+impl DiskState {
+    /// The state of this node's disk as a message; `None` while there is room.
+    pub fn shortage(self, node: NodeId) -> Option<pb::DiskFull> {
+        match self {
+            Self::Ok => None,
+            Self::ReserveReached { free, reserve } => {
+                Some(pb::DiskFull { free, reserve, node_id: node.0 })
+            }
+        }
+    }
+}
+
+/// The disks of this node and of the nodes that answer its pings.
+#[derive(Debug, Clone, Default)]
+pub struct DiskView {
+    /// Nodes below their reserve.
+    pub full: BTreeMap<NodeId, pb::DiskFull>,
+    /// Nodes above it.
+    pub with_room: BTreeSet<NodeId>,
+}
+
+impl DiskView {
+    /// Whether the voters with room can commit without the others.
+    fn has_majority_with_room(&self, range: &pb::RangeDescriptor) -> bool {
+        let with_room = voters(range).filter(|node| self.with_room.contains(node));
+        2 * with_room.count() > voters(range).count()
+    }
+
+    /// A full disk that the range needs for a majority. The leader then admits only deletes.
+    pub fn blocking(&self, range: &pb::RangeDescriptor) -> Option<pb::DiskFull> {
+        let full = voters(range).find_map(|node| self.full.get(&node))?;
+        (!self.has_majority_with_room(range)).then_some(*full)
+    }
+
+    /// Whether the leader sends this node no entries. The meta range is small, and every node
+    /// routes by its own replica, so that one is always replicated.
+    pub fn withholds_from(&self, node: NodeId, range: &pb::RangeDescriptor) -> bool {
+        self.full.contains_key(&node)
+            && range.start.as_ref() >= DB_START
+            && self.has_majority_with_room(range)
+    }
+}
+
+fn voters(range: &pb::RangeDescriptor) -> impl Iterator<Item = NodeId> {
+    let voters = range.replicas.iter().filter(|replica| replica.role() == pb::ReplicaRole::Voter);
+    voters.map(|replica| NodeId(replica.node_id))
+}
+
 impl fmt::Display for DiskState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -108,6 +195,8 @@ pub struct DiskGuard {
     source: Arc<dyn FreeSpace>,
     reserve: Reserve,
     inner: Mutex<Inner>,
+    /// Bytes of writes since they last caused a poll.
+    unpolled_bytes: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -128,8 +217,8 @@ impl DiskGuard {
             }
             Reserve::Default | Reserve::Bytes(_) => false,
         };
-        let state = DiskState::Ok;
-        let guard = Self { source, reserve, inner: Mutex::new(Inner { state, ballast_held }) };
+        let inner = Mutex::new(Inner { state: DiskState::Ok, ballast_held });
+        let guard = Self { source, reserve, inner, unpolled_bytes: AtomicU64::new(0) };
         guard.poll()?;
         Ok(guard)
     }
@@ -162,6 +251,30 @@ impl DiskGuard {
             if enough { DiskState::Ok } else { DiskState::ReserveReached { free, reserve } };
         self.set_ballast(&mut inner, enough)?;
         Ok(inner.state)
+    }
+
+    /// The state for a write of so many bytes. It polls when enough bytes have added up: fast
+    /// writers could use up a small reserve between two periodic polls.
+    pub fn state_before_writing(&self, bytes: u64) -> DiskState {
+        if self.unpolled_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= POLL_EVERY_BYTES {
+            self.unpolled_bytes.store(0, Ordering::Relaxed);
+            // The periodic poll logs errors.
+            let _ = self.poll();
+        }
+        self.state()
+    }
+
+    /// Whether a follower has room for so many bytes of entries. Leaders usually stop sending
+    /// earlier. This check covers the time until they know, leaders of older releases, and a
+    /// follower that catches up. `unflushed` returns the bytes that the next flush will write.
+    pub fn accepts_entries(&self, bytes: u64, unflushed: impl FnOnce() -> u64) -> bool {
+        match self.state_before_writing(bytes) {
+            DiskState::Ok => true,
+            DiskState::ReserveReached { free, reserve } => {
+                let floor = (reserve / 100 * FLOOR_PERCENT).min(FLOOR_BYTES_MAX);
+                free > floor + unflushed() + bytes
+            }
+        }
     }
 
     fn reserve_bytes(&self, space: Space) -> u64 {
@@ -266,6 +379,37 @@ mod tests {
         source.set(1 << 17);
         assert_eq!(guard.poll().expect("fake"), DiskState::Ok);
         assert!(path.exists());
+    }
+
+    #[test]
+    fn a_follower_keeps_room_for_its_next_flush() {
+        let source = Arc::new(SetSpace::default());
+        let guard = DiskGuard::new(source.clone(), Reserve::Bytes(100 << 20)).expect("fake");
+        source.set(10 << 20);
+        assert!(!guard.accepts_entries(POLL_EVERY_BYTES, || 0), "large entries cause a poll");
+        source.set(50 << 20);
+        assert!(guard.accepts_entries(POLL_EVERY_BYTES, || 0));
+        assert!(!guard.accepts_entries(1, || 30 << 20));
+    }
+
+    #[test]
+    fn a_full_follower_is_left_out_unless_the_range_needs_it() {
+        let role = pb::ReplicaRole::Voter as i32;
+        let replicas = (1..=3).map(|id| pb::Replica { node_id: id, peer_id: id, role }).collect();
+        let range = pb::RangeDescriptor { start: DB_START.into(), replicas, ..Default::default() };
+        let view = |full: &[u64], with_room: &[u64]| DiskView {
+            full: full.iter().map(|node| (NodeId(*node), pb::DiskFull::default())).collect(),
+            with_room: with_room.iter().copied().map(NodeId).collect(),
+        };
+        let decided = |view: DiskView| {
+            (view.blocking(&range).is_some(), view.withholds_from(NodeId(3), &range))
+        };
+        assert_eq!(decided(view(&[], &[1])), (false, false), "silence is not a full disk");
+        assert_eq!(decided(view(&[3], &[1, 2])), (false, true));
+        assert_eq!(decided(view(&[2, 3], &[1, 4])), (true, false));
+        assert_eq!(decided(view(&[3], &[1])), (true, false), "node 2 is down");
+        let meta = pb::RangeDescriptor { start: bytes::Bytes::new(), ..range.clone() };
+        assert!(!view(&[3], &[1, 2]).withholds_from(NodeId(3), &meta));
     }
 
     #[test]

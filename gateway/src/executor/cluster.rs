@@ -90,6 +90,7 @@ fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<ScalarValue> {
     let state = match (load.up, node.standing()) {
         (_, pb::NodeStanding::Leaving) => String::from("leaving"),
         (_, pb::NodeStanding::Drained) => String::from("drained"),
+        _ if load.disk_full => String::from("disk full"),
         (true, _) => String::from("up"),
         (false, _) if load.silent_ms < SILENT_MS => String::from("does not lead"),
         (false, _) => format!("silent for {} s", load.silent_ms / 1_000),
@@ -189,9 +190,8 @@ impl Executor {
             ClusterCommand::Relocate { range, nodes } => {
                 self.may_change_the_cluster("ALTER RANGE")?;
                 let request = pb::ChangeReplicasRequest { node_ids: nodes.clone(), conf: 0 };
-                gateway
-                    .change_range(*range, nodes, range_request::Body::ChangeReplicas(request))
-                    .await?;
+                let body = range_request::Body::ChangeReplicas(request);
+                self.warn_of(gateway.change_range(*range, nodes, body).await?);
                 return Ok(tag("ALTER RANGE"));
             }
             ClusterCommand::TransferLeader { range, node } => {
@@ -217,13 +217,26 @@ impl Executor {
                     self.may_change_the_cluster("DECOMMISSION")?;
                 }
                 let leaving = pb::NodeStanding::Leaving;
-                let moves = gateway.change_standing(*node, leaving, *dry_run).await?;
+                let pb::StandingResponse { moves, warnings, .. } =
+                    gateway.change_standing(*node, leaving, *dry_run).await?;
+                self.warn_of(warnings);
                 ("DECOMMISSION", moves.iter().map(|moved| move_row(moved, PLANNED)).collect())
             }
         };
         let shape = shape(command).unwrap_or_default();
         let rows = Some(RowSource::of_values(shape, &rows)?);
         Ok(Outcome::Command { tag: String::from(done), rows })
+    }
+
+    /// Sends each text to the client as a `WARNING`.
+    pub(super) fn warn_of(&mut self, warnings: impl IntoIterator<Item = String>) {
+        warnings.into_iter().for_each(|text| self.warn(SqlState::WARNING, text));
+    }
+
+    /// Warns of tables whose constraints were set since that catalog, if too few nodes meet them.
+    pub(super) async fn warn_of_constraints(&mut self, before: &CatalogSnapshot) {
+        let (gateway, after) = (self.gateway.clone(), self.catalog());
+        self.warn_of(gateway.unmet_constraints(before, &after).await);
     }
 
     async fn rebalance(&self, table: Option<&SplitTarget>) -> Result<Outcome, SqlError> {

@@ -137,6 +137,7 @@ impl Executor {
             self.gateway.check_format(op.format()).await?;
         }
         let is_new = op.temporary().is_some_and(|(name, _)| !self.catalog().is_taken(name));
+        let before = self.catalog();
         let done = match op.fills() {
             Some(relation) => self.make_of_query(op, relation).await?,
             None => {
@@ -157,6 +158,7 @@ impl Executor {
         if is_new {
             self.temporary.made(op, &self.catalog());
         }
+        self.warn_of_constraints(&before).await;
         Ok(done)
     }
 

@@ -277,8 +277,14 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
         }
         Some(Kind::DiskFull(full)) => SqlError::new(SqlState::DISK_FULL, "the disk is full")
             .with_detail(format!(
-                "{} bytes are free and {} are kept in reserve.",
-                full.free, full.reserve
+                "{} bytes are free and {} are kept in reserve{}.",
+                full.free,
+                full.reserve,
+                if full.node_id == 0 {
+                    String::new()
+                } else {
+                    format!(" on node {}", full.node_id)
+                }
             ))
             .with_hint("Delete or truncate data, or add space; reads go on."),
         Some(Kind::ClockSkew(_)) => {

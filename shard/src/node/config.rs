@@ -12,7 +12,7 @@ use quorate_txn::config::{
 };
 
 use super::connector::Fabric;
-use crate::disk::Reserve;
+use crate::disk::{FreeSpace, Reserve};
 use crate::engine::{BlockCache, Engine, MemEngine};
 use crate::log::{LogStore, MemLog};
 use crate::range::ScanEngine;
@@ -265,6 +265,8 @@ pub struct NodeConfig {
     pub range_requests_max: u64,
     /// How much of the disk stays free (rule S5).
     pub reserve: Reserve,
+    /// The free space of a storage that is no folder; `None`: it never runs out.
+    pub free_space: Option<Arc<dyn FreeSpace>>,
     /// Threads of the replication driver.
     pub workers: usize,
     /// For election timeouts and the cluster id; `None`: from the system.
@@ -303,6 +305,7 @@ impl NodeConfig {
             range_bytes_max: RANGE_BYTES_MAX_DEFAULT,
             range_requests_max: RANGE_REQUESTS_MAX_DEFAULT,
             reserve: Reserve::Default,
+            free_space: None,
             workers: crate::raft::config::WORKERS_DEFAULT,
             seed: None,
             cache: None,

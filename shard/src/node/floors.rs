@@ -196,6 +196,7 @@ mod tests {
     #[test]
     fn what_a_node_that_is_gone_has_read_is_forgotten() {
         let seen = |at, oldest_read| Seen {
+            disk_full: None,
             at,
             offset: None,
             refused: false,

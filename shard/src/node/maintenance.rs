@@ -91,16 +91,10 @@ impl Node {
 
     async fn keep(&self) {
         let mut bound = Every::new(CLOCK_BOUND_INTERVAL);
+        let mut disk_full = false;
         loop {
             tokio::time::sleep(DISK_EVERY.min(CLOCK_BOUND_INTERVAL)).await;
-            if let Some(disk) = self.disk.clone() {
-                // What cannot be looked at keeps its state; a disk that fails stops the log.
-                let polled =
-                    runtime::blocking(self.config.workers_as_tasks, move || disk.poll()).await;
-                if let Some(Err(error)) = polled {
-                    tracing::warn!(%error, "the disk's free space is not known");
-                }
-            }
+            disk_full = self.check_disk(disk_full).await;
             if bound.due(Instant::now()) {
                 self.write_clock_bound().await;
             }

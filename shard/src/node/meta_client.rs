@@ -381,7 +381,8 @@ impl Node {
         deadline: Instant,
     ) -> Result<Answer, pb::RangeError> {
         if let Some(node) = request.node.filter(|node| node.node_id != 0) {
-            self.moves.lock().hear(NodeId(node.node_id), &request.sizes, request.disk_full);
+            let full_at = request.disk_full.then(|| self.ranges.clock.monotonic());
+            self.moves.lock().hear(NodeId(node.node_id), &request.sizes, full_at);
             if !self.is_registered(replica, &node)? {
                 // It has a folder already, which its release can open.
                 self.register(replica, Some(node), u32::MAX, deadline).await?;
@@ -395,7 +396,8 @@ impl Node {
         let loads = self.node_loads()?;
         replica.still_leads(term)?;
         let format = format_of(&replica.state());
-        Ok(Answer::Report(pb::ReportResponse { nodes, loads, format }))
+        let replication_factor = self.config.replication_factor as u64;
+        Ok(Answer::Report(pb::ReportResponse { nodes, loads, format, replication_factor }))
     }
 }
 

@@ -26,6 +26,7 @@ pub mod clock;
 pub mod config;
 pub mod connector;
 mod data_dir;
+mod disks;
 mod doubles;
 mod entering;
 mod floors;
@@ -361,9 +362,9 @@ impl Node {
         }
     }
 
-    /// Whether it shall get no leads any more: it stops, or was told to give them away.
+    /// Whether it shall get no leads any more: it stops, is drained, or its disk is full.
     pub(crate) fn leaves(&self) -> bool {
-        self.leaving.load(Ordering::SeqCst) || !self.membership.takes_leads()
+        self.leaving.load(Ordering::SeqCst) || !self.membership.takes_leads() || self.disk_is_full()
     }
 
     /// Stops at once, as if the process were killed: nothing is flushed or handed over.

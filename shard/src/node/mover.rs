@@ -22,7 +22,6 @@ use super::config::{
 };
 use super::placement::{self, Gone, Health, Move, NodeView, RangeView, View, Why};
 use super::{Node, Placement, runtime};
-use crate::disk::DiskState;
 use crate::engine::KeySpan;
 use crate::range::{META_RANGE, Replica, errors, format_of, meta, span_of};
 
@@ -37,7 +36,8 @@ pub(crate) struct Moves {
     /// Since when this node leads the meta range.
     since: Option<Duration>,
     sizes: HashMap<RangeId, pb::RangeSize>,
-    full: BTreeSet<NodeId>,
+    /// Since when each node has reported a full disk.
+    full: BTreeMap<NodeId, Duration>,
     running: BTreeMap<RangeId, (Move, pb::RangeMove)>,
     /// Ranges that take others over, and what is told of those.
     merging: BTreeMap<RangeId, pb::RangeMove>,
@@ -50,13 +50,14 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
-    /// What a node tells of itself.
-    pub fn hear(&mut self, node: NodeId, sizes: &[pb::RangeSize], disk_full: bool) {
+    /// Takes a node's report. `full_at` is the current time, if the node's disk is full.
+    pub fn hear(&mut self, node: NodeId, sizes: &[pb::RangeSize], full_at: Option<Duration>) {
         self.sizes.extend(sizes.iter().map(|size| (RangeId(size.range_id), *size)));
-        match disk_full {
-            true => self.full.insert(node),
-            false => self.full.remove(&node),
-        };
+        if let Some(now) = full_at {
+            self.full.entry(node).or_insert(now);
+        } else {
+            self.full.remove(&node);
+        }
     }
 
     /// Bytes of a range, as far as its leader has told.
@@ -130,7 +131,10 @@ fn told(moved: &Move, state: State) -> pb::RangeMove {
         from_node: moved.from.map_or(0, |node| node.0),
         to_node: moved.to.map_or(0, |node| node.0),
         bytes: moved.bytes,
-        reason: moved.why.to_string(),
+        reason: match moved.breaks_constraints {
+            true => format!("{}; no free node meets the table's constraints", moved.why),
+            false => moved.why.to_string(),
+        },
         state: state as i32,
         ..pb::RangeMove::default()
     }
@@ -143,6 +147,7 @@ impl Node {
             let mut moves = self.moves.lock();
             moves.since = None;
             moves.sizes.clear();
+            moves.full.clear();
             return;
         }
         self.moves.lock().since.get_or_insert(self.ranges.clock.monotonic());
@@ -184,6 +189,10 @@ impl Node {
         let ended = self.ask_for(&moved).await;
         let (range, why) = (moved.range, moved.why);
         match &ended {
+            Ok(()) if moved.breaks_constraints => tracing::warn!(
+                %range, from = ?moved.from, to = ?moved.to, %why,
+                "placed a replica outside its table's constraints: no free node meets them"
+            ),
             Ok(()) => tracing::info!(%range, from = ?moved.from, to = ?moved.to, %why, "moved"),
             Err(error) => tracing::debug!(%range, ?moved, %error, "a replica was not moved"),
         }
@@ -319,7 +328,13 @@ impl Node {
         if self.silent_for(id) > self.config.replace_after {
             return Health::Gone(Gone::Lost);
         }
-        match closed || !self.is_up(id) || self.moves.lock().full.contains(&id) {
+        let full_since = self.moves.lock().full.get(&id).copied();
+        let now = self.ranges.clock.monotonic();
+        if full_since.is_some_and(|since| now.saturating_sub(since) > self.config.replace_after) {
+            // Its replicas have received no entries since then.
+            return Health::Gone(Gone::Full);
+        }
+        match closed || !self.is_up(id) || full_since.is_some() {
             true => Health::Closed,
             false => Health::Open,
         }
@@ -356,13 +371,9 @@ impl Node {
             let silent = self.silent_for(node).as_millis();
             load.silent_ms = u64::try_from(silent).unwrap_or(u64::MAX);
             load.up = self.is_up(node);
+            load.disk_full = self.raft.disks().full.contains_key(&node);
         }
         Ok(loads)
-    }
-
-    /// Whether this disk takes replicas.
-    pub(super) fn disk_is_full(&self) -> bool {
-        self.disk.as_ref().is_some_and(|disk| disk.state() != DiskState::Ok)
     }
 
     // ------------------------------------------------------------ standings
@@ -436,8 +447,9 @@ impl Node {
         if obstacles.is_empty() && !request.dry_run {
             self.write_standing(meta, node.0, request.standing()).await?;
         }
+        let warnings = placement::warnings(&view, node, &moves);
         let moves = moves.iter().map(|moved| told(moved, State::Planned)).collect();
-        Ok(Answer::Standing(pb::StandingResponse { moves, obstacles }))
+        Ok(Answer::Standing(pb::StandingResponse { moves, obstacles, warnings }))
     }
 
     // ------------------------------------------------------------ for people

@@ -58,6 +58,8 @@ pub(crate) struct Seen {
     pub oldest_read: Option<Timestamp>,
     /// The newest format that its release knows (rule N3).
     pub newest_format: u32,
+    /// Its disk, if that is below its reserve (rule S5).
+    pub disk_full: Option<quorate_proto::pb::DiskFull>,
 }
 
 impl Seen {
@@ -198,7 +200,15 @@ mod tests {
 
     fn off_by(ms: i64) -> Seen {
         let offset = Some(Offset { us: ms * 1000, error_us: 1000 });
-        Seen { at: NOW, offset, refused: false, leads: true, oldest_read: None, newest_format: 1 }
+        Seen {
+            at: NOW,
+            offset,
+            refused: false,
+            leads: true,
+            oldest_read: None,
+            newest_format: 1,
+            disk_full: None,
+        }
     }
 
     fn refused() -> Seen {

@@ -49,13 +49,20 @@ fn locked(dir: &Path, why: &str) -> Option<OpenError> {
     held.then(|| OpenError::Locked(dir.to_owned()))
 }
 
+/// The guard of a storage that is no folder.
+fn given_disk(config: &NodeConfig) -> Result<Option<Arc<DiskGuard>>, OpenError> {
+    let Some(space) = config.free_space.clone() else { return Ok(None) };
+    let guard = DiskGuard::new(space, config.reserve.clone());
+    Ok(Some(Arc::new(guard.map_err(|error| OpenError::System(error.to_string()))?)))
+}
+
 fn open_storage(config: &NodeConfig) -> Result<Opened, OpenError> {
     let dir = match &config.storage {
         Storage::Memory(disk) => {
             return Ok(Opened {
                 engine: disk.engine.clone(),
                 log: disk.log.clone(),
-                disk: None,
+                disk: given_disk(config)?,
                 snapshot_dir: disk.dir.clone(),
                 name: String::from("in memory"),
             });
@@ -64,7 +71,7 @@ fn open_storage(config: &NodeConfig) -> Result<Opened, OpenError> {
             return Ok(Opened {
                 engine: disk.engine.clone(),
                 log: disk.log.clone(),
-                disk: None,
+                disk: given_disk(config)?,
                 snapshot_dir: disk.dir.clone(),
                 name: String::from("given"),
             });
@@ -318,10 +325,14 @@ fn start_driver(
         lives: Some(lives.clone()),
     };
     let driver = Driver::open(raft_config, deps).map_err(OpenError::Damaged)?;
-    match config.workers_as_tasks {
-        true => Ok(driver.run_as_tasks()),
-        false => driver.run_on_threads(&runtime).map_err(|e| OpenError::System(e.to_string())),
+    let running = match config.workers_as_tasks {
+        true => driver.run_as_tasks(),
+        false => driver.run_on_threads(&runtime).map_err(|e| OpenError::System(e.to_string()))?,
+    };
+    if let Some(disk) = &opened.disk {
+        running.handle().watch_disk(disk.clone());
     }
+    Ok(running)
 }
 
 /// How far clocks may be apart: the folder's cluster says, else the one who starts the node, and a

@@ -153,13 +153,17 @@ impl Node {
         let offset = remote.map(|remote| Offset::measured(remote, own, at.saturating_sub(sent)));
         let oldest_read = Some(Timestamp(answer.oldest_read)).filter(|oldest| !oldest.is_zero());
         let leads = !answer.does_not_lead;
-        let newest_format = answer.newest_format;
-        Some((Seen { at, offset, refused, leads, oldest_read, newest_format }, answer.nodes))
+        let (newest_format, disk_full) = (answer.newest_format, answer.disk_full);
+        let seen = Seen { at, offset, refused, leads, oldest_read, newest_format, disk_full };
+        Some((seen, answer.nodes))
     }
 
     fn note(&self, node: NodeId, seen: Seen) {
         let limit = self.ranges.clock.max_offset();
         let before = self.seen.lock().insert(node, seen);
+        if before.and_then(|seen| seen.disk_full).is_some() != seen.disk_full.is_some() {
+            self.publish_disks();
+        }
         let (was, is) = (before.is_some_and(|seen| seen.apart(limit)), seen.apart(limit));
         let offset_us = seen.offset.map(|offset| offset.us);
         if is && !was {
@@ -262,6 +266,7 @@ impl Node {
             newest_format: self.config.newest_format,
             lives: Some(self.own_lives()),
             refusal,
+            disk_full: self.disk_shortage(),
         })
     }
 

@@ -3,7 +3,8 @@
 //!
 //! # What is asked for, the first that applies to a range
 //! 1. A change that was begun and not ended is ended.
-//! 2. Replicas on nodes that are lost or leave are replaced, and missing ones are added.
+//! 2. Replicas on nodes that are lost or leave are replaced, and missing ones are added. If no open
+//!    node meets the table's constraints, the node that comes closest gets the replica.
 //! 3. Those that are too many go, and those that stand where the range's table does not want them.
 //! 4. Replicas are as far apart as the nodes' localities allow.
 //! 5. Nodes have about the same weight.
@@ -16,7 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use quorate_proto::locality::{Locality, nearness};
+use quorate_proto::locality::{Locality, nearness, total_nearness};
 use quorate_proto::{NodeId, RangeId};
 
 #[cfg(test)]
@@ -36,6 +37,8 @@ pub enum Gone {
     Lost,
     /// It was told to leave.
     Leaves,
+    /// Its disk has been full for too long.
+    Full,
 }
 
 /// What a node is good for.
@@ -121,6 +124,7 @@ impl fmt::Display for Why {
             Self::TooMany => "the range has too many replicas",
             Self::Gone(Gone::Lost) => "the node has not answered for too long",
             Self::Gone(Gone::Leaves) => "the node leaves the cluster",
+            Self::Gone(Gone::Full) => "the node's disk has been full for too long",
             Self::Misplaced => "the table asks for other places",
             Self::TooNear => "replicas stand in the same place",
             Self::Balance => "the node has more than others",
@@ -147,6 +151,8 @@ pub struct Move {
     pub bytes: u64,
     /// Why.
     pub why: Why,
+    /// The node that gets the replica does not meet the table's constraints.
+    pub breaks_constraints: bool,
 }
 
 /// What is to be begun now.
@@ -186,6 +192,36 @@ pub fn emptying(view: &View, node: NodeId) -> Vec<Move> {
     ranges.iter().for_each(|range| plan.repair(range));
     plan.moves.retain(|moved| moved.from == Some(node));
     plan.moves
+}
+
+/// What the ranges lose by these moves, which empty a node.
+pub fn warnings(view: &View, node: NodeId, moves: &[Move]) -> Vec<String> {
+    let locality = |node: NodeId| view.nodes.get(&node).map(|node| &node.locality);
+    let is_less_spread = |moved: &&Move| {
+        let before = moved.wanted.iter().copied().filter(|at| Some(*at) != moved.to).chain([node]);
+        let before: Vec<_> = before.filter_map(locality).collect();
+        let after: Vec<_> = moved.wanted.iter().copied().filter_map(locality).collect();
+        total_nearness(&after) > total_nearness(&before)
+    };
+    let mut warnings = Vec::new();
+    let crowded = moves.iter().filter(is_less_spread).count();
+    if crowded > 0 {
+        let place = locality(node).map(ToString::to_string).unwrap_or_default();
+        warnings.push(format!(
+            "without node {} ({place}), {crowded} ranges have more than one replica in the same \
+             zone or region, and may not survive its failure",
+            node.0
+        ));
+    }
+    let misplaced = moves.iter().filter(|moved| moved.breaks_constraints).count();
+    if misplaced > 0 {
+        warnings.push(format!(
+            "without node {}, {misplaced} ranges get a replica on a node that does not meet their \
+             table's constraints",
+            node.0
+        ));
+    }
+    warnings
 }
 
 /// What a node weighs, what it gets, and how much more it takes now.
@@ -255,7 +291,10 @@ impl<'a> Plan<'a> {
         wanted.sort_by_key(|node| (self.health(*node) != Health::Open, Some(*node) == to));
         let bytes = if to.is_some() { range.bytes } else { 0 };
         let (conf, leader) = (range.conf, range.leader);
-        let moved = Move { range: range.range, conf, leader, wanted, from, to, bytes, why };
+        let breaks_constraints = to.is_some_and(|to| !self.fits(range, to));
+        let id = range.range;
+        let moved =
+            Move { range: id, conf, leader, wanted, from, to, bytes, why, breaks_constraints };
         self.count(&moved, weight(range.bytes));
         self.moves.push(moved);
     }
@@ -292,7 +331,7 @@ impl<'a> Plan<'a> {
         }
         let counted = nodes().filter(|node| self.gone(*node).is_none()).count();
         if counted < range.copies {
-            let Some(to) = self.place_for(range, None) else { return };
+            let Some(to) = self.place_for_repair(range) else { return };
             return match gone {
                 Some((node, gone)) => self.begin(range, Some(node), Some(to), Why::Gone(gone)),
                 None => self.begin(range, None, Some(to), Why::TooFew),
@@ -320,7 +359,7 @@ impl<'a> Plan<'a> {
         }
         if let Some((from, to)) = nodes()
             .filter(|node| !self.fits(range, *node))
-            .find_map(|node| Some((node, self.place_for(range, Some(node))?)))
+            .find_map(|node| Some((node, self.place_for(range, node)?)))
         {
             return self.begin(range, Some(from), Some(to), Why::Misplaced);
         }
@@ -338,7 +377,27 @@ impl<'a> Plan<'a> {
     }
 
     /// The best node for another replica; `without` is about to lose its own.
-    fn place_for(&self, range: &RangeView, without: Option<NodeId>) -> Option<NodeId> {
+    fn place_for(&self, range: &RangeView, without: NodeId) -> Option<NodeId> {
+        self.best_place(range, Some(without), 0)
+    }
+
+    /// The best node for a missing replica: a copy in the wrong place is better than none. Nodes
+    /// that are only busy in this round count, so the range waits for them.
+    fn place_for_repair(&self, range: &RangeView) -> Option<NodeId> {
+        let here = |node: NodeId| range.replicas.iter().any(|(at, _)| *at == node);
+        let open = self.view.nodes.iter().filter(|(id, _)| self.takes(**id) && !here(**id));
+        let unmet = open.map(|(_, node)| node.locality.lacks(&range.within)).min()?;
+        self.best_place(range, None, unmet)
+    }
+
+    /// The best of the nodes that fail at most `unmet` of the table's constraints.
+    fn best_place(
+        &self,
+        range: &RangeView,
+        without: Option<NodeId>,
+        unmet: usize,
+    ) -> Option<NodeId> {
+        let meets = |node: &NodeId| self.view.nodes[node].locality.lacks(&range.within) <= unmet;
         let others = || {
             let nodes = range.replicas.iter().map(|(node, _)| *node);
             nodes.filter(|node| Some(*node) != without && self.gone(*node).is_none())
@@ -347,7 +406,7 @@ impl<'a> Plan<'a> {
         let free = self
             .loads
             .iter()
-            .filter(|(node, load)| load.budget > 0 && !here(**node) && self.fits(range, **node));
+            .filter(|(node, load)| load.budget > 0 && !here(**node) && meets(node));
         let best = free
             .min_by_key(|(node, load)| (self.nearness_to(**node, others()), load.weight, **node));
         best.map(|(node, _)| *node)
@@ -361,7 +420,7 @@ impl<'a> Plan<'a> {
             return;
         }
         let better = |from: NodeId| {
-            let to = self.place_for(range, Some(from))?;
+            let to = self.place_for(range, from)?;
             let rest = || nodes().filter(move |node| *node != from);
             let (old, new) = (self.nearness_to(from, rest()), self.nearness_to(to, rest()));
             (new < old).then_some((new, from, to))

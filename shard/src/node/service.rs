@@ -11,7 +11,7 @@ use quorate_proto::pb::node_request::Body as Ask;
 use quorate_proto::pb::node_response::Body as Answer;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as RangeAnswer;
-use quorate_proto::{CallError, NodeId, NodeService, Timestamp, TxnId, pb};
+use quorate_proto::{CallError, Locality, NodeId, NodeService, Timestamp, TxnId, pb};
 use tokio::time::Instant;
 
 use super::config::{
@@ -364,10 +364,12 @@ impl Node {
         let engine = self.ranges.engine.metrics();
         let placements = self.gateway.get().and_then(|gateway| gateway.placements());
         let placements = placements.unwrap_or_default();
-        let (mut leaderless, mut short) = (0, 0);
+        let (mut leaderless, mut short, mut misplaced) = (0, 0, 0);
+        let nodes = self.connector.book();
         for replica in self.ranges.replicas() {
             leaderless += u64::from(!self.has_leader(replica.range));
             short += u64::from(replica.serves() && self.is_short(&replica, &placements));
+            misplaced += u64::from(replica.serves() && is_misplaced(&replica, &placements, &nodes));
         }
         let clock = self.clock_state();
         let [total, now] = [true, false];
@@ -380,6 +382,8 @@ impl Node {
             ("log_used_bytes", self.log.used_bytes(), "The Raft log on disk.", now),
             ("disk_used_bytes", disk_used, "All data of the node on disk.", now),
             ("disk_free_bytes", disk_free, "What is free on its disk.", now),
+            ("disk_full", self.disk_is_full().into(), "1 if the disk is below its reserve.", now),
+            ("ranges_misplaced", misplaced, "Ranges led here that break their constraints.", now),
             ("ranges_here", self.ranges.replicas().len() as u64, "Replicas here.", now),
             ("ranges_led", self.led().len() as u64, "Ranges that this node leads.", now),
             ("ranges_without_leader", leaderless, "Replicas here that know no leader.", now),
@@ -411,6 +415,19 @@ impl Node {
         let replicas = self.ranges.replicas();
         replicas.into_iter().filter(|replica| replica.serves()).collect()
     }
+}
+
+/// Whether a replica of the range is on a node that does not meet its table's constraints.
+fn is_misplaced(
+    replica: &Replica,
+    placements: &[(KeySpan, Placement)],
+    nodes: &[pb::NodeInfo],
+) -> bool {
+    let range = replica.descriptor();
+    let within = placement_of(&span_of(&range), placements).within;
+    let holds = |node: &&pb::NodeInfo| range.replicas.iter().any(|r| r.node_id == node.node_id);
+    let mut places = nodes.iter().filter(holds).filter_map(|n| n.locality.parse::<Locality>().ok());
+    places.any(|locality| !locality.is_within(&within))
 }
 
 fn metric(name: &str, value: u64, help: &str, counter: bool) -> pb::Metric {

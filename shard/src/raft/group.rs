@@ -228,6 +228,16 @@ impl Group {
         self.state.descriptor.clone().unwrap_or_default()
     }
 
+    /// Rule S5: whether this peer gets no entries, because its disk is full and the others are a
+    /// majority. To Raft the entries are lost on the way.
+    pub fn withholds_from(&self, peer: u64, node: &NodeShared) -> bool {
+        let disks = node.disks.read();
+        let Some(range) = self.state.descriptor.as_ref().filter(|_| !disks.full.is_empty()) else {
+            return false;
+        };
+        self.node_of(peer).is_some_and(|to| disks.withholds_from(to, range))
+    }
+
     pub fn initialised(&self) -> bool {
         self.machine.is_some()
     }

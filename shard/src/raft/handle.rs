@@ -1,8 +1,8 @@
 //! [`RaftHandle`]: what the rest of a node asks of its workers.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use super::machine::{
 };
 use super::quiet::bucket_of;
 use super::shared::{GroupShared, RaftMetrics};
+use crate::disk::{DiskGuard, DiskState, DiskView};
 use crate::engine::Engine;
 use crate::lives::Lives;
 use crate::log::LogStore;
@@ -206,6 +207,9 @@ pub(crate) struct NodeShared {
     pub snapshots_sending: Mutex<usize>,
     pub last_flush: Mutex<Duration>,
     pub flushing: AtomicBool,
+    /// This node's disk, if it is watched (rule S5).
+    pub disk: OnceLock<Arc<DiskGuard>>,
+    pub disks: RwLock<Arc<DiskView>>,
     inboxes: Vec<mpsc::UnboundedSender<Input>>,
 }
 
@@ -228,6 +232,8 @@ impl NodeShared {
             snapshots_sending: Mutex::new(0),
             last_flush: Mutex::default(),
             flushing: AtomicBool::new(false),
+            disk: OnceLock::new(),
+            disks: RwLock::default(),
             inboxes,
         };
         (Arc::new(shared), receivers)
@@ -423,6 +429,27 @@ impl RaftHandle {
     pub fn set_may_lead(&self, may: bool) {
         self.shared.may_lead.store(may, Ordering::SeqCst);
         self.shared.post_to_all(|| Input::Tick);
+    }
+
+    /// Rule S5: replicas here accept entries and snapshots only while this disk has room.
+    pub fn watch_disk(&self, disk: Arc<DiskGuard>) {
+        // A node has one disk.
+        let _ = self.shared.disk.set(disk);
+    }
+
+    /// Whether this node's disk has room for a snapshot.
+    pub fn accepts_snapshots(&self) -> bool {
+        self.shared.disk.get().is_none_or(|disk| disk.state() == DiskState::Ok)
+    }
+
+    /// Replaces what the leaders here know of all disks.
+    pub fn set_disks(&self, disks: DiskView) {
+        *self.shared.disks.write() = Arc::new(disks);
+    }
+
+    /// What the leaders here know of all disks.
+    pub fn disks(&self) -> Arc<DiskView> {
+        self.shared.disks.read().clone()
     }
 
     /// A frame from another node: refused if it is of another cluster or its clock is too far

@@ -65,11 +65,24 @@ impl Worker {
         if !acceptable(message.get_msg_type(), files.is_some()) {
             return Err(files);
         }
+        if !self.has_room_for(&message) {
+            RaftMetrics::inc(&self.node.metrics.appends_dropped);
+            return Err(files);
+        }
         let incoming = Incoming { envelope, to, from, message };
         if !self.find_or_make(&incoming, now) {
             return Err(files);
         }
         self.step(incoming, files, now)
+    }
+
+    /// Rule S5: a follower drops entries that would fill its disk. The leader sends them again.
+    fn has_room_for(&self, message: &Message) -> bool {
+        let Some(disk) = self.node.disk.get().filter(|_| !message.entries.is_empty()) else {
+            return true;
+        };
+        let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        disk.accepts_entries(bytes, || self.node.deps.engine.metrics().unflushed_bytes)
     }
 
     /// Whether there is a replica here that this message is for; makes one if it may be made.

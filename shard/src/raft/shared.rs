@@ -130,6 +130,10 @@ counters! {
         messages_received,
         /// Messages that no replica wanted.
         messages_ignored,
+        /// Appends not sent, because the follower's disk is below its reserve.
+        appends_withheld,
+        /// Appends dropped, because the disk here is almost exhausted.
+        appends_dropped,
         /// Elections started here.
         campaigns,
         /// Elections won here.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use prost::Message as _;
 use protobuf::Message as _;
-use quorate_proto::{PeerId, RangeId, Timestamp, pb};
+use quorate_proto::{NodeId, PeerId, RangeId, Timestamp, pb};
 use raft::eraftpb::{Message, Snapshot};
 
 use super::config::{EXPORT_TRIES, SNAPSHOTS_SENDING_MAX};
@@ -48,7 +48,9 @@ impl Worker {
     pub(super) fn start_snapshot(&mut self, range: RangeId, message: Message) {
         let peer = PeerId(message.to);
         let Some(group) = self.groups.get(&range) else { return };
-        let envelope = group.envelope(message.to, Vec::new());
+        // Rule S5: a node with a full disk would refuse the snapshot after it was built.
+        let has_room = |(to, _): &(NodeId, _)| !self.node.disks.read().full.contains_key(to);
+        let envelope = group.envelope(message.to, Vec::new()).filter(has_room);
         let (Some((to, envelope)), Some(sending)) = (envelope, Sending::begin(&self.node)) else {
             // Raft tries again when the follower next answers a heartbeat.
             self.node.post(range, Input::SnapshotSent { range, peer, ok: false });

@@ -340,6 +340,10 @@ impl Worker {
             match message.get_msg_type() {
                 // Rule L4: a follower's proposals would run in a term they were not chosen for.
                 MessageType::MsgPropose | MessageType::MsgTransferLeader => continue,
+                MessageType::MsgAppend if group.withholds_from(message.to, &self.node) => {
+                    RaftMetrics::inc(&self.node.metrics.appends_withheld);
+                    continue;
+                }
                 MessageType::MsgSnapshot => {
                     snapshots.push(message);
                     continue;

@@ -5,7 +5,6 @@ use quorate_proto::pb::range_response::Body;
 use quorate_proto::{NodeId, RangeId, Timestamp, pb};
 
 use super::config::{RETRY_AFTER_MS, RETRY_NO_LEASE_MS};
-use crate::disk::DiskState;
 use crate::raft::{ChangeError, ProposeError};
 
 /// What a request is answered with: never more than one error.
@@ -76,15 +75,11 @@ pub fn too_old(read_ts: Timestamp, safe_point: Timestamp) -> pb::RangeError {
     )
 }
 
-/// Rule S5; `None` while there is room.
-pub fn disk_full(state: DiskState) -> Option<pb::RangeError> {
-    match state {
-        DiskState::Ok => None,
-        DiskState::ReserveReached { free, reserve } => Some(pb::RangeError::new(
-            Kind::DiskFull(pb::DiskFull { free, reserve }),
-            state.to_string(),
-        )),
-    }
+/// Rule S5.
+pub fn disk_full(full: pb::DiskFull) -> pb::RangeError {
+    let pb::DiskFull { free, reserve, node_id } = full;
+    let message = format!("node {node_id} has {free} bytes left and keeps {reserve} in reserve");
+    pb::RangeError::new(Kind::DiskFull(full), message)
 }
 
 /// A proposal that certainly did not enter the log.

@@ -97,7 +97,13 @@ impl Replica {
         if writes.iter().all(|write| write.delete) {
             return Ok(());
         }
-        errors::disk_full(disk.state()).map_or(Ok(()), Err)
+        let Some(raft) = self.node.raft() else { return Ok(()) };
+        let bytes = writes.iter().map(|write| (write.key.len() + write.value.len()) as u64).sum();
+        let full = disk.state_before_writing(bytes).shortage(raft.node()).or_else(|| {
+            let disks = raft.disks();
+            if disks.full.is_empty() { None } else { disks.blocking(&self.descriptor()) }
+        });
+        full.map_or(Ok(()), |full| Err(errors::disk_full(full)))
     }
 
     async fn write(

@@ -67,6 +67,9 @@ pub struct LocalTransport {
 
 impl LocalTransport {
     fn copy(&self, target: &RaftHandle, files: &[SnapshotFile]) -> std::io::Result<Vec<PathBuf>> {
+        if !target.accepts_snapshots() {
+            return Err(std::io::ErrorKind::StorageFull.into());
+        }
         std::fs::create_dir_all(target.snapshot_dir())?;
         files
             .iter()

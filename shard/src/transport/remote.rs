@@ -310,6 +310,9 @@ impl SnapshotReceiver {
     }
 
     fn take(&mut self, chunk: pb::SnapshotChunk) -> Result<(), Status> {
+        if !self.handle.accepts_snapshots() {
+            return Err(Status::resource_exhausted("the disk is below its reserve"));
+        }
         match chunk.part {
             Some(Part::Head(head)) => self.head(head),
             Some(Part::Data(data)) => {

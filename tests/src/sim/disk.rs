@@ -40,6 +40,8 @@ pub struct Habits {
     pub gc_window: Duration,
     /// Followers are asked for moments that are over for so long.
     pub follower_read_age: Duration,
+    /// The disk runs full now and then.
+    pub fills_up: bool,
 }
 
 /// One life of a node, from its start to its crash.
@@ -391,6 +393,7 @@ mod tests {
     fn life(dir: &tempfile::TempDir, forgets: u32) -> Arc<Life> {
         let dir = dir.path().join("m1");
         let habits = Habits {
+            fills_up: false,
             flush_per_mille: 0,
             compact_per_mille: 0,
             sync_per_mille: 0,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_proto::NodeId;
 use quorate_proto::pb::{self, range_request, range_response};
+use quorate_shard::disk::{RESERVE_BYTES_MIN, SetSpace};
 use quorate_shard::lives;
 use quorate_shard::range::META_RANGE;
 use rand::Rng as _;
@@ -39,6 +40,8 @@ const WILD_MAX_MS: u64 = 4_000;
 const SLOW_SYNC_MS: [u64; 4] = [10, 60, 400, 2_000];
 /// A disk is slow for up to so long.
 const SLOW_MAX_MS: u64 = 5_000;
+/// A disk is full for up to so long, and as long passes at most before the next one fills up.
+const FULL_MAX_MS: u64 = 6_000;
 /// Splits end with so many ranges,
 const RANGES_MAX: usize = 12;
 /// but where they are the point of it with so many.
@@ -340,6 +343,33 @@ impl Faults {
             let machine = life.machine;
             self.trace.event(format_args!("syncs of m{machine}: {most_ms} ms, for {lasts:?}"));
             life.slow_down(lasts, most_ms);
+        }
+    }
+
+    /// Beside the other faults, one or two disks at a time fall below their reserve or have no
+    /// space at all (rule S5).
+    pub fn fill_disks_until(
+        &self,
+        mut rng: StdRng,
+        until: Duration,
+    ) -> impl Future<Output = ()> + Send + 'static {
+        let (machines, trace) = (self.machines.clone(), self.trace.clone());
+        async move {
+            loop {
+                runtime::pause(Duration::from_millis(rng.random_range(1..FULL_MAX_MS))).await;
+                let Some(left) = until.checked_sub(system::now()) else { return };
+                for _ in 0..rng.random_range(1..=2) {
+                    let machine = &machines[rng.random_range(0..machines.len())];
+                    let free = [0, RESERVE_BYTES_MIN / 2][rng.random_range(0..2)];
+                    trace.event(format_args!("the disk of m{} has {free} bytes", machine.number));
+                    machine.space.iter().for_each(|space| space.set(free));
+                }
+                let lasts = Duration::from_millis(rng.random_range(1_000..FULL_MAX_MS));
+                runtime::pause(lasts.min(left)).await;
+                trace.event("all disks have room");
+                let spaces = machines.iter().flat_map(|machine| &machine.space);
+                spaces.for_each(|space| space.set(SetSpace::TOTAL_BYTES));
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use quorate_gateway::Gateway;
 use quorate_planner::kv::Span;
 use quorate_planner::program::{ProgramEngine, ProgramRun};
 use quorate_proto::Timestamp;
+use quorate_shard::disk::SetSpace;
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
 use quorate_shard::node::{GatewayHook, MemoryDisk, Network, Node, Start, Storage};
@@ -96,6 +97,8 @@ pub struct Machine {
     pub number: usize,
     /// Its clock.
     pub clock: Arc<SimClock>,
+    /// The free space of its disk, in runs where disks fill up.
+    pub space: Option<Arc<SetSpace>>,
     net: Arc<Net>,
     trace: Arc<Trace>,
     habits: Habits,
@@ -137,6 +140,7 @@ impl Machine {
         Arc::new(Self {
             number,
             clock: Arc::new(clock),
+            space: habits.fills_up.then(Arc::default),
             net: net.clone(),
             trace: trace.clone(),
             habits,
@@ -298,6 +302,7 @@ impl Machine {
         config.network = Network::InProcess(self.net.endpoint(life.clone()));
         config.seed = Some(self.state.lock().rng.random());
         config.gc_window = self.habits.gc_window;
+        config.free_space = self.space.clone().map(|space| space as _);
         config.workers = 2;
         config.workers_as_tasks = true;
         config

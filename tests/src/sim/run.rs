@@ -57,6 +57,11 @@ impl Setup {
         self.seed % 5 == 4
     }
 
+    /// Whether disks run full: in one of sixteen seeds.
+    fn fills_disks(&self) -> bool {
+        self.seed % 16 == 15
+    }
+
     /// Machines of the cluster: in one of three seeds not every range is on each.
     fn machines(&self) -> usize {
         if self.seed % 3 == 1 || self.leaver().is_some() { COPIES + 1 } else { COPIES }
@@ -94,7 +99,7 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
     let mut rng = StdRng::seed_from_u64(setup.seed);
     let net = Net::new(rng.random(), trace.clone());
     runtime::spawn(net.clone().carry());
-    let machines = machines(setup.machines(), &mut rng, dir, &net, trace);
+    let machines = machines(&setup, &mut rng, dir, &net, trace);
     let (watched, watching) = (machines.clone(), trace.clone());
     let mut untiled = watch::Untiled::default();
     let look = move || watch::look(&watched, &watching, &mut untiled);
@@ -143,7 +148,7 @@ fn shows_something(setup: &Setup, load: &Load) -> Result<(), String> {
 }
 
 fn machines(
-    count: usize,
+    setup: &Setup,
     rng: &mut StdRng,
     dir: &Path,
     net: &Arc<Net>,
@@ -161,11 +166,12 @@ fn machines(
             sync_per_mille: [0, 100, 900][rng.random_range(0..3)],
             gc_window,
             follower_read_age,
+            fills_up: setup.fills_disks(),
             forgets_sync_per_mille: if Bug::SyncForgotten.is_injected() { 500 } else { 0 },
         };
         Machine::new(number, rng.random(), habits, clock, dir, net, trace)
     };
-    (1..=count).map(&mut make).collect()
+    (1..=setup.machines()).map(&mut make).collect()
 }
 
 /// Waits until the condition gives something.
@@ -268,6 +274,10 @@ async fn work(
     if setup.merges() {
         let rng = StdRng::seed_from_u64(rng.random());
         runtime::spawn(faults.merge_until(rng, system::now() + setup.faults));
+    }
+    if setup.fills_disks() {
+        let rng = StdRng::seed_from_u64(rng.random());
+        runtime::spawn(faults.fill_disks_until(rng, system::now() + setup.faults));
     }
     faults.rage(system::now() + setup.faults).await;
     faults.cease();

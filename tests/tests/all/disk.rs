@@ -111,3 +111,40 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     })
     .await;
 }
+
+/// The state of node 3 in `SHOW NODES`.
+async fn state_of_third(client: &tokio_postgres::Client) -> String {
+    let nodes = client.query("SHOW NODES", &[]).await.unwrap_or_default();
+    nodes.get(2).map(|node| node.get("state")).unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_below_its_reserve_says_so_while_the_cluster_takes_writes() {
+    let _alone = cluster::alone().await;
+    let mut cluster = Cluster::three().await;
+    // No disk has this much room, so the test needs no file system of its own.
+    let with_reserve = |bytes: u64| vec!["--disk-reserve".to_owned(), bytes.to_string()];
+    assert!(cluster.terminate(2).success());
+    cluster.restart_with(2, with_reserve(1 << 60));
+    let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
+    let is_full = async || state_of_third(&client).await == "disk full";
+    wait_until_async("SHOW NODES says so", PATIENCE, is_full).await;
+    let logged = async || cluster.said(2).contains("the disk is below its reserve");
+    wait_until_async("the log says so", PATIENCE, logged).await;
+
+    let fill = "CREATE TABLE t (id int8 PRIMARY KEY);
+        INSERT INTO t SELECT generate_series(1, 1000)";
+    client.batch_execute(fill).await.expect("two nodes have room");
+    let third = bank::connect(&cluster.url(2)).await.expect("the full node serves clients");
+    third.batch_execute("INSERT INTO t VALUES (0)").await.expect("other nodes store the row");
+
+    // With room it catches up, and can then stand in for another node.
+    assert!(cluster.terminate(2).success());
+    cluster.restart_with(2, with_reserve(1 << 20));
+    wait_until_async("it is up", PATIENCE, async || state_of_third(&client).await == "up").await;
+    cluster.kill(1);
+    wait_until_async("nodes 1 and 3 commit", PATIENCE, async || {
+        client.batch_execute("INSERT INTO t VALUES (-1) ON CONFLICT DO NOTHING").await.is_ok()
+    })
+    .await;
+}

@@ -138,6 +138,53 @@ async fn a_table_says_how_many_replicas_it_has_and_where() {
     .await;
 }
 
+/// Runs a statement; its warnings.
+fn warnings(url: &str, statement: &str) -> String {
+    let mut shell = std::process::Command::new(cluster::binary());
+    let output = shell.args(["sql", url, "-c", statement]).output().expect("the shell runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{statement}: {said}");
+    said.lines().filter(|line| line.contains("WARNING")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_repair() {
+    let _alone = cluster::alone().await;
+    let in_zone = |zone: &str, nodes| {
+        let env = vec![("QUORATE_LOCALITY".to_owned(), format!("zone={zone}"))];
+        Options { env, ..Options::replicated(nodes, 3) }
+    };
+    let mut cluster = Cluster::start(in_zone("a", 3)).await;
+    cluster.add_node(&in_zone("b", 4));
+    let url = cluster.url(0);
+    let client = bank::connect(&url).await.expect("it answers");
+    let create = "CREATE TABLE t (a int8 PRIMARY KEY) WITH (constraints = 'zone=b')";
+    assert!(warnings(&url, create).contains("only 1 of the 3 nodes"));
+    assert_eq!(warnings(&url, "ALTER TABLE t SET (constraints = 'zone=a')"), "");
+    let typo = "BEGIN; ALTER TABLE t SET (constraints = 'zone=typo'); COMMIT";
+    assert!(warnings(&url, typo).contains("no node meets"));
+
+    let mut range = 0_i64;
+    wait_until_async("the table has its own range", PATIENCE, async || {
+        let ranges = client.query("SHOW RANGES FROM TABLE t", &[]).await.unwrap_or_default();
+        let [only] = &ranges[..] else { return false };
+        range = only.get("range");
+        only.get::<_, Option<&str>>("start").is_some_and(|start| !start.starts_with("/system"))
+    })
+    .await;
+    client.batch_execute("PAUSE MOVES").await.expect("they are paused");
+    let relocate =
+        |nodes: &str| warnings(&url, &format!("ALTER RANGE {range} RELOCATE TO ({nodes})"));
+    assert_eq!(relocate("1, 2, 4"), "");
+    assert!(warnings(&url, "DECOMMISSION NODE 4 DRY RUN").contains("zone=b"));
+    assert!(relocate("1, 2, 3").contains("the same zone"));
+    assert!(relocate("1").contains("fewer replicas (1 instead of 3)"));
+    wait_until_async("the range is repaired", PATIENCE, async || {
+        replicas_of(&client, "t").await.iter().any(|nodes| nodes.split(',').count() == 3)
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_may_have_other_addresses_when_they_come_back() {
     let _alone = cluster::alone().await;

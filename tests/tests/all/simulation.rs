@@ -50,6 +50,16 @@ fn the_same_seed_gives_the_same_trace_twice() {
     assert_ne!(hash(&first), hash(&other));
 }
 
+/// S5: replicas that were left out for their full disks catch up, and nothing is lost.
+#[test]
+fn full_disks_lose_nothing() {
+    let output = simulate(&["--seed", "31", "--seconds", SECONDS, "--trace", "--tail", "100000"]);
+    let trace = [&output.stdout[..], &output.stderr[..]].concat();
+    let trace = String::from_utf8_lossy(&trace);
+    assert!(output.status.success(), "{trace}");
+    assert!(trace.contains("the disk of m"), "no disk ran full");
+}
+
 /// What a rule taken away is not found by: that something takes long, or a panic,
 const NO_HARM: [&str; 4] = [" is stuck", "waited too long", "does not answer", "panicked at"];
 /// unless Raft itself misses entries that were forgotten.

@@ -281,3 +281,68 @@ fn a_move_that_is_under_way_causes_no_others() {
     let whys: Vec<Why> = decide(&world.view).iter().map(|moved| moved.why).collect();
     assert_eq!(whys, [Why::TooMany]);
 }
+
+fn nodes_of(world: &World, range: usize) -> Vec<u64> {
+    let mut nodes: Vec<u64> = world.view.ranges[range].replicas.iter().map(|(n, _)| n.0).collect();
+    nodes.sort_unstable();
+    nodes
+}
+
+#[test]
+fn a_constraint_that_no_node_meets_does_not_stop_repair() {
+    for gone in [Gone::Lost, Gone::Leaves, Gone::Full] {
+        let mut world = World::with_nodes(1..=4);
+        world.range(MIB, &[1, 2, 3]);
+        world.range(MIB, &[1]);
+        world.view.ranges.iter_mut().for_each(|r| r.within = "zone=typo".parse().expect("one"));
+        world.set(3, Health::Gone(gone));
+        world.settle(10);
+        assert_eq!([nodes_of(&world, 0), nodes_of(&world, 1)], [[1, 2, 4], [1, 2, 4]]);
+        assert!(world.moved.iter().all(|moved| moved.breaks_constraints));
+    }
+}
+
+#[test]
+fn a_replica_leaves_its_zone_for_the_closest_node_and_returns() {
+    let mut world = World::empty(2);
+    (1..=3).for_each(|node| world.join(node, "region=eu,zone=a"));
+    world.join(4, "region=us,zone=c");
+    world.join(5, "region=eu,zone=b");
+    world.range(MIB, &[1, 2, 3]);
+    world.view.ranges[0].within = "region=eu,zone=a".parse().expect("a locality");
+    world.set(3, Health::Gone(Gone::Lost));
+    world.settle(10);
+    assert_eq!(nodes_of(&world, 0), [1, 2, 5]);
+    world.set(3, Health::Open);
+    world.settle(10);
+    assert_eq!(nodes_of(&world, 0), [1, 2, 3]);
+}
+
+#[test]
+fn repair_waits_for_a_busy_node_that_meets_the_constraints() {
+    let mut world = World::empty(1);
+    (1..=4).for_each(|node| world.join(node, "region=eu"));
+    world.join(5, "region=us");
+    (0..5).for_each(|_| world.range(MIB, &[1, 2, 3]));
+    world.view.ranges.iter_mut().for_each(|r| r.within = "region=eu".parse().expect("one"));
+    world.set(3, Health::Gone(Gone::Lost));
+    world.settle(20);
+    assert!(world.moved.iter().all(|moved| moved.to == Some(NodeId(4))), "{:?}", world.moved);
+}
+
+#[test]
+fn emptying_the_last_node_of_a_zone_warns() {
+    let warned = |leaving: u64, within: &str| {
+        let mut world = World::empty(2);
+        for (node, zone) in [(1, "zone=a"), (2, "zone=b"), (3, "zone=c"), (4, "zone=a")] {
+            world.join(node, zone);
+        }
+        world.range(MIB, &[1, 2, 3]);
+        world.view.ranges[0].within = within.parse().expect("a locality");
+        world.set(leaving, Health::Gone(Gone::Leaves));
+        warnings(&world.view, NodeId(leaving), &emptying(&world.view, NodeId(leaving)))
+    };
+    assert!(warned(1, "").is_empty(), "node 4 is in the same zone");
+    assert!(matches!(&warned(3, "")[..], [only] if only.contains("zone=c")));
+    assert!(matches!(&warned(3, "zone=c")[..], [_, second] if second.contains("constraints")));
+}
