@@ -9,8 +9,8 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::Span;
 use quorate_proto::Timestamp;
 
-use super::files::FileInfo;
-use super::manifest::Manifest;
+use super::files::{FileInfo, damaged};
+use super::manifest::{Manifest, reason, warning};
 use super::store::{self, Store};
 
 /// After so many backups of changes comes a full one: a restore reads them all.
@@ -28,17 +28,35 @@ pub struct Base {
     pub timestamp: Timestamp,
     /// How many follow the full one with that which is made now.
     pub length: usize,
+    /// It was cut off, or is still being made and may get more files.
+    pub partial: bool,
     /// The storages of its tables; `None`: all of their keys.
     known: BTreeMap<TableId, Option<Known>>,
 }
 
 impl Base {
     /// The newest backup of this cluster that another can go on from. A full one that was cut off
-    /// is one for the keys it has.
+    /// is one for the keys it has. If that backup, or one that it needs, is damaged, missing or
+    /// not encrypted with the node's key, there is no base and a warning says why.
     ///
     /// # Errors
-    /// The place cannot be read.
-    pub async fn newest(store: &dyn Store, cluster: &str) -> Result<Option<Self>, SqlError> {
+    /// The place cannot be read, or is encrypted and the node has no key.
+    pub async fn newest(
+        store: &dyn Store,
+        cluster: &str,
+        warnings: &mut Vec<SqlError>,
+    ) -> Result<Option<Self>, SqlError> {
+        let unusable = [SqlState::DATA_CORRUPTED, SqlState::UNDEFINED_FILE];
+        match Self::find(store, cluster).await {
+            Err(error) if unusable.contains(&error.sqlstate) => {
+                warnings.push(warning(format!("a full backup is made: {}", reason(&error))));
+                Ok(None)
+            }
+            found => found,
+        }
+    }
+
+    async fn find(store: &dyn Store, cluster: &str) -> Result<Option<Self>, SqlError> {
         let folders = match store::backups(store).await {
             // It is made with the first backup.
             Err(error) if error.sqlstate == SqlState::UNDEFINED_FILE => return Ok(None),
@@ -52,10 +70,12 @@ impl Base {
                 continue;
             }
             let length = manifest.base.as_ref().map_or(0, |(_, length)| *length) + 1;
-            return match length <= LENGTH_MAX {
-                true => Self::of(folder, &manifest, length, partial).map(Some),
-                false => Ok(None),
-            };
+            if length > LENGTH_MAX {
+                return Ok(None);
+            }
+            let base = Self::of(folder.clone(), &manifest, length, partial)?;
+            Chain::load(store, folder, manifest).await?.check(store).await?;
+            return Ok(Some(base));
         }
         Ok(None)
     }
@@ -79,7 +99,7 @@ impl Base {
             };
             known.insert(table.definition.storage_id, spans);
         }
-        Ok(Self { folder, timestamp: manifest.timestamp, length, known })
+        Ok(Self { folder, timestamp: manifest.timestamp, length, partial, known })
     }
 
     /// Cuts the keys of a storage, which have this prefix, where what the base knows of them begins
@@ -170,6 +190,29 @@ impl Chain {
         Ok(Self(chain))
     }
 
+    /// The first backup that is not encrypted although the node has a key.
+    pub fn unauthenticated(&self) -> Option<&str> {
+        let found = self.0.iter().find(|(_, manifest)| manifest.unauthenticated);
+        found.map(|(folder, _)| folder.as_str())
+    }
+
+    /// Checks that another backup may build on these: all files are there with their sizes, and
+    /// are encrypted if the new one will be. Their content is not read.
+    async fn check(&self, store: &dyn Store) -> Result<(), SqlError> {
+        if let Some(folder) = self.unauthenticated() {
+            let message = format!("backup \"{folder}\" is not encrypted");
+            return Err(SqlError::new(SqlState::DATA_CORRUPTED, message));
+        }
+        for (folder, manifest) in &self.0 {
+            let sizes = store.sizes(folder).await?;
+            if let Some(file) = manifest.files().find(|f| sizes.get(&f.name) != Some(&f.bytes)) {
+                let error = damaged(&format!("{folder}/{}", file.name));
+                return Err(error.with_detail("It is gone, or has another size."));
+            }
+        }
+        Ok(())
+    }
+
     /// Whether it is a single backup.
     pub fn is_single(&self) -> bool {
         self.0.len() == 1
@@ -188,10 +231,12 @@ impl Chain {
         let mut layers = Vec::new();
         for (folder, manifest) in &self.0 {
             let mut tables = manifest.tables.iter();
-            if let Some(table) = tables.find(|table| table.definition.storage_id == storage)
-                && !table.files.is_empty()
-            {
-                layers.push(Layer::of(folder, &table.files)?);
+            match tables.find(|table| table.definition.storage_id == storage) {
+                // The next backup that has the table has all of its rows, and does not record
+                // which of the older ones are gone.
+                None => layers.clear(),
+                Some(table) if table.files.is_empty() => {}
+                Some(table) => layers.push(Layer::of(folder, &table.files)?),
             }
         }
         Ok(layers)
@@ -209,6 +254,7 @@ mod tests {
             folder: String::new(),
             timestamp: Timestamp(7),
             length: 1,
+            partial: true,
             known: known.into_iter().collect(),
         };
         let cut = |table, start: &'static str, end: &'static str| {

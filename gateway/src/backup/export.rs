@@ -73,6 +73,16 @@ struct Part {
     prefix: usize,
     /// Changes after this moment are enough; zero: all rows are wanted.
     after: Timestamp,
+    /// The base may have rows of these keys, so an empty span needs a file, too.
+    covers_base: bool,
+}
+
+impl Part {
+    /// All commit tokens.
+    fn of_tokens(owner: usize) -> Self {
+        let span = tokens::all();
+        Self { owner, prefix: span.start.len(), span, after: Timestamp::ZERO, covers_base: false }
+    }
 }
 
 /// Rows that become one file.
@@ -85,7 +95,7 @@ struct Run {
 }
 
 impl Gateway {
-    /// Backs up tables, or all, as of now.
+    /// Backs up tables, or all, as of now. The second value is warnings for the client.
     ///
     /// # Errors
     /// `42P01` for a table that does not exist, `72000` if old versions could not be kept for as
@@ -95,14 +105,25 @@ impl Gateway {
         tables: &[String],
         url: &str,
         wanted: Wanted,
-    ) -> Result<Summary, SqlError> {
-        let store = store::open(url)?;
+    ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        self.backup_into(store::open(url)?, tables, wanted).await
+    }
+
+    /// The same for a place that is open.
+    pub(super) async fn backup_into(
+        &self,
+        store: Arc<dyn Store>,
+        tables: &[String],
+        wanted: Wanted,
+    ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        let mut warnings = Vec::new();
         let base = match wanted.changes {
-            true => Base::newest(&*store, &self.cluster()).await?,
+            true => Base::newest(&*store, &self.cluster(), &mut warnings).await?,
             false => None,
         };
         let txn = self.settled_moment().await?;
-        self.as_job("BACKUP".into(), self.export(txn, tables, store, base, wanted.history)).await
+        let export = self.export(txn, tables, store, base, wanted.history);
+        Ok((self.as_job("BACKUP".into(), export).await?, warnings))
     }
 
     /// The cluster's id, in hexadecimal.
@@ -134,8 +155,7 @@ impl Gateway {
         store.create(&folder).await?;
         let (splits, mut parts) = self.parts(&definitions, base.as_ref()).await?;
         if tables.is_empty() {
-            let (span, after) = (tokens::all(), Timestamp::ZERO);
-            parts.push(Part { owner: definitions.len(), prefix: span.start.len(), span, after });
+            parts.push(Part::of_tokens(definitions.len()));
         }
         let before = base.as_ref().map_or(Timestamp::ZERO.next(), |base| base.timestamp);
         let history_after = if history { before } else { Timestamp::ZERO };
@@ -151,6 +171,7 @@ impl Gateway {
             base: base.map(|base| (base.folder, base.length)),
             schedules: if tables.is_empty() { self.schedules().await? } else { Vec::new() },
             since: None,
+            unauthenticated: false,
         };
         let export = Arc::new(Export {
             txn,
@@ -219,7 +240,10 @@ impl Gateway {
                     Some(base) => base.cut(table.storage_id, &prefix, span),
                     None => vec![(span, Timestamp::ZERO)],
                 };
-                let part = |(span, after)| Part { owner, span, prefix: prefix.len(), after };
+                let part = |(span, after): (Span, Timestamp)| {
+                    let covers_base = !after.is_zero() || base.is_some_and(|base| base.partial);
+                    Part { owner, span, prefix: prefix.len(), after, covers_base }
+                };
                 parts.extend(cut.into_iter().map(part));
             }
             splits.push(starts.iter().map(|start| hex::encode(&start[prefix.len()..])).collect());
@@ -347,7 +371,7 @@ impl Export {
         end: &Bytes,
     ) -> Result<Option<FileInfo>, SqlError> {
         // Where all rows of another backup are gone, an empty file says so.
-        let says = run.rows.bytes() > 0 || (!part.after.is_zero() && !run.changes);
+        let says = run.rows.bytes() > 0 || (part.covers_base && !run.changes);
         if !says {
             return Ok(None);
         }

@@ -1,7 +1,10 @@
 //! Backups in a folder of the node that runs the statement.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,17 +14,83 @@ use tokio::io::AsyncWriteExt;
 
 use super::store::Store;
 
-/// What a file is called until it is whole.
-const PARTIAL: &str = "partial";
+/// The operations with which a backup changes a file system. Tests make each of them fail.
+#[async_trait]
+pub trait Disk: Send + Sync {
+    /// Creates one folder, open to the node's user alone: a backup holds all data.
+    async fn create_dir(&self, path: &Path) -> io::Result<()>;
+    /// Creates an empty file.
+    async fn create(&self, path: &Path) -> io::Result<File>;
+    /// Writes all bytes.
+    async fn write(&self, file: &mut File, bytes: &[u8]) -> io::Result<()>;
+    /// Makes a file's content, or a folder's entries, durable.
+    async fn sync(&self, file: &File) -> io::Result<()>;
+    /// Renames a file.
+    async fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+}
+
+/// The node's file system.
+pub struct SystemDisk;
+
+#[async_trait]
+impl Disk for SystemDisk {
+    async fn create_dir(&self, path: &Path) -> io::Result<()> {
+        fs::DirBuilder::new().mode(0o700).create(path).await
+    }
+
+    async fn create(&self, path: &Path) -> io::Result<File> {
+        File::create(path).await
+    }
+
+    async fn write(&self, file: &mut File, bytes: &[u8]) -> io::Result<()> {
+        file.write_all(bytes).await?;
+        // tokio writes in the background. Only `flush` returns the error of the last write;
+        // `sync_all` does not.
+        file.flush().await
+    }
+
+    async fn sync(&self, file: &File) -> io::Result<()> {
+        file.sync_all().await
+    }
+
+    async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to).await
+    }
+}
 
 /// A folder.
-#[derive(Debug)]
-pub struct Folder(PathBuf);
+pub struct Folder {
+    path: PathBuf,
+    disk: Arc<dyn Disk>,
+    /// Numbers the temporary files: two tasks of a backup may write the same file at once.
+    puts: AtomicU64,
+}
 
 impl Folder {
-    /// This one.
+    /// A folder of the node.
     pub fn new(path: PathBuf) -> Self {
-        Self(path)
+        Self::on(Arc::new(SystemDisk), path)
+    }
+
+    /// A folder that is written through this disk.
+    pub fn on(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
+        Self { path, disk, puts: AtomicU64::new(0) }
+    }
+
+    async fn sync_parent(&self, path: &Path) -> io::Result<()> {
+        let Some(parent) = path.parent() else { return Ok(()) };
+        self.disk.sync(&File::open(parent).await?).await
+    }
+
+    /// Creates one folder durably, or not at all.
+    async fn make(&self, path: &Path) -> io::Result<()> {
+        self.disk.create_dir(path).await?;
+        let synced = self.sync_parent(path).await;
+        if synced.is_err() {
+            // Otherwise the next backup would find the folder and not sync it.
+            let _ = fs::remove_dir(path).await;
+        }
+        synced
     }
 }
 
@@ -30,61 +99,74 @@ impl Store for Folder {
     /// The folder itself is made, too, if it is the last of its path that is missing: a path that
     /// was mistyped, or a disk that is not mounted, is an error.
     async fn create(&self, folder: &str) -> Result<(), SqlError> {
-        match make(&self.0).await {
+        match self.make(&self.path).await {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(failed("make", &self.0, &error));
+                return Err(failed("make", &self.path, &error));
             }
             _ => {}
         }
-        let path = self.0.join(folder);
-        make(&path).await.map_err(|error| failed("make", &path, &error))
+        let path = self.path.join(folder);
+        self.make(&path).await.map_err(|error| failed("make", &path, &error))
     }
 
     async fn put(&self, folder: &str, file: &str, bytes: Bytes) -> Result<(), SqlError> {
-        let folder = self.0.join(folder);
-        let path = folder.join(file);
-        let partial = path.with_extension(PARTIAL);
+        let path = self.path.join(folder).join(file);
+        let number = self.puts.fetch_add(1, Ordering::Relaxed);
+        let partial = path.with_extension(format!("{number}.partial"));
         let write = async {
-            let mut file = File::create(&partial).await?;
-            file.write_all(&bytes).await?;
-            file.sync_all().await?;
-            fs::rename(&partial, &path).await?;
-            sync(&folder).await
+            let mut file = self.disk.create(&partial).await?;
+            self.disk.write(&mut file, &bytes).await?;
+            self.disk.sync(&file).await?;
+            self.disk.rename(&partial, &path).await
         };
-        write.await.map_err(|error| failed("write", &path, &error))
+        let (error, left) = match write.await {
+            Err(error) => (error, &partial),
+            Ok(()) => match self.sync_parent(&path).await {
+                Ok(()) => return Ok(()),
+                Err(error) => (error, &path),
+            },
+        };
+        // If this fails too, what stays is a temporary file that nothing reads, or a complete one.
+        let _ = fs::remove_file(left).await;
+        Err(failed("write", &path, &error))
     }
 
     async fn get(&self, folder: &str, file: &str) -> Result<Bytes, SqlError> {
-        let path = self.0.join(folder).join(file);
+        let path = self.path.join(folder).join(file);
         let bytes = fs::read(&path).await.map_err(|error| failed("read", &path, &error))?;
         Ok(bytes.into())
     }
 
-    async fn folders(&self) -> Result<Vec<String>, SqlError> {
-        let list = async {
-            let mut names = Vec::new();
-            let mut entries = fs::read_dir(&self.0).await?;
-            while let Some(entry) = entries.next_entry().await? {
-                names.extend(entry.file_name().into_string());
+    async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, SqlError> {
+        let path = self.path.join(folder);
+        let mut sizes = BTreeMap::new();
+        for name in names(&path).await? {
+            match fs::metadata(path.join(&name)).await {
+                Ok(file) => sizes.extend([(name, file.len())]),
+                // A running backup has renamed its temporary file.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(failed("read", &path.join(name), &error)),
             }
-            Ok(names)
-        };
-        list.await.map_err(|error| failed("read", &self.0, &error))
+        }
+        Ok(sizes)
+    }
+
+    async fn folders(&self) -> Result<Vec<String>, SqlError> {
+        names(&self.path).await
     }
 }
 
-/// Makes one folder, to stay. It holds all data, so nobody else may look into it.
-async fn make(path: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().mode(0o700).create(path).await?;
-    match path.parent() {
-        Some(parent) => sync(parent).await,
-        None => Ok(()),
-    }
-}
-
-/// Makes the entries of a folder stay.
-async fn sync(folder: &Path) -> io::Result<()> {
-    File::open(folder).await?.sync_all().await
+/// The entries of a folder.
+async fn names(folder: &Path) -> Result<Vec<String>, SqlError> {
+    let list = async {
+        let mut names = Vec::new();
+        let mut entries = fs::read_dir(folder).await?;
+        while let Some(entry) = entries.next_entry().await? {
+            names.extend(entry.file_name().into_string());
+        }
+        Ok(names)
+    };
+    list.await.map_err(|error| failed("read", folder, &error))
 }
 
 /// As PostgreSQL says it of its own files.
@@ -99,4 +181,17 @@ fn failed(what: &str, path: &Path, error: &io::Error) -> SqlError {
         _ => SqlState::IO_ERROR,
     };
     SqlError::new(state, format!("could not {what} \"{}\": {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Every write to `/dev/full` fails as on a full disk.
+    #[tokio::test]
+    async fn the_error_of_the_last_write_is_returned() {
+        let mut file = SystemDisk.create(Path::new("/dev/full")).await.unwrap();
+        let error = SystemDisk.write(&mut file, b"one short write").await.unwrap_err();
+        assert_eq!(failed("write", Path::new("f"), &error).sqlstate, SqlState::DISK_FULL);
+    }
 }

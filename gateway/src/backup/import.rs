@@ -14,6 +14,7 @@ use quorate_proto::Timestamp;
 use super::chain::Chain;
 use super::files::{self, FileInfo, damaged, states};
 use super::hidden::Hidden;
+use super::listing::{check_origin, find};
 use super::manifest::{Manifest, TableBackup};
 use super::publish::{check_names, is_passing};
 use super::store::{self, Store};
@@ -43,7 +44,7 @@ pub(super) struct Import {
 
 impl Gateway {
     /// Restores tables, or all, as they were at a moment if a backup at a url knows that, else from
-    /// the newest before it. The second value is a warning for the client.
+    /// the newest before it. The second value is warnings for the client.
     ///
     /// # Errors
     /// `58P01` if there is no backup, `42P01` for a table that is not in it, `42P07` for a name
@@ -53,13 +54,25 @@ impl Gateway {
         names: &[String],
         url: &str,
         upto: Option<Timestamp>,
-    ) -> Result<(Summary, Option<SqlError>), SqlError> {
-        let store = store::open(url)?;
-        let (folder, mut manifest, moment) = find(&*store, url, upto).await?;
+    ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        self.restore_from(store::open(url)?, names, url, upto).await
+    }
+
+    /// The same for a place that is open.
+    pub(super) async fn restore_from(
+        self: &Arc<Self>,
+        store: Arc<dyn Store>,
+        names: &[String],
+        url: &str,
+        upto: Option<Timestamp>,
+    ) -> Result<(Summary, Vec<SqlError>), SqlError> {
+        let mut warnings = Vec::new();
+        let (folder, mut manifest, moment) = find(&*store, url, upto, &mut warnings).await?;
         manifest.check_cluster(self.report().await?.format)?;
         choose(&mut manifest, names)?;
         let mut summary = Summary { timestamp: moment, since: moment, ..manifest.summary() };
         let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
+        warnings.extend(check_origin(&*store, &chain)?);
         let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
         let count = tables.len() as u64;
         let first = self.allocate_ids(count.max(1) + others.ids()).await?;
@@ -107,12 +120,12 @@ impl Gateway {
             let _restoring = restoring;
             gateway.reveal(hidden, definitions, others).await
         });
-        let mut late = revealed.await.map_err(|e| SqlError::internal(e.to_string()))??;
+        warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
         // The tables are there, whatever becomes of schedules.
         for schedule in schedules {
-            late = late.or(self.restore_schedule(schedule).await.err());
+            warnings.extend(self.restore_schedule(schedule).await.err());
         }
-        Ok((summary, late))
+        Ok((summary, warnings))
     }
 }
 
@@ -131,37 +144,6 @@ fn refer_to_new(definitions: &mut [TableDef], before: &[TableId], first: u64) {
             Some(of)
         });
     }
-}
-
-/// The backup for a moment, and the moment it is restored to: the first after it that knows what
-/// was then, else the newest whole one before.
-async fn find(
-    store: &dyn Store,
-    url: &str,
-    upto: Option<Timestamp>,
-) -> Result<(String, Manifest, Timestamp), SqlError> {
-    let names = store::backups(store).await?;
-    let later = |name: &String| upto.is_some_and(|upto| *name > store::name(upto));
-    let (before, after) = names.split_at(names.partition_point(|name| !later(name)));
-    if let Some(upto) = upto {
-        for name in after {
-            let Some(manifest) = Manifest::read(store, name).await? else { continue };
-            if manifest.since.is_some_and(|since| since <= upto) {
-                return Ok((name.clone(), manifest, upto));
-            }
-            break;
-        }
-    }
-    for name in before.iter().rev() {
-        if let Some(manifest) = Manifest::read(store, name).await? {
-            let moment = manifest.timestamp;
-            return Ok((name.clone(), manifest, moment));
-        }
-    }
-    let when = if upto.is_some() { " of that time or before" } else { "" };
-    let message = format!("there is no backup{when} at \"{url}\"");
-    Err(SqlError::new(SqlState::UNDEFINED_FILE, message)
-        .with_hint("SHOW BACKUPS FROM … lists those that are complete."))
 }
 
 /// Leaves only the tables with these names, if there are any.

@@ -74,6 +74,10 @@ pub struct Manifest {
     /// Any moment from this one on can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
+    /// It was read without encryption by a node that has a key, so its origin is not proven. An
+    /// encrypted manifest also authenticates its files, by their checksums.
+    #[serde(skip)]
+    pub unauthenticated: bool,
 }
 
 /// A table in a backup.
@@ -88,6 +92,24 @@ pub struct TableBackup {
     pub apart: Vec<String>,
     /// Its rows.
     pub files: Vec<FileInfo>,
+}
+
+/// A warning for the client.
+pub fn warning(message: String) -> SqlError {
+    SqlError::new(SqlState::WARNING, message)
+}
+
+/// An error's message and detail as one text: a warning has no detail.
+pub fn reason(error: &SqlError) -> String {
+    match &error.detail {
+        Some(detail) => format!("{}. {detail}", error.message),
+        None => error.message.clone(),
+    }
+}
+
+/// The warning for a backup whose manifest cannot be used.
+pub fn skipped(folder: &str, error: &SqlError) -> SqlError {
+    warning(format!("backup \"{folder}\" is skipped: {}", reason(error)))
 }
 
 /// What tells a newer format before anything else is looked at.
@@ -149,13 +171,26 @@ impl Manifest {
         Ok(Self::read_file(store, folder, PARTIAL_FILE).await?.map(|partial| (partial, true)))
     }
 
+    /// Whether a folder's manifest has no bytes. Release fe8622e left those on a full disk.
+    pub async fn is_empty(store: &dyn Store, folder: &str) -> bool {
+        store.get(folder, FILE).await.is_ok_and(|bytes| bytes.is_empty())
+    }
+
+    /// All files that it names.
+    pub fn files(&self) -> impl Iterator<Item = &FileInfo> {
+        self.tables.iter().flat_map(|table| &table.files).chain(&self.tokens)
+    }
+
     async fn read_file(
         store: &dyn Store,
         folder: &str,
         file: &str,
     ) -> Result<Option<Self>, SqlError> {
-        match store.get(folder, file).await {
-            Ok(bytes) => Self::decode(&bytes, &format!("{folder}/{file}")).map(Some),
+        match store.get_marked(folder, file).await {
+            Ok((bytes, unauthenticated)) => {
+                let manifest = Self::decode(&bytes, &format!("{folder}/{file}"))?;
+                Ok(Some(Self { unauthenticated, ..manifest }))
+            }
             Err(error) if error.sqlstate == SqlState::UNDEFINED_FILE => Ok(None),
             Err(error) => Err(error),
         }
@@ -224,6 +259,7 @@ mod tests {
             base: None,
             schedules: Vec::new(),
             since: None,
+            unauthenticated: false,
         }
     }
 

@@ -41,12 +41,14 @@
 //!   that lives after all finds the mark when it wants to make its tables visible.
 
 mod chain;
+mod crontab;
 mod definitions;
 mod export;
 mod files;
 mod folder;
 mod hidden;
 mod import;
+mod listing;
 mod manifest;
 mod merge;
 mod moments;
@@ -63,7 +65,7 @@ use quorate_proto::Timestamp;
 
 use crate::Gateway;
 pub use hidden::DeadRestores;
-use manifest::{Kind, Manifest};
+use manifest::Kind;
 pub use schedules::{Schedule, Watch, missing};
 
 /// Ranges or files that are worked on at the same time: each needs memory for one file.
@@ -96,18 +98,11 @@ pub struct Summary {
 }
 
 impl Gateway {
-    /// The backups at a url, the oldest first.
+    /// The backups at a url, the oldest first, and a warning for each that cannot be read.
     ///
     /// # Errors
-    /// The url cannot be read; a damaged manifest.
-    pub async fn backups(&self, url: &str) -> Result<Vec<Summary>, SqlError> {
-        let store = store::open(url)?;
-        let mut found = Vec::new();
-        for name in store::backups(&*store).await? {
-            if let Some(manifest) = Manifest::read(&*store, &name).await? {
-                found.push(manifest.summary());
-            }
-        }
-        Ok(found)
+    /// The url cannot be read, or none of its backups can.
+    pub async fn backups(&self, url: &str) -> Result<(Vec<Summary>, Vec<SqlError>), SqlError> {
+        listing::list(&*store::open(url)?).await
     }
 }

@@ -4,6 +4,7 @@
 //! node. So no secret passes through SQL, where it would be logged, and nobody who can write SQL
 //! can send a node to an address of his choice.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(180);
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+const TOKEN: &str = "AWS_SESSION_TOKEN";
 
 /// A bucket, or what lies below a prefix in it.
 #[derive(Debug)]
@@ -39,7 +41,8 @@ impl Objects {
     /// The place a url of `s3:` names.
     ///
     /// # Errors
-    /// `22023` if it names none; `42501` if the node has no key for it.
+    /// `22023` if it names none, or a variable of the node is invalid; `42501` if the node has no
+    /// key for it.
     pub fn open(url: &Url) -> Result<Self, SqlError> {
         Self::with_settings(url, |name| env::var(name).ok().filter(|value| !value.is_empty()))
     }
@@ -62,6 +65,9 @@ impl Objects {
             && url.fragment().is_none();
         let bucket = url.host_str().filter(|_| is_plain);
         let bucket = bucket.ok_or_else(|| invalid("it needs a bucket, and takes only a path"))?;
+        if !is_name(bucket) {
+            return Err(invalid("a bucket's name has only letters, digits, '.', '_' and '-'"));
+        }
         let prefix =
             Path::from_url_path(url.path()).map_err(|error| invalid(&error.to_string()))?;
         // Without a key the library would ask the address where clouds hand them out to machines.
@@ -77,19 +83,25 @@ impl Objects {
         };
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(bucket)
-            .with_access_key_id(id)
+            .with_access_key_id(header_value(KEY_ID, id)?)
             .with_secret_access_key(secret)
             .with_retry(retry);
-        if let Some(token) = setting("AWS_SESSION_TOKEN") {
-            builder = builder.with_token(token);
+        if let Some(token) = setting(TOKEN) {
+            builder = builder.with_token(header_value(TOKEN, token)?);
         }
-        if let Some(region) = setting("AWS_REGION").or_else(|| setting("AWS_DEFAULT_REGION")) {
+        let first = |names: [&'static str; 2]| {
+            names.into_iter().find_map(|name| Some((name, setting(name)?)))
+        };
+        if let Some((name, region)) = first(["AWS_REGION", "AWS_DEFAULT_REGION"]) {
+            let is_host = Url::parse(&format!("https://s3.{region}.amazonaws.com")).is_ok();
+            if !is_name(&region) || !is_host {
+                return Err(invalid_variable(name, "it must be a region such as us-east-1"));
+            }
             builder = builder.with_region(region);
         }
         let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
-        if let Some(endpoint) =
-            setting("AWS_ENDPOINT_URL_S3").or_else(|| setting("AWS_ENDPOINT_URL"))
-        {
+        if let Some((name, text)) = first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
+            let endpoint = endpoint(name, &text)?;
             options = options.with_allow_http(endpoint.starts_with("http://"));
             builder = builder.with_endpoint(endpoint);
         }
@@ -100,6 +112,49 @@ impl Objects {
     fn path(&self, folder: &str, file: &str) -> Path {
         self.prefix.clone().join(folder).join(file)
     }
+}
+
+// The library panics when it signs a request whose url or headers are invalid, so everything that
+// goes into them is checked first.
+
+/// The value is left out of the message: it may be a secret.
+fn invalid_variable(name: &str, why: &str) -> SqlError {
+    let message = format!("{name} in the environment of this node is invalid: {why}");
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+}
+
+fn header_value(name: &str, value: String) -> Result<String, SqlError> {
+    match value.bytes().all(|b| b.is_ascii_graphic() || b == b' ') {
+        true => Ok(value),
+        false => {
+            Err(invalid_variable(name, "it has a line break or another unprintable character"))
+        }
+    }
+}
+
+/// The endpoint in its normal form.
+fn endpoint(name: &str, text: &str) -> Result<String, SqlError> {
+    let is_usable = |url: &Url| {
+        let is_host = match url.host() {
+            Some(url::Host::Domain(domain)) => is_name(domain),
+            other => other.is_some(),
+        };
+        let is_path = |b: u8| b.is_ascii_alphanumeric() || b"/._-~%:@+=,".contains(&b);
+        matches!(url.scheme(), "http" | "https")
+            && is_host
+            && url.path().bytes().all(is_path)
+            && url.username().is_empty()
+            && url.password().is_none()
+            && url.query().is_none()
+            && url.fragment().is_none()
+    };
+    let url = Url::parse(text).ok().filter(is_usable);
+    let why = "it must be a url such as https://host:9000, without user, query or fragment";
+    url.map(String::from).ok_or_else(|| invalid_variable(name, why))
 }
 
 #[async_trait]
@@ -129,6 +184,14 @@ impl Store for Objects {
         get.await.map_err(|error| failed("read", &path, &error))
     }
 
+    async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, SqlError> {
+        let path = self.prefix.clone().join(folder);
+        let list = self.bucket.list_with_delimiter(Some(&path)).await;
+        let files = list.map_err(|error| failed("read", &path, &error))?.objects;
+        let sized = files.iter().filter_map(|f| Some((f.location.filename()?.to_owned(), f.size)));
+        Ok(sized.collect())
+    }
+
     async fn folders(&self) -> Result<Vec<String>, SqlError> {
         let prefix = Some(&self.prefix).filter(|prefix| !prefix.as_ref().is_empty());
         let list = self.bucket.list_with_delimiter(prefix).await;
@@ -139,14 +202,18 @@ impl Store for Objects {
 }
 
 fn failed(what: &str, path: &Path, error: &Error) -> SqlError {
+    // The library wraps every error of a listing in one variant, whose status is private.
+    let text = error.to_string();
+    let has_status = |status: u16| text.contains(&format!("status code: {status}"));
     let state = match error {
         Error::NotFound { .. } => SqlState::UNDEFINED_FILE,
         Error::AlreadyExists { .. } => SqlState::DUPLICATE_FILE,
         Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
             SqlState::INSUFFICIENT_PRIVILEGE
         }
-        // Who lists a bucket that is not there gets another error than who reads from it.
-        error if error.to_string().contains("NoSuchBucket") => SqlState::UNDEFINED_FILE,
+        _ if has_status(401) || has_status(403) => SqlState::INSUFFICIENT_PRIVILEGE,
+        _ if has_status(404) || text.contains("NoSuchBucket") => SqlState::UNDEFINED_FILE,
+        _ if has_status(507) => SqlState::DISK_FULL,
         _ => SqlState::IO_ERROR,
     };
     SqlError::new(state, format!("could not {what} \"/{path}\" in the bucket: {error}"))
@@ -174,5 +241,53 @@ mod tests {
             assert_eq!(refused(url, &key), SqlState::INVALID_PARAMETER_VALUE, "{url}");
         }
         assert_eq!(refused("s3://b", &key[..1]), SqlState::INSUFFICIENT_PRIVILEGE);
+    }
+
+    #[test]
+    fn values_that_make_no_request_are_refused() {
+        let endpoints = [
+            "127.0.0.1:9000",
+            "localhost:9000",
+            "minio",
+            "ftp://h",
+            "http://",
+            "http://a b",
+            "http://h:99999",
+            "http://h/?x=1",
+            "http://user:hidden@h",
+            "http://h{x}",
+        ];
+        let others = [
+            ("AWS_ENDPOINT_URL_S3", "h:1"),
+            ("AWS_REGION", "us east"),
+            ("AWS_DEFAULT_REGION", "us-east-1\n"),
+            (KEY_ID, "hidden\r"),
+            (TOKEN, "hidden\n"),
+        ];
+        for wrong in endpoints.map(|value| ("AWS_ENDPOINT_URL", value)).into_iter().chain(others) {
+            let settings = [wrong, (KEY_ID, "id"), (SECRET_KEY, "secret")];
+            let error = open("s3://b", &settings).expect_err(wrong.1);
+            assert_eq!(error.sqlstate, SqlState::INVALID_PARAMETER_VALUE, "{wrong:?}");
+            assert!(
+                error.message.contains(wrong.0) && !error.message.contains("hidden"),
+                "{error}"
+            );
+        }
+        assert!(open("s3://a\"b", &[(KEY_ID, "id"), (SECRET_KEY, "secret")]).is_err());
+        assert_eq!(endpoint("", " HTTP://[::1]:9000/s3 "), Ok("http://[::1]:9000/s3".into()));
+    }
+
+    #[tokio::test]
+    async fn a_refused_listing_is_a_missing_privilege() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let refusing = axum::Router::new().fallback(async || axum::http::StatusCode::FORBIDDEN);
+        let server = tokio::spawn(axum::serve(listener, refusing).into_future());
+        let settings = [(KEY_ID, "id"), (SECRET_KEY, "secret"), ("AWS_ENDPOINT_URL", &*address)];
+        let place = open("s3://b/c", &settings).unwrap();
+        for error in [place.folders().await.unwrap_err(), place.create("f").await.unwrap_err()] {
+            assert_eq!(error.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{error}");
+        }
+        server.abort();
     }
 }

@@ -10,13 +10,12 @@
 //!   last one until the next one is there, so that nothing after it is forgotten.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::str::FromStr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
-use croner::Cron;
+use futures::FutureExt as _;
 use quorate_planner::catalog::TableId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::sql;
@@ -25,6 +24,7 @@ use quorate_proto::Timestamp;
 use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
+use super::crontab::{self, next_time};
 use super::publish::is_passing;
 use super::{Wanted, store};
 use crate::Gateway;
@@ -92,24 +92,6 @@ pub fn missing(name: &str) -> SqlError {
         .with_hint("SHOW SCHEDULES lists them.")
 }
 
-/// The first moment after another that a crontab's line names; `None` if there is none.
-///
-/// # Errors
-/// `22023` if it is no such line.
-pub fn next_time(line: &str, after: Timestamp) -> Result<Option<Timestamp>, SqlError> {
-    let invalid = |why: String| {
-        let message = format!("invalid time \"{line}\": {why}");
-        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-            .with_hint("It is written as in a crontab, for instance '30 3 * * *' or '@hourly'.")
-    };
-    let cron = Cron::from_str(line).map_err(|error| invalid(error.to_string()))?;
-    let seconds = i64::try_from(after.to_duration().as_secs()).unwrap_or(i64::MAX);
-    let after = DateTime::<Utc>::from_timestamp(seconds, 0).unwrap_or_default();
-    let next = cron.find_next_occurrence(&after, false).ok();
-    let since_1970 = next.and_then(|next| u64::try_from(next.timestamp()).ok());
-    Ok(since_1970.map(|seconds| Timestamp::from_duration(Duration::from_secs(seconds))))
-}
-
 impl Schedule {
     /// The statement it carries out.
     pub fn statement(&self) -> String {
@@ -167,16 +149,21 @@ impl Gateway {
         Ok(found)
     }
 
-    /// Makes a schedule; whether there was none of its name.
+    /// Makes a schedule. Returns whether there was none of its name, and warnings for the client.
     ///
     /// # Errors
     /// `22023` if its times are none, those of its url.
-    pub async fn create_schedule(&self, schedule: Schedule) -> Result<bool, SqlError> {
-        for line in std::iter::once(&schedule.recurring).chain(&schedule.full) {
-            next_time(line, Timestamp::ZERO)?;
+    pub async fn create_schedule(
+        &self,
+        mut schedule: Schedule,
+    ) -> Result<(bool, Vec<String>), SqlError> {
+        let (now, mut warnings) = (self.kv().clock().now(), Vec::new());
+        for line in std::iter::once(&mut schedule.recurring).chain(&mut schedule.full) {
+            warnings.extend(crontab::warning(line));
+            *line = crontab::to_store(line, now)?;
         }
         store::open(&schedule.url)?;
-        self.store_schedule(schedule).await
+        Ok((self.store_schedule(schedule).await?, warnings))
     }
 
     async fn store_schedule(&self, mut schedule: Schedule) -> Result<bool, SqlError> {
@@ -311,36 +298,59 @@ impl Gateway {
         let building = self.begin_build(TableId(schedule.id));
         runtime::spawn(async move {
             let _building = building;
-            let made = self.backup(&schedule.tables, &schedule.url, wanted).await;
-            if let Err(error) = &made {
-                tracing::warn!(%error, name = schedule.name, "a scheduled backup failed");
-            }
-            let now = self.kv().clock().now();
-            let ended = |stored: Option<Schedule>| {
-                let Some(mut new) = stored.filter(|stored| stored.id == schedule.id) else {
-                    return Ok(None);
-                };
-                (new.running, new.since) = (None, now);
-                match &made {
-                    Ok(summary) => {
-                        (new.last, new.error) = (Some(summary.timestamp), None);
-                        if !wanted.changes {
-                            new.full_since = now;
-                        }
-                    }
-                    Err(error) => new.error = Some(error.to_string()),
+            // After a panic the schedule must show an error, too.
+            let backup = AssertUnwindSafe(self.backup(&schedule.tables, &schedule.url, wanted));
+            let made = backup.catch_unwind().await;
+            let made = made.unwrap_or_else(|_| Err(SqlError::internal("the backup panicked")));
+            match &made {
+                Ok((_, warnings)) => warnings.iter().for_each(|warning| {
+                    tracing::warn!(name = schedule.name, "{}", warning.message);
+                }),
+                Err(error) => {
+                    tracing::warn!(%error, name = schedule.name, "a scheduled backup failed");
                 }
-                Ok(Some(new))
-            };
-            if let Err(error) = self.change_schedule(&schedule.name, ended).await {
+            }
+            let moment = made.map(|(summary, _)| summary.timestamp);
+            if let Err(error) = self.end_scheduled(&schedule, wanted, moment).await {
                 tracing::warn!(%error, name = schedule.name, "the end of a backup is not noted");
             }
         });
+    }
+
+    /// Records how a scheduled backup ended. A schedule that was created under the same name in
+    /// the meantime is left alone.
+    pub(super) async fn end_scheduled(
+        &self,
+        schedule: &Schedule,
+        wanted: Wanted,
+        made: Result<Timestamp, SqlError>,
+    ) -> Result<(), SqlError> {
+        let now = self.kv().clock().now();
+        let ended = |stored: Option<Schedule>| {
+            let mut new = match stored {
+                Some(stored) if stored.id == schedule.id => stored,
+                other => return Ok(other),
+            };
+            (new.running, new.since) = (None, now);
+            match &made {
+                Ok(moment) => {
+                    (new.last, new.error) = (Some(*moment), None);
+                    if !wanted.changes {
+                        new.full_since = now;
+                    }
+                }
+                Err(error) => new.error = Some(error.to_string()),
+            }
+            Ok(Some(new))
+        };
+        self.change_schedule(&schedule.name, ended).await
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use chrono::DateTime;
+
     use super::*;
 
     fn at(text: &str) -> Timestamp {
@@ -364,6 +374,28 @@ mod tests {
             assert_eq!(state, Err(SqlState::INVALID_PARAMETER_VALUE), "{line}");
         }
         assert_eq!(next_time("0 0 30 2 *", friday), Ok(None));
+    }
+
+    #[test]
+    fn a_new_line_means_what_it_does_in_a_crontab_and_a_stored_one_what_it_did() {
+        let friday = at("2026-12-18T10:20:30Z");
+        for (line, stored_before, new) in [
+            ("0 3 */2 * 1", "2026-12-19T03:00:00Z", "2026-12-21T03:00:00Z"),
+            ("0 3 */2 * MON", "2026-12-19T03:00:00Z", "2026-12-21T03:00:00Z"),
+            ("0 3 22 * */2", "2026-12-19T03:00:00Z", "2026-12-22T03:00:00Z"),
+            ("0 3 22 * 1", "2026-12-21T03:00:00Z", "2026-12-21T03:00:00Z"),
+            ("0 3 */2 * *", "2026-12-19T03:00:00Z", "2026-12-19T03:00:00Z"),
+        ] {
+            assert_eq!(next_time(line, friday), Ok(Some(at(stored_before))), "{line}");
+            let stored = crontab::to_store(line, friday).unwrap();
+            assert_eq!(next_time(&stored, friday), Ok(Some(at(new))), "{line}");
+        }
+        for never in ["0 0 30 2 *", "0 0 31 4,6 *", "0 0 0 1 1 * 2020"] {
+            let state = crontab::to_store(never, friday).map_err(|error| error.sqlstate);
+            assert_eq!(state, Err(SqlState::INVALID_PARAMETER_VALUE), "{never}");
+        }
+        assert!(crontab::warning("0 3 * * * *").is_some());
+        assert!(crontab::warning("0 3 * * *").is_none() && crontab::warning("@daily").is_none());
     }
 
     #[test]

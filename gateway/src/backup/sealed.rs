@@ -3,6 +3,7 @@
 //! A sealed file is [`MAGIC`], a random nonce, and the file encrypted by AES-256 in GCM. Its folder
 //! and name are authenticated with it, so that no file can stand for another.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::sync::Arc;
 
@@ -19,22 +20,14 @@ use super::store::Store;
 const MAGIC: &[u8] = b"quorate sealed 1\n";
 /// The variable with the key: 32 bytes in hexadecimal.
 const VARIABLE: &str = "QUORATE_BACKUP_KEY";
+/// With this variable set to `true`, a node restores only backups that its key authenticates.
+pub const ENCRYPTED_ONLY: &str = "QUORATE_BACKUP_ENCRYPTED_ONLY";
 
 /// A place whose files are encrypted if there is a key.
 pub struct Sealed {
     place: Arc<dyn Store>,
     key: Option<LessSafeKey>,
-}
-
-/// The key of this node, if it has one.
-///
-/// # Errors
-/// `22023` if the variable holds none.
-pub fn key_of_node() -> Result<Option<LessSafeKey>, SqlError> {
-    match env::var(VARIABLE) {
-        Ok(text) if !text.is_empty() => key(&text).map(Some),
-        _ => Ok(None),
-    }
+    encrypted_only: bool,
 }
 
 fn key(text: &str) -> Result<LessSafeKey, SqlError> {
@@ -48,9 +41,32 @@ fn key(text: &str) -> Result<LessSafeKey, SqlError> {
 }
 
 impl Sealed {
-    /// What lies at a place, with this key.
-    pub fn new(place: Arc<dyn Store>, key: Option<LessSafeKey>) -> Self {
-        Self { place, key }
+    /// A place, with the key in the node's environment.
+    ///
+    /// # Errors
+    /// `22023` if a variable has an invalid value.
+    pub fn of_node(place: Arc<dyn Store>) -> Result<Self, SqlError> {
+        let variable = |name| env::var_os(name).unwrap_or_default().to_string_lossy().into_owned();
+        Self::new(place, &variable(VARIABLE), &variable(ENCRYPTED_ONLY))
+    }
+
+    /// A place, with these values of the two variables; an empty one is not set.
+    ///
+    /// # Errors
+    /// `22023` if a value is invalid.
+    pub fn new(place: Arc<dyn Store>, text: &str, encrypted_only: &str) -> Result<Self, SqlError> {
+        let key = (!text.is_empty()).then(|| key(text)).transpose()?;
+        let invalid = |why: &str| {
+            let message = format!("{ENCRYPTED_ONLY} of this node {why}");
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
+        };
+        let encrypted_only = match encrypted_only {
+            "" | "false" => false,
+            "true" if key.is_some() => true,
+            "true" => return invalid(&format!("needs {VARIABLE}")),
+            _ => return invalid("must be true or false"),
+        };
+        Ok(Self { place, key, encrypted_only })
     }
 }
 
@@ -76,8 +92,14 @@ impl Store for Sealed {
     }
 
     async fn get(&self, folder: &str, file: &str) -> Result<Bytes, SqlError> {
+        Ok(self.get_marked(folder, file).await?.0)
+    }
+
+    async fn get_marked(&self, folder: &str, file: &str) -> Result<(Bytes, bool), SqlError> {
         let bytes = self.place.get(folder, file).await?;
-        let Some(sealed) = bytes.strip_prefix(MAGIC) else { return Ok(bytes) };
+        let Some(sealed) = bytes.strip_prefix(MAGIC) else {
+            return Ok((bytes, self.key.is_some()));
+        };
         let Some(key) = &self.key else {
             let message = format!("backup \"{folder}\" is encrypted");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
@@ -92,7 +114,20 @@ impl Store for Sealed {
         })?;
         let length = length.len();
         sealed.truncate(length);
-        Ok(sealed.into())
+        Ok((sealed.into(), false))
+    }
+
+    fn accepts_unencrypted(&self) -> bool {
+        !self.encrypted_only
+    }
+
+    async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, SqlError> {
+        let mut sizes = self.place.sizes(folder).await?;
+        if self.key.is_some() {
+            let added = (MAGIC.len() + NONCE_LEN + AES_256_GCM.tag_len()) as u64;
+            sizes.values_mut().for_each(|size| *size = size.saturating_sub(added));
+        }
+        Ok(sizes)
     }
 
     async fn folders(&self) -> Result<Vec<String>, SqlError> {
@@ -109,8 +144,8 @@ mod tests {
     async fn files_are_read_with_their_key_under_their_name_alone() {
         let dir = tempfile::tempdir().unwrap();
         let place = |digit: &str| {
-            let key = (!digit.is_empty()).then(|| key(&digit.repeat(64)).unwrap());
-            Sealed::new(Arc::new(Folder::new(dir.path().to_path_buf())), key)
+            let folder = Arc::new(Folder::new(dir.path().to_path_buf()));
+            Sealed::new(folder, &digit.repeat(64), "").unwrap()
         };
         place("a").create("f").await.unwrap();
         place("a").put("f", "secret", Bytes::from("text")).await.unwrap();
@@ -124,6 +159,10 @@ mod tests {
         for (digit, file, state) in refused {
             let error = place(digit).get("f", file).await.unwrap_err();
             assert_eq!(error.sqlstate.code(), state, "{file} with {digit}");
+        }
+        assert_eq!(place("a").sizes("f").await.unwrap()["secret"], 4);
+        for (key, only) in [("", "true"), (&*"a".repeat(64), "yes")] {
+            assert!(Sealed::new(Arc::new(place("")), key, only).is_err(), "{only}");
         }
         assert!(key("abc").is_err() && key(&"x".repeat(64)).is_err());
     }

@@ -1,6 +1,7 @@
 //! Where backups are kept: folders of files outside of the cluster, named by a url. A `Folder` is
 //! one of the node, `Objects` lie in a bucket.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -12,7 +13,7 @@ use url::Url;
 
 use super::folder::Folder;
 use super::objects::Objects;
-use super::sealed::{self, Sealed};
+use super::sealed::Sealed;
 
 /// How the folder of a backup is called: these sort as their moments do.
 const NAME_FORMAT: &str = "%Y%m%dT%H%M%S.%9fZ";
@@ -37,6 +38,25 @@ pub trait Store: Send + Sync {
     /// # Errors
     /// `58P01` if there is none; it cannot be read.
     async fn get(&self, folder: &str, file: &str) -> Result<Bytes, SqlError>;
+
+    /// Reads a whole file, and says whether it was not encrypted although the node has a key.
+    ///
+    /// # Errors
+    /// As [`Store::get`].
+    async fn get_marked(&self, folder: &str, file: &str) -> Result<(Bytes, bool), SqlError> {
+        Ok((self.get(folder, file).await?, false))
+    }
+
+    /// Whether a backup that is not encrypted may be restored.
+    fn accepts_unencrypted(&self) -> bool {
+        true
+    }
+
+    /// The files of a folder, each with the number of bytes that [`Store::put`] was given.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, SqlError>;
 
     /// The names of all folders.
     ///
@@ -67,7 +87,7 @@ pub fn open(url: &str) -> Result<Arc<dyn Store>, SqlError> {
             return Err(SqlError::unsupported(format_args!("a backup at a url of {scheme}:")));
         }
     };
-    Ok(Arc::new(Sealed::new(place, sealed::key_of_node()?)))
+    Ok(Arc::new(Sealed::of_node(place)?))
 }
 
 /// The folders of backups, the oldest first. Some may have been cut off.
@@ -83,10 +103,19 @@ pub async fn backups(store: &dyn Store) -> Result<Vec<String>, SqlError> {
 
 /// The folder of a backup of this moment.
 pub fn name(moment: Timestamp) -> String {
+    formatted(moment, NAME_FORMAT)
+}
+
+/// A moment in UTC, as `AS OF SYSTEM TIME` takes it.
+pub fn shown(moment: Timestamp) -> String {
+    formatted(moment, "%Y-%m-%d %H:%M:%S%.6f+00")
+}
+
+fn formatted(moment: Timestamp, format: &str) -> String {
     let since_1970 = moment.to_duration();
     let seconds = i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX);
     let time = DateTime::from_timestamp(seconds, since_1970.subsec_nanos()).unwrap_or_default();
-    time.format(NAME_FORMAT).to_string()
+    time.format(format).to_string()
 }
 
 fn is_name(name: &str) -> bool {

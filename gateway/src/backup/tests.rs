@@ -28,6 +28,8 @@ use crate::runtime;
 use crate::sql_side::CatalogNames;
 use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
 
+mod failures;
+
 struct Cluster {
     physical: Arc<TestClock>,
     node: Arc<FakeNode>,

@@ -69,24 +69,28 @@ impl Executor {
     ) -> Result<Outcome, SqlError> {
         self.check_superuser("back up and restore")?;
         self.gateway.check_clock()?;
-        let (tag, found) = match command {
+        let (tag, (found, warnings)) = match command {
             BackupCommand::Backup { tables, url, changes, history } => {
                 self.outside_a_block("BACKUP")?;
                 let wanted = Wanted { changes: *changes, history: *history };
-                ("BACKUP", vec![self.gateway.backup(&self.in_whole(tables), url, wanted).await?])
+                let tables = self.in_whole(tables);
+                let (summary, warnings) = self.gateway.backup(&tables, url, wanted).await?;
+                ("BACKUP", (vec![summary], warnings))
             }
             BackupCommand::Restore { tables, url, as_of } => {
                 self.outside_a_block("RESTORE")?;
                 self.check_may_write("RESTORE")?;
                 let upto = as_of.as_ref().map(|as_of| self.moment_of(as_of)).transpose()?;
                 let tables = self.in_whole(tables);
+                let before = self.catalog();
                 let restore = self.gateway.restore(&tables, url, upto);
-                let (summary, late) = self.gateway.as_job("RESTORE".into(), restore).await?;
-                late.iter().for_each(|late| self.note(late));
-                ("RESTORE", vec![summary])
+                let (summary, warnings) = self.gateway.as_job("RESTORE".into(), restore).await?;
+                self.warn_of_constraints(&before).await;
+                ("RESTORE", (vec![summary], warnings))
             }
             BackupCommand::Show { url } => ("SHOW", self.gateway.backups(url).await?),
         };
+        warnings.iter().for_each(|warning| self.note(warning));
         let shape = shape(command);
         let row = |summary| shape.iter().map(|(name, _)| value(summary, name)).collect();
         let rows = RowSource::of_values(shape, &found.iter().map(row).collect::<Vec<_>>())?;

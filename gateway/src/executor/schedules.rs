@@ -93,7 +93,9 @@ impl Executor {
                     last: None,
                     error: None,
                 };
-                if !self.gateway.create_schedule(schedule).await? {
+                let (created, warnings) = self.gateway.create_schedule(schedule).await?;
+                self.warn_of(warnings);
+                if !created {
                     let message = format!("schedule \"{name}\" already exists");
                     let error = SqlError::new(SqlState::DUPLICATE_OBJECT, message);
                     self.skip(*if_not_exists, error)?;

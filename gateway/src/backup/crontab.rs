@@ -1,0 +1,71 @@
+//! The times of a schedule, written as in a crontab.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use croner::Cron;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::Timestamp;
+
+/// Minute, hour, day of the month, month and day of the week.
+const FIELDS: usize = 5;
+
+fn invalid(line: &str, why: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid time \"{line}\": {why}"))
+        .with_hint("It is written as in a crontab, for instance '30 3 * * *' or '@hourly'.")
+}
+
+/// The first moment after another that a crontab's line names; `None` if there is none.
+///
+/// # Errors
+/// `22023` if it is no such line.
+pub fn next_time(line: &str, after: Timestamp) -> Result<Option<Timestamp>, SqlError> {
+    let cron = Cron::from_str(line).map_err(|error| invalid(line, &error.to_string()))?;
+    let seconds = i64::try_from(after.to_duration().as_secs()).unwrap_or(i64::MAX);
+    let after = DateTime::<Utc>::from_timestamp(seconds, 0).unwrap_or_default();
+    let next = cron.find_next_occurrence(&after, false).ok();
+    let since_1970 = next.and_then(|next| u64::try_from(next.timestamp()).ok());
+    Ok(since_1970.map(|seconds| Timestamp::from_duration(Duration::from_secs(seconds))))
+}
+
+/// The line that a new schedule stores.
+///
+/// In Vixie cron a day must match both day fields if one of them begins with `*`, as `*/2` does.
+/// croner requires both only if the day of the week begins with `+`, so that sign is added. Lines
+/// that are already stored keep their meaning, and older releases read the new ones correctly.
+///
+/// # Errors
+/// `22023` if the line is invalid, or names no time after `now`.
+pub fn to_store(line: &str, now: Timestamp) -> Result<String, SqlError> {
+    next_time(line, now)?;
+    let stored = match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [minute, hour, day, month, weekday] if needs_both(day, weekday) => {
+            format!("{minute} {hour} {day} {month} +{weekday}")
+        }
+        _ => line.to_owned(),
+    };
+    match next_time(&stored, now)? {
+        Some(_) => Ok(stored),
+        None => Err(invalid(line, "that time never comes")),
+    }
+}
+
+fn needs_both(day: &str, weekday: &str) -> bool {
+    let is_restricted = |field: &str| field != "*" && field != "?";
+    (day.starts_with('*') || weekday.starts_with('*'))
+        && is_restricted(day)
+        && is_restricted(weekday)
+        && !weekday.starts_with('+')
+}
+
+/// A warning for a line with more fields than a crontab has, which is easily misread.
+pub fn warning(line: &str) -> Option<String> {
+    let fields = line.split_whitespace().count();
+    (fields > FIELDS).then(|| {
+        format!(
+            "\"{line}\" has {fields} fields, so the first is the second and not the minute; a line \
+             of a crontab has {FIELDS}"
+        )
+    })
+}
