@@ -83,9 +83,11 @@ async fn a_bucket_holds_backups_as_a_folder_does() {
     let folders = std::fs::read_dir(bucket.folder().join("daily/of t")).expect("it is there");
     assert_eq!(folders.count(), 1);
 
+    client.batch_execute(&format!("BACKUP INTO LATEST IN {url}")).await.expect("it is stored");
     let shown =
         client.query(&format!("SHOW BACKUPS FROM {url}"), &[]).await.expect("they are read");
-    assert_eq!(shown.len(), 1);
+    let kinds: Vec<&str> = shown.iter().map(|backup| backup.get("kind")).collect();
+    assert_eq!(kinds, ["full", "incremental"]);
     client.batch_execute("DROP TABLE t").await.expect("it is dropped");
     let restore = format!("RESTORE FROM {url}");
     client.query_one(&restore, &[]).await.expect("it is restored");
