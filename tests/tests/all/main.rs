@@ -19,6 +19,7 @@ mod explained;
 mod functions;
 mod harness;
 mod large;
+mod package;
 mod past;
 mod placement;
 mod security;
