@@ -1,7 +1,7 @@
 //! Scripts and data as people save them: with a byte-order mark, in UTF-16, with the line ends of
 //! any system. What is no text at all is refused by name.
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read as _};
 
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
@@ -9,8 +9,10 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 /// Input that is read line by line.
 pub struct Lines {
     input: Box<dyn BufRead + Send>,
-    /// The byte a line ends with.
-    end: u8,
+    /// Whether a lone CR ends a line. That holds only until the first LF.
+    splits_at_cr: bool,
+    /// Whether the last line ended with a lone CR, which was replaced by LF.
+    pub ended_with_cr: bool,
     /// Lines read so far.
     pub number: usize,
 }
@@ -52,13 +54,13 @@ impl Lines {
             input.consume('\u{feff}'.len_utf8());
         }
         let head = input.fill_buf()?;
-        let end = if head.contains(&b'\r') && !head.contains(&b'\n') { b'\r' } else { b'\n' };
-        Ok(Self { input, end, number: 0 })
+        let splits_at_cr = head.contains(&b'\r') && !head.contains(&b'\n');
+        Ok(Self { splits_at_cr, ..Self::of_data(input) })
     }
 
     /// Lines of data, whatever that is.
     pub fn of_data(input: Box<dyn BufRead + Send>) -> Self {
-        Self { input, end: b'\n', number: 0 }
+        Self { input, splits_at_cr: false, ended_with_cr: false, number: 0 }
     }
 
     /// Reads the next line with its end into an empty buffer; whether there was one.
@@ -66,12 +68,28 @@ impl Lines {
     /// # Errors
     /// It cannot be read.
     pub fn next(&mut self, line: &mut Vec<u8>) -> io::Result<bool> {
-        let length = self.input.read_until(self.end, line)?;
-        self.number += usize::from(length > 0);
-        if let (b'\r', Some(last)) = (self.end, line.last_mut().filter(|last| **last == b'\r')) {
-            *last = b'\n';
+        self.ended_with_cr = false;
+        if self.splits_at_cr {
+            self.read_to_cr_or_lf(line)?;
+        } else {
+            self.input.read_until(b'\n', line)?;
         }
-        Ok(length > 0)
+        self.number += usize::from(!line.is_empty());
+        Ok(!line.is_empty())
+    }
+
+    fn read_to_cr_or_lf(&mut self, line: &mut Vec<u8>) -> io::Result<()> {
+        for byte in self.input.by_ref().bytes() {
+            let byte = byte?;
+            self.ended_with_cr = byte == b'\r';
+            self.splits_at_cr = byte != b'\n';
+            if matches!(byte, b'\r' | b'\n') {
+                line.push(b'\n');
+                break;
+            }
+            line.push(byte);
+        }
+        Ok(())
     }
 }
 

@@ -62,7 +62,7 @@ pub async fn run_lines(
         session.inputs.truncate(inputs);
         let Some(input) = session.inputs.last_mut() else { break };
         let read = input.next(&mut line);
-        let number = input.number;
+        let (number, ended_with_cr) = (input.number, input.ended_with_cr);
         if !read.map_err(|source| ShellError::Input { name: shown.clone(), source })? {
             break;
         }
@@ -71,8 +71,12 @@ pub async fn run_lines(
         }
         success = match std::str::from_utf8(&line) {
             Ok(text) => {
-                let text = text.trim_end_matches(['\n', '\r']);
-                run_line(session, &mut splitter, text).await?
+                let text = text.strip_suffix('\n').unwrap_or(text);
+                let success = run_line(session, &mut splitter, text).await?;
+                if ended_with_cr {
+                    splitter.line_ended_with_cr();
+                }
+                success
             }
             Err(error) => {
                 session.complain(&not_utf8(&line, error))?;

@@ -52,8 +52,14 @@ impl Splitter {
         while let Some(c) = line[at..].chars().next() {
             let rest = &line[at..];
             if self.state == State::Plain {
-                if rest.starts_with("--") {
+                // Outside quotes the CR of a CRLF is part of the line end.
+                if rest == "\r" {
                     break;
+                }
+                if rest.starts_with("--") {
+                    // A comment also ends at a CR.
+                    at += rest.find('\r').unwrap_or(rest.len());
+                    continue;
                 }
                 if let Some(command) = rest.strip_prefix('\\') {
                     pieces.push(Piece::Meta(command.trim().to_owned()));
@@ -87,6 +93,13 @@ impl Splitter {
             self.statement.push('\n');
         }
         pieces
+    }
+
+    /// The last line ended with a lone CR, which is data if a quote is open.
+    pub fn line_ended_with_cr(&mut self) {
+        if self.state != State::Plain && self.statement.pop().is_some() {
+            self.statement.push('\r');
+        }
     }
 
     /// Follows the state over the next token; answers how many bytes it has.

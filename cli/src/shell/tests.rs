@@ -343,3 +343,24 @@ async fn passwords_are_proved_and_errors_have_one_line() {
         assert_eq!(error.exit_code(), 2);
     }
 }
+
+#[tokio::test]
+async fn carriage_returns_in_quotes_are_data() {
+    let Some(server) = LocalPostgres::start().expect("PostgreSQL starts") else {
+        return;
+    };
+    let long = format!("select 'a\r' || /* {} */\n 'b';\n\\echo x\n", "-".repeat(10_000));
+    for (script, expected) in [
+        ("select 'a\r\nb', $$c\r\r\n$$;\r\n\\echo x\r\n", "a\r\nb|c\r\r\n\nx\n"),
+        ("select length(\"a\r\n\") -- c\r\nfrom (select 'xy' \"a\r\n\") t;\r\n", "2\n"),
+        ("select 'a\rb'; -- c\rselect 2;\r", "a\rb\n2\n"),
+        ("select 1 -- c\r+ 2;\n", "3\n"),
+        (&long, "a\rb\nx\n"),
+    ] {
+        let ran = shell(&server.url(), &["-At"], script).await;
+        assert_eq!((ran.out.as_str(), ran.err.as_str()), (expected, ""), "{script:?}");
+        if let Some(theirs) = psql(&server.url(), &["-At"], script) {
+            assert_eq!(theirs.out, expected, "{script:?}");
+        }
+    }
+}
