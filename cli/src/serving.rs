@@ -11,6 +11,7 @@ use quorate_planner::catalog::roles::FIRST_NAME;
 use quorate_planner::kv::Span;
 use quorate_proto::tls::CertError;
 use quorate_proto::tls::incoming::Guests;
+use quorate_proto::tls::link::keep_alive;
 use quorate_proto::{Timestamp, pb};
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
@@ -63,13 +64,15 @@ pub enum ServeError {
     Failed(String),
 }
 
-/// Listens, or says which address cannot be had.
+/// Listens with TCP keepalive for all connections, or says which address cannot be had.
 ///
 /// # Errors
 /// [`ServeError::Listen`]
 pub async fn listen(what: &'static str, addr: &str) -> Result<TcpListener, ServeError> {
     let failed = |why| ServeError::Listen { what, addr: addr.to_string(), why };
-    TcpListener::bind(addr).await.map_err(failed)
+    let listener = TcpListener::bind(addr).await.map_err(failed)?;
+    keep_alive(&listener).map_err(failed)?;
+    Ok(listener)
 }
 
 /// The listeners of a node, open before anything else so that a taken port loses nothing.

@@ -13,7 +13,7 @@ use axum::serve::{IncomingStream, Listener};
 use quorate_proto::NodeService;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::tls::incoming::{Guests, Incoming};
-use quorate_proto::tls::{self, Link};
+use quorate_proto::tls::{self, Identity, Link};
 use tokio::net::TcpListener;
 
 use crate::Gateway;
@@ -31,7 +31,7 @@ const TOKEN_FILE: &str = "metrics.token";
 
 /// Who asks: the name in a certificate of the cluster.
 #[derive(Debug, Clone)]
-struct Asking(Option<String>);
+struct Asking(Option<Identity>);
 
 /// Encrypted connections, as the HTTP server takes them.
 struct Encrypted(Incoming);
@@ -119,6 +119,7 @@ async fn metrics(State(shared): State<Shared>) -> String {
         out.figures((name, kind, help), [(None, value)]);
     }
     out.measured(&shared.gateway.measured);
+    certificates(&mut out);
     let call = pb::Call {
         node: Some(pb::NodeRequest {
             body: Some(node_request::Body::Status(pb::StatusRequest { ranges: false })),
@@ -137,6 +138,16 @@ async fn metrics(State(shared): State<Shared>) -> String {
         clocks(&mut out, &status.clock_offsets);
     }
     out.into_text()
+}
+
+/// When the node's certificate and the authority expire.
+#[expect(clippy::cast_precision_loss, reason = "seconds since 1970 fit into 53 bits")]
+fn certificates(out: &mut Exposition) {
+    let Some(certs) = tls::own() else { return };
+    let validity = certs.configs().validity;
+    let samples = validity.map(|own| (Some(("certificate", own.name)), own.not_after as f64));
+    let help = "When a certificate in use expires, in seconds since 1970.";
+    out.figures(("certificate_expiry_timestamp_seconds", Kind::Gauge, help), samples);
 }
 
 /// Other nodes' clocks minus this one's, as measured last.

@@ -14,6 +14,11 @@ const BOUNDS_US: [u64; 14] = [
     2_500_000, 5_000_000, 10_000_000,
 ];
 
+/// Errors that operators alert on. Their counters exist from the start, because Prometheus's
+/// `increase()` misses the first sample of a series.
+const ALERTED: [SqlState; 2] =
+    [SqlState::CANNOT_CONNECT_NOW, SqlState::STATEMENT_COMPLETION_UNKNOWN];
+
 /// How long something took, each time.
 #[derive(Debug, Default)]
 pub struct Histogram {
@@ -124,7 +129,10 @@ impl Exposition {
         let help = "How long statements took, without the commit that may follow.";
         self.histogram("statement_seconds", help, &measured.statements);
         self.histogram("commit_seconds", "How long commits took.", &measured.commits);
-        let errors = measured.errors.lock().clone();
+        let mut errors = measured.errors.lock().clone();
+        for state in ALERTED {
+            errors.entry(state).or_default();
+        }
         let label = |state: SqlState| Some(("sqlstate", state.code().to_owned()));
         let errors = errors.iter().map(|(state, count)| (label(*state), *count as f64));
         let about = ("errors", Kind::Counter, "Errors told to clients, by SQLSTATE.");
@@ -156,6 +164,7 @@ mod tests {
             "quorate_commit_seconds_count 0",
             "# TYPE quorate_errors counter",
             "quorate_errors{sqlstate=\"40001\"} 1",
+            "quorate_errors{sqlstate=\"40003\"} 0",
         ] {
             assert!(text.lines().any(|found| found == line), "{line} in {text}");
         }

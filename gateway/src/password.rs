@@ -1,14 +1,35 @@
-//! The first password of a closed cluster.
+//! Passwords in statements, and the first password of a closed cluster.
 
 use std::sync::Arc;
 
 use quorate_planner::catalog::DdlOp;
 use quorate_planner::catalog::role_ops::{NewPassword, RoleOp, RoleOptions};
 use quorate_planner::catalog::roles::{FIRST, FIRST_NAME};
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 
 use crate::Gateway;
 use crate::pg::scram;
+
+/// What the catalog stores for the password in a statement. An empty one clears the password.
+///
+/// # Errors
+/// `0A000` for an MD5 hash.
+pub(crate) fn stored(password: &str) -> Result<NewPassword, SqlError> {
+    match scram::is_empty(password) {
+        true => Ok(NewPassword::None),
+        false => scram::proof_of(password).map(NewPassword::Proof),
+    }
+}
+
+/// PostgreSQL's notice for a statement that sets an empty password.
+pub(crate) fn notice(op: &DdlOp) -> Option<SqlError> {
+    let DdlOp::Role(RoleOp::Create { options, .. } | RoleOp::Alter { options, .. }) = op else {
+        return None;
+    };
+    let message = "empty string is not a valid password, clearing password";
+    matches!(&options.password, Some(NewPassword::Plain(text)) if scram::is_empty(text))
+        .then(|| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message))
+}
 
 impl Gateway {
     /// Sets the first role's password unless there is one; whether it did.

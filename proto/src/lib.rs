@@ -6,13 +6,14 @@
 //! * [`pb`]: the generated messages (`proto/*.proto`). They are plain Rust structs: a call to a
 //!   node in the same process hands them over as they are, without encoding.
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
-//! * [`tls`]: certificates, and encrypted connections.
+//! * [`tls`]: certificates, and encrypted connections. [`saslprep`]: how passwords are normalized.
 //! * [`error`]: what can go wrong on the way, sorted by what the caller must do.
 
 pub mod client;
 pub mod error;
 pub mod ids;
 pub mod locality;
+pub mod saslprep;
 pub mod service;
 pub mod tls;
 

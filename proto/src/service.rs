@@ -28,6 +28,7 @@ pub trait NodeService: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct CallServer {
     node: Arc<dyn NodeService>,
+    status_only: bool,
 }
 
 /// Replies that travel in one frame at most.
@@ -38,7 +39,13 @@ const CALLS_IN_FLIGHT_MAX: usize = 4096;
 impl CallServer {
     /// Serves this node.
     pub fn new(node: Arc<dyn NodeService>) -> Self {
-        Self { node }
+        Self { node, status_only: false }
+    }
+
+    /// If `status_only`, answers only calls for the node's status: the caller is not a node.
+    #[must_use]
+    pub fn status_only(self, status_only: bool) -> Self {
+        Self { status_only, ..self }
     }
 
     /// Reads frames until the stream ends and sends the replies; to be run by the tonic method
@@ -87,8 +94,21 @@ impl CallServer {
 
     async fn answer(&self, tagged: pb::TaggedCall) -> Option<pb::TaggedReply> {
         let call = tagged.call?;
-        let reply = self.node.call(call).await.ok()?;
-        Some(pb::TaggedReply { tag: tagged.tag, reply: Some(reply) })
+        let reply = match self.status_only {
+            true => self.status(call).await,
+            false => self.node.call(call).await,
+        };
+        Some(pb::TaggedReply { tag: tagged.tag, reply: Some(reply.ok()?) })
+    }
+
+    async fn status(&self, call: pb::Call) -> Result<pb::Reply, CallError> {
+        let pb::Call { node, requests, timeout_ms, .. } = call;
+        let body = node.as_ref().and_then(|node| node.body.as_ref());
+        if requests.is_empty() && matches!(body, Some(pb::node_request::Body::Status(_))) {
+            return self.node.call(pb::Call { node, timeout_ms, ..Default::default() }).await;
+        }
+        let message = String::from("this request needs a node's certificate");
+        Ok(pb::Reply { error: Some(pb::RangeError { message, kind: None }), ..Default::default() })
     }
 }
 

@@ -128,7 +128,8 @@ impl Executor {
 
     async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
         self.check_may_write(op.tag())?;
-        let op = &self.issued(op)?;
+        let (notice, op) = (crate::password::notice(op), &self.issued(op)?);
+        notice.iter().for_each(|notice| self.note(notice));
         if let DdlOp::Database(database) = op {
             self.outside_a_block(op.tag())?;
             self.refuse_own(database)?;

@@ -19,7 +19,6 @@ use quorate_planner::plan::Prepared;
 use super::settings::SessionSettings;
 use super::{Executor, Hello};
 use crate::Gateway;
-use crate::pg::scram;
 
 /// The setting of `SET ROLE`.
 pub(super) const ROLE: &str = "role";
@@ -230,7 +229,7 @@ impl Executor {
                 if let Some(password) = role.password()
                     && let NewPassword::Plain(plain) = password
                 {
-                    *password = NewPassword::Proof(scram::proof_of(plain)?);
+                    *password = crate::password::stored(plain)?;
                 }
             }
             DdlOp::Access(access) => {

@@ -37,6 +37,11 @@ impl Connection {
         Self { wire, session, stopping, skipping_to_sync: false }
     }
 
+    /// Ends the session and returns its socket.
+    pub(super) fn into_wire(self) -> Wire {
+        self.wire
+    }
+
     /// Serves until the client leaves, the bytes make no sense, or the node stops.
     pub async fn serve(&mut self) -> Result<(), WireError> {
         self.wire.put(&super::reply::ready(super::Status::Idle))?;

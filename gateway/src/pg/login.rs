@@ -5,15 +5,14 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use pgwire::messages::startup::Authentication;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use quorate_planner::catalog::hba::{Client, HBA, Method, Rules};
 use quorate_planner::catalog::roles::{Access, FIRST, FIRST_NAME, RoleDef};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_proto::tls::NODE;
-use quorate_proto::tls::certs::BindingHash;
-use ring::digest;
+use quorate_proto::tls::{Identity, NODE};
 
 use super::scram::{self, Binding, Exchange};
 use super::wire::{Phase, Wire, WireError};
@@ -34,12 +33,31 @@ const COUNTED_MAX: usize = 10_000;
 /// An address or a role.
 type Tried = (Option<IpAddr>, String);
 
-/// Counts attempts that failed, and when the last did, so that nobody tries many.
+/// The number of failed logins and the time of the last one, for slowing down password guessing.
 #[derive(Debug, Default)]
 pub struct Attempts(Mutex<HashMap<Tried, (u32, Duration)>>);
 
+/// Failures are counted for the address whatever the role, and for the role whatever the address.
+fn keys(from: Option<IpAddr>, role: &str) -> [Tried; 2] {
+    [(from, String::new()), (None, role.to_owned())]
+}
+
+fn pause_after(failures: u32) -> Duration {
+    (PAUSE_MIN * 2u32.pow(failures.saturating_sub(1).min(10))).min(PAUSE_MAX)
+}
+
 impl Attempts {
-    /// One more has failed; how long its answer waits.
+    /// What is left of the pause after the last failure. No password is checked before it is over:
+    /// a quick success would let a client that does not wait take silence for a failure.
+    fn pause_left(&self, from: Option<IpAddr>, role: &str, now: Duration) -> Duration {
+        let counted = self.0.lock();
+        let ends = keys(from, role).map(|key| {
+            counted.get(&key).map_or(Duration::ZERO, |(count, last)| *last + pause_after(*count))
+        });
+        ends[0].max(ends[1]).saturating_sub(now)
+    }
+
+    /// Counts a failure and returns the pause after it.
     fn failed(&self, from: Option<IpAddr>, role: &str, now: Duration) -> Duration {
         let mut counted = self.0.lock();
         if counted.len() >= COUNTED_MAX {
@@ -49,15 +67,13 @@ impl Attempts {
             }
         }
         let mut pause = PAUSE_MIN;
-        // Of the address whatever the role, and of the role wherever it is tried from.
-        for key in [(from, String::new()), (None, role.to_owned())] {
+        for key in keys(from, role) {
             let (count, last) = counted.entry(key).or_insert((0, now));
             if *last + FORGOTTEN_AFTER <= now {
                 *count = 0;
             }
             (*count, *last) = (count.saturating_add(1), now);
-            let doubled = PAUSE_MIN * 2u32.saturating_pow((*count - 1).min(10));
-            pause = pause.max(doubled.min(PAUSE_MAX));
+            pause = pause.max(pause_after(*count));
         }
         pause
     }
@@ -118,24 +134,35 @@ pub async fn check(
     gateway.ready().await?;
     let catalog = gateway.catalog().current();
     let role = catalog.access().role_named(user).cloned();
-    let shown = wire.peer();
-    let by_certificate =
-        shown.as_deref() == Some(user) || shown.as_deref() == Some(NODE) && user == FIRST_NAME;
+    let by_certificate = match wire.peer() {
+        Some(Identity::Node) => user == FIRST_NAME || user == NODE,
+        Some(Identity::User(name)) => name == user,
+        None => false,
+    };
     // `postgres` is another name of the first database.
     let database = if hello.database == "postgres" { gateway.database() } else { &hello.database };
     let client = Client { database, user, address: from };
     if needs_password(catalog.access(), client, by_certificate && role.is_some())? {
-        let now = gateway.kv().clock().monotonic();
         let valid = role.as_deref().filter(|role| !has_expired(gateway, role));
         let kept = valid.and_then(|role| role.password.as_deref());
         // The same on all nodes, and known to nobody.
         let first = catalog.access().role(FIRST).and_then(|first| first.password.as_deref());
-        if !knows_password(wire, (user, kept, first.unwrap_or_default())).await? {
+        let (exchange, proof) =
+            ask_for_proof(wire, (user, kept, first.unwrap_or_default())).await?;
+        let clock = gateway.kv().clock();
+        let waited = gateway.attempts.pause_left(from, user, clock.monotonic());
+        if !waited.is_zero() {
+            runtime::pause(waited).await;
+        }
+        let Some(signature) = exchange.finish(&proof)? else {
             tracing::warn!(user, from = ?from, "a login failed");
-            runtime::pause(gateway.attempts.failed(from, user, now)).await;
+            let pause = gateway.attempts.failed(from, user, clock.monotonic());
+            runtime::pause(pause.saturating_sub(waited)).await;
             let message = format!("password authentication failed for user \"{user}\"");
             return Err(SqlError::new(SqlState::INVALID_PASSWORD, message).into());
-        }
+        };
+        let last = Authentication::SASLFinal(signature.into_bytes().into());
+        wire.put(&PgWireBackendMessage::Authentication(last))?;
     }
     match &role {
         Some(role) => Ok(may_log_in(role)?),
@@ -180,20 +207,14 @@ fn has_expired(gateway: &Gateway, role: &RoleDef) -> bool {
     role.valid_until_us.is_some_and(|until| u128::try_from(until).unwrap_or(0) <= now)
 }
 
-/// Asks for the password by SCRAM-SHA-256; `kept`: what proves it, if there is one.
-async fn knows_password(
+/// Runs SCRAM-SHA-256 up to the client's last message, which it returns unchecked. `kept` is the
+/// role's verifier, if it has one.
+async fn ask_for_proof(
     wire: &mut Wire,
     (user, kept, secret): (&str, Option<&str>, &str),
-) -> Result<bool, Refusal> {
+) -> Result<(Exchange, Bytes), Refusal> {
     let ask = |authentication| PgWireBackendMessage::Authentication(authentication);
-    let binding = wire.certificate().map(|(hash, certificate)| {
-        let hash = match hash {
-            BindingHash::Sha256 => &digest::SHA256,
-            BindingHash::Sha384 => &digest::SHA384,
-            BindingHash::Sha512 => &digest::SHA512,
-        };
-        Binding(digest::digest(hash, &certificate).as_ref().to_vec())
-    });
+    let binding = wire.channel_binding().map(|hash| Binding(hash.to_vec()));
     let mut offered = vec![scram::PLAIN.to_owned()];
     if binding.is_some() {
         offered.insert(0, scram::BOUND.to_owned());
@@ -217,13 +238,7 @@ async fn knows_password(
         }
         _ => return Err(violation(String::from("expected SASL response")).into()),
     };
-    match exchange.finish(&last.data)? {
-        Some(proof) => {
-            wire.put(&ask(Authentication::SASLFinal(proof.into_bytes().into())))?;
-            Ok(true)
-        }
-        None => Ok(false),
-    }
+    Ok((exchange, last.data))
 }
 
 #[cfg(test)]
@@ -243,5 +258,18 @@ mod tests {
         }
         assert_eq!(attempts.failed(from, "ann", at(3)), PAUSE_MAX);
         assert_eq!(attempts.failed(from, "ann", at(1_000)), PAUSE_MIN);
+    }
+
+    #[test]
+    fn the_next_password_waits_for_the_pause_after_a_failure() {
+        let attempts = Attempts::default();
+        let [here, there] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
+        let now = Duration::from_secs(1);
+        attempts.failed(here, "ann", now);
+        let pause = attempts.failed(here, "ann", now);
+        assert_eq!(attempts.pause_left(here, "bob", now), pause);
+        assert_eq!(attempts.pause_left(there, "ann", now + PAUSE_MIN), pause - PAUSE_MIN);
+        assert_eq!(attempts.pause_left(there, "bob", now), Duration::ZERO);
+        assert_eq!(attempts.pause_left(here, "ann", now + pause), Duration::ZERO);
     }
 }

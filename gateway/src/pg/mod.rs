@@ -29,9 +29,10 @@ use crate::executor::{Hello, Notice, Status};
 use crate::session::Session;
 use crate::session::output::Answer;
 use crate::session::portals::violation;
-use crate::stopping::Stage;
+use crate::stopping::{Stage, Stopping};
 use crate::{Gateway, runtime};
 
+use self::cancel::Registration;
 use self::connection::Connection;
 use self::lobby::{Lobby, Seat};
 use self::login::Refusal;
@@ -39,6 +40,8 @@ use self::wire::{Wire, WireError};
 
 /// How long a client may take to send its startup packet.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long closing a connection waits for a client that does not read.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Sessions at a time; one more is told `53300`.
 pub const SESSIONS_MAX: usize = 10_000;
 
@@ -181,10 +184,26 @@ async fn serve_one(
     if gateway.is_open() && address.is_some_and(|from| !from.ip().is_loopback()) {
         wire.put(&reply::message(Answer::Notice(&open_to_all())))?;
     }
-    let mut connection = Connection::new(wire, session, stopping.clone());
-    tokio::select! {
+    serve_session(Connection::new(wire, session, stopping.clone()), registration, stopping).await
+}
+
+/// Serves a session, ends it, and then closes its connection.
+async fn serve_session(
+    mut connection: Connection,
+    registration: Registration,
+    mut stopping: Stopping,
+) -> Result<(), WireError> {
+    let ended = tokio::select! {
         biased;
         ended = connection.serve() => ended,
         () = stopping.reached(Stage::Abandoned) => Ok(()),
+    };
+    let wire = connection.into_wire();
+    drop(registration);
+    tokio::select! {
+        biased;
+        _ = runtime::within(CLOSE_TIMEOUT, wire.close()) => {}
+        () = stopping.reached(Stage::Draining) => {}
     }
+    ended
 }

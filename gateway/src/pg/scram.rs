@@ -4,24 +4,27 @@
 //! Who has no password, or is nobody, is asked like everybody else and fails at the end, so that
 //! names cannot be found out.
 
+use std::num::NonZeroU32;
 use std::sync::LazyLock;
 
-use postgres_protocol::password::scram_sha_256;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::saslprep;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use ring::{digest, hmac};
+use ring::{digest, hmac, pbkdf2};
 
 /// The mechanisms, the one bound to the connection first.
 pub const BOUND: &str = "SCRAM-SHA-256-PLUS";
 /// The other one.
 pub const PLAIN: &str = "SCRAM-SHA-256";
-const ITERATIONS: u32 = 4096;
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("it is not zero");
+/// A verifier from a client is tested against the empty password only up to this cost.
+const ITERATIONS_TESTED_MAX: u32 = 1 << 16;
 const SALT_BYTES: usize = 16;
 const NONCE_BYTES: usize = 18;
 
 /// What is kept of a password.
 struct Proof {
-    iterations: u32,
+    iterations: NonZeroU32,
     salt: Vec<u8>,
     stored_key: Vec<u8>,
     server_key: Vec<u8>,
@@ -44,8 +47,21 @@ impl Proof {
         let (stored_key, server_key) = (from_base64(stored)?, from_base64(server)?);
         let right =
             [&stored_key, &server_key].iter().all(|key| key.len() == digest::SHA256_OUTPUT_LEN);
-        let iterations = iterations.parse().ok().filter(|count| *count > 0)?;
+        let iterations = iterations.parse().ok()?;
         right.then_some(Self { iterations, salt: from_base64(salt)?, stored_key, server_key })
+    }
+
+    /// Derives the keys of a password (RFC 5802, section 3).
+    fn derive(password: &str, salt: Vec<u8>, iterations: NonZeroU32) -> Self {
+        let password = saslprep::prepare(password);
+        let mut salted = [0; digest::SHA256_OUTPUT_LEN];
+        let hash = pbkdf2::PBKDF2_HMAC_SHA256;
+        pbkdf2::derive(hash, iterations, &salt, password.as_bytes(), &mut salted);
+        let salted = hmac::Key::new(hmac::HMAC_SHA256, &salted);
+        let client_key = hmac::sign(&salted, b"Client Key");
+        let stored_key = digest::digest(&digest::SHA256, client_key.as_ref()).as_ref().to_vec();
+        let server_key = hmac::sign(&salted, b"Server Key").as_ref().to_vec();
+        Self { iterations, salt, stored_key, server_key }
     }
 
     /// One that nothing proves. With one secret it is the same each time for a name, whichever
@@ -74,10 +90,26 @@ pub fn proof_of(password: &str) -> Result<String, SqlError> {
         return Err(SqlError::unsupported("a password that is hashed by MD5")
             .with_hint("Set the password itself: it is kept as SCRAM-SHA-256."));
     }
-    match Proof::parse(password) {
-        Some(_) => Ok(password.to_owned()),
-        None => Ok(scram_sha_256(password.as_bytes())),
+    if Proof::parse(password).is_some() {
+        return Ok(password.to_owned());
     }
+    let mut salt = vec![0; SALT_BYTES];
+    SystemRandom::new().fill(&mut salt).map_err(|_| SqlError::internal("no random numbers"))?;
+    let Proof { iterations, salt, stored_key, server_key } =
+        Proof::derive(password, salt, ITERATIONS);
+    let [salt, stored_key, server_key] = [salt, stored_key, server_key].map(|part| base64(&part));
+    Ok(format!("SCRAM-SHA-256${iterations}:{salt}${stored_key}:{server_key}"))
+}
+
+/// Whether a password is empty, or is the verifier of the empty password, which psql's `\password`
+/// sends.
+pub fn is_empty(password: &str) -> bool {
+    let proof = Proof::parse(password);
+    let proof = proof.filter(|proof| proof.iterations.get() <= ITERATIONS_TESTED_MAX);
+    password.is_empty()
+        || proof.is_some_and(|own| {
+            Proof::derive("", own.salt, own.iterations).stored_key == own.stored_key
+        })
 }
 
 /// What the connection is bound to: the hash of the server's certificate.
@@ -206,16 +238,17 @@ impl Exchange {
 #[cfg(test)]
 mod tests {
     use postgres_protocol::authentication::sasl::{ChannelBinding, ScramSha256};
+    use postgres_protocol::password::scram_sha_256;
 
     use super::*;
 
-    fn login(kept: Option<&str>, password: &str, bound: bool) -> Result<bool, String> {
+    fn login(kept: Option<&str>, password: impl AsRef<[u8]>, bound: bool) -> Result<bool, String> {
         let hash = b"the hash of a certificate".to_vec();
         let binding = match bound {
             true => ChannelBinding::tls_server_end_point(hash.clone()),
             false => ChannelBinding::unsupported(),
         };
-        let mut client = ScramSha256::new(password.as_bytes(), binding);
+        let mut client = ScramSha256::new(password.as_ref(), binding);
         let mechanism = if bound { BOUND } else { PLAIN };
         let own = (mechanism, bound.then_some(Binding(hash)));
         let exchange = Exchange::begin(("ann", kept, ""), own, client.message());
@@ -251,5 +284,23 @@ mod tests {
         for wrong in [&b"n,,n=,r="[..], b"n,a=x,n=,r=abc", b"p=x,,n=,r=abc", b"", b"\xff"] {
             assert!(Exchange::begin(("ann", Some(&kept), ""), (PLAIN, None), wrong).is_err());
         }
+    }
+
+    #[test]
+    fn passwords_that_libpq_does_not_normalize_are_stored_unchanged() {
+        for password in ["pwᵃ", "\u{ad}", &"⅐".repeat(30)] {
+            let kept = proof_of(password).expect("kept");
+            let as_libpq = saslprep::equivalent_for_rfc_client(password.as_bytes());
+            assert_eq!(login(Some(&kept), as_libpq.expect("they differ"), false), Ok(true));
+            assert_eq!(login(Some(&kept), password, false), Ok(false));
+            // Earlier releases stored this verifier.
+            assert_eq!(login(Some(&scram_sha_256(password.as_bytes())), password, false), Ok(true));
+        }
+    }
+
+    #[test]
+    fn the_empty_password_is_recognized_in_a_verifier() {
+        assert!(is_empty("") && is_empty(&scram_sha_256(b"")));
+        assert!(!is_empty(" ") && !is_empty(&scram_sha_256(b" ")));
     }
 }

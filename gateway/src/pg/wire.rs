@@ -18,9 +18,8 @@ use pgwire::messages::{
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::SqlError;
 use quorate_planner::types::{Format, PgType};
-use quorate_proto::tls::certs::{BindingHash, binding};
 use quorate_proto::tls::link::encrypt_for_client;
-use quorate_proto::tls::{self, Certs, Link};
+use quorate_proto::tls::{Certs, Identity, Link};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 
 use super::{encoding, reply, shape};
@@ -112,8 +111,14 @@ impl Wire {
                 return decode(frame, phase);
             }
             self.input.reserve(IN_CHUNK);
-            if self.socket.read_buf(&mut self.input).await? == 0 {
-                return Err(WireError::Closed);
+            match self.socket.read_buf(&mut self.input).await {
+                Ok(0) => return Err(WireError::Closed),
+                // Many clients close without `close_notify`. Messages have their own lengths.
+                Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
+                    return Err(WireError::Closed);
+                }
+                Err(e) => return Err(e.into()),
+                Ok(_) => {}
             }
         }
     }
@@ -125,8 +130,13 @@ impl Wire {
 
     /// Whether the client has closed its end, as far as that is known without waiting.
     pub fn is_gone(&self) -> bool {
-        let mut byte = [0];
-        matches!(self.socket.tcp().peek(&mut byte).now_or_never(), Some(Ok(0) | Err(_)))
+        let socket = self.socket.tcp();
+        if self.is_encrypted() {
+            // The client's `close_notify` waits in the socket like any other data.
+            let ready = socket.ready(Interest::READABLE).now_or_never();
+            return ready.is_some_and(|ready| ready.map_or(true, |ready| ready.is_read_closed()));
+        }
+        matches!(socket.peek(&mut [0]).now_or_never(), Some(Ok(0) | Err(_)))
     }
 
     /// Returns once the client has closed its end.
@@ -167,10 +177,7 @@ impl Wire {
 
     /// Writes everything out. What is left when this is given up stays in the output.
     pub async fn flush(&mut self) -> Result<(), WireError> {
-        if self.output.is_empty() {
-            return Ok(());
-        }
-        self.flushes += 1;
+        self.flushes += u64::from(!self.output.is_empty());
         let large = self.output.capacity() > 2 * OUT_BYTES_MAX;
         while !self.output.is_empty() {
             let written = self.socket.write(&self.output).await?;
@@ -183,28 +190,35 @@ impl Wire {
         if large {
             self.output = BytesMut::new();
         }
-        Ok(())
+        // TLS buffers what the socket has not taken, also from a flush that was given up.
+        Ok(self.socket.flush().await?)
+    }
+
+    /// Closes the connection; waits while the socket has no room for the `close_notify` of TLS.
+    pub async fn close(mut self) {
+        // The client may have left first.
+        let _ = self.socket.shutdown().await;
     }
 
     /// Answers an encryption request: one bare byte.
     pub async fn refuse_encryption(&mut self) -> Result<(), WireError> {
         self.socket.write_all(b"N").await?;
-        Ok(())
+        Ok(self.socket.flush().await?)
     }
 
     /// Answers an encryption request, and encrypts from then on.
     pub async fn encrypt(self, certs: &Certs) -> Result<Self, WireError> {
-        let (mut socket, early) = (self.socket, !self.input.is_empty());
+        let (socket, early) = (self.socket, !self.input.is_empty());
         if early {
             // Whoever is between the two has put it there.
             let message = "received unencrypted data after SSL request";
             return Err(WireError::Protocol(String::from(message)));
         }
+        let Link::Plain(mut socket) = socket else {
+            return Err(WireError::Protocol(String::from("encrypted twice")));
+        };
         socket.write_all(b"S").await?;
-        match socket {
-            Link::Plain(socket) => Ok(Self::new(encrypt_for_client(socket, certs).await?)),
-            Link::Encrypted(_) => Err(WireError::Protocol(String::from("encrypted twice"))),
-        }
+        Ok(Self::new(encrypt_for_client(socket, certs).await?))
     }
 
     /// Whether nobody on the way can read it.
@@ -212,16 +226,14 @@ impl Wire {
         self.socket.is_encrypted()
     }
 
-    /// The name in the client's certificate.
-    pub fn peer(&self) -> Option<String> {
+    /// The identity in the client's certificate.
+    pub fn peer(&self) -> Option<Identity> {
         self.socket.peer()
     }
 
-    /// The server's certificate, if the connection has one, and the hash that binds to it.
-    pub fn certificate(&self) -> Option<(BindingHash, Vec<u8>)> {
-        let certs = tls::own().filter(|_| self.is_encrypted())?;
-        let own = certs.configs().own;
-        Some((binding(&own), own.to_vec()))
+    /// The data that binds a login to this connection, if there is any.
+    pub fn channel_binding(&self) -> Option<&[u8]> {
+        self.socket.channel_binding()
     }
 }
 

@@ -116,7 +116,7 @@ fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {
         let error = r.error();
         options.password = Some(match r.next().map(|token| &token.token) {
             Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => {
-                if text.is_empty() { NewPassword::None } else { NewPassword::Plain(text.clone()) }
+                NewPassword::Plain(text.clone())
             }
             Some(Token::Word(word)) if word.value.eq_ignore_ascii_case("null") => NewPassword::None,
             _ => return Err(error),

@@ -4,16 +4,16 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
 
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::NODE;
+use super::x509::{Certificate, NODE, channel_binding};
 
 /// What TLS calls the protocol of PostgreSQL's clients.
 pub const POSTGRES_ALPN: &[u8] = b"postgresql";
@@ -30,7 +30,7 @@ pub enum CertError {
         why: String,
     },
     /// Others may read a key.
-    #[error("{0} can be read by others than its owner: chmod 600 {0}")]
+    #[error("{0} can be read by others than its owner: chmod 600 {0} (or 640, if root owns it)")]
     Readable(PathBuf),
     /// Certificate and key do not fit each other, or are of a kind that is not known.
     #[error("the certificates in {dir}: {why}")]
@@ -52,8 +52,24 @@ pub struct Certs {
 }
 
 struct Loaded {
-    changed: Vec<Option<SystemTime>>,
+    stamps: Stamps,
     configs: Configs,
+    /// The files that were last rejected, so that the rejection is logged once.
+    rejected: Option<Stamps>,
+}
+
+/// The inode and the time of the last change of each file, including changes of mode and owner.
+type Stamps = [Option<(u64, i64, i64)>; 3];
+
+/// When a certificate is valid, in seconds since 1970.
+#[derive(Debug, Clone)]
+pub struct Validity {
+    /// The name of its file without `.crt`: `node` or `ca`.
+    pub name: String,
+    /// The start.
+    pub not_before: i64,
+    /// The end.
+    pub not_after: i64,
 }
 
 /// What connections are made with.
@@ -65,8 +81,10 @@ pub struct Configs {
     pub clients: Arc<ServerConfig>,
     /// For connections to servers.
     pub outgoing: Arc<ClientConfig>,
-    /// The certificate that is shown.
-    pub own: CertificateDer<'static>,
+    /// The channel binding data of the process's certificate, if it has any.
+    pub binding: Option<Vec<u8>>,
+    /// The validity of the process's certificate chain, and of the authority.
+    pub validity: [Validity; 2],
 }
 
 impl Certs {
@@ -87,8 +105,8 @@ impl Certs {
     }
 
     fn named(dir: &Path, name: &str) -> Result<Self, CertError> {
-        let configs = read(dir, name)?;
-        let loaded = Mutex::new(Loaded { changed: changed(dir, name), configs });
+        let stamps = stamps(dir, name);
+        let loaded = Mutex::new(Loaded { stamps, configs: read(dir, name)?, rejected: None });
         Ok(Self { dir: dir.to_owned(), name: name.to_owned(), open: false, loaded })
     }
 
@@ -109,14 +127,23 @@ impl Certs {
         &self.dir
     }
 
-    /// What the folder has now. Files that cannot be used, perhaps half written, change nothing.
+    /// The current contents of the folder. Files that cannot be used, perhaps because they are half
+    /// written, are logged, and the previous ones stay in use.
     pub fn configs(&self) -> Configs {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = changed(&self.dir, &self.name);
-        if now != loaded.changed
-            && let Ok(configs) = read(&self.dir, &self.name)
-        {
-            *loaded = Loaded { changed: now, configs };
+        let stamps = stamps(&self.dir, &self.name);
+        if stamps != loaded.stamps {
+            match read(&self.dir, &self.name) {
+                Ok(configs) => {
+                    tracing::info!("loaded the changed certificates in {}", self.dir.display());
+                    *loaded = Loaded { stamps, configs, rejected: None };
+                }
+                Err(error) if loaded.rejected != Some(stamps) => {
+                    tracing::warn!("rejected the changed certificates, the old ones stay: {error}");
+                    loaded.rejected = Some(stamps);
+                }
+                Err(_) => {}
+            }
         }
         loaded.configs.clone()
     }
@@ -126,9 +153,36 @@ fn files(dir: &Path, name: &str) -> [PathBuf; 3] {
     ["ca.crt".to_owned(), format!("{name}.crt"), format!("{name}.key")].map(|file| dir.join(file))
 }
 
-fn changed(dir: &Path, name: &str) -> Vec<Option<SystemTime>> {
-    let changed = |path: &PathBuf| fs::metadata(path).and_then(|file| file.modified()).ok();
-    files(dir, name).iter().map(changed).collect()
+fn stamps(dir: &Path, name: &str) -> Stamps {
+    let stamp = |file: fs::Metadata| (file.ino(), file.ctime(), file.ctime_nsec());
+    files(dir, name).map(|path| fs::metadata(path).ok().map(stamp))
+}
+
+/// Parses the certificates of a PEM file. There is at least one.
+///
+/// # Errors
+/// [`CertError::File`]
+pub fn parse_file(path: &Path) -> Result<Vec<Certificate>, CertError> {
+    parse_all(path, &certificates(path)?)
+}
+
+fn parse_all(path: &Path, all: &[CertificateDer<'_>]) -> Result<Vec<Certificate>, CertError> {
+    let parsed: Option<Vec<_>> = all.iter().map(|der| Certificate::parse(der)).collect();
+    let why = String::from("a certificate in it is malformed");
+    parsed.ok_or_else(|| CertError::File { path: path.to_owned(), why })
+}
+
+/// A chain is valid while all its certificates are. Of several trusted authorities, those that
+/// issued the chain count, and among them the one that lasts longest.
+fn validity(name: &str, chain: &[Certificate], authorities: &[Certificate]) -> [Validity; 2] {
+    let issued = |authority| chain.iter().any(|link| link.names_as_issuer(authority));
+    let authority = authorities.iter().max_by_key(|own| (issued(own), own.not_after));
+    let of = |name: &str, all: &[Certificate]| Validity {
+        name: name.to_owned(),
+        not_before: all.iter().map(|own| own.not_before).max().unwrap_or_default(),
+        not_after: all.iter().map(|own| own.not_after).min().unwrap_or_default(),
+    };
+    [of(name, chain), of("ca", authority.map(std::slice::from_ref).unwrap_or_default())]
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertError> {
@@ -149,17 +203,20 @@ fn in_words(error: pem::Error) -> String {
     }
 }
 
-#[cfg(unix)]
-fn check_private(path: &Path) -> Result<(), CertError> {
-    use std::os::unix::fs::PermissionsExt as _;
-    let failed = |why: io::Error| CertError::File { path: path.to_owned(), why: why.to_string() };
-    let mode = fs::metadata(path).map_err(failed)?.permissions().mode();
-    if mode & 0o077 == 0 { Ok(()) } else { Err(CertError::Readable(path.to_owned())) }
+/// PostgreSQL's rule: only the owner has access to a key, but the group may read one that root
+/// owns. That is how systems share keys with a service.
+fn is_private(owner: u32, mode: u32) -> bool {
+    let forbidden = if owner == 0 { 0o037 } else { 0o077 };
+    mode & forbidden == 0
 }
 
-#[cfg(not(unix))]
-fn check_private(_path: &Path) -> Result<(), CertError> {
-    Ok(())
+fn check_private(path: &Path) -> Result<(), CertError> {
+    let failed = |why: io::Error| CertError::File { path: path.to_owned(), why: why.to_string() };
+    let file = fs::metadata(path).map_err(failed)?;
+    match is_private(file.uid(), file.mode()) {
+        true => Ok(()),
+        false => Err(CertError::Readable(path.to_owned())),
+    }
 }
 
 fn read(dir: &Path, name: &str) -> Result<Configs, CertError> {
@@ -169,11 +226,17 @@ fn read(dir: &Path, name: &str) -> Result<Configs, CertError> {
         why: why.to_string(),
     };
     let mut trusted = RootCertStore::empty();
-    for certificate in certificates(&ca)? {
-        trusted.add(certificate).map_err(|e| unfit(&e))?;
+    let authorities = certificates(&ca)?;
+    for certificate in &authorities {
+        trusted.add(certificate.clone()).map_err(|e| unfit(&e))?;
     }
     let trusted = Arc::new(trusted);
     let shown = certificates(&cert)?;
+    let chain = parse_all(&cert, &shown)?;
+    if name == NODE && chain.first().is_some_and(|own| !own.may_serve) {
+        let why = String::from("it is a user's certificate, not a node's");
+        return Err(CertError::File { path: cert, why });
+    }
     check_private(&key)?;
     let private = PrivateKeyDer::from_pem_file(&key)
         .map_err(|e| CertError::File { path: key.clone(), why: in_words(e) })?;
@@ -203,39 +266,20 @@ fn read(dir: &Path, name: &str) -> Result<Configs, CertError> {
         nodes: Arc::new(server(false)?),
         clients: Arc::new(clients),
         outgoing: Arc::new(outgoing),
-        own: shown.into_iter().next().unwrap_or_else(|| CertificateDer::from(Vec::new())),
+        binding: shown.first().and_then(|own| channel_binding(own)),
+        validity: validity(name, &chain, &parse_all(&ca, &authorities)?),
     })
 }
 
-/// Who a certificate was made for: its common name.
-pub fn name_in(certificate: &[u8]) -> Option<String> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    let mut names = parsed.subject().iter_common_name();
-    let name = names.next()?.as_str().ok()?.to_owned();
-    // Who has two has none.
-    names.next().is_none().then_some(name)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// The hash with which the certificate of a server is bound to a login over it (RFC 5929).
-pub fn binding(certificate: &[u8]) -> BindingHash {
-    let signed = x509_parser::parse_x509_certificate(certificate)
-        .map(|(_, parsed)| parsed.signature_algorithm.algorithm.to_id_string());
-    match signed.as_deref() {
-        // ecdsa-with-SHA384, sha384WithRSAEncryption
-        Ok("1.2.840.10045.4.3.3" | "1.2.840.113549.1.1.12") => BindingHash::Sha384,
-        // ecdsa-with-SHA512, sha512WithRSAEncryption
-        Ok("1.2.840.10045.4.3.4" | "1.2.840.113549.1.1.13") => BindingHash::Sha512,
-        _ => BindingHash::Sha256,
+    #[test]
+    fn the_group_may_read_a_key_only_if_root_owns_it() {
+        let modes = [0o400, 0o600, 0o440, 0o640, 0o660, 0o650, 0o644];
+        let accepted = |owner| modes.map(|mode| is_private(owner, mode));
+        assert_eq!(accepted(0), [true, true, true, true, false, false, false]);
+        assert_eq!(accepted(1000), [true, true, false, false, false, false, false]);
     }
-}
-
-/// Which hash that is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BindingHash {
-    /// Also where the signature has an older one.
-    Sha256,
-    /// SHA-384
-    Sha384,
-    /// SHA-512
-    Sha512,
 }

@@ -16,9 +16,10 @@ use futures::Stream;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tonic::transport::server::Connected;
+use tonic::{Request, Status};
 
 use super::link::{Link, begins_encrypted, encrypt_for_client, encrypt_for_node};
-use super::{Certs, NODE};
+use super::{Certs, Identity, failures};
 
 /// How long a connection may take to begin.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -91,39 +92,46 @@ async fn accept(
         let (places, certs) = (places.clone(), certs.clone());
         let (guests, taken) = (guests.clone(), taken.clone());
         tokio::spawn(async move {
+            let mut has_spoken = false;
             let begun = async {
-                let is_encrypted = begins_encrypted(&socket).await?;
+                // A probe of the port connects and leaves.
+                if socket.peek(&mut [0]).await? == 0 {
+                    return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
+                }
+                has_spoken = true;
                 drop(waiting);
                 let _place = places.acquire().await.map_err(io::Error::other)?;
-                begin(socket, is_encrypted, &certs, &guests).await
+                begin(socket, &certs, &guests).await
             };
-            // Who fails is told by TLS itself.
-            if let Ok(Ok(link)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, begun).await {
+            let begun = tokio::time::timeout(HANDSHAKE_TIMEOUT, begun).await;
+            match begun.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 // The server may have ended.
-                let _ = taken.send((link, from)).await;
+                Ok(link) => drop(taken.send((link, from)).await),
+                Err(error) if has_spoken && matches!(guests, Guests::NodesAnd(_)) => {
+                    failures::log(&format!("a node or administrator at {}", from.ip()), &error);
+                }
+                Err(_) => {}
             }
         });
     }
 }
 
-async fn begin(
-    socket: TcpStream,
-    is_encrypted: bool,
-    certs: &Certs,
-    guests: &Guests,
-) -> io::Result<Link> {
+async fn begin(socket: TcpStream, certs: &Certs, guests: &Guests) -> io::Result<Link> {
+    let denied = |why: String| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     socket.set_nodelay(true)?;
-    if !is_encrypted {
+    if !begins_encrypted(&socket).await? {
         return match certs.is_open() {
             true => Ok(Link::Plain(socket)),
-            false => Err(io::Error::from(io::ErrorKind::PermissionDenied)),
+            false => denied(String::from("it does not encrypt (see --certs-dir)")),
         };
     }
     let Guests::NodesAnd(user) = guests else { return encrypt_for_client(socket, certs).await };
     let link = encrypt_for_node(socket, certs).await?;
     match link.peer() {
-        Some(name) if name == NODE || name == *user => Ok(link),
-        _ => Err(io::Error::from(io::ErrorKind::PermissionDenied)),
+        Some(Identity::Node) => Ok(link),
+        Some(Identity::User(name)) if name == *user => Ok(link),
+        Some(Identity::User(name)) => denied(format!("its certificate is that of user {name:?}")),
+        None => denied(String::from("its certificate does not have exactly one common name")),
     }
 }
 
@@ -136,7 +144,25 @@ impl Stream for Incoming {
 }
 
 impl Connected for Link {
-    type ConnectInfo = ();
+    type ConnectInfo = Option<Identity>;
 
-    fn connect_info(&self) {}
+    fn connect_info(&self) -> Self::ConnectInfo {
+        self.peer()
+    }
+}
+
+/// Whether a request came with a user's certificate, as those of `quorate admin` can.
+pub fn is_from_user<T>(request: &Request<T>) -> bool {
+    matches!(request.extensions().get::<Option<Identity>>(), Some(Some(Identity::User(_))))
+}
+
+/// Refuses a request that only nodes may send.
+///
+/// # Errors
+/// `PermissionDenied` if it came with a user's certificate.
+pub fn require_node<T>(request: &Request<T>) -> Result<(), Status> {
+    match is_from_user(request) {
+        true => Err(Status::permission_denied("this request needs a node's certificate")),
+        false => Ok(()),
+    }
 }

@@ -1,35 +1,68 @@
 //! A connection, encrypted or not.
 
 use std::io;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use futures::FutureExt as _;
+use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use super::Certs;
-use super::certs::{POSTGRES_ALPN, name_in};
+use super::certs::{Certs, POSTGRES_ALPN};
+use super::failures;
+use super::x509::{Certificate, Identity};
 
 /// The first byte of an encrypted connection.
 const HANDSHAKE: u8 = 0x16;
+/// A connection is probed after a minute of silence, and lost after a minute without an answer.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(60))
+    .with_interval(Duration::from_secs(10))
+    .with_retries(6);
 
-/// A connection.
+/// A connection. An encrypted one buffers what is written: the writer must flush it.
 pub enum Link {
     /// Anybody on the way can read it.
     Plain(TcpStream),
     /// Nobody can.
-    Encrypted(Box<TlsStream<TcpStream>>),
+    Encrypted(Box<Encrypted>),
+}
+
+/// A TLS connection. Dropping it sends `close_notify`, unless the socket is full: without that
+/// alert the peer reports a truncated stream.
+pub struct Encrypted {
+    stream: TlsStream<TcpStream>,
+    /// The channel binding data of the certificate that this side presented as the server.
+    binding: Option<Vec<u8>>,
+}
+
+impl Drop for Encrypted {
+    fn drop(&mut self) {
+        // One attempt, outside the task's budget. A peer that is gone needs no alert.
+        let _ = tokio::task::coop::unconstrained(self.stream.shutdown()).now_or_never();
+    }
 }
 
 impl Link {
+    fn tls(&self) -> Option<&rustls::CommonState> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Encrypted(own) => Some(own.stream.get_ref().1),
+        }
+    }
+
     /// The socket below.
     pub fn tcp(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
-            Self::Encrypted(stream) => stream.get_ref().0,
+            Self::Encrypted(own) => own.stream.get_ref().0,
         }
     }
 
@@ -38,19 +71,32 @@ impl Link {
         matches!(self, Self::Encrypted(_))
     }
 
-    /// Who is at the other end, by a certificate that is trusted.
-    pub fn peer(&self) -> Option<String> {
-        let Self::Encrypted(stream) = self else { return None };
-        name_in(stream.get_ref().1.peer_certificates()?.first()?)
+    /// The peer's identity, if it presented a trusted certificate.
+    pub fn peer(&self) -> Option<Identity> {
+        Certificate::parse(self.tls()?.peer_certificates()?.first()?)?.identity()
+    }
+
+    /// The data that binds a login to this connection, on the server's side.
+    pub fn channel_binding(&self) -> Option<&[u8]> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Encrypted(own) => own.binding.as_deref(),
+        }
     }
 
     /// Whether the client of PostgreSQL's protocol said that it speaks it.
     pub fn is_postgres(&self) -> bool {
-        match self {
-            Self::Plain(_) => false,
-            Self::Encrypted(stream) => stream.get_ref().1.alpn_protocol() == Some(POSTGRES_ALPN),
-        }
+        self.tls().is_some_and(|tls| tls.alpn_protocol() == Some(POSTGRES_ALPN))
     }
+}
+
+/// Turns TCP keepalive on, so that a connection ends when the peer's machine vanishes. Connections
+/// accepted from a listener inherit the setting.
+///
+/// # Errors
+/// The system refuses the option.
+pub fn keep_alive(socket: &impl AsFd) -> io::Result<()> {
+    SockRef::from(socket).set_tcp_keepalive(&KEEPALIVE)
 }
 
 /// Whether the other side begins with a handshake of TLS; waits for its first byte.
@@ -67,14 +113,26 @@ pub async fn begins_encrypted(socket: &TcpStream) -> io::Result<bool> {
 /// # Errors
 /// The handshake failed.
 pub async fn encrypt_for_client(socket: TcpStream, certs: &Certs) -> io::Result<Link> {
-    let acceptor = TlsAcceptor::from(certs.configs().clients);
-    Ok(Link::Encrypted(Box::new(TlsStream::Server(acceptor.accept(socket).await?))))
+    let (from, configs) = (socket.peer_addr()?.ip(), certs.configs());
+    accept(socket, configs.clients, configs.binding).await.inspect_err(|error| {
+        if failures::tls_error(error).is_some() {
+            failures::log(&format!("a client at {from}"), error);
+        }
+    })
 }
 
-/// Encrypts a connection that a node, or who administers them, has made.
+/// Encrypts a connection from a node or an administrator.
 pub(super) async fn encrypt_for_node(socket: TcpStream, certs: &Certs) -> io::Result<Link> {
-    let acceptor = TlsAcceptor::from(certs.configs().nodes);
-    Ok(Link::Encrypted(Box::new(TlsStream::Server(acceptor.accept(socket).await?))))
+    accept(socket, certs.configs().nodes, None).await
+}
+
+async fn accept(
+    socket: TcpStream,
+    config: Arc<ServerConfig>,
+    binding: Option<Vec<u8>>,
+) -> io::Result<Link> {
+    let stream = TlsStream::Server(TlsAcceptor::from(config).accept(socket).await?);
+    Ok(Link::Encrypted(Box::new(Encrypted { stream, binding })))
 }
 
 /// Connects to a node at `host:port`, encrypted if this process has certificates.
@@ -84,15 +142,23 @@ pub(super) async fn encrypt_for_node(socket: TcpStream, certs: &Certs) -> io::Re
 pub async fn to_node(addr: &str, certs: Option<&Arc<Certs>>) -> io::Result<Link> {
     let socket = connect(addr).await?;
     let Some(certs) = certs else { return Ok(Link::Plain(socket)) };
-    match encrypt(socket, addr, certs).await {
-        Err(_) if certs.is_open() => Ok(Link::Plain(connect(addr).await?)),
-        other => other,
+    let error = match encrypt(socket, addr, certs).await {
+        Ok(link) => return Ok(link),
+        Err(error) => error,
+    };
+    // While a cluster is being closed, nodes that do not encrypt yet are expected.
+    let is_rejected =
+        matches!(failures::tls_error(&error), Some(rustls::Error::InvalidCertificate(_)));
+    if is_rejected || !certs.is_open() {
+        failures::log(&format!("the node at {addr}"), &error);
     }
+    if certs.is_open() { Ok(Link::Plain(connect(addr).await?)) } else { Err(error) }
 }
 
 async fn connect(addr: &str) -> io::Result<TcpStream> {
     let socket = TcpStream::connect(addr).await?;
     socket.set_nodelay(true)?;
+    keep_alive(&socket)?;
     Ok(socket)
 }
 
@@ -102,7 +168,8 @@ async fn encrypt(socket: TcpStream, addr: &str, certs: &Certs) -> io::Result<Lin
     let name = ServerName::try_from(host)
         .map_err(|_| io::Error::other(format!("{addr}: no certificate can be made for it")))?;
     let connector = TlsConnector::from(certs.configs().outgoing);
-    Ok(Link::Encrypted(Box::new(TlsStream::Client(connector.connect(name, socket).await?))))
+    let stream = TlsStream::Client(connector.connect(name, socket).await?);
+    Ok(Link::Encrypted(Box::new(Encrypted { stream, binding: None })))
 }
 
 impl AsyncRead for Link {
@@ -113,7 +180,7 @@ impl AsyncRead for Link {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
-            Self::Encrypted(stream) => Pin::new(stream).poll_read(context, buffer),
+            Self::Encrypted(own) => Pin::new(&mut own.stream).poll_read(context, buffer),
         }
     }
 }
@@ -126,21 +193,21 @@ impl AsyncWrite for Link {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
-            Self::Encrypted(stream) => Pin::new(stream).poll_write(context, bytes),
+            Self::Encrypted(own) => Pin::new(&mut own.stream).poll_write(context, bytes),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_flush(context),
-            Self::Encrypted(stream) => Pin::new(stream).poll_flush(context),
+            Self::Encrypted(own) => Pin::new(&mut own.stream).poll_flush(context),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
-            Self::Encrypted(stream) => Pin::new(stream).poll_shutdown(context),
+            Self::Encrypted(own) => Pin::new(&mut own.stream).poll_shutdown(context),
         }
     }
 }

@@ -3,22 +3,24 @@
 //! * [`certs`]: the folder of certificates that a process shows and trusts.
 //! * [`link`]: a connection that may be encrypted; how nodes are reached.
 //! * [`incoming`]: connections that a server takes, after they were encrypted.
+//! * [`x509`]: the fields of a certificate. [`expiry`] and `failures`: what is logged.
 //!
 //! A process has one identity towards other nodes: [`identify`] sets it, before anything is sent or
 //! served. Without it nodes speak openly.
 
 pub mod certs;
+pub mod expiry;
+mod failures;
 pub mod incoming;
 pub mod link;
+pub mod x509;
 
 use std::sync::{Arc, OnceLock};
 
 pub use certs::{CertError, Certs};
 pub use incoming::Incoming;
 pub use link::Link;
-
-/// The name in the certificates of nodes.
-pub const NODE: &str = "node";
+pub use x509::{Identity, NODE};
 
 static OWN: OnceLock<Arc<Certs>> = OnceLock::new();
 

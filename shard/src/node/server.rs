@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_proto::client::MESSAGE_BYTES_MAX;
 use quorate_proto::pb::node_server::{Node as Service, NodeServer};
-use quorate_proto::tls::incoming::{Guests, Incoming};
+use quorate_proto::tls::incoming::{Guests, Incoming, is_from_user, require_node};
 use quorate_proto::{CallServer, pb, tls};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -35,7 +35,7 @@ impl Service for Server {
         request: Request<Streaming<pb::CallFrame>>,
     ) -> Result<Response<Self::CallsStream>, Status> {
         let (replies, stream) = mpsc::channel(REPLIES_QUEUED);
-        let server = CallServer::new(self.node.clone());
+        let server = CallServer::new(self.node.clone()).status_only(is_from_user(&request));
         // Ends with the stream: the client's, or ours when the server stops.
         runtime::spawn(async move { server.run(request.into_inner(), replies).await });
         Ok(Response::new(ReceiverStream::new(stream)))
@@ -45,6 +45,7 @@ impl Service for Server {
         &self,
         request: Request<Streaming<pb::RaftFrame>>,
     ) -> Result<Response<pb::RaftEnd>, Status> {
+        require_node(&request)?;
         let end = serve_raft(self.node.raft(), request.into_inner()).await?;
         Ok(Response::new(end))
     }
@@ -53,6 +54,7 @@ impl Service for Server {
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotEnd>, Status> {
+        require_node(&request)?;
         let end = serve_snapshot(self.node.raft(), request.into_inner()).await?;
         Ok(Response::new(end))
     }
