@@ -12,6 +12,7 @@ use quorate_proto::tls::{self, CertError, Certs};
 use quorate_proto::{CallError, NodeService, RemoteNode};
 
 use crate::args::{AdminArgs, AdminCommand, Words};
+use crate::output::{self, say};
 
 /// Milliseconds a node may take to answer.
 const STATUS_TIMEOUT_MS: u32 = 3_000;
@@ -52,9 +53,9 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
         AdminCommand::Status { ranges, metrics, json } => {
             let seen = gather(&args.rpc_addr).await?;
             if json {
-                println!("{}", to_json(&seen));
+                say!("{}", to_json(&seen));
             } else {
-                print!("{}", to_text(&seen, ranges, metrics));
+                output::print(format_args!("{}", to_text(&seen, ranges, metrics)));
                 if certs_dir.is_none() {
                     eprintln!("This cluster is open: it answers without a certificate.");
                 }

@@ -110,9 +110,11 @@ pub struct CertArgs {
     #[arg(long, env = "QUORATE_CERTS_DIR", value_name = "FOLDER")]
     pub certs_dir: PathBuf,
     /// Names and addresses by which nodes are reached, separated by commas, beside localhost
+    /// [default: those of the current node.crt]
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     pub hosts: Vec<String>,
-    /// Also a certificate for this user; may be given several times
+    /// Make a certificate for this user; may be given several times. Without --host, the other
+    /// certificates in the folder stay as they are
     #[arg(long = "user", value_name = "NAME")]
     pub users: Vec<String>,
     /// Days for which certificates are good; the authority's is for ten years

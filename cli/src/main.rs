@@ -8,6 +8,7 @@ mod config;
 mod demo;
 mod drill;
 mod manual;
+mod output;
 mod process;
 mod serving;
 mod start;
@@ -59,6 +60,10 @@ fn main() -> ExitCode {
     };
     let code = runtime.block_on(run(cli.command));
     runtime.shutdown_background();
+    if let Some(error) = output::failure() {
+        eprintln!("quorate: cannot write to standard output: {error}");
+        return ExitCode::from(code.max(FAILED));
+    }
     ExitCode::from(code)
 }
 
@@ -82,7 +87,8 @@ async fn run(command: Command) -> u8 {
         Command::Bench(args) => bench(args).await.map_err(|e| (FAILED, e.to_string())),
         Command::Verify(args) => verify(*args).await.map_err(|e| (USAGE, e.to_string())),
         Command::Completions { shell } => {
-            manual::print_completions(shell).map(|()| 0).map_err(|e| (FAILED, e.to_string()))
+            manual::print_completions(shell);
+            Ok(0)
         }
         Command::Manual { folder } => {
             manual::write_pages(&folder).map(|()| 0).map_err(|e| (FAILED, e.to_string()))
@@ -105,7 +111,7 @@ fn exit_code(error: &ServeError) -> u8 {
 /// Runs a verification and prints its verdict; succeeds only if it is clean.
 async fn verify(args: VerifyArgs) -> Result<u8, BenchError> {
     let verdict = quorate_benches::verify::run(args).await?;
-    print!("{verdict}");
+    output::print(format_args!("{verdict}"));
     Ok(verdict.conclusion().exit_status())
 }
 
@@ -116,6 +122,6 @@ async fn bench(args: BenchArgs) -> Result<u8, BenchError> {
         Workload::Kv(args) => quorate_benches::kv::run(args).await?,
         Workload::Tpcb(args) => quorate_benches::tpcb::run(args).await?,
     };
-    print!("{report}");
+    output::print(format_args!("{report}"));
     Ok(if report.is_consistent() { 0 } else { FAILED })
 }

@@ -1,21 +1,19 @@
 //! What a package brings beside the program: pages of the manual, and completions for shells.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 use clap::CommandFactory;
 use clap_complete::Shell;
 
 use crate::args::Cli;
+use crate::output;
 
 /// Prints what a shell has to read so that Tab completes commands and flags.
-///
-/// # Errors
-/// It cannot be written.
-pub fn print_completions(shell: Shell) -> io::Result<()> {
+pub fn print_completions(shell: Shell) {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut text);
-    io::stdout().write_all(&text)
+    output::print(format_args!("{}", String::from_utf8_lossy(&text)));
 }
 
 /// Writes a page for `quorate` and one for each of its commands.

@@ -12,19 +12,20 @@ use quorate_shard::node::{Start, Storage};
 
 use crate::clock;
 use crate::config::StartConfig;
+use crate::output::say;
 use crate::process::{self, Programs, survive_hangups, told_to_stop};
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
 fn announce(serving: &Serving, rpc_addr: &str, http_addr: Option<&str>) {
     if serving.is_open() {
-        println!("open: everybody who can connect may do everything (see --certs-dir)");
+        say!("open: everybody who can connect may do everything (see --certs-dir)");
     }
-    println!("node: {}", serving.node.id().0);
-    println!("sql: {}", serving.url());
-    println!("rpc: {rpc_addr}");
+    say!("node: {}", serving.node.id().0);
+    say!("sql: {}", serving.url());
+    say!("rpc: {rpc_addr}");
     if let Some(addr) = http_addr {
         let scheme = if tls::own().is_none() { "http" } else { "https" };
-        println!("http: {scheme}://{addr}/");
+        say!("http: {scheme}://{addr}/");
     }
 }
 
@@ -46,7 +47,7 @@ async fn first_password(serving: &Serving, file: Option<&Path>) -> Result<(), Se
         None => process::random_word(),
     };
     if serving.begin_with_password(&password).await? && file.is_none() {
-        println!("password of {FIRST_NAME}, told this once: {password}");
+        say!("password of {FIRST_NAME}, told this once: {password}");
     }
     Ok(())
 }
@@ -58,7 +59,9 @@ async fn first_password(serving: &Serving, file: Option<&Path>) -> Result<(), Se
 pub async fn run(config: StartConfig) -> Result<(), ServeError> {
     survive_hangups()?;
     if let Some(dir) = &config.certs_dir {
-        tls::identify(Arc::new(Certs::of_node(dir)?.open_to_others(config.still_open)));
+        let certs = Arc::new(Certs::of_node(dir)?.open_to_others(config.still_open));
+        tls::identify(certs.clone());
+        process::spawn(tls::expiry::watch(certs));
     }
     if let Some(path) = &config.audit_log {
         quorate_gateway::audit::write_to(path).map_err(|e| ServeError::Audit(path.clone(), e))?;
@@ -115,7 +118,7 @@ async fn serve_until_stopped(mut serving: Serving) -> Result<(), ServeError> {
         stopped = told_to_stop() => { stopped?; None }
         why = node.failed() => Some(why),
         () = node.left() => {
-            println!(
+            say!(
                 "node {} has left the cluster. To use the machine again, start it with an empty \
                  folder and --join.",
                 node.id().0
