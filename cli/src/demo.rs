@@ -1,10 +1,13 @@
 //! `quorate demo`: a whole cluster in this process, with the shell.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_cli::shell::{self, ShellOptions};
+use quorate_proto::{NodeService, pb};
 use quorate_shard::disk::Reserve;
 use quorate_shard::engine::BlockCache;
 use quorate_shard::node::config::NodeConfig;
@@ -15,6 +18,7 @@ use tempfile::TempDir;
 
 use crate::args::DemoArgs;
 use crate::clock;
+use crate::output::say;
 use crate::process::{Programs, told_to_stop};
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
@@ -22,11 +26,17 @@ use crate::serving::{Listeners, ServeError, Serving, listen};
 const CACHE_BYTES: usize = 64 << 20;
 /// Kept free by each node.
 const BALLAST_BYTES: u64 = 16 << 20;
+/// How long the demo waits for the replicas of its ranges before it serves all the same.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often it checks them.
+const REPLICATION_POLL: Duration = Duration::from_millis(20);
 
 /// A cluster in this process.
 pub struct Cluster {
     folder: PathBuf,
     nodes: Vec<Serving>,
+    /// Whether the folder had no data at the start.
+    is_new: bool,
     _removed_at_the_end: Option<TempDir>,
 }
 
@@ -36,6 +46,7 @@ pub struct Cluster {
 /// [`ServeError`]
 pub async fn run(args: DemoArgs) -> Result<u8, ServeError> {
     let cluster = Cluster::start(&args).await?;
+    cluster.wait_for_replicas().await;
     let code = serve(&args, &cluster.folder, &cluster.nodes).await;
     cluster.end().await;
     code
@@ -64,6 +75,7 @@ impl Cluster {
             }
         };
         quorate_planner::memory::limit_memory(crate::config::sql_memory_bytes(None), None);
+        let is_new = !folder.join("node1").exists();
         let network = LocalNetwork::new();
         let cache = BlockCache::new(CACHE_BYTES);
         let mut nodes = Vec::new();
@@ -74,10 +86,42 @@ impl Cluster {
             config.max_clock_offset = args.max_clock_offset;
             config.cache = Some(cache.clone());
             config.sql_addr = sql.local_addr()?.to_string();
-            config.replication_factor = if args.nodes >= 3 { 3 } else { 1 };
+            config.replication_factor = replication_factor(args.nodes as usize);
             nodes.push(Serving::start(config, Listeners { sql, rpc: None, http: None }).await?);
         }
-        Ok(Self { folder, nodes, _removed_at_the_end: temporary })
+        Ok(Self { folder, nodes, is_new, _removed_at_the_end: temporary })
+    }
+
+    /// Waits until every range has a leader and all its replicas. A new cluster begins with one
+    /// replica on the first node. Kept data may ask for more nodes than there are.
+    async fn wait_for_replicas(&self) {
+        let waiting = async {
+            while !self.is_replicated().await {
+                tokio::time::sleep(REPLICATION_POLL).await;
+            }
+        };
+        if tokio::time::timeout(REPLICATION_TIMEOUT, waiting).await.is_err() {
+            eprintln!("quorate: some ranges still lack replicas or a leader; see SHOW RANGES");
+        }
+    }
+
+    async fn is_replicated(&self) -> bool {
+        // For each range, whether its leader sees enough voters.
+        let mut ranges = BTreeMap::new();
+        for serving in &self.nodes {
+            let Some(status) = status(&*serving.node).await else { return false };
+            let is_short = status.metrics.get("ranges_short").is_some_and(|count| *count > 0.0);
+            for range in status.ranges {
+                let descriptor = range.descriptor.unwrap_or_default();
+                let is_voter = |replica: &&pb::Replica| replica.role() == pb::ReplicaRole::Voter;
+                let voters = descriptor.replicas.iter().filter(is_voter).count();
+                // A table of kept data may ask for fewer replicas than the default.
+                let is_enough =
+                    voters >= replication_factor(self.nodes.len()) || !(self.is_new || is_short);
+                *ranges.entry(descriptor.range_id).or_default() |= range.lease && is_enough;
+            }
+        }
+        !ranges.is_empty() && ranges.into_values().all(|is_whole: bool| is_whole)
     }
 
     /// Stops the nodes.
@@ -87,6 +131,19 @@ impl Cluster {
         for node in self.nodes {
             node.shut_down().await;
         }
+    }
+}
+
+fn replication_factor(nodes: usize) -> usize {
+    if nodes >= 3 { 3 } else { 1 }
+}
+
+async fn status(node: &dyn NodeService) -> Option<pb::StatusResponse> {
+    let body = Some(pb::node_request::Body::Status(pb::StatusRequest { ranges: true }));
+    let call = pb::Call { node: Some(pb::NodeRequest { body }), ..Default::default() };
+    match node.call(call).await.ok()?.node?.body? {
+        pb::node_response::Body::Status(status) => Some(status),
+        _ => None,
     }
 }
 
@@ -115,15 +172,15 @@ fn node_config(
 
 async fn serve(args: &DemoArgs, folder: &Path, nodes: &[Serving]) -> Result<u8, ServeError> {
     let first = &nodes[0];
-    println!("Quorate {}: {} nodes in this process", env!("CARGO_PKG_VERSION"), nodes.len());
+    say!("Quorate {}: {} nodes in this process", env!("CARGO_PKG_VERSION"), nodes.len());
     match &args.data_dir {
-        Some(_) => println!("data: {}", folder.display()),
-        None => println!("data: {} (removed at the end)", folder.display()),
+        Some(_) => say!("data: {}", folder.display()),
+        None => say!("data: {} (removed at the end)", folder.display()),
     }
     for (number, node) in nodes.iter().enumerate().skip(1) {
-        println!("node {}: {}", number + 1, node.url());
+        say!("node {}: {}", number + 1, node.url());
     }
-    println!("{}", first.url());
+    say!("{}", first.url());
     let failed = async {
         let all = nodes.iter().map(|n| Box::pin(n.node.failed()));
         futures::future::select_all(all).await.0

@@ -99,6 +99,16 @@ async fn the_demo_prints_its_url_serves_and_ends_with_zero() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_demo_serves_only_when_its_ranges_have_three_replicas() {
+    let _alone = cluster::alone().await;
+    let demo = Demo::start(&[]).expect("the demo starts");
+    let client = bank::connect(demo.url()).await.expect("the server answers");
+    let ranges = client.query("SHOW RANGES", &[]).await.expect("it runs");
+    let replicas: Vec<String> = ranges.iter().map(|range| range.get("replicas")).collect();
+    assert!(!replicas.is_empty() && replicas.iter().all(|on| on == "1,2,3"), "{replicas:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_keeps_its_data_where_it_is_told_to() {
     let _alone = cluster::alone().await;
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
