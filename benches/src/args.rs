@@ -1,8 +1,9 @@
 //! The arguments all drivers share.
 
 use crate::error::BenchError;
+use crate::server::Server;
 use clap::{Args, ValueEnum};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The address a benchmark uses when none is given: Quorate's default.
@@ -15,6 +16,11 @@ pub struct CommonArgs {
     /// terminals are spread over them, and move on to the next when a connection is lost
     #[arg(long = "url", value_name = "URL", default_value = DEFAULT_URL)]
     pub urls: Vec<String>,
+
+    /// Folder with ca.crt and the user's certificate, for a closed cluster [default:
+    /// QUORATE_CERTS_DIR, for servers that encrypt]
+    #[arg(long, value_name = "FOLDER")]
+    pub certs_dir: Option<PathBuf>,
 
     /// Concurrent terminals, each with a connection of its own
     #[arg(
@@ -101,14 +107,15 @@ impl Isolation {
 
 impl CommonArgs {
     /// The parsed addresses, in the order given.
-    pub fn servers(&self) -> Result<Vec<tokio_postgres::Config>, BenchError> {
-        let parse = |url: &String| {
-            url.parse::<tokio_postgres::Config>().map_err(|error| {
-                BenchError::Usage(format!("bad --url: {}", crate::error::explain(&error)))
-            })
-        };
-        self.urls.iter().map(parse).collect()
+    pub fn servers(&self) -> Result<Vec<Server>, BenchError> {
+        servers(&self.urls, self.certs_dir.as_deref())
     }
+}
+
+/// Parses the values of `--url`.
+pub(crate) fn servers(urls: &[String], dir: Option<&Path>) -> Result<Vec<Server>, BenchError> {
+    let bad = |reason| BenchError::Usage(format!("bad --url: {reason}"));
+    urls.iter().map(|url| Server::parse(url, dir).map_err(bad)).collect()
 }
 
 /// Reads `90`, `90s`, `500ms`, `5m` or `1h`.

@@ -2,12 +2,12 @@
 
 use crate::args::Isolation;
 use crate::error::{BenchError, explain};
-use crate::runtime;
+use crate::server::Server;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio_postgres::config::Host;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, NoTls, Row, Statement};
+use tokio_postgres::{Client, Row, Statement};
 
 /// How long opening one connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,8 +75,8 @@ pub struct Conn {
 
 impl Conn {
     /// Opens a session whose transactions have the given isolation level.
-    pub async fn open(config: &Config, isolation: Isolation) -> Result<Self, BenchError> {
-        let client = connect(config).await?;
+    pub async fn open(server: &Server, isolation: Isolation) -> Result<Self, BenchError> {
+        let client = connect(server).await?;
         Ok(Self {
             client,
             begin: isolation.begin(),
@@ -250,34 +250,32 @@ pub fn failure_text(error: &TxError) -> String {
     }
 }
 
-/// Opens a plain connection and lets it run beside the caller.
-pub async fn connect(config: &Config) -> Result<Client, BenchError> {
-    let mut config = config.clone();
+/// Opens a connection and lets it run beside the caller.
+pub async fn connect(server: &Server) -> Result<Client, BenchError> {
+    let mut server = server.clone();
+    let config = &mut server.config;
     if config.get_connect_timeout().is_none() {
         config.connect_timeout(CONNECT_TIMEOUT);
     }
     config.tcp_user_timeout(UNACKNOWLEDGED_MAX);
     config.keepalives_idle(KEEPALIVE).keepalives_interval(KEEPALIVE);
-    let failed = |reason: String| BenchError::Connect { server: server_name(&config), reason };
     // The driver's own limit covers the socket only, not a server that accepts and says nothing.
-    let (client, connection) =
-        match tokio::time::timeout(SESSION_TIMEOUT, config.connect(NoTls)).await {
-            Ok(Ok(session)) => session,
-            Ok(Err(error)) => return Err(failed(explain(&error))),
-            Err(_) => {
-                let seconds = SESSION_TIMEOUT.as_secs();
-                return Err(failed(format!("no answer within {seconds} s")));
-            }
-        };
-    runtime::spawn(async move {
-        // A lost connection shows up as the error of the statement that was under way.
-        let _ = connection.await;
-    });
-    Ok(client)
+    let mut reason = match tokio::time::timeout(SESSION_TIMEOUT, server.open()).await {
+        Ok(Ok(client)) => return Ok(client),
+        Ok(Err(error)) => explain(&error),
+        Err(_) => format!("no answer within {} s", SESSION_TIMEOUT.as_secs()),
+    };
+    if reason.contains("password missing") {
+        reason.push_str(" (give one in the URL or in PGPASSWORD, or use --certs-dir)");
+    } else if reason.contains("invalid peer certificate") {
+        reason.push_str(" (check the folder of certificates, or set sslmode in the URL)");
+    }
+    Err(BenchError::Connect { server: server_name(&server), reason })
 }
 
 /// Host, port and database of an address, without credentials.
-pub fn server_name(config: &Config) -> String {
+pub fn server_name(server: &Server) -> String {
+    let config = &server.config;
     let host = match config.get_hosts().first() {
         Some(Host::Tcp(host)) => host.clone(),
         Some(Host::Unix(path)) => path.display().to_string(),
@@ -329,7 +327,7 @@ mod tests {
 
     #[test]
     fn server_names_hide_credentials() {
-        let config: Config = "postgres://me:secret@db.example:7000/shop".parse().expect("parses");
-        assert_eq!(server_name(&config), "db.example:7000/shop");
+        let server: Server = "postgres://me:secret@db.example:7000/shop".parse().expect("parses");
+        assert_eq!(server_name(&server), "db.example:7000/shop");
     }
 }

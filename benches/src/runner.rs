@@ -13,6 +13,7 @@ use crate::db::{Conn, TxError, Verdict, failure_name, failure_text, server_versi
 use crate::error::BenchError;
 use crate::progress::Progress;
 use crate::runtime::{now, pause, pause_until, spawn};
+use crate::server::Server;
 use crate::stats::Stats;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -20,7 +21,6 @@ use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use tokio_postgres::Config;
 
 /// First pause before repeating an attempt; doubles with each, a random half of it is waited.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -113,7 +113,7 @@ pub struct Outcome {
 
 struct Shared<W> {
     workload: W,
-    servers: Vec<Config>,
+    servers: Vec<Server>,
     args: CommonArgs,
     think: bool,
     measure_start: Instant,
@@ -200,7 +200,7 @@ pub fn terminal_seed(seed: u64, index: usize) -> u64 {
 
 async fn open_sessions<W: Workload>(
     workload: &W,
-    servers: &[Config],
+    servers: &[Server],
     args: &CommonArgs,
 ) -> Result<Vec<(Conn, W::Statements)>, BenchError> {
     let mut sessions = Vec::new();

@@ -80,9 +80,14 @@ pub struct DrillArgs {
     /// Take the newest backup that is not after this moment [default: the newest]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub as_of: Option<String>,
-    /// Compare each table with this cluster's, as it was at the moment of the backup
+    /// Compare each table of each database with this cluster's, as it was at the moment of the
+    /// backup
     #[arg(long, value_name = "URL")]
     pub against: Option<String>,
+    /// Folder with ca.crt and the user's certificate, for --against a closed cluster [default:
+    /// QUORATE_CERTS_DIR, if the cluster encrypts]
+    #[arg(long, value_name = "FOLDER")]
+    pub certs_dir: Option<PathBuf>,
     /// Nodes of the cluster made for it
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub nodes: u32,

@@ -1,17 +1,37 @@
 //! `quorate drill`: a backup is worth what can be restored of it. This restores one into a cluster
 //! in this process, and compares it row by row with the cluster it was taken from.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use futures::TryStreamExt;
-use quorate_benches::BenchError;
 use quorate_benches::db::connect;
+use quorate_benches::{BenchError, Server};
+use quorate_gateway::DATABASE;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, Config, SimpleQueryMessage, SimpleQueryRow};
+use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 
 use crate::args::{DemoArgs, DrillArgs};
 use crate::demo::Cluster;
+use crate::output::say;
 use crate::serving::ServeError;
+
+/// Rows are compared as text, so both sessions print values the same way, whatever defaults their
+/// roles and clusters have. No default timeout ends a long restore or comparison.
+const SETTINGS: &str = "SET statement_timeout = 0; SET idle_in_transaction_session_timeout = 0;
+    SET idle_session_timeout = 0; SET default_transaction_read_only = off; SET TimeZone = 'UTC';
+    SET DateStyle = 'ISO, MDY'; SET IntervalStyle = 'postgres'; SET extra_float_digits = 1;
+    SET bytea_output = 'hex'; SET search_path = public";
+
+/// Everything that stores rows: tables and filled materialized views, except temporary ones.
+const TABLES: &str = "SELECT nspname, relname FROM pg_catalog.pg_class c
+    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+    WHERE relkind IN ('r', 'p', 'm') AND relispopulated AND relpersistence <> 't'
+    AND nspname NOT IN ('pg_catalog', 'information_schema')";
+
+/// The verdicts on a table that are no failure.
+const READ: &str = "read";
+const EQUAL: &str = "equal";
 
 /// Why a drill could not be carried out.
 #[derive(Debug, thiserror::Error)]
@@ -24,7 +44,7 @@ pub enum DrillError {
     Connect(#[from] BenchError),
     /// A url that is none.
     #[error("--against: {0}")]
-    Url(tokio_postgres::Error),
+    Url(String),
     /// A statement failed.
     #[error("{statement}: {}", reason(.error))]
     Sql {
@@ -67,8 +87,49 @@ async fn ask(client: &Client, statement: &str) -> Result<Vec<SimpleQueryRow>, Dr
     Ok(rows.collect())
 }
 
-async fn digest(client: &Client, table: &str) -> Result<Digest, DrillError> {
-    let statement = format!("SELECT * FROM {}", quoted(table, '"'));
+/// A table of a database.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Table {
+    schema: String,
+    name: String,
+}
+
+impl Table {
+    /// `name`, `schema.name` or, outside the first database, `database.schema.name`.
+    fn label(&self, database: &str) -> String {
+        let parts = [database, self.schema.as_str(), self.name.as_str()];
+        let left_out = match parts {
+            [DATABASE, "public", _] => 2,
+            [DATABASE, ..] => 1,
+            _ => 0,
+        };
+        parts[left_out..].iter().map(|part| label(part)).collect::<Vec<_>>().join(".")
+    }
+}
+
+/// A name for the report, in quotes unless it is a plain word.
+fn label(name: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+    if name.chars().all(is_plain) { name.to_owned() } else { quoted(name, '"') }
+}
+
+fn text(row: &SimpleQueryRow, column: usize) -> String {
+    row.get(column).unwrap_or_default().to_owned()
+}
+
+async fn databases(client: &Client) -> Result<BTreeSet<String>, DrillError> {
+    let rows = ask(client, "SELECT datname FROM pg_catalog.pg_database").await?;
+    Ok(rows.iter().map(|row| text(row, 0)).collect())
+}
+
+async fn tables(client: &Client) -> Result<BTreeSet<Table>, DrillError> {
+    let rows = ask(client, TABLES).await?;
+    Ok(rows.iter().map(|row| Table { schema: text(row, 0), name: text(row, 1) }).collect())
+}
+
+async fn digest(client: &Client, table: &Table) -> Result<Digest, DrillError> {
+    let (schema, name) = (quoted(&table.schema, '"'), quoted(&table.name, '"'));
+    let statement = format!("SELECT * FROM {schema}.{name}");
     let failed = |error| DrillError::Sql { statement: statement.clone(), error };
     let rows = client.simple_query_raw(&statement).await.map_err(failed)?;
     let mut rows = Box::pin(rows);
@@ -85,15 +146,23 @@ fn quoted(text: &str, mark: char) -> String {
     format!("{mark}{}{mark}", text.replace(mark, &format!("{mark}{mark}")))
 }
 
-/// Restores, compares and says what it found; 1 if a table differs.
+async fn session(server: &Server) -> Result<Client, DrillError> {
+    let client = connect(server).await?;
+    ask(&client, SETTINGS).await?;
+    Ok(client)
+}
+
+/// Restores, compares and prints the result; 1 if a table differs or cannot be compared.
 ///
 /// # Errors
 /// [`DrillError`] if it could not be carried out.
 pub async fn run(args: DrillArgs) -> Result<u8, DrillError> {
-    let of = match &args.against {
-        Some(url) => Some(connect(&url.parse::<Config>().map_err(DrillError::Url)?).await?),
-        None => None,
-    };
+    let source = args.against.as_ref().map(|url| Server::parse(url, args.certs_dir.as_deref()));
+    let source = source.transpose().map_err(DrillError::Url)?;
+    if let Some(source) = &source {
+        // A wrong address fails before the restore, which can take long.
+        connect(source).await?;
+    }
     let scratch = DemoArgs {
         nodes: args.nodes,
         data_dir: None,
@@ -102,52 +171,113 @@ pub async fn run(args: DrillArgs) -> Result<u8, DrillError> {
         no_shell: true,
     };
     let cluster = Cluster::start(&scratch).await?;
-    let code = compare(&args, &cluster, of.as_ref()).await;
+    let result = restore_and_compare(&args, &cluster, source.as_ref()).await;
     cluster.end().await;
-    code
+    result.map(|is_equal| u8::from(!is_equal))
 }
 
-async fn compare(
+/// Whether everything in the backup equals the source, if there is one.
+async fn restore_and_compare(
     args: &DrillArgs,
     cluster: &Cluster,
-    of: Option<&Client>,
-) -> Result<u8, DrillError> {
-    let restored = connect(&cluster.url().parse::<Config>().map_err(DrillError::Url)?).await?;
+    source: Option<&Server>,
+) -> Result<bool, DrillError> {
+    let scratch = Server::unencrypted(&cluster.url()).map_err(DrillError::Url)?;
+    let client = session(&scratch).await?;
     let mut restore = format!("RESTORE FROM {}", quoted(&args.url, '\''));
     if let Some(moment) = &args.as_of {
         restore.push_str(&format!(" AS OF SYSTEM TIME {}", quoted(moment, '\'')));
     }
-    let summary = ask(&restored, &restore).await?;
+    let summary = ask(&client, &restore).await?;
     let moment = summary.first().and_then(|row| row.get("timestamp")).unwrap_or_default();
-    println!("restored the backup of {moment}");
-    if let Some(of) = of {
-        ask(of, &format!("BEGIN READ ONLY AS OF SYSTEM TIME {}", quoted(moment, '\''))).await?;
-    }
-    let tables = "SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY 1";
-    let mut code = 0;
-    for row in ask(&restored, tables).await? {
-        let table = row.get(0).unwrap_or_default();
-        let here = digest(&restored, table).await?;
-        let verdict = match of {
-            None => "read",
-            Some(of) => match digest(of, table).await {
-                Ok(there) if there == here => "equal",
-                Ok(_) => "DIFFERS",
-                Err(DrillError::Sql { error, .. }) if is_gone(&error) => {
-                    println!("The cluster does not keep rows of that moment any more (gc_window).");
-                    println!("Compare right after a backup.");
-                    return Ok(1);
-                }
-                Err(error) => return Err(error),
-            },
+    say!("restored the backup of {moment}");
+    let in_backup = databases(&client).await?;
+    let begin = format!("BEGIN READ ONLY AS OF SYSTEM TIME {}", quoted(moment, '\''));
+    // This transaction stays open, so that the source keeps the rows of that moment to the end.
+    let (in_source, _holder) = match source {
+        Some(source) => {
+            let client = session(source).await?;
+            let names = databases(&client).await?;
+            ask(&client, &begin).await?;
+            (names, Some(client))
+        }
+        None => (BTreeSet::new(), None),
+    };
+    let mut is_equal = true;
+    for database in &in_backup {
+        let restored = session(&scratch.with_database(database)).await?;
+        let original = match source {
+            None => Original::NotAsked,
+            Some(_) if !in_source.contains(database) => Original::Missing,
+            Some(source) => {
+                Original::Session(session(&source.with_database(database)).await?, &begin)
+            }
         };
-        code |= u8::from(verdict == "DIFFERS");
-        println!("{table}: {} rows, {verdict}", here.rows);
+        is_equal &= compare_database(database, &restored, &original).await?;
     }
-    Ok(code)
+    for database in in_source.difference(&in_backup) {
+        say!("database {}: not in the backup", label(database));
+    }
+    Ok(is_equal)
 }
 
-/// `72000`: versions of the moment are not kept.
-fn is_gone(error: &tokio_postgres::Error) -> bool {
-    error.code() == Some(&SqlState::SNAPSHOT_TOO_OLD)
+/// The database that a restored one is compared with.
+enum Original<'a> {
+    /// There is no `--against`.
+    NotAsked,
+    /// The cluster has no database of that name.
+    Missing,
+    /// A session there, and the statement that begins a transaction as of the backup.
+    Session(Client, &'a str),
+}
+
+/// Prints a line for each table, and returns whether all restored ones are equal. A table that only
+/// the source has is no failure: a backup can be of single tables.
+async fn compare_database(
+    database: &str,
+    restored: &Client,
+    original: &Original<'_>,
+) -> Result<bool, DrillError> {
+    let in_backup = tables(restored).await?;
+    let in_source = match original {
+        Original::Session(client, _) => tables(client).await?,
+        Original::NotAsked | Original::Missing => BTreeSet::new(),
+    };
+    let mut all_equal = true;
+    for table in &in_backup {
+        let here = digest(restored, table).await?;
+        let verdict = match original {
+            Original::NotAsked => READ,
+            Original::Session(client, begin) if in_source.contains(table) => {
+                compare_table(client, begin, table, here).await?
+            }
+            Original::Session(..) | Original::Missing => "MISSING in the cluster",
+        };
+        all_equal &= [READ, EQUAL].contains(&verdict);
+        say!("{}: {} rows, {verdict}", table.label(database), here.rows);
+    }
+    for table in in_source.difference(&in_backup) {
+        say!("{}: not in the backup", table.label(database));
+    }
+    Ok(all_equal)
+}
+
+/// The verdict on a table of the source.
+async fn compare_table(
+    client: &Client,
+    begin: &str,
+    table: &Table,
+    restored: Digest,
+) -> Result<&'static str, DrillError> {
+    ask(client, begin).await?;
+    let original = digest(client, table).await;
+    ask(client, "ROLLBACK").await?;
+    match original {
+        Ok(original) if original == restored => Ok(EQUAL),
+        Ok(_) => Ok("DIFFERS"),
+        Err(DrillError::Sql { error, .. }) if error.code() == Some(&SqlState::SNAPSHOT_TOO_OLD) => {
+            Ok("NOT COMPARED: the cluster no longer has its rows of that moment (gc_window)")
+        }
+        Err(error) => Err(error),
+    }
 }

@@ -26,6 +26,7 @@ use crate::error::BenchError;
 use crate::report::{Files, Report};
 use crate::runner;
 use crate::runtime::now;
+use crate::server::Server;
 use clap::Args;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -168,7 +169,7 @@ pub async fn run(args: TpccArgs) -> Result<Report, BenchError> {
     Ok(report)
 }
 
-async fn connect_any(servers: &[tokio_postgres::Config]) -> Result<Client, BenchError> {
+async fn connect_any(servers: &[Server]) -> Result<Client, BenchError> {
     let mut failure = BenchError::Usage("no --url given".to_owned());
     for server in servers {
         match connect(server).await {

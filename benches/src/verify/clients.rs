@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinHandle;
-use tokio_postgres::Config;
 
 use super::bank::{Audit, Bank, NUMBERS_PER_CLIENT, Transfer};
 use super::lists::{ListTransaction, Lists};
@@ -19,6 +18,7 @@ use crate::args::Isolation;
 use crate::history::{Transaction, named};
 use crate::runner::terminal_seed;
 use crate::runtime::{now, pause, pause_until};
+use crate::server::Server;
 
 /// Lists in use at a time.
 pub const SLOTS: usize = 16;
@@ -37,7 +37,7 @@ const TRANSFER_OF: u32 = 4;
 
 /// What the clients share.
 pub struct Shared {
-    servers: Arc<Vec<Config>>,
+    servers: Arc<Vec<Server>>,
     level: Isolation,
     seed: u64,
     /// What the tables were marked with.
@@ -63,7 +63,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Shared {
     /// Nothing was done yet, to tables with this mark.
     pub fn new(
-        servers: Vec<Config>,
+        servers: Vec<Server>,
         level: Isolation,
         args: &VerifyArgs,
         mark: String,

@@ -27,10 +27,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use tokio_postgres::Config;
 
-use crate::args::{DEFAULT_URL, Isolation, parse_duration};
-use crate::error::{BenchError, explain};
+use crate::args::{DEFAULT_URL, Isolation, parse_duration, servers};
+use crate::error::BenchError;
 use crate::history::{self, Promise, Transaction};
 use crate::output::Output;
 use crate::runtime::{drawn_once, now, spawn};
@@ -48,6 +47,11 @@ pub struct VerifyArgs {
     /// clients are spread over them, and move on to the next when one fails
     #[arg(long = "url", value_name = "URL", default_value = DEFAULT_URL)]
     pub urls: Vec<String>,
+
+    /// Folder with ca.crt and the user's certificate, for a closed cluster [default:
+    /// QUORATE_CERTS_DIR, for servers that encrypt]
+    #[arg(long, value_name = "FOLDER")]
+    pub certs_dir: Option<PathBuf>,
 
     /// How long to work: seconds, or with a unit (90s, 5m, 1h)
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
@@ -126,16 +130,8 @@ fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-fn servers(urls: &[String]) -> Result<Vec<Config>, BenchError> {
-    let parse = |url: &String| {
-        url.parse::<Config>()
-            .map_err(|error| BenchError::Usage(format!("bad --url: {}", explain(&error))))
-    };
-    urls.iter().map(parse).collect()
-}
-
 async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
-    let servers = servers(&args.urls)?;
+    let servers = servers(&args.urls, args.certs_dir.as_deref())?;
     let level = args.level.unwrap_or(Isolation::RepeatableRead);
     // Before tables are dropped: a path that is refused costs nothing.
     let history = Output::open_if_asked(args.history.as_ref())?;

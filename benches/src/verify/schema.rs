@@ -3,7 +3,7 @@
 //! The marked table is the first to be dropped, and nobody makes one with another's mark: whoever
 //! reads his own still has all the tables he made.
 
-use tokio_postgres::{Client, Config};
+use tokio_postgres::Client;
 
 use super::bank::{ACCOUNTS, BALANCE_INITIAL};
 use super::clients::SLOTS;
@@ -12,6 +12,7 @@ use super::session::{Attempt, Failure, Link};
 use super::{VerifyArgs, bank};
 use crate::db::connect;
 use crate::error::{BenchError, explain};
+use crate::server::Server;
 
 /// Which run the tables were made for.
 pub const RUN: &str = "quorate_verify_run";
@@ -44,7 +45,7 @@ const CODES_NOT_ALONE: [&str; 3] = [CODE_NO_TABLE, "42P07", "23505"];
 /// Makes the tables for the run with this mark, through the first server that answers; whether it
 /// is Quorate.
 pub async fn prepare(
-    servers: &[Config],
+    servers: &[Server],
     args: &VerifyArgs,
     mark: &str,
 ) -> Result<bool, BenchError> {

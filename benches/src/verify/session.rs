@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio_postgres::{Client, Config, SimpleQueryMessage};
+use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::args::Isolation;
 use crate::db::connect;
 use crate::error::BenchError;
 use crate::runtime::pause;
+use crate::server::Server;
 
 /// How long one transaction may take before its client gives up the connection.
 pub const TRANSACTION_LIMIT: Duration = Duration::from_secs(20);
@@ -119,7 +120,7 @@ impl Link for Connection<'_> {
 
 /// A client's session.
 pub struct Session {
-    servers: Arc<Vec<Config>>,
+    servers: Arc<Vec<Server>>,
     level: Isolation,
     /// Index of the server in use.
     server: usize,
@@ -132,7 +133,7 @@ pub struct Session {
 impl Session {
     /// Not connected yet; to this server first.
     pub fn new(
-        servers: &Arc<Vec<Config>>,
+        servers: &Arc<Vec<Server>>,
         level: Isolation,
         server: usize,
         processes: &Arc<AtomicU64>,

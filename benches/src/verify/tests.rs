@@ -80,9 +80,9 @@ async fn a_dead_server_that_comes_first_does_not_keep_the_others_from_being_read
         return;
     };
     let args = args(&["--url", DEAD, "--url", &server.url()]);
-    let both = servers(&args.urls).expect("addresses parse");
+    let both = servers(&args.urls, None).expect("addresses parse");
     schema::prepare(&both, &args, "1-a").await.expect("makes the tables");
-    let dead = servers(&args.urls[..1]).expect("addresses parse");
+    let dead = servers(&args.urls[..1], None).expect("addresses parse");
     for (servers, is_read) in [(both, true), (dead, false)] {
         let level = Isolation::RepeatableRead;
         let shared = Shared::new(servers, level, &args, "1-a".to_owned(), now());
@@ -103,7 +103,7 @@ async fn a_run_whose_tables_another_run_has_made_anew_says_nothing() {
     let path = folder.path().join("history");
     let file = path.to_str().expect("is text");
     let first = spawn(run(args(&["--url", &url, "--duration", "5m", "--history", file])));
-    let config: Config = url.parse().expect("parses");
+    let config: crate::Server = url.parse().expect("parses");
     let client = connect(&config).await.expect("connects");
     // Once it is at work. Before that there is no such table.
     let sql = format!("SELECT id FROM {} LIMIT 1", schema::LEDGER);

@@ -14,7 +14,6 @@
 mod complete;
 mod copy;
 mod describe;
-mod encryption;
 pub mod error;
 mod input;
 pub mod interactive;

@@ -1,24 +1,32 @@
 //! A connection that speaks the simple query protocol and keeps all that a shell shows and a
 //! driver hides: command tags, column types, the transaction's state, positions of errors.
 
-use super::encryption::Encryption;
 use super::error::{ServerMessage, ShellError};
 use bytes::BytesMut;
 use postgres_protocol::authentication::md5_hash;
-use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::authentication::sasl::{
+    self, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
+};
 use postgres_protocol::message::backend::{ErrorFields, Message};
 use postgres_protocol::message::frontend;
+use quorate_benches::encryption::{Encryption, binding_data};
+use quorate_proto::saslprep::equivalent_for_rfc_client;
+use quorate_proto::tls::link::keep_alive;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_postgres::Config;
-use tokio_postgres::config::Host;
+use tokio_postgres::config::{ChannelBinding, Host};
 use tokio_postgres::fallible_iterator::FallibleIterator;
 
 /// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long closing may take.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The error for a server that would let the shell in without the channel binding it requires.
+const NOT_BOUND: &str = "channel binding is required, but the server does not authenticate with it";
 const DEFAULT_PORT: u16 = 5432;
 /// Types whose values are numbers: int2, int4, int8, oid, float4, float8, money, numeric, xid, cid.
 const NUMERIC_TYPES: [u32; 10] = [20, 21, 23, 26, 28, 29, 700, 701, 790, 1700];
@@ -103,6 +111,8 @@ pub struct Canceller {
 /// A session.
 pub struct Wire {
     stream: Box<dyn Stream>,
+    /// The data that binds a login to this connection.
+    binding: Option<Vec<u8>>,
     inbox: BytesMut,
     place: Place,
     encryption: Encryption,
@@ -119,7 +129,7 @@ impl Target {
     #[must_use]
     pub fn with_certs(mut self, dir: Option<&Path>) -> Self {
         if let Some(dir) = dir {
-            self.encryption = Encryption::of_folder(dir, &self.user);
+            self.encryption.replace_from(dir, &self.user);
         }
         self
     }
@@ -192,20 +202,27 @@ impl std::fmt::Display for Place {
     }
 }
 
-async fn open(place: &Place, encryption: &Encryption) -> Result<Box<dyn Stream>, String> {
+/// A connection, and its channel binding data if it has any.
+type Opened = (Box<dyn Stream>, Option<Vec<u8>>);
+
+async fn open(place: &Place, encryption: &Encryption) -> Result<Opened, String> {
     let opening = async {
-        let stream: Box<dyn Stream> = match place {
+        let opened: Opened = match place {
             Place::Tcp(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await?;
                 stream.set_nodelay(true)?;
+                keep_alive(&stream)?;
                 match encryption.begin(stream, host).await? {
-                    Ok(encrypted) => Box::new(encrypted),
-                    Err(plain) => Box::new(plain),
+                    Ok(encrypted) => {
+                        let binding = binding_data(&encrypted);
+                        (Box::new(encrypted), binding)
+                    }
+                    Err(plain) => (Box::new(plain), None),
                 }
             }
-            Place::Socket(path) => Box::new(UnixStream::connect(path).await?),
+            Place::Socket(path) => (Box::new(UnixStream::connect(path).await?), None),
         };
-        Ok::<_, io::Error>(stream)
+        Ok::<_, io::Error>(opened)
     };
     match tokio::time::timeout(CONNECT_TIMEOUT, opening).await {
         Ok(Ok(stream)) => Ok(stream),
@@ -229,9 +246,23 @@ impl Wire {
         Err(ShellError::Connect { server: server.join(", "), reason: reason.join("; ") })
     }
 
+    /// A password on whose normalization libpq and our SCRAM client disagree is tried in libpq's
+    /// form first, and then in the form that earlier releases stored.
     async fn connect_to(place: &Place, target: &Target) -> Result<Self, String> {
+        if let Some(password) = target.password.as_deref().and_then(equivalent_for_rfc_client) {
+            let as_libpq = Target { password: Some(password), ..target.clone() };
+            if let Ok(wire) = Self::log_in(place, &as_libpq).await {
+                return Ok(wire);
+            }
+        }
+        Self::log_in(place, target).await
+    }
+
+    async fn log_in(place: &Place, target: &Target) -> Result<Self, String> {
+        let (stream, binding) = open(place, &target.encryption).await?;
         let mut wire = Self {
-            stream: open(place, &target.encryption).await?,
+            stream,
+            binding,
             inbox: BytesMut::new(),
             place: place.clone(),
             encryption: target.encryption.clone(),
@@ -259,8 +290,17 @@ impl Wire {
     /// Proves who we are and waits until the server is ready.
     async fn begin_session(&mut self, target: &Target) -> Result<(), String> {
         let in_words = |error: io::Error| error.to_string();
+        let mut needs_binding = target.encryption.channel_binding() == ChannelBinding::Require;
         loop {
             match self.message().await.map_err(in_words)? {
+                Message::AuthenticationOk
+                | Message::AuthenticationCleartextPassword
+                | Message::AuthenticationMd5Password(_)
+                | Message::ReadyForQuery(_)
+                    if needs_binding =>
+                {
+                    return Err(NOT_BOUND.to_owned());
+                }
                 Message::AuthenticationOk => {}
                 Message::AuthenticationCleartextPassword => {
                     let password = target.password()?;
@@ -270,8 +310,11 @@ impl Wire {
                     let hash = md5_hash(target.user.as_bytes(), target.password()?, body.salt());
                     self.send_password(hash.as_bytes()).await.map_err(in_words)?;
                 }
-                Message::AuthenticationSasl(_) => {
-                    self.scram(target.password()?).await.map_err(in_words)?;
+                Message::AuthenticationSasl(body) => {
+                    let offered = body.mechanisms().any(|name| Ok(name == SCRAM_SHA_256_PLUS));
+                    let mechanism = self.mechanism(offered.map_err(in_words)?)?;
+                    self.scram(target.password()?, mechanism).await.map_err(in_words)?;
+                    needs_binding = false;
                 }
                 Message::BackendKeyData(body) => {
                     (self.process, self.secret) = (body.process_id(), body.secret_key());
@@ -301,10 +344,28 @@ impl Wire {
         self.write(&out).await
     }
 
-    async fn scram(&mut self, password: &[u8]) -> io::Result<()> {
-        let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
+    /// Chooses the SCRAM mechanism; `offered`: whether the server offers channel binding.
+    fn mechanism(&self, offered: bool) -> Result<(&'static str, sasl::ChannelBinding), String> {
+        let wanted = self.encryption.channel_binding();
+        match self.binding.clone().filter(|_| wanted != ChannelBinding::Disable) {
+            Some(data) if offered => {
+                Ok((SCRAM_SHA_256_PLUS, sasl::ChannelBinding::tls_server_end_point(data)))
+            }
+            _ if wanted == ChannelBinding::Require => Err(NOT_BOUND.to_owned()),
+            // This lets the server notice that its offer was removed on the way.
+            Some(_) => Ok((SCRAM_SHA_256, sasl::ChannelBinding::unrequested())),
+            None => Ok((SCRAM_SHA_256, sasl::ChannelBinding::unsupported())),
+        }
+    }
+
+    async fn scram(
+        &mut self,
+        password: &[u8],
+        (mechanism, binding): (&str, sasl::ChannelBinding),
+    ) -> io::Result<()> {
+        let mut scram = ScramSha256::new(password, binding);
         let mut out = BytesMut::new();
-        frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), &mut out)?;
+        frontend::sasl_initial_response(mechanism, scram.message(), &mut out)?;
         self.write(&out).await?;
         match self.message().await? {
             Message::AuthenticationSaslContinue(body) => scram.update(body.data())?,
@@ -418,8 +479,12 @@ impl Wire {
     pub async fn close(mut self) {
         let mut out = BytesMut::new();
         frontend::terminate(&mut out);
+        let closing = async {
+            self.write(&out).await?;
+            self.stream.shutdown().await
+        };
         // The server notices the end of the connection as well.
-        let _ = self.write(&out).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
     }
 
     fn lost(&self, error: &io::Error) -> ShellError {
@@ -458,11 +523,15 @@ impl Target {
 impl Canceller {
     /// Asks the server to cancel the query that runs; it does not say whether it did.
     pub async fn cancel(&self) -> Result<(), String> {
-        let mut stream = open(&self.place, &self.encryption).await?;
+        let (mut stream, _) = open(&self.place, &self.encryption).await?;
         let mut out = BytesMut::new();
         frontend::cancel_request(self.process, self.secret, &mut out);
         stream.write_all(&out).await.map_err(|error| error.to_string())?;
-        stream.shutdown().await.map_err(|error| error.to_string())
+        stream.shutdown().await.map_err(|error| error.to_string())?;
+        // Closing with unread data, such as TLS session tickets, resets the connection, and the
+        // server may lose the request. It closes its side once it has read it.
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, stream.read(&mut [0])).await;
+        Ok(())
     }
 }
 

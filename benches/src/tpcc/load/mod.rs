@@ -15,13 +15,14 @@ use crate::error::{BenchError, explain};
 use crate::progress::Progress;
 use crate::runner::terminal_seed;
 use crate::runtime::{spawn, wall_clock};
+use crate::server::Server;
 use crate::tpcc::random::NuRand;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::SystemTime;
-use tokio_postgres::{Client, Config};
+use tokio_postgres::Client;
 use writer::Writer;
 
 /// Lines of an order, on average; only to tell the progress.
@@ -45,7 +46,7 @@ enum Job {
 }
 
 /// Creates the tables, splits them if asked to, and fills them.
-pub async fn load(args: &TpccArgs, servers: &[Config], scale: Scale) -> Result<(), BenchError> {
+pub async fn load(args: &TpccArgs, servers: &[Server], scale: Scale) -> Result<(), BenchError> {
     let client = connect(&servers[0]).await?;
     if args.drop {
         drop_tables(&client).await?;

@@ -1,10 +1,11 @@
-//! How the shell's connections are encrypted: by the parameters of libpq, or by a folder that
-//! `quorate cert create` has made.
+//! How the shell, `bench`, `verify` and `drill` encrypt their connections: by the parameters of
+//! libpq, or by a folder that `quorate cert create` has made.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_proto::tls::x509;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
@@ -13,8 +14,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio_postgres::config::ChannelBinding;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -40,12 +42,33 @@ pub enum Mode {
 /// How connections are encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Encryption {
-    /// Whether.
-    pub mode: Mode,
-    /// Whom to trust.
-    pub root: Option<PathBuf>,
-    /// The certificate that is shown, and its key.
-    pub own: Option<(PathBuf, PathBuf)>,
+    /// `sslmode`, if it was given.
+    pub(crate) named_mode: Option<Mode>,
+    /// The authorities to trust.
+    root: Option<PathBuf>,
+    /// The client's certificate and its key.
+    own: Option<(PathBuf, PathBuf)>,
+    /// `channel_binding`, if it was given.
+    binding: Option<ChannelBinding>,
+}
+
+/// The value of an environment variable, unless it is empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The data that binds a login to a connection, if the server's certificate has any.
+pub fn binding_data<S>(stream: &TlsStream<S>) -> Option<Vec<u8>> {
+    x509::channel_binding(stream.get_ref().1.peer_certificates()?.first()?)
+}
+
+fn binding(text: &str) -> Result<ChannelBinding, String> {
+    Ok(match text {
+        "disable" => ChannelBinding::Disable,
+        "prefer" => ChannelBinding::Prefer,
+        "require" => ChannelBinding::Require,
+        other => return Err(format!("channel_binding={other}: use disable, prefer or require")),
+    })
 }
 
 fn mode(text: &str) -> Result<Mode, String> {
@@ -80,60 +103,125 @@ fn decoded(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
+/// A parameter of an address.
+struct Parameter<'a> {
+    /// As it was written.
+    text: &'a str,
+    name: String,
+    value: String,
+}
+
+/// Splits a URL into the part before its query and the parameters of the query.
+fn url_parameters(url: &str) -> (&str, Vec<Parameter<'_>>) {
+    // A password may contain a question mark.
+    let after_user = url.find('@').and_then(|at| Some(at + url[at..].find('?')?));
+    let Some(at) = after_user.or_else(|| url.find('?')) else { return (url, Vec::new()) };
+    let parameters = url[at + 1..].split('&').map(|text| {
+        let (name, value) = text.split_once('=').unwrap_or((text, ""));
+        Parameter { text, name: decoded(name), value: decoded(value) }
+    });
+    (&url[..at], parameters.filter(|parameter| !parameter.text.is_empty()).collect())
+}
+
+/// The first of libpq's `name = value` pairs. A value may be in single quotes, and a backslash
+/// escapes the next character.
+fn first_pair(text: &str) -> Result<Parameter<'_>, String> {
+    let (name, rest) = text.split_once('=').ok_or("expected a URL or name=value pairs")?;
+    let rest = rest.trim_start();
+    let is_quoted = rest.starts_with('\'');
+    let mut chars = rest[usize::from(is_quoted)..].chars();
+    let mut value = String::new();
+    while is_quoted || !chars.as_str().starts_with(char::is_whitespace) {
+        match chars.next() {
+            Some('\\') => value.extend(chars.next()),
+            Some('\'') if is_quoted => break,
+            Some(c) => value.push(c),
+            None if is_quoted => return Err(String::from("a quoted value is not closed")),
+            None => break,
+        }
+    }
+    let text = &text[..text.len() - chars.as_str().len()];
+    Ok(Parameter { text, name: name.trim().to_owned(), value })
+}
+
+fn pairs(mut text: &str) -> Result<Vec<Parameter<'_>>, String> {
+    let mut pairs = Vec::new();
+    text = text.trim_start();
+    while !text.is_empty() {
+        let pair = first_pair(text)?;
+        text = text[pair.text.len()..].trim_start();
+        pairs.push(pair);
+    }
+    Ok(pairs)
+}
+
 impl Encryption {
-    /// Takes the parameters of encryption off an address.
+    /// Takes the TLS parameters off an address; libpq's environment variables are their defaults.
     ///
     /// # Errors
-    /// A mode that does not exist.
+    /// The address is malformed, or names a mode that does not exist.
     pub fn take_from(address: &str) -> Result<(String, Self), String> {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let mut found = Self::default();
-        let (mut key, mut certificate) = (variable("PGSSLKEY"), variable("PGSSLCERT"));
-        found.root = variable("PGSSLROOTCERT").map(PathBuf::from);
-        let mut named = variable("PGSSLMODE");
-        let (start, parameters, between) = match address.split_once('?') {
-            Some((start, parameters)) => (start, parameters, '&'),
-            None if address.contains("://") => (address, "", '&'),
-            None => ("", address, ' '),
-        };
+        let [mut named, mut root, mut certificate, mut key, mut bound] =
+            ["PGSSLMODE", "PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY", "PGCHANNELBINDING"]
+                .map(variable);
+        let is_url = address.starts_with("postgres://") || address.starts_with("postgresql://");
+        let (start, parameters) =
+            if is_url { url_parameters(address) } else { ("", pairs(address)?) };
         let mut rest = Vec::new();
-        for parameter in parameters.split(between).filter(|part| !part.is_empty()) {
-            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-            let value = if between == '&' { decoded(value) } else { value.to_owned() };
-            match name {
+        for Parameter { text, name, value } in parameters {
+            match name.as_str() {
                 "sslmode" => named = Some(value),
-                "sslrootcert" => found.root = Some(PathBuf::from(value)),
+                "sslrootcert" => root = Some(value),
                 "sslcert" => certificate = Some(value),
                 "sslkey" => key = Some(value),
-                "channel_binding" | "sslnegotiation" => {}
-                _ => rest.push(parameter),
+                "channel_binding" => bound = Some(value),
+                "sslnegotiation" => {}
+                _ => rest.push(text),
             }
         }
-        found.own = certificate.zip(key).map(|(crt, key)| (crt.into(), key.into()));
-        if let Some(named) = named {
-            found.mode = mode(&named)?;
-        }
-        // As for libpq: a root that is named is looked at.
-        if found.mode == Mode::Require && found.root.is_some() {
-            found.mode = Mode::VerifyCa;
-        }
-        let rest = rest.join(if between == '&' { "&" } else { " " });
-        let address = match (between, rest.is_empty()) {
-            ('&', true) => start.to_owned(),
-            ('&', false) => format!("{start}?{rest}"),
-            _ => rest,
+        let found = Self {
+            named_mode: named.as_deref().map(mode).transpose()?,
+            root: root.map(PathBuf::from),
+            own: certificate.zip(key).map(|(crt, key)| (crt.into(), key.into())),
+            binding: bound.as_deref().map(binding).transpose()?,
+        };
+        let address = match (is_url, rest.is_empty()) {
+            (true, true) => start.to_owned(),
+            (true, false) => format!("{start}?{}", rest.join("&")),
+            (false, _) => rest.join(" "),
         };
         Ok((address, found))
     }
 
-    /// By a folder of certificates.
-    #[must_use]
-    pub fn of_folder(dir: &Path, user: &str) -> Self {
+    /// The mode in effect. As in libpq, `require` verifies the server if an authority is named.
+    pub fn mode(&self) -> Mode {
+        match self.named_mode.unwrap_or_default() {
+            Mode::Require if self.root.is_some() => Mode::VerifyCa,
+            mode => mode,
+        }
+    }
+
+    /// Whether a login with a password is bound to the connection.
+    pub fn channel_binding(&self) -> ChannelBinding {
+        self.binding.unwrap_or(ChannelBinding::Prefer)
+    }
+
+    /// Takes the mode (`verify-full`), the authority and the user's certificate from a folder,
+    /// whatever the address said about them.
+    pub fn replace_from(&mut self, dir: &Path, user: &str) {
+        *self = Self { binding: self.binding, ..Self::default() };
+        self.complete_from(dir, user);
+    }
+
+    /// Takes those of the three from a folder that the address did not give.
+    pub fn complete_from(&mut self, dir: &Path, user: &str) {
         let pair = |name: &str| (dir.join(format!("{name}.crt")), dir.join(format!("{name}.key")));
-        let known = [format!("client.{user}"), String::from("node")];
-        let mut known = known.iter().map(|name| pair(name));
-        let own = known.find(|(crt, key)| crt.exists() && key.exists());
-        Self { mode: Mode::VerifyFull, root: Some(dir.join("ca.crt")), own }
+        let mut known = [pair(&format!("client.{user}")), pair(x509::NODE)].into_iter();
+        self.own =
+            self.own.take().or_else(|| known.find(|(crt, key)| crt.exists() && key.exists()));
+        if *self.named_mode.get_or_insert(Mode::VerifyFull) >= Mode::VerifyCa {
+            self.root.get_or_insert_with(|| dir.join("ca.crt"));
+        }
     }
 
     /// Encrypts a connection; gives it back as it is where the server does not.
@@ -145,23 +233,32 @@ impl Encryption {
         mut socket: TcpStream,
         host: &str,
     ) -> io::Result<Result<TlsStream<TcpStream>, TcpStream>> {
-        if self.mode == Mode::Disable {
+        if self.mode() == Mode::Disable {
             return Ok(Err(socket));
         }
         socket.write_all(&SSL_REQUEST).await?;
         match socket.read_u8().await? {
             b'S' => {}
-            _ if self.mode == Mode::Prefer => return Ok(Err(socket)),
+            _ if self.mode() == Mode::Prefer => return Ok(Err(socket)),
             _ => return Err(io::Error::other("the server does not encrypt")),
         }
+        self.handshake(socket, host).await.map(Ok)
+    }
+
+    /// The TLS handshake, after the server has agreed to it.
+    pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        socket: S,
+        host: &str,
+    ) -> io::Result<TlsStream<S>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(self.config().map_err(io::Error::other)?));
-        connector.connect(name, socket).await.map(Ok)
+        connector.connect(name, socket).await
     }
 
     fn config(&self) -> Result<ClientConfig, String> {
         let provider = Arc::new(ring::default_provider());
-        let signed = match (&self.root, self.mode >= Mode::VerifyCa) {
+        let signed = match (&self.root, self.mode() >= Mode::VerifyCa) {
             (Some(path), true) => {
                 let wrong = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
                 let mut roots = RootCertStore::empty();
@@ -178,7 +275,7 @@ impl Encryption {
             }
             _ => None,
         };
-        let by_name = self.mode == Mode::VerifyFull;
+        let by_name = self.mode() == Mode::VerifyFull;
         let verifier = Arc::new(Verifier { signed, by_name, provider: provider.clone() });
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -256,11 +353,30 @@ mod tests {
         )
         .expect("an address");
         assert_eq!(address, "postgres://a@h/d?application_name=x");
-        assert_eq!(found.mode, Mode::VerifyFull);
+        assert_eq!(found.mode(), Mode::VerifyFull);
         assert_eq!(found.root, Some(PathBuf::from("/tmp/ca.crt")));
         let (address, found) =
             Encryption::take_from("host=h user=a sslmode=disable").expect("an address");
-        assert_eq!((address.as_str(), found.mode), ("host=h user=a", Mode::Disable));
+        assert_eq!((address.as_str(), found.mode()), ("host=h user=a", Mode::Disable));
         assert!(Encryption::take_from("postgres://h/d?sslmode=maybe").is_err());
+    }
+
+    #[test]
+    fn required_channel_binding_is_found_in_every_spelling() {
+        for (address, rest) in [
+            ("postgres://a@h/d?channel_binding=require", "postgres://a@h/d"),
+            ("postgres://a:p?w@h/d?channel%5Fbinding=require", "postgres://a:p?w@h/d"),
+            ("host=h channel_binding = 'require'", "host=h"),
+            (r"channel_binding=require password='a  ?\' b' host=h", r"password='a  ?\' b' host=h"),
+        ] {
+            let (address, mut found) = Encryption::take_from(address).expect("an address");
+            found.replace_from(Path::new("certs"), "a");
+            assert_eq!(
+                (address.as_str(), found.channel_binding()),
+                (rest, ChannelBinding::Require)
+            );
+        }
+        assert!(Encryption::take_from("host=h channel_binding=maybe").is_err());
+        assert!(Encryption::take_from("host=h password='a").is_err());
     }
 }
