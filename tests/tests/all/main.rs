@@ -5,6 +5,7 @@
 mod advisory;
 mod anomalies;
 mod backup;
+mod certificates;
 mod clocks;
 mod compare;
 mod compat;
@@ -30,5 +31,6 @@ mod slt;
 mod startup;
 mod texts;
 mod tidy;
+mod tls;
 mod tpcc;
 mod verify;

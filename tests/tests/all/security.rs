@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 const PASSWORD: &str = "it's \"long\" enough";
 
 /// One authority for all tests: this process, too, has one identity.
-fn certs() -> &'static Path {
+pub(crate) fn certs() -> &'static Path {
     static FOLDER: OnceLock<tempfile::TempDir> = OnceLock::new();
     let folder = FOLDER.get_or_init(|| {
         let folder = tempfile::tempdir().expect("a folder");
@@ -37,7 +37,7 @@ fn certs() -> &'static Path {
     folder.path()
 }
 
-fn closing() -> Vec<String> {
+pub(crate) fn closing() -> Vec<String> {
     vec![String::from("--certs-dir"), certs().display().to_string()]
 }
 
@@ -54,7 +54,7 @@ fn folder_with(from: &str) -> tempfile::TempDir {
 }
 
 /// What the shell says.
-fn sql(url: &str, query: &str) -> Result<String, String> {
+pub(crate) fn sql(url: &str, query: &str) -> Result<String, String> {
     let asked = Command::new(cluster::binary())
         .args(["sql", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", url, "-c", query])
         .env_remove("PGPASSWORD")
@@ -64,7 +64,7 @@ fn sql(url: &str, query: &str) -> Result<String, String> {
     if asked.status.success() { Ok(said(&asked.stdout)) } else { Err(said(&asked.stderr)) }
 }
 
-fn admin(rpc_addr: &str, folder: Option<&Path>) -> bool {
+pub(crate) fn admin(rpc_addr: &str, folder: Option<&Path>) -> bool {
     let mut command = Command::new(cluster::binary());
     command.args(["admin", "status", "--rpc-addr", rpc_addr]);
     if let Some(folder) = folder {
@@ -75,6 +75,11 @@ fn admin(rpc_addr: &str, folder: Option<&Path>) -> bool {
 
 /// The status of an answer over HTTP; none if there is no answer.
 async fn http(addr: &str, path: &str, how: Shown<'_>) -> Option<u16> {
+    http_answer(addr, path, how).await?.split_whitespace().nth(1)?.parse().ok()
+}
+
+/// A whole answer over HTTP, with its head.
+pub(crate) async fn http_answer(addr: &str, path: &str, how: Shown<'_>) -> Option<String> {
     let token = match how {
         Shown::Token => fs::read_to_string(certs().join("metrics.token")).expect("a token"),
         _ => String::from("wrong"),
@@ -111,22 +116,21 @@ async fn http(addr: &str, path: &str, how: Shown<'_>) -> Option<u16> {
         let connector = TlsConnector::from(Arc::new(config));
         let mut stream = connector.connect(name, socket).await.ok()?;
         stream.write_all(request.as_bytes()).await.ok()?;
-        // The server may close without a word of TLS.
-        let _ = stream.read_to_string(&mut answer).await;
+        stream.read_to_string(&mut answer).await.ok()?;
     }
-    answer.split_whitespace().nth(1)?.parse().ok()
+    Some(answer)
 }
 
 /// What a client shows of itself.
 #[derive(Clone, Copy)]
-enum Shown<'a> {
+pub(crate) enum Shown<'a> {
     Plain,
     Nothing,
     Token,
     Certificate(&'a str),
 }
 
-fn http_addr(cluster: &Cluster) -> String {
+pub(crate) fn http_addr(cluster: &Cluster) -> String {
     let said = cluster.said(0);
     let line = said.lines().rev().find_map(|line| line.strip_prefix("http: https://"));
     line.expect("it serves HTTP").trim_end_matches('/').to_owned()
