@@ -10,6 +10,7 @@ use quorate_txn::config::check_max_clock_offset;
 use serde::Deserialize;
 
 use crate::args::StartArgs;
+use crate::memory;
 
 /// Default address for SQL.
 pub const SQL_ADDR_DEFAULT: &str = "127.0.0.1:26257";
@@ -269,7 +270,7 @@ fn check_clock_offset(given: Option<Duration>) -> Result<(), ConfigError> {
 
 fn cache_bytes(given: Option<u64>) -> usize {
     let bytes = given.unwrap_or_else(|| {
-        let share = machine_memory().unwrap_or(0) / CACHE_SHARE_DEFAULT;
+        let share = memory::available().unwrap_or(0) / CACHE_SHARE_DEFAULT;
         share.clamp(*CACHE_BYTES_DEFAULT.start(), *CACHE_BYTES_DEFAULT.end())
     });
     usize::try_from(bytes).unwrap_or(usize::MAX)
@@ -278,17 +279,10 @@ fn cache_bytes(given: Option<u64>) -> usize {
 /// Bytes of memory for the joins, sorts and groups of all statements, given or by default.
 pub fn sql_memory_bytes(given: Option<u64>) -> usize {
     let bytes = given.unwrap_or_else(|| {
-        let share = machine_memory().unwrap_or(0) / SQL_MEMORY_SHARE_DEFAULT;
+        let share = memory::available().unwrap_or(0) / SQL_MEMORY_SHARE_DEFAULT;
         share.max(SQL_MEMORY_BYTES_DEFAULT_MIN)
     });
     usize::try_from(bytes).unwrap_or(usize::MAX)
-}
-
-/// Bytes of memory of this machine; `None` where the system does not tell in Linux's way.
-fn machine_memory() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
 fn read(path: &Path) -> Result<File, ConfigError> {

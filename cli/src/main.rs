@@ -8,6 +8,7 @@ mod config;
 mod demo;
 mod drill;
 mod manual;
+mod memory;
 mod output;
 mod process;
 mod serving;
@@ -18,6 +19,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use quorate_benches::verify::VerifyArgs;
 use quorate_benches::{BenchError, Report};
+use quorate_planner::allocator::Counting;
 use quorate_shard::node::OpenError;
 
 use args::{BenchArgs, CertAction, CertCommand, Cli, Command, Workload};
@@ -26,7 +28,7 @@ use serving::ServeError;
 /// A query is many small allocations on several threads; the system's allocator took two fifths of
 /// the CPU time of TPC-C.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Counting<mimalloc::MiMalloc> = Counting(mimalloc::MiMalloc);
 
 /// Exit code of a command that could not do what it was asked to.
 const FAILED: u8 = 1;

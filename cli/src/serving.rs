@@ -15,7 +15,7 @@ use quorate_proto::tls::link::keep_alive;
 use quorate_proto::{Timestamp, pb};
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
-use quorate_shard::node::{GatewayHook, Node, OpenError, Placement, server};
+use quorate_shard::node::{GatewayHook, Node, OpenError, Placement, Storage, server};
 use quorate_txn::recovery::AbandonedTxn;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -84,6 +84,9 @@ pub struct Listeners {
     /// For health and metrics.
     pub http: Option<TcpListener>,
 }
+
+/// Where in the data folder sorts and groups put what does not fit into memory.
+const SPILL: &str = "spill";
 
 /// A serving node.
 ///
@@ -163,7 +166,15 @@ impl Serving {
     pub async fn start(config: NodeConfig, listeners: Listeners) -> Result<Self, ServeError> {
         let sql_addr = listeners.sql.local_addr()?;
         let gc_window = config.gc_window;
+        let spill = match &config.storage {
+            Storage::Folder(folder) => Some(folder.join(SPILL)),
+            _ => None,
+        };
         let node = Node::open(config).await?;
+        // The folder is this process's now: another node cannot be using its files.
+        if let Some(Err(error)) = spill.map(quorate_planner::memory::spill_into) {
+            tracing::warn!(%error, "queries spill into the system's temporary folder");
+        }
         let gateway = Gateway::new(node.connector(), node.clock(), node.cluster_id(), gc_window);
         node.set_gateway(Arc::new(Barrier(gateway.clone())));
         let rpc = listeners.rpc.map(|listener| {

@@ -137,7 +137,7 @@ impl Gateway {
         let (gateway, building) = (self.clone(), self.begin_build(work.table()));
         runtime::spawn(async move {
             let version = gateway.catalog().current().version();
-            if let Err(error) = gateway.complete(version, work).await {
+            if let Err(error) = gateway.complete(version, work, None).await {
                 tracing::warn!(%error, ?work, "the index was taken back");
             }
             drop(building);

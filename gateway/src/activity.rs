@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use quorate_planner::exec::activity::{ActivityAccess, ActivityRow, CopyProgress, StatementRow};
@@ -16,11 +17,13 @@ pub struct Activity {
     row: Mutex<ActivityRow>,
     /// Whether it is to end.
     ended: watch::Sender<bool>,
+    /// Whether its statement is to stop.
+    cancelled: AtomicBool,
 }
 
 impl Default for Activity {
     fn default() -> Self {
-        Self { row: Mutex::default(), ended: watch::Sender::new(false) }
+        Self { row: Mutex::default(), ended: watch::Sender::new(false), cancelled: false.into() }
     }
 }
 
@@ -76,6 +79,16 @@ impl Activity {
     /// Whether it runs a statement.
     pub fn is_active(&self) -> bool {
         self.row.lock().state == "active"
+    }
+
+    /// Records a request to cancel its statement, or forgets one.
+    pub fn set_cancelled(&self, cancelled: bool) {
+        self.cancelled.store(cancelled, Ordering::Relaxed);
+    }
+
+    /// Whether its statement is to stop.
+    pub fn is_cancelled(&self) -> bool {
+        self.cancelled.load(Ordering::Relaxed)
     }
 
     /// It is to end.

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::after::finished;
-use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{
     CatalogSnapshot, IndexDef, IndexId, IndexState, TableDef, TableId, Work,
 };
@@ -65,9 +65,9 @@ fn gone() -> SqlError {
 }
 
 impl Gateway {
-    /// What expressions over rows may ask.
-    fn values(self: &Arc<Self>, catalog: &Arc<CatalogSnapshot>) -> SessionValues {
-        let access = sequences::Access::new(self.clone(), catalog.clone(), Arc::default(), FIRST);
+    /// What expressions over rows may ask, with the rights of a role.
+    fn values(self: &Arc<Self>, catalog: &Arc<CatalogSnapshot>, role: TableId) -> SessionValues {
+        let access = sequences::Access::new(self.clone(), catalog.clone(), Arc::default(), role);
         SessionValues { sequences: Some(Arc::new(access)), ..SessionValues::default() }
     }
 
@@ -83,14 +83,20 @@ impl Gateway {
         Ok((self.planner().copying(table, new, &done)?, done))
     }
 
-    /// Does what a change waits for.
-    pub(crate) async fn do_work(self: &Arc<Self>, work: Work) -> Result<(), SqlError> {
+    /// Does what a change waits for, with the rights of the role that asked for it. Where that is
+    /// not known, those of the table's owner apply.
+    pub(crate) async fn do_work(
+        self: &Arc<Self>,
+        work: Work,
+        role: Option<TableId>,
+    ) -> Result<(), SqlError> {
         let catalog = self.catalog().current().around(work.table());
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?.clone();
         let txn = || -> Arc<dyn KvTxn> { Arc::new(Txn::begin(self.kv().clone(), true)) };
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let (copying, done) = self.copying(&catalog, &table, work)?;
-            self.copy_rows(&done, &copying, rows_of(before)).await?;
+            let role = role.unwrap_or_else(|| catalog.access().owner(On::Object(table.id)));
+            self.copy_rows(&self.values(&done, role), &copying, rows_of(before)).await?;
             return self.planner().look_at_rows(&table, &done, txn()).await;
         }
         self.planner().look_at_rows(&table, &catalog, txn()).await?;
@@ -178,12 +184,12 @@ impl Gateway {
     }
 
     async fn copy_rows(
-        self: &Arc<Self>,
-        done: &Arc<CatalogSnapshot>,
+        &self,
+        session: &SessionValues,
         copying: &Copying,
         rows: Span,
     ) -> Result<(), SqlError> {
-        let (mut left, session) = (Some(rows), self.values(done));
+        let mut left = Some(rows);
         while let Some(span) = left {
             let txn = Arc::new(Txn::begin(self.kv().clone(), true));
             let request = ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) };
@@ -191,7 +197,7 @@ impl Gateway {
             left = page.resume;
             jobs::step(page.rows.len()).await?;
             let reads: Arc<dyn KvTxn> = txn.clone();
-            for entry in copying.entries(&page.rows, &reads, &session).await? {
+            for entry in copying.entries(&page.rows, &reads, session).await? {
                 txn.write(entry).map_err(cannot_be_unique)?;
             }
             if let Some(intent) = txn.intent() {
@@ -241,13 +247,14 @@ impl Gateway {
         txn: &Arc<Txn>,
         catalog: &Arc<CatalogSnapshot>,
         work: Work,
+        role: TableId,
     ) -> Result<(), SqlError> {
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
         let reads: Arc<dyn KvTxn> = txn.clone();
         self.keep_parents(txn, catalog, table)?;
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let (copying, done) = self.copying(catalog, table, work)?;
-            let session = self.values(&done);
+            let session = self.values(&done, role);
             let mut left = Some(rows_of(before));
             while let Some(span) = left {
                 let page = txn.scan(ScanRequest::all(span)).await?;

@@ -39,6 +39,7 @@ mod databases;
 pub mod executor;
 mod filling;
 pub mod http;
+mod interrupt;
 pub mod jobs;
 pub mod kvclient;
 pub mod loading;

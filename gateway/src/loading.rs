@@ -103,7 +103,7 @@ impl Gateway {
         };
         self.barrier_everywhere(change.version).await?;
         let work = Work::Table(table);
-        self.do_work(work).await?;
+        self.do_work(work, None).await?;
         let now = self.kv().clock().now();
         load.done = Arc::new(finished(&self.catalog().current().around(table), work, now)?);
         Ok(load)

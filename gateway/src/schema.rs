@@ -119,7 +119,7 @@ impl Gateway {
             notices.extend(self.tell_of(version, change.garbage, WORD_PATIENCE).await);
             return Ok(notices);
         };
-        notices.extend(self.complete(change.version, work).await?);
+        notices.extend(self.complete(change.version, work, Some(role)).await?);
         Ok(notices)
     }
 
@@ -146,12 +146,13 @@ impl Gateway {
         self: &Arc<Self>,
         version: u64,
         work: Work,
+        role: Option<TableId>,
     ) -> Result<Option<SqlError>, SqlError> {
         let _building = self.begin_build(work.table());
         let mut unfinished = Unfinished(Some((self.clone(), work)));
         let job = async {
             let description = describe(&*self.catalog().refresh().await?, work);
-            self.as_job(description, self.make_public(version, work)).await
+            self.as_job(description, self.make_public(version, work, role)).await
         };
         let ended = job.await;
         if ended.is_err() {
@@ -166,6 +167,7 @@ impl Gateway {
         self: &Arc<Self>,
         version: u64,
         work: Work,
+        role: Option<TableId>,
     ) -> Result<Option<SqlError>, SqlError> {
         // Looked at before the barrier: another builder may take the step meanwhile.
         let state = self.index_state(work);
@@ -175,7 +177,7 @@ impl Gateway {
             self.catalog().refresh().await?;
             self.barrier_everywhere(step.version).await?;
         }
-        self.do_work(work).await?;
+        self.do_work(work, role).await?;
         let done = self.commit_change(&DdlOp::Finish(work)).await?;
         Ok(self.tell_of(Some(done.version), done.garbage, WORD_PATIENCE).await)
     }

@@ -142,7 +142,7 @@ impl Gateway {
         let mut version = change.version;
         if let Some(work) = change.work {
             let built = Arc::new(read(&txn).await?);
-            self.fill_in_block(&txn, &built.around(work.table()), work).await?;
+            self.fill_in_block(&txn, &built.around(work.table()), work, role).await?;
             let now = self.kv().clock().now();
             let done = DdlOp::Finish(work).apply(&built, &mut || 0, now)?;
             for write in &done.writes {

@@ -186,6 +186,8 @@ struct Last {
 pub struct Access {
     gateway: Arc<Gateway>,
     catalog: Arc<CatalogSnapshot>,
+    /// The node's catalog, if it is newer.
+    newer: Option<Arc<CatalogSnapshot>>,
     session: Arc<SessionSequences>,
     role: TableId,
     /// The statement's transaction, and the sequences that it has restarted.
@@ -206,7 +208,12 @@ impl Access {
         session: Arc<SessionSequences>,
         role: TableId,
     ) -> Self {
-        Self { gateway, catalog, session, role, restarted: None }
+        Self { gateway, catalog, newer: None, session, role, restarted: None }
+    }
+
+    /// The same with the rights of a newer catalog as well.
+    pub fn with_rights_of(self, newer: Option<Arc<CatalogSnapshot>>) -> Self {
+        Self { newer, ..self }
     }
 
     /// The same within a transaction that has restarted these sequences.
@@ -223,25 +230,33 @@ impl Access {
     /// numbers to everybody who may add rows.
     fn find_for(&self, name: &SequenceName, wanted: Rights) -> Result<&SequenceDef, SqlError> {
         let def = self.find(name)?;
-        let access = self.catalog.access();
-        if access.is_superuser(self.role) {
-            return Ok(def);
-        }
-        let rights = access.rights(self.role, On::Object(def.id), Sort::Sequence);
-        let adds = || {
-            let (table, column) = def.owner?;
-            let table = self.catalog.table_by_id(table)?;
-            table.column(column)?.identity.as_ref()?;
-            Some(self.adds_rows(table))
-        };
-        match rights.0 & wanted.0 != 0 || wanted == NEXT && adds().unwrap_or_default() {
+        // A `REVOKE` applies at once. The newest catalog lacks what the transaction has made.
+        let newer = self.newer.as_ref().filter(|newer| newer.sequence(&def.name).is_some());
+        match self.may(&self.catalog, def, wanted)
+            && newer.is_none_or(|newer| self.may(newer, def, wanted))
+        {
             true => Ok(def),
             false => Err(denied("sequence", local(&def.name))),
         }
     }
 
-    fn adds_rows(&self, table: &TableDef) -> bool {
-        let access = self.catalog.access();
+    fn may(&self, catalog: &CatalogSnapshot, def: &SequenceDef, wanted: Rights) -> bool {
+        let access = catalog.access();
+        if access.is_superuser(self.role) {
+            return true;
+        }
+        let rights = access.rights(self.role, On::Object(def.id), Sort::Sequence);
+        let adds = || {
+            let (table, column) = def.owner?;
+            let table = catalog.table_by_id(table)?;
+            table.column(column)?.identity.as_ref()?;
+            Some(self.adds_rows(catalog, table))
+        };
+        rights.0 & wanted.0 != 0 || wanted == NEXT && adds().unwrap_or_default()
+    }
+
+    fn adds_rows(&self, catalog: &CatalogSnapshot, table: &TableDef) -> bool {
+        let access = catalog.access();
         let column = |id| access.column_rights(self.role, table.id, id).has(Rights::INSERT);
         access.rights(self.role, On::Object(table.id), Sort::Table).has(Rights::INSERT)
             || table.columns.iter().any(|own| column(own.id))

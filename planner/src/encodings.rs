@@ -99,10 +99,32 @@ impl TextEncoding {
         self.label.eq_ignore_ascii_case("utf-8")
     }
 
-    /// What decodes it piece by piece.
+    /// What decodes it piece by piece. Its output must go through [`Self::with_controls`].
     pub fn decoding(&self) -> &'static Encoding {
-        // WHATWG reads LATIN1 as Windows-1252, which says more of 32 bytes that nobody uses.
         Encoding::for_label(self.label.as_bytes()).unwrap_or(encoding_rs::UTF_8)
+    }
+
+    /// Whether the library takes a Windows code page for it. That has letters and signs where this
+    /// encoding has control characters, from 0x80 to 0x9F.
+    pub fn has_controls(&self) -> bool {
+        matches!(self.name, "LATIN1" | "LATIN5")
+    }
+
+    /// Each of those control characters, with what the code page has in its place.
+    fn controls(&self) -> Vec<(char, char)> {
+        let bytes: Vec<u8> = (0x80..=0x9F).collect();
+        let (text, _) = self.decoding().decode_without_bom_handling(&bytes);
+        bytes.iter().map(|byte| char::from(*byte)).zip(text.chars()).collect()
+    }
+
+    /// What the library has decoded, with the control characters put back.
+    pub fn with_controls<'a>(&self, text: Cow<'a, str>) -> Cow<'a, str> {
+        if !self.has_controls() || text.is_ascii() {
+            return text;
+        }
+        let controls = self.controls();
+        let own = |c| controls.iter().find(|(_, taken)| *taken == c).map_or(c, |(own, _)| *own);
+        text.chars().map(own).collect()
     }
 
     /// Bytes of it as text.
@@ -114,7 +136,7 @@ impl TextEncoding {
             return Ok(encoding_rs::mem::decode_latin1(bytes));
         }
         let text = self.decoding().decode_without_bom_handling_and_without_replacement(bytes);
-        text.ok_or_else(|| {
+        text.map(|text| self.with_controls(text)).ok_or_else(|| {
             let message = format!("invalid byte sequence for encoding \"{}\"", self.name);
             SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
         })
@@ -131,6 +153,18 @@ impl TextEncoding {
         if self.label == "latin1" {
             let one = |c: char| u8::try_from(u32::from(c)).map_err(|_| self.lacks(c));
             return Ok(Cow::Owned(text.chars().map(one).collect::<SqlResult<_>>()?));
+        }
+        if self.has_controls() {
+            let controls = self.controls();
+            let one = |c: char| match controls.iter().find(|(own, taken)| c == *own || c == *taken)
+            {
+                Some(_) => u8::try_from(c).ok(),
+                None => match self.decoding().encode(c.encode_utf8(&mut [0; 4])) {
+                    (bytes, _, false) => bytes.first().copied(),
+                    _ => None,
+                },
+            };
+            return text.chars().map(|c| one(c).ok_or_else(|| self.lacks(c))).collect();
         }
         let (bytes, _, unmapped) = self.decoding().encode(text);
         if unmapped {

@@ -31,6 +31,7 @@ use crate::error::{SqlError, SqlResult};
 use crate::types::array::PgArray;
 use crate::types::numeric::{Numeric, key_of};
 use crate::types::{Element, PgType, cell, json, text};
+use crate::watchdog;
 
 /// Marks a value.
 pub const NOT_NULL: u8 = 0x01;
@@ -136,6 +137,7 @@ impl<'a> Datum<'a> {
 
     /// As a scalar of a type.
     pub fn to_scalar(&self, ty: PgType) -> SqlResult<ScalarValue> {
+        watchdog::progress(self.length());
         let mut builder = crate::row::ColumnBuilder::new(ty, 1)?;
         builder.append(self)?;
         Ok(ScalarValue::try_from_array(&builder.finish(), 0)?)
@@ -143,6 +145,14 @@ impl<'a> Datum<'a> {
 }
 
 impl Datum<'_> {
+    /// How many bytes it has beside its fixed size.
+    pub fn length(&self) -> usize {
+        match self {
+            Datum::Bytes(bytes) => bytes.len(),
+            _ => 0,
+        }
+    }
+
     /// Its bytes; `XX000` if it has none.
     pub fn bytes(&self) -> SqlResult<&[u8]> {
         match self {
@@ -251,6 +261,7 @@ pub fn encode_scalar(value: &ScalarValue, ty: PgType, out: &mut Vec<u8>) -> SqlR
 
 /// The value without a borrow.
 pub fn owned(value: Datum<'_>) -> Datum<'static> {
+    watchdog::progress(value.length());
     match value {
         Datum::Bytes(v) => Datum::Bytes(Cow::Owned(v.into_owned())),
         Datum::Null => Datum::Null,

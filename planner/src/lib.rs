@@ -11,13 +11,17 @@
 //! * [`exec`], [`dml`], [`program`]: plans at work.
 //! * [`copy`](mod@copy): rows as files have them.
 //! * [`memory`]: what queries and transactions may hold.
+//! * [`watchdog`], [`allocator`]: timeouts and memory limits of work that never waits.
+//! * [`print`](mod@print): syntax trees as SQL text.
 //! * [`infoschema`]: the catalog as tables.
 //! * [`testing`]: a database in memory.
 //! * [`kv`]: what SQL asks of a transaction.
 //! * [`error`]: what a client is told.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
+pub mod allocator;
 mod at_once;
+mod balanced;
 pub mod cache;
 pub mod catalog;
 mod collation;
@@ -37,6 +41,7 @@ pub mod names;
 pub mod parse;
 pub mod pattern;
 pub mod plan;
+pub mod print;
 pub mod program;
 pub mod row;
 pub mod semantics;
@@ -44,6 +49,7 @@ pub mod statistics;
 pub mod testing;
 pub mod types;
 mod walk;
+pub mod watchdog;
 
 #[cfg(test)]
 mod engine_tests;

@@ -2,37 +2,81 @@
 //!
 //! Each execution of a plan has an [`Account`] in one [`Ledger`]. What can spill to disk is told to
 //! before memory runs out. If it runs out all the same, the largest query ends with `53200`, and
-//! the one that asked goes on.
+//! the one that asked goes on. Open transactions and the working memory of statements
+//! ([`crate::watchdog`]) each have a budget of the same size, from which they take a [`Charge`].
 //!
 //! # Invariants
 //!
 //! * The ledger grants nothing beyond its limit but what canceled queries are about to give back,
 //!   and of that a quarter of the limit at most: a cursor learns of its end only when it is read.
 
+use std::cell::Cell;
 use std::fmt;
+use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, Result as DfResult};
-use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
+use datafusion::execution::memory_pool::{
+    MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
+};
+use futures::{Stream, TryStreamExt};
 use parking_lot::Mutex;
 
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Memory of all queries where nobody set it: in tests.
 const BYTES_DEFAULT: usize = 1 << 30;
-/// Transactions may hold this together, however little queries get: several of the largest.
-const TRANSACTIONS_BYTES_MIN: usize = 256 << 20;
+/// The least budget of transactions, and of working memory, however little queries get.
+const BUDGET_BYTES_MIN: usize = 256 << 20;
 /// Transactions are charged in whole steps, so small ones are never refused.
 const CHARGE_STEP: usize = 64 << 10;
+/// The same for working memory.
+const WORKING_STEP: usize = 4 << 20;
 
 static LEDGER: OnceLock<Ledger> = OnceLock::new();
+static SPILL_FOLDER: OnceLock<PathBuf> = OnceLock::new();
+
+thread_local! {
+    static RESERVATIONS: Cell<isize> = const { Cell::new(0) };
+}
+
+/// Bytes that this thread has reserved in accounts, less those that it has released. Only the
+/// difference between two readings has a meaning.
+pub(crate) fn reservations() -> isize {
+    RESERVATIONS.get()
+}
 
 /// Sets how many bytes all queries of this process may use, and one of them. Only the first call
 /// counts, and only before the first statement.
 pub fn limit_memory(all: usize, each: Option<usize>) {
     LEDGER.get_or_init(|| Ledger::new(all, each));
+}
+
+/// Makes queries spill into this folder, and removes what an earlier process left in it. Only the
+/// first call counts, and only before the first statement.
+///
+/// # Errors
+/// The folder cannot be emptied or made.
+pub fn spill_into(folder: PathBuf) -> io::Result<()> {
+    if SPILL_FOLDER.get().is_some() {
+        return Ok(());
+    }
+    match std::fs::remove_dir_all(&folder) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => std::fs::create_dir(&folder)?,
+    }
+    SPILL_FOLDER.get_or_init(|| folder);
+    Ok(())
+}
+
+/// The folder for spill files; `None`: the system's temporary folder.
+pub(crate) fn spill_folder() -> Option<PathBuf> {
+    SPILL_FOLDER.get().cloned()
 }
 
 /// Who holds how much.
@@ -43,6 +87,7 @@ pub struct Ledger {
     /// Queries that hold anything. Their bytes change under this lock.
     holders: Mutex<Vec<Arc<Held>>>,
     transactions: AtomicUsize,
+    working: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -54,7 +99,8 @@ struct Held {
 impl Ledger {
     fn new(all: usize, each: Option<usize>) -> Self {
         let each = each.map_or(all, |each| each.min(all));
-        Self { all, each, holders: Mutex::default(), transactions: AtomicUsize::new(0) }
+        let (transactions, working) = Default::default();
+        Self { all, each, holders: Mutex::default(), transactions, working }
     }
 
     /// That of this process.
@@ -69,7 +115,12 @@ impl Ledger {
 
     /// For a transaction.
     pub fn charge(&'static self) -> Charge {
-        Charge { ledger: self, bytes: 0 }
+        Charge { ledger: self, budget: Budget::Transactions, bytes: 0 }
+    }
+
+    /// For a statement while it is parsed or planned, or computes a batch of rows.
+    pub(crate) fn working_memory(&'static self) -> Charge {
+        Charge { ledger: self, budget: Budget::Working, bytes: 0 }
     }
 }
 
@@ -97,6 +148,7 @@ impl Account {
     }
 
     fn add(&self, holders: &mut Vec<Arc<Held>>, more: usize) {
+        RESERVATIONS.set(reservations().wrapping_add_unsigned(more));
         if more > 0 && self.held.bytes.fetch_add(more, Relaxed) == 0 {
             holders.push(Arc::clone(&self.held));
         }
@@ -131,6 +183,7 @@ impl MemoryPool for Account {
     }
 
     fn shrink(&self, _: &MemoryReservation, less: usize) {
+        RESERVATIONS.set(reservations().wrapping_sub_unsigned(less));
         let mut holders = self.ledger.holders.lock();
         if self.held.bytes.fetch_sub(less, Relaxed) == less {
             holders.retain(|held| !Arc::ptr_eq(held, &self.held));
@@ -169,31 +222,94 @@ impl MemoryPool for Account {
     }
 }
 
-/// The memory of one transaction's writes and locks; given back when it is dropped.
+/// The memory of rows that a statement keeps outside its plans. It counts as that of a query.
+#[derive(Debug, Default)]
+pub struct KeptRows(Option<MemoryReservation>);
+
+impl KeptRows {
+    /// Counts a batch until this is dropped.
+    ///
+    /// # Errors
+    /// `53200` if it does not fit.
+    pub fn add(&mut self, batch: &RecordBatch) -> SqlResult<()> {
+        // A slice counts with its own rows only.
+        let sizes = batch.columns().iter().map(|column| match column.data_type() {
+            DataType::Utf8View | DataType::BinaryView => Ok(column.get_array_memory_size()),
+            _ => column.to_data().get_slice_memory_size(),
+        });
+        let reservation = self.0.get_or_insert_with(|| {
+            let account: Arc<dyn MemoryPool> = Ledger::shared().account();
+            MemoryConsumer::new("kept rows").register(&account)
+        });
+        Ok(reservation.try_grow(sizes.sum::<Result<_, _>>()?)?)
+    }
+
+    /// Reads and counts all rows of a stream.
+    pub(crate) async fn collect(
+        &mut self,
+        mut stream: impl Stream<Item = DfResult<RecordBatch>> + Unpin,
+    ) -> SqlResult<Vec<RecordBatch>> {
+        let mut batches = Vec::new();
+        while let Some(batch) = stream.try_next().await? {
+            self.add(&batch)?;
+            batches.push(batch);
+        }
+        Ok(batches)
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Budget {
+    Transactions,
+    Working,
+}
+
+impl Budget {
+    fn exhausted(self, limit: usize) -> SqlError {
+        let (what, hint) = match self {
+            Self::Transactions => {
+                ("the node's open transactions hold", "Try again when others have ended")
+            }
+            Self::Working => (
+                "out of memory: the node's statements need",
+                "Statements are planned whole and computed in batches of rows. Use shorter \
+                 statements or values",
+            ),
+        };
+        SqlError::new(SqlState::OUT_OF_MEMORY, format!("{what} more than {} MiB", limit >> 20))
+            .with_hint(format!("{hint}, or raise --sql-memory-bytes."))
+    }
+}
+
+/// A share of a budget of the node. Dropping it gives the share back.
 #[derive(Debug)]
 pub struct Charge {
     ledger: &'static Ledger,
+    budget: Budget,
     bytes: usize,
 }
 
 impl Charge {
-    /// The transaction holds so many bytes now.
+    fn total_and_step(&self) -> (&'static AtomicUsize, usize) {
+        match self.budget {
+            Budget::Transactions => (&self.ledger.transactions, CHARGE_STEP),
+            Budget::Working => (&self.ledger.working, WORKING_STEP),
+        }
+    }
+
+    /// Sets the bytes that its owner holds now.
     ///
     /// # Errors
     /// `53200` if it has grown, and all together hold too much.
     pub fn set(&mut self, bytes: usize) -> SqlResult<()> {
-        let (before, bytes) = (self.bytes, bytes - bytes % CHARGE_STEP);
+        let (total, step) = self.total_and_step();
+        let (before, bytes) = (self.bytes, bytes - bytes % step);
         if bytes == before {
             return Ok(());
         }
-        let limit = self.ledger.all.max(TRANSACTIONS_BYTES_MIN);
-        let next = |total| Some(total - before + bytes).filter(|total| *total <= limit);
-        if self.ledger.transactions.fetch_update(Relaxed, Relaxed, next).is_err() {
-            let message =
-                format!("the node's open transactions hold more than {} MiB", limit >> 20);
-            return Err(SqlError::new(SqlState::OUT_OF_MEMORY, message)
-                .with_hint("Try again when others have ended, or raise --sql-memory-bytes."));
-        }
+        let limit = self.ledger.all.max(BUDGET_BYTES_MIN);
+        let next = |total: usize| (total - before).checked_add(bytes).filter(|sum| *sum <= limit);
+        total.fetch_update(Relaxed, Relaxed, next).map_err(|_| self.budget.exhausted(limit))?;
         self.bytes = bytes;
         Ok(())
     }
@@ -201,14 +317,14 @@ impl Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        self.ledger.transactions.fetch_sub(self.bytes, Relaxed);
+        if self.bytes > 0 {
+            self.total_and_step().0.fetch_sub(self.bytes, Relaxed);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use datafusion::execution::memory_pool::MemoryConsumer;
-
     use super::*;
 
     fn ledger(each: Option<usize>) -> &'static Ledger {
@@ -252,10 +368,10 @@ mod tests {
     fn transactions_are_bounded_together_and_small_ones_pass() {
         let ledger = ledger(None);
         let (mut large, mut other) = (ledger.charge(), ledger.charge());
-        large.set(TRANSACTIONS_BYTES_MIN).expect("it fits");
+        large.set(BUDGET_BYTES_MIN).expect("it fits");
         other.set(CHARGE_STEP - 1).expect("it is small");
         assert_eq!(other.set(CHARGE_STEP).expect_err("full").sqlstate, SqlState::OUT_OF_MEMORY);
         drop(large);
-        other.set(TRANSACTIONS_BYTES_MIN).expect("all was given back");
+        other.set(BUDGET_BYTES_MIN).expect("all was given back");
     }
 }

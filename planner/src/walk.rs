@@ -2,7 +2,8 @@
 //!
 //! sqlparser's walk has a function for each of its hundreds of node types, and is compiled anew for
 //! each visitor. Here visitors stand behind a `dyn`, so that it is compiled twice in all: to read,
-//! and to change. The hooks for values are not passed on.
+//! and to change. The hooks for values are not passed on. Each node is a step for the
+//! [`watchdog`].
 #![expect(clippy::disallowed_methods, reason = "the one place where the walk is compiled")]
 
 use std::ops::ControlFlow;
@@ -10,6 +11,8 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     Expr, ObjectName, Query, Select, Statement, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
 };
+
+use crate::watchdog;
 
 /// A visitor that keeps what it broke with, so that all have the same type of break.
 struct Kept<'v, V, B>(&'v mut V, ControlFlow<B>);
@@ -39,6 +42,7 @@ macro_rules! pass_on {
         impl Visitor for Reading<'_> {
             type Break = ();
             $($(fn $hook(&mut self, node: &$node) -> ControlFlow<()> {
+                watchdog::step();
                 self.0.$hook(node)
             })*)*
         }
@@ -46,6 +50,7 @@ macro_rules! pass_on {
         impl VisitorMut for Changing<'_> {
             type Break = ();
             $($(fn $hook(&mut self, node: &mut $node) -> ControlFlow<()> {
+                watchdog::step();
                 self.0.$hook(node)
             })*)*
         }
@@ -105,4 +110,26 @@ each! { "Looks at each name of a relation.",
 }
 each! { "Changes each name of a relation.",
     relations_mut(&mut impl VisitMut, &mut ObjectName), visit_mut, VisitorMut::post_visit_relation
+}
+
+/// Counts the queries in a tree.
+pub fn queries(tree: &impl Visit) -> usize {
+    struct Queries(usize);
+    impl Visitor for Queries {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+            self.0 += 1;
+            ControlFlow::Continue(())
+        }
+    }
+    let mut found = Queries(0);
+    // It never breaks off.
+    let _ = visit(tree, &mut found);
+    found.0
+}
+
+/// Whether there is a query in a tree.
+pub fn has_query(tree: &impl Visit) -> bool {
+    queries(tree) > 0
 }

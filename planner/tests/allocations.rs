@@ -81,3 +81,41 @@ async fn short_statements_allocate_little() {
     }
     assert!(over.is_empty(), "over their budget: {over:?}");
 }
+
+fn list(count: usize, between: &str, item: impl Fn(usize) -> String) -> String {
+    (0..count).map(item).collect::<Vec<_>>().join(between)
+}
+
+/// Writes a statement with so many parts.
+type Statement = fn(usize) -> String;
+
+/// Statements that programs make long: a usual number of their parts, and the text for any number.
+fn long_statements() -> Vec<(usize, Statement)> {
+    vec![
+        (600, |n| format!("SELECT 1 FROM t WHERE a IN ({})", list(n, ", ", |i| i.to_string()))),
+        (600, |n| format!("SELECT 1 FROM t WHERE n IN ({})", list(n, ", ", |i| i.to_string()))),
+        (600, |n| format!("SELECT 1 FROM t WHERE {}", list(n, " OR ", |i| format!("a = {i}")))),
+        (600, |n| format!("INSERT INTO t VALUES {}", list(n, ", ", |i| format!("({i}, 1, 1)")))),
+        (74, |n| format!("SELECT {}", list(n, " + ", |_| String::from("1")))),
+        (74, |n| format!("SELECT {} FROM t", list(n, " + ", |_| String::from("a")))),
+    ]
+}
+
+#[tokio::test]
+async fn planning_allocates_in_proportion_to_the_length_of_a_statement() {
+    let db = MemDb::new();
+    db.run("CREATE TABLE t (id int PRIMARY KEY, a int, n numeric)").await.unwrap();
+    let mut steep = vec![];
+    for (parts, statement) in long_statements() {
+        let [short, long] = [parts, 4 * parts].map(|parts| {
+            let (sql, before) = (statement(parts), COUNT.get());
+            db.prepare(&sql, &[]).unwrap();
+            COUNT.get() - before
+        });
+        println!("{short:9} {long:9}  {}", statement(2));
+        if long > 6 * short {
+            steep.push(statement(2));
+        }
+    }
+    assert!(steep.is_empty(), "four times the length took over six times as much: {steep:?}");
+}

@@ -34,4 +34,4 @@ pub const OLDEST_FORMAT: u32 = 1;
 
 /// The newest format that this release knows. A cluster goes over to it when all of its nodes know
 /// it (rule N3 of `docs/protocol.md`); `docs/storage-format.md` says what is in which.
-pub const NEWEST_FORMAT: u32 = 12;
+pub const NEWEST_FORMAT: u32 = 13;

@@ -5,17 +5,26 @@ use std::sync::Arc;
 
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
+use quorate_planner::watchdog::{Interrupt, watched};
 
 use super::{Executor, Status, micros};
+use crate::Gateway;
 use crate::activity::Activity;
 use crate::audit::Event;
+use crate::interrupt::Interrupts;
 use crate::pg::cancel::Registration;
+
+/// The interrupts of the session that has this activity.
+pub(super) fn interrupts(gateway: &Gateway, activity: &Arc<Activity>) -> Arc<Interrupts> {
+    Interrupts::new(gateway.kv().clone(), gateway.stop.stopping(), activity.clone())
+}
 
 impl Executor {
     /// The session has got what others know it by.
     pub fn registered(&mut self, own: &Registration, address: Option<SocketAddr>) {
         self.backend_pid = own.pid;
         self.activity = own.activity.clone();
+        self.interrupts = interrupts(&self.gateway, &self.activity);
         let now = micros(self.gateway.kv().clock().physical());
         self.activity.begins(address, &self.user, &self.database, now);
         self.name_application();
@@ -51,6 +60,20 @@ impl Executor {
     /// What others see of it.
     pub fn activity(&self) -> &Arc<Activity> {
         &self.activity
+    }
+
+    /// Its timeout and cancel requests.
+    pub(crate) fn interrupts(&self) -> &Interrupts {
+        &self.interrupts
+    }
+
+    /// Parses or plans, unless the statement is canceled, times out or needs too much memory.
+    pub(super) fn watched<T>(
+        &self,
+        work: impl FnOnce() -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        let interrupt: Arc<dyn Interrupt> = self.interrupts.clone();
+        watched(Some(&interrupt), work).flatten()
     }
 
     /// It waits for its client.

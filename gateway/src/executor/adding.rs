@@ -73,7 +73,8 @@ impl Executor {
     pub(super) fn adding(&self, statement: &Statement, copy: &Copy) -> Result<Adding, SqlError> {
         self.check_copy(copy)?;
         let catalog = self.catalog();
-        let plan = self.gateway.planner().copy_in(copy, &catalog, &self.planner_settings)?;
+        let planner = self.gateway.planner();
+        let plan = self.watched(|| planner.copy_in(copy, &catalog, &self.planner_settings))?;
         plan.tables().try_for_each(|table| self.refuse_while_building(table))?;
         let is_first = match &self.state {
             State::Implicit(open) | State::Block(open) => open.txn.written_bytes() == 0,

@@ -29,6 +29,7 @@ mod known;
 mod maintenance;
 mod modes;
 mod named;
+mod notices;
 mod open;
 mod planning;
 mod ready;
@@ -77,6 +78,7 @@ pub use settings::SessionSettings;
 use crate::Gateway;
 use crate::activity::Activity;
 use crate::advisory::Advisory;
+use crate::interrupt::Interrupts;
 use crate::kvclient::Txn;
 use crate::kvclient::statement_info::StatementInfo;
 use crate::notify::Listener;
@@ -203,6 +205,7 @@ pub struct Executor {
     sequences: Arc<sequences::SessionSequences>,
     advisory: Arc<Advisory>,
     activity: Arc<Activity>,
+    interrupts: Arc<Interrupts>,
     /// `set_config` was called.
     configured: bool,
     /// Tables that blocks have held.
@@ -247,6 +250,7 @@ impl Executor {
             user: hello.user,
             database: home.as_deref().unwrap_or(gateway.database()).to_owned(),
             home,
+            interrupts: activity::interrupts(&gateway, &Arc::default()),
             gateway,
             settings,
             planner_settings,
@@ -382,37 +386,6 @@ impl Executor {
     /// Whether a transaction block is open.
     pub fn in_block(&self) -> bool {
         self.status() != Status::Idle
-    }
-
-    /// Settings that the client is told at the start and when they change.
-    pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
-        self.settings.reported()
-    }
-
-    /// Reported settings that changed since the last call.
-    pub fn take_reported_settings(&mut self) -> Vec<(String, String)> {
-        let changes = self.settings.take_changes();
-        if changes.iter().any(|(name, _)| name == "application_name") {
-            self.name_application();
-        }
-        changes
-    }
-
-    /// Notices since the last call.
-    pub fn take_notices(&mut self) -> Vec<Notice> {
-        let mut notices = std::mem::take(&mut self.notices);
-        notices.retain(|notice| self.settings.tells_of(notice.severity));
-        notices
-    }
-
-    fn warn(&mut self, sqlstate: SqlState, message: impl Into<String>) {
-        self.notices.push(Notice { severity: "WARNING", sqlstate, message: message.into() });
-    }
-
-    fn note(&mut self, notice: &SqlError) {
-        let (sqlstate, message) = (notice.sqlstate, notice.message.clone());
-        let severity = if sqlstate == SqlState::WARNING { "WARNING" } else { "NOTICE" };
-        self.notices.push(Notice { severity, sqlstate, message });
     }
 
     /// In a failed block nothing runs but its end.
@@ -658,12 +631,14 @@ impl Executor {
                         self.sequences.clone(),
                         role,
                     )
+                    .with_rights_of(self.newer_catalog())
                     .after_restarts(&open.txn, &open.schema.restarted),
                 )),
                 notify: Some(open.said.clone()),
                 activity: Some(self.gateway.cancels.clone()),
                 advisory: Some(self.advisory.clone()),
                 deferred: Some(open.deferred.clone()),
+                interrupt: Some(self.interrupts.clone()),
                 handed: Arc::default(),
             },
             catalog: open.catalog().clone(),

@@ -5,16 +5,12 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_planner::catalog::{CatalogSnapshot, IndexState, TableId};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::yielding::in_place;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::Prepared;
 use quorate_planner::types::PgType;
 
 use super::ready::Planned;
 use super::{Executor, Ready, State, backups, cluster, commands, schedules, tokens};
-
-/// Bytes of a text from which on planning may take so long that other tasks should not wait for it.
-const LONG_STATEMENT: usize = 1_000;
 
 impl Executor {
     /// Writers of a table wait outside while one of its indexes is being built (docs/limits.md).
@@ -39,7 +35,7 @@ impl Executor {
 
     /// The statements of a text.
     pub fn split(&mut self, text: &str) -> Result<Vec<Statement>, SqlError> {
-        let statements = quorate_planner::parse::parse(text)?;
+        let statements = self.watched(|| quorate_planner::parse::parse(text))?;
         statements.iter().flat_map(|one| &one.notices).for_each(|notice| self.note(notice));
         Ok(statements)
     }
@@ -70,7 +66,8 @@ impl Executor {
             }
             StatementKind::Ddl(op) => {
                 let planner = self.gateway.planner();
-                let op = planner.settle_ddl(op, &self.catalog(), &self.planner_settings)?;
+                let settle = || planner.settle_ddl(op, &self.catalog(), &self.planner_settings);
+                let op = self.watched(settle)?;
                 let op = Box::pin(self.with_new_values(op)).await?;
                 statement.kind = StatementKind::Ddl(op);
                 (None, None)
@@ -147,6 +144,7 @@ impl Executor {
 
     /// What a statement means now.
     pub(super) fn settle_meaning(&mut self, statement: &Statement) {
+        self.follow_role();
         self.planner_settings.style = self.settings.style();
         self.temporary.settle(statement);
         self.settle_path();
@@ -236,8 +234,7 @@ impl Executor {
         param_types: &[Option<PgType>],
     ) -> Result<Arc<Prepared>, SqlError> {
         let planner = self.gateway.planner();
-        let plan = || planner.prepare(statement, catalog, &self.planner_settings, param_types);
-        if statement.text.len() < LONG_STATEMENT { plan() } else { in_place(plan) }
+        self.watched(|| planner.prepare(statement, catalog, &self.planner_settings, param_types))
     }
 
     pub(super) fn catalog(&self) -> Arc<CatalogSnapshot> {

@@ -17,7 +17,7 @@ use quorate_planner::full_name::parts;
 use quorate_planner::plan::Prepared;
 
 use super::settings::SessionSettings;
-use super::{Executor, Hello};
+use super::{Executor, Hello, State};
 use crate::Gateway;
 
 /// The setting of `SET ROLE`.
@@ -40,6 +40,8 @@ pub(crate) fn role_called(catalog: &CatalogSnapshot, name: &str, is_open: bool) 
 #[derive(Debug, Clone)]
 pub(super) struct Becomes {
     catalog: Arc<CatalogSnapshot>,
+    /// A membership that it lacks was revoked meanwhile.
+    newer: Option<Arc<CatalogSnapshot>>,
     own: TableId,
 }
 
@@ -57,7 +59,8 @@ impl Becomes {
             let message = format!("role \"{value}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         };
-        match access.may_become(self.own, role.id) {
+        let may = |catalog: &Arc<CatalogSnapshot>| catalog.access().may_become(self.own, role.id);
+        match may(&self.catalog) && self.newer.as_ref().is_none_or(may) {
             true => Ok(()),
             false => {
                 let message = format!("permission denied to set role \"{value}\"");
@@ -93,7 +96,7 @@ pub(super) fn begin(
             return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
         }
     }
-    let becomes = Becomes { catalog: catalog.clone(), own };
+    let becomes = Becomes { catalog: catalog.clone(), newer: None, own };
     let mut left_out = Vec::new();
     let of_role = role.into_iter().flat_map(|role| &role.settings).map(|(name, to)| (name, to));
     for (name, value) in access.system.0.iter().filter(|(name, _)| *name != HBA).chain(of_role) {
@@ -104,6 +107,10 @@ pub(super) fn begin(
         becomes.check(name, value)?;
         settings.set_at_start(name, value)?;
     }
+    let acting = settings.usual().role.as_ref().map(|name| role_called(catalog, name, false));
+    settings.set_superuser(access.is_superuser(acting.unwrap_or(own)));
+    // The client receives all reported settings when the session begins.
+    settings.take_changes();
     Ok(left_out)
 }
 
@@ -126,15 +133,40 @@ impl Executor {
         self.settings.usual().role.as_ref().unwrap_or(&self.user).clone()
     }
 
+    /// Updates `is_superuser` after a change of the role.
+    pub(super) fn follow_role(&mut self) {
+        if self.settings.has_changed(ROLE) {
+            self.settings.set_superuser(self.catalog().access().is_superuser(self.role()));
+        }
+    }
+
     /// The roles that the session can act as.
     pub(super) fn becomes(&self) -> Becomes {
-        Becomes { catalog: self.catalog(), own: self.own_role() }
+        Becomes { catalog: self.catalog(), newer: self.newer_catalog(), own: self.own_role() }
+    }
+
+    /// The node's catalog, if it has changed since the open transaction chose its own.
+    pub(super) fn newer_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
+        let (State::Implicit(open) | State::Block(open)) = &self.state else { return None };
+        let newest = self.gateway.catalog().current();
+        (newest.version() > open.pin.catalog().version()).then(|| newest.of(&self.home))
+    }
+
+    /// Checks a right in the transaction's catalog, and in the newest one: a `REVOKE` applies to
+    /// the next statement of a transaction that is already open.
+    fn check(
+        &self,
+        right: impl Fn(&CatalogSnapshot, TableId) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let role = self.role();
+        right(&self.catalog(), role)?;
+        self.newer_catalog().map_or(Ok(()), |newer| right(&newer, role))
     }
 
     /// # Errors
     /// `42501`
     pub(super) fn check_plan(&self, plan: &Prepared) -> Result<(), SqlError> {
-        check_needs(&self.catalog(), self.role(), &plan.needs)
+        self.check(|catalog, role| check_needs(catalog, role, &plan.needs))
     }
 
     /// An error as the client is told it: without values of rows that its role may not read. A
@@ -179,7 +211,7 @@ impl Executor {
     /// # Errors
     /// `42501`
     pub(super) fn check_superuser(&self, what: &str) -> Result<(), SqlError> {
-        check_superuser(&self.catalog(), self.role(), what)
+        self.check(|catalog, role| check_superuser(catalog, role, what))
     }
 
     /// # Errors
@@ -192,8 +224,8 @@ impl Executor {
             .visible_columns()
             .filter(|column| columns.is_empty() || columns.contains(&column.name));
         let columns = Some(named.map(|column| column.id).collect());
-        let need = Need { relation: table.id, rights: Rights::INSERT, columns };
-        check_needs(&catalog, self.role(), &[need])
+        let needs = [Need { relation: table.id, rights: Rights::INSERT, columns }];
+        self.check(|catalog, role| check_needs(catalog, role, &needs))
     }
 
     /// Whether the role may lock a table: as a reader, or so that others wait.
@@ -201,13 +233,18 @@ impl Executor {
     /// # Errors
     /// `42501`
     pub(super) fn check_lock(&self, table: &TableDef, exclusive: bool) -> Result<(), SqlError> {
-        let own = self.catalog().access().rights(self.role(), On::Object(table.id), Sort::Table);
         let enough =
             [Rights::UPDATE, Rights::DELETE, Rights::TRUNCATE, Rights::SELECT, Rights::INSERT];
-        match enough.iter().take(if exclusive { 3 } else { 5 }).any(|right| own.has(*right)) {
-            true => Ok(()),
-            false => Err(denied("table", parts(&table.name).1)),
-        }
+        self.check(|catalog, role| {
+            let own = catalog.access().rights(role, On::Object(table.id), Sort::Table);
+            let may =
+                enough.iter().take(if exclusive { 3 } else { 5 }).any(|right| own.has(*right));
+            // The newest catalog lacks a table that the transaction has made.
+            match may || catalog.table_by_id(table.id).is_none() {
+                true => Ok(()),
+                false => Err(denied("table", parts(&table.name).1)),
+            }
+        })
     }
 
     /// A change of the schema as this session says it: with the role that does it, and with what

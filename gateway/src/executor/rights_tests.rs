@@ -10,8 +10,8 @@ use quorate_proto::Timestamp;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
-use super::Executor;
 use super::tests::{gateway, run, session};
+use super::{Executor, Hello};
 use crate::sql_side::CatalogNames;
 use crate::testing::{FakeNode, TestClock};
 
@@ -156,5 +156,50 @@ async fn returning_a_whole_row_needs_the_right_to_read_all_of_it() {
         let mut nobody = session(&first.gateway);
         let error = run(&mut nobody, &format!("SET ROLE nobody; {upsert} {list}")).await.err();
         assert_eq!(error.map(|e| e.sqlstate), (!may).then_some(SqlState::INSUFFICIENT_PRIVILEGE));
+    }
+}
+
+#[tokio::test]
+async fn a_revoke_applies_to_the_next_statement_of_an_open_transaction() {
+    let mut first = superuser().await;
+    for (level, right, statement) in [
+        ("READ COMMITTED", "SELECT", "SELECT * FROM t"),
+        ("REPEATABLE READ", "SELECT", "SELECT * FROM t"),
+        ("SERIALIZABLE", "SELECT", "LOCK TABLE t IN ACCESS SHARE MODE"),
+    ] {
+        run(&mut first, &format!("GRANT {right} ON t TO nobody")).await.unwrap();
+        let mut nobody = session(&first.gateway);
+        let begin = format!("SET ROLE nobody; BEGIN ISOLATION LEVEL {level}; SELECT 1 FROM t");
+        run(&mut nobody, &format!("{begin}; {statement}")).await.unwrap();
+        run(&mut first, &format!("REVOKE {right} ON t FROM nobody")).await.unwrap();
+        let error = run(&mut nobody, statement).await.expect_err(statement);
+        assert_eq!(error.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{level}: {statement}");
+    }
+}
+
+#[tokio::test]
+async fn the_client_is_sent_is_superuser_when_the_role_changes() {
+    let mut first = superuser().await;
+    for (statement, value) in [("SET ROLE nobody", "off"), ("RESET ROLE", "on")] {
+        run(&mut first, statement).await.unwrap();
+        assert_eq!(first.take_reported_settings(), [("is_superuser".into(), value.into())]);
+    }
+    let (user, database) = (String::from("nobody"), first.gateway.database().to_owned());
+    let nobody = Executor::open(first.gateway.clone(), Hello { user, database, settings: vec![] });
+    assert!(nobody.unwrap().reported_settings().contains(&("is_superuser", "off".into())));
+}
+
+#[tokio::test]
+async fn view_options_without_effect_raise_a_warning() {
+    let mut first = superuser().await;
+    for (statement, warnings) in [
+        ("CREATE VIEW a WITH (security_barrier, check_option = local) AS SELECT * FROM t", 2),
+        ("ALTER VIEW a SET (security_barrier = on)", 1),
+        ("ALTER VIEW a SET (security_barrier = false)", 0),
+    ] {
+        first.take_notices();
+        run(&mut first, statement).await.unwrap();
+        let severities: Vec<_> = first.take_notices().iter().map(|own| own.severity).collect();
+        assert_eq!(severities, vec!["WARNING"; warnings], "{statement}");
     }
 }

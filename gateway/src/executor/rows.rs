@@ -11,6 +11,7 @@ use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use quorate_planner::error::SqlError;
+use quorate_planner::memory::KeptRows;
 use quorate_planner::types::relations::{self, Names};
 use quorate_planner::types::{PgType, Style, style};
 use quorate_proto::Timestamp;
@@ -106,11 +107,16 @@ impl RowSource {
 
     /// Up to so many rows.
     pub async fn take(&mut self, limit: usize) -> Result<Vec<RecordBatch>, SqlError> {
-        let (mut taken, mut left) = (Vec::new(), limit);
+        let (mut taken, mut left, mut kept) = (Vec::new(), limit, KeptRows::default());
         while left > 0 && self.fill().await? {
             let Some(batch) = &self.batch else { break };
             let count = left.min(batch.num_rows() - self.next_row);
-            taken.push(batch.slice(self.next_row, count));
+            let rows = batch.slice(self.next_row, count);
+            // The last batch was in memory already.
+            if count < left {
+                kept.add(&rows)?;
+            }
+            taken.push(rows);
             self.next_row += count;
             left -= count;
         }

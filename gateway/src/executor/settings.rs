@@ -186,6 +186,21 @@ impl SessionSettings {
         Ok(())
     }
 
+    /// Sets `is_superuser`, which follows the session's role.
+    pub fn set_superuser(&mut self, is_superuser: bool) {
+        const NAME: &str = "is_superuser";
+        let value = if is_superuser { "on" } else { "off" };
+        if self.known(NAME) != value {
+            Arc::make_mut(&mut self.at_start).insert(NAME.into(), value.to_owned());
+            self.changed.insert(NAME.into());
+        }
+    }
+
+    /// Whether a setting was set or put back since the last [`Self::take_changes`].
+    pub fn has_changed(&self, name: &str) -> bool {
+        self.changed.contains(name)
+    }
+
     /// A name as it is kept, and the value as it is shown.
     fn checked(&mut self, name: &str, value: &str) -> Result<(Name, String), SqlError> {
         if let Some(known) = find(name) {

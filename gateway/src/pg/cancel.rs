@@ -29,6 +29,14 @@ struct Entry {
     activity: Arc<Activity>,
 }
 
+impl Entry {
+    /// Stops the session's statement, whether that waits or computes.
+    fn cancel(&self) {
+        self.activity.set_cancelled(true);
+        self.cancelled.notify_one();
+    }
+}
+
 #[derive(Debug, Default)]
 struct Sessions {
     by_pid: HashMap<i32, Entry>,
@@ -68,17 +76,17 @@ impl CancelRegistry {
     /// Wakes the session if the secret is right; says nothing otherwise, as Postgres.
     pub fn cancel(&self, pid: i32, secret: &SecretKey) {
         let sessions = self.sessions.lock();
-        if let Some(Entry { secret: expected, cancelled, .. }) = sessions.by_pid.get(&pid)
-            && SecretKey::I32(*expected).eq_value(secret)
+        if let Some(entry) = sessions.by_pid.get(&pid)
+            && SecretKey::I32(entry.secret).eq_value(secret)
         {
             // Kept if the session is just where it cannot be interrupted: it hears of it soon.
-            cancelled.notify_one();
+            entry.cancel();
         }
     }
 
     /// Wakes all sessions: they are to end.
     pub fn cancel_all(&self) {
-        self.sessions.lock().by_pid.values().for_each(|entry| entry.cancelled.notify_one());
+        self.sessions.lock().by_pid.values().for_each(Entry::cancel);
     }
 
     /// Wakes a session, which is to end or not; whether there is one.
@@ -90,7 +98,7 @@ impl CancelRegistry {
         }
         // One that waits for its client has nothing to cancel, and the next statement is another.
         if ends || entry.activity.is_active() {
-            entry.cancelled.notify_one();
+            entry.cancel();
         }
         true
     }

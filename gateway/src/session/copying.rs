@@ -49,7 +49,7 @@ impl Session {
                 self.flush_rows(out).await?;
             }
             let cancelled = self.cancelled.clone();
-            let left = self.deadline.map(|at| at.saturating_sub(self.executor.monotonic()));
+            let left = self.time_left();
             let next = tokio::select! {
                 biased;
                 next = rows.next() => next?,
@@ -80,7 +80,7 @@ impl Session {
         out.flush().await?;
         loop {
             let cancelled = self.cancelled.clone();
-            let left = self.deadline.map(|at| at.saturating_sub(self.executor.monotonic()));
+            let left = self.time_left();
             let piece = tokio::select! {
                 biased;
                 piece = out.copied() => piece?,

@@ -32,6 +32,8 @@ use tokio::sync::Notify;
 
 use crate::activity::Activity;
 use crate::executor::{Executor, Hello, Outcome, Params, Ready, RowSource, Situation, Status};
+use crate::interrupt::timed_out;
+pub use crate::interrupt::{ended_by_another, node_stops};
 use crate::notify::Listener;
 use crate::pg::cancel::Registration;
 use crate::stopping::{Stage, Stopping};
@@ -100,9 +102,7 @@ pub struct Session {
     is_text: bool,
     /// and one of several statements of it.
     in_list: bool,
-    /// When the running statement has taken too long (`statement_timeout`).
-    deadline: Option<Duration>,
-    /// The next statement is one that is run again: its time goes on.
+    /// The time of the next statement goes on: it was just planned, or it is run again.
     keeps_deadline: bool,
 }
 
@@ -125,7 +125,6 @@ impl Session {
             lost_a_race: false,
             is_text: false,
             in_list: false,
-            deadline: None,
             keeps_deadline: false,
         })
     }
@@ -192,6 +191,7 @@ impl Session {
                 Box::pin(self.text(text, out)).await
             }
             Request::Prepare { name, text, types } => {
+                self.activity().set_cancelled(false);
                 Box::pin(self.parse(name, text, types, out)).await
             }
             Request::Bind(binding) => {
@@ -218,6 +218,9 @@ impl Session {
                 Ok(out.put(Answer::Closed)?)
             }
             Request::Sync => {
+                // The commit is no part of the statement before it.
+                self.activity().set_cancelled(false);
+                self.restart_deadline();
                 let done = Box::pin(self.end_repeatable(out)).await;
                 self.end_request(done, out).await
             }
@@ -306,7 +309,10 @@ impl Session {
     }
 
     async fn statements<O: Output>(&mut self, text: &str, out: &mut O) -> Result<(), Failure> {
+        self.restart_deadline();
         let statements = self.executor.split(text)?;
+        // Parsing counts for the first statement.
+        self.keeps_deadline = true;
         self.in_list = statements.len() > 1;
         match self.may_repeat_all(&statements) {
             true => self.text_repeatable(&statements, out).await,
@@ -321,6 +327,9 @@ impl Session {
     ) -> Result<(), Failure> {
         let last = statements.len().saturating_sub(1);
         for (i, statement) in statements.into_iter().enumerate() {
+            if !std::mem::replace(&mut self.keeps_deadline, true) {
+                self.restart_deadline();
+            }
             let ready = self.prepare(statement, &[]).await?;
             let (before, mut retry) = (out.mark(), self.retry());
             while let Err(failure) = self.run_one(&ready, i == last, out).await {
@@ -410,14 +419,19 @@ impl Session {
 
     /// From now on it may take as long as a statement may.
     fn restart_deadline(&mut self) {
-        let limit = self.executor.statement_timeout();
-        self.deadline = limit.map(|limit| self.executor.monotonic() + limit);
+        self.executor.interrupts().set_timeout(self.executor.statement_timeout());
+    }
+
+    /// What is left of that time.
+    fn time_left(&self) -> Option<Duration> {
+        self.executor.interrupts().time_left()
     }
 
     /// What was about the statement before is not about the next: a request to cancel that came too
     /// late, its time, that it was to be run again.
     fn forget_last(&mut self) -> Result<(), SqlError> {
         (self.keeps_deadline, self.can_repeat, self.lost_a_race) = (false, false, false);
+        self.activity().set_cancelled(false);
         let _ = futures::FutureExt::now_or_never(self.cancelled.notified());
         // It may have been woken for this.
         match self.stopping.has_reached(Stage::Ending) {
@@ -443,6 +457,9 @@ impl Session {
             in_portions,
             is_last: self.is_text && !self.in_list,
         };
+        if !std::mem::take(&mut self.keeps_deadline) {
+            self.restart_deadline();
+        }
         if ready.decides_transaction() {
             let outcome = self.executor.run(ready, params, situation).await?;
             if let StatementKind::Commit(true) | StatementKind::Rollback(true) = ready.kind() {
@@ -455,10 +472,7 @@ impl Session {
             }
             return Ok(outcome);
         }
-        if !std::mem::take(&mut self.keeps_deadline) {
-            self.restart_deadline();
-        }
-        let left = self.deadline.map(|at| at.saturating_sub(self.executor.monotonic()));
+        let left = self.time_left();
         let cancelled = self.cancelled.clone();
         tokio::select! {
             biased;
@@ -472,13 +486,7 @@ impl Session {
 
     /// Why a statement was interrupted.
     fn why_cancelled(&self) -> SqlError {
-        if self.stopping.has_reached(Stage::Ending) {
-            return node_stops();
-        }
-        if self.activity().is_ended() {
-            return ended_by_another();
-        }
-        SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
+        self.executor.interrupts().why_cancelled()
     }
 
     /// Sends up to `limit` rows; says how many, and whether that was all.
@@ -495,7 +503,7 @@ impl Session {
         let mut sent = 0;
         while sent < limit {
             let cancelled = self.cancelled.clone();
-            let left = self.deadline.map(|at| at.saturating_sub(self.executor.monotonic()));
+            let left = self.time_left();
             let next = tokio::select! {
                 biased;
                 next = rows.next() => next?,
@@ -522,11 +530,10 @@ impl Session {
     /// is finished before the error follows it.
     async fn flush_rows<O: Output>(&mut self, out: &mut O) -> Result<(), Failure> {
         let cancelled = self.cancelled.clone();
-        let now = self.executor.monotonic();
-        if self.deadline.is_some_and(|at| at <= now) {
+        let left = self.time_left();
+        if left.is_some_and(|left| left.is_zero()) {
             return Err(timed_out().into());
         }
-        let left = self.deadline.map(|at| at.saturating_sub(now));
         tokio::select! {
             biased;
             () = cancelled.notified() => Err(self.why_cancelled().into()),
@@ -545,6 +552,7 @@ impl Session {
         if !name.is_empty() && self.portals.statement(&name).is_some() {
             return Err(duplicate(&name).into());
         }
+        self.restart_deadline();
         let mut statements = self.executor.split(text)?;
         if statements.len() > 1 {
             return Err(SqlError::syntax(
@@ -692,10 +700,6 @@ fn idle_too_long(in_block: bool) -> SqlError {
     SqlError::new(sqlstate, format!("terminating connection due to {which} timeout"))
 }
 
-fn timed_out() -> SqlError {
-    SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
-}
-
 /// Whether nothing can follow it.
 pub fn ends_session(error: &SqlError) -> bool {
     [SqlState::ADMIN_SHUTDOWN, SqlState::CONNECTION_FAILURE].contains(&error.sqlstate)
@@ -714,16 +718,4 @@ fn client_gone() -> SqlError {
 /// Rows of which a command's tag tells: `INSERT 0 5`.
 fn counted(tag: &str) -> usize {
     tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)
-}
-
-/// Another session has ended it.
-pub fn ended_by_another() -> SqlError {
-    let message = "terminating connection due to administrator command";
-    SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
-}
-
-/// The node is told to stop.
-pub fn node_stops() -> SqlError {
-    let message = "terminating connection because the node is shutting down";
-    SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
 }

@@ -21,6 +21,7 @@ use super::type_ddl::{NewKind, TypeAlteration};
 use super::use_index::UseIndex;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::dialect::Postgres;
+use crate::print::ToSql;
 use crate::types::enums::Side;
 
 /// A type as a definition names it.
@@ -54,7 +55,7 @@ fn last_name(name: &ast::ObjectName) -> String {
 
 /// A condition from its syntax.
 pub(super) fn new_check(name: Option<&Ident>, expr: &ast::Expr) -> NewCheck {
-    NewCheck { name: name.map(folded), sql: expr.to_string(), columns: columns_in(expr) }
+    NewCheck { name: name.map(folded), sql: expr.to_sql(), columns: columns_in(expr) }
 }
 
 /// The operation of an `ALTER` or of a statement on types; `None` if it is another one.
@@ -121,7 +122,7 @@ pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
         match &option.option {
             ColumnOption::Null => {}
             ColumnOption::NotNull => nullable = false,
-            ColumnOption::Default(expr) => default = Some(DefaultExpr { sql: expr.to_string() }),
+            ColumnOption::Default(expr) => default = Some(DefaultExpr { sql: expr.to_sql() }),
             ColumnOption::Check(check) => {
                 checks.push(new_check(option.name.as_ref().or(check.name.as_ref()), &check.expr));
             }
@@ -224,7 +225,7 @@ fn alter_column(column: String, op: &AlterColumnOperation) -> SqlResult<Alterati
         AlterColumnOperation::DropDefault => Alteration::SetDefault(column, None),
         AlterColumnOperation::SetDataType { data_type, using, .. } => {
             let ty = new_type(data_type)?;
-            Alteration::SetType(column, ty, using.as_ref().map(ToString::to_string))
+            Alteration::SetType(column, ty, using.as_ref().map(ToSql::to_sql))
         }
         AlterColumnOperation::AddGenerated { generated_as, .. } => {
             let identity = Some(*generated_as == Some(ast::GeneratedAs::Always));

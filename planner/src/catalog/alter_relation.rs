@@ -20,7 +20,15 @@ pub(super) fn alter(
     if !catalog.is_taken(name) {
         return missing("relation", name, if_exists, change);
     }
+    // Each alteration of a view starts from the stored definition, and would undo the others.
+    let sets_options = alterations.iter().any(|own| matches!(own, Alteration::SetViewOptions(_)));
+    if sets_options && alterations.len() > 1 {
+        return Err(SqlError::unsupported("changing the options of a view beside other actions"));
+    }
     if let Some(table) = catalog.table(name) {
+        if sets_options {
+            return Err(wrong_kind(name, "view"));
+        }
         return alter_table::alter(catalog, table, alterations, ids, change);
     }
     alterations.iter().try_for_each(|alteration| match alteration {
@@ -34,6 +42,12 @@ pub(super) fn alter(
         }
         Alteration::RenameColumn(from, to) if let Some(view) = catalog.view(name) => {
             rename_column(catalog, view, (from, &short_name(to)), change)
+        }
+        Alteration::SetViewOptions(options) if let Some(view) = catalog.view(name) => {
+            let mut view = ViewDef::clone(view);
+            options.apply(&mut view, change);
+            change.writes.push(codec::put_view(&view)?);
+            Ok(())
         }
         Alteration::SetDefault(..) if catalog.view(name).is_some() => {
             Err(SqlError::unsupported("a default in a view"))

@@ -16,6 +16,7 @@ use super::expressions::{columns_of, with_column_renamed};
 use super::foreign_keys::NewForeignKey;
 use super::indexes::{add_constraint, check_type};
 use super::operations::{Alteration, NewCheck, NewColumn, NewKey, NewSequence, NewType};
+use super::partition_keys;
 use super::partitions;
 use super::snapshot::CatalogSnapshot;
 use super::{foreign_keys, schemas, sequences, views};
@@ -679,6 +680,7 @@ fn refuse_dropped_key(catalog: &CatalogSnapshot, table: &TableDef, name: &str) -
     let Some(index) = table.index_named(name).filter(|index| index.constraint) else {
         return Ok(());
     };
+    partition_keys::refuse_drop(catalog, table, index)?;
     let what = format!("constraint {name} on table {}", table.name);
     foreign_keys::refuse_if_referred(catalog, table, &what, |key| {
         foreign_keys::key_index(table, &key.parent_columns).is_some_and(|own| own.id == index.id)

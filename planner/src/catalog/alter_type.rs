@@ -10,6 +10,7 @@ use super::user_types::{DomainDef, TypeDef, TypeKind, undefined_type};
 use super::{codec, renames, schemas};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::{beside, local};
+use crate::print::literal;
 use crate::types::EnumType;
 use crate::types::enums::EnumDef;
 use crate::types::simple::composite::{RowDef, RowType};
@@ -192,7 +193,6 @@ impl Altered<'_> {
     }
 
     fn in_default(&self, sql: &mut String, is_of_type: bool) -> SqlResult<()> {
-        let literal = |label: &str| format!("'{}'", label.replace('\'', "''"));
         match self.alteration {
             TypeAlteration::RenameLabel(from, to) if is_of_type && *sql == literal(from) => {
                 *sql = literal(to);

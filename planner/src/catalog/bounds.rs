@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::expressions::{columns_of, quoted};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::sql;
+use crate::print::ToSql;
 
 /// How rows are told apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -226,8 +227,8 @@ pub(super) fn key_sql(expr: &datafusion::sql::sqlparser::ast::Expr) -> String {
     use datafusion::sql::sqlparser::ast::Expr;
     match expr {
         Expr::Identifier(name) => quoted(&crate::parse::names::folded(name)),
-        Expr::Nested(inner) => format!("({inner})"),
-        other => other.to_string(),
+        Expr::Nested(inner) => format!("({inner})", inner = inner.to_sql()),
+        other => other.to_sql(),
     }
 }
 

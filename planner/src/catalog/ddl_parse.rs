@@ -26,6 +26,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name;
 use crate::parse::ddl_spelling::{INCLUDED, NULLS_EQUAL};
 use crate::parse::dialect::Postgres;
+use crate::print::ToSql;
 use crate::types::PgType;
 use crate::types::array::array_of;
 use crate::walk;
@@ -62,7 +63,7 @@ pub(super) fn new_object_name(name: &ObjectName) -> SqlResult<String> {
 fn dropped(names: &[ObjectName], if_exists: bool) -> SqlResult<Vec<String>> {
     let name = |name: &ObjectName| match object_name(name) {
         Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => {
-            Ok(name.to_string())
+            Ok(name.to_sql())
         }
         other => other,
     };
@@ -72,15 +73,6 @@ fn dropped(names: &[ObjectName], if_exists: bool) -> SqlResult<Vec<String>> {
 /// The full name of an object that a text says.
 pub fn object_named(text: &str) -> SqlResult<String> {
     object_name(&Parser::new(&Postgres).try_with_sql(text)?.parse_object_name(false)?)
-}
-
-/// The parts of the name that SQL text has.
-///
-/// # Errors
-/// `42601`
-pub fn parts_of_name(text: &str) -> SqlResult<Vec<String>> {
-    let name = Parser::new(&Postgres).try_with_sql(text)?.parse_object_name(false)?;
-    Ok(name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect())
 }
 
 /// A type from its syntax; `42704` for types Quorate does not know, `0A000` for known ones it
@@ -356,6 +348,10 @@ fn partitioning(by: &ast::Expr) -> SqlResult<Partitioning> {
         return Err(SqlError::syntax("a partition key is expected"));
     };
     let key = |arg: &ast::FunctionArg| match arg {
+        _ if walk::queries(arg) > 0 => {
+            let message = "cannot use subquery in partition key expression";
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+        }
         ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Ok(key_sql(expr)),
         other => Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
     };
@@ -372,11 +368,11 @@ fn bound_of(bound: &ast::ForValues) -> SqlResult<Bound> {
     let edge = |value: &ast::PartitionBoundValue| match value {
         ast::PartitionBoundValue::MinValue => Edge::Min,
         ast::PartitionBoundValue::MaxValue => Edge::Max,
-        ast::PartitionBoundValue::Expr(expr) => Edge::Value(expr.to_string()),
+        ast::PartitionBoundValue::Expr(expr) => Edge::Value(expr.to_sql()),
     };
     Ok(match bound {
         ast::ForValues::Default => Bound::Default,
-        ast::ForValues::In(values) => Bound::List(values.iter().map(ToString::to_string).collect()),
+        ast::ForValues::In(values) => Bound::List(values.iter().map(ToSql::to_sql).collect()),
         ast::ForValues::From { from, to } => {
             Bound::Range(from.iter().map(edge).collect(), to.iter().map(edge).collect())
         }
@@ -414,9 +410,9 @@ fn table_options(with: &ast::CreateTableOptions) -> SqlResult<TableOptions> {
                 ast::Value::SingleQuotedString(text) | ast::Value::EscapedStringLiteral(text) => {
                     text.clone()
                 }
-                other => other.to_string(),
+                other => other.to_sql(),
             },
-            other => other.to_string(),
+            other => other.to_sql(),
         };
         options.take(&key.value, Some(&value))?;
     }
@@ -516,7 +512,7 @@ pub(super) fn default_of(expr: &ast::Expr) -> DefaultExpr {
         }
         ControlFlow::Continue(())
     });
-    DefaultExpr { sql: expr.to_string() }
+    DefaultExpr { sql: expr.to_sql() }
 }
 
 /// Words of SQL that are values, which PostgreSQL shows in capitals.
@@ -584,7 +580,7 @@ pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<
                 if *generation_expr_mode == Some(ast::GeneratedExpressionMode::Virtual) {
                     return Err(SqlError::unsupported("a virtual generated column"));
                 }
-                new.generated = Some(expr.to_string());
+                new.generated = Some(expr.to_sql());
             }
             ColumnOption::Generated {
                 generated_as: generated_as @ (GeneratedAs::Always | GeneratedAs::ByDefault),

@@ -322,6 +322,22 @@ pub struct ViewDef {
     /// `COMMENT ON VIEW`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+    /// Its query reads with the rights of the statement's role, not with those of its owner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub security_invoker: bool,
+}
+
+impl ViewDef {
+    /// A view without a comment or options.
+    pub fn of(
+        id: TableId,
+        name: String,
+        columns: Vec<ColumnDef>,
+        sql: String,
+        reads: Reads,
+    ) -> Self {
+        Self { id, name, columns, sql, reads, comment: None, security_invoker: false }
+    }
 }
 
 /// Which rows of which table a partition has.

@@ -10,15 +10,12 @@ use datafusion::sql::sqlparser::parser::Parser;
 use crate::error::SqlResult;
 use crate::parse::dialect::Postgres;
 use crate::parse::names::folded;
+use crate::print::ToSql;
+pub use crate::print::quoted;
 use crate::walk;
 
 pub(crate) fn parse(sql: &str) -> SqlResult<Expr> {
     Ok(Parser::new(&Postgres).try_with_sql(sql)?.parse_expr()?)
-}
-
-/// A name as SQL text has it, whatever is in it.
-pub fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// SQL text without the brackets that are around all of it.
@@ -86,7 +83,7 @@ pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String>
         }
         ControlFlow::<()>::Continue(())
     });
-    Ok(expr.to_string())
+    Ok(expr.to_sql())
 }
 
 /// Gives the sequences that an expression asks, as `nextval('s')` does, other names.
@@ -111,4 +108,19 @@ pub fn rename_sequences(expr: &mut Expr, rename: impl Fn(&str) -> Option<String>
         }
         ControlFlow::Continue(())
     });
+}
+
+/// A quick test before parsing: `false` if SQL text cannot contain this name or literal.
+pub(super) fn may_contain(sql: &str, value: &str) -> bool {
+    let sql = sql.to_lowercase();
+    value.to_lowercase().split(['\'', '"']).all(|piece| sql.contains(piece))
+}
+
+/// The parts of the name that SQL text has.
+///
+/// # Errors
+/// `42601`
+pub fn parts_of_name(text: &str) -> SqlResult<Vec<String>> {
+    let name = Parser::new(&Postgres).try_with_sql(text)?.parse_object_name(false)?;
+    Ok(name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect())
 }

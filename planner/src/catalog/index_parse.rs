@@ -7,9 +7,10 @@ use super::expressions::columns_in;
 use super::indexes::{NewExpression, NewIndex, NewPart, PartOf};
 use crate::error::SqlResult;
 use crate::parse::names::column_name;
+use crate::print::ToSql;
 
 fn expression(expr: &Expr) -> NewExpression {
-    NewExpression { sql: expr.to_string(), columns: columns_in(expr), ty: None }
+    NewExpression { sql: expr.to_sql(), columns: columns_in(expr), ty: None }
 }
 
 fn part(column: &IndexColumn) -> SqlResult<NewPart> {
@@ -26,7 +27,7 @@ fn part(column: &IndexColumn) -> SqlResult<NewPart> {
         }
     };
     let options = &column.column.options;
-    let class = column.operator_class.as_ref().map(ToString::to_string);
+    let class = column.operator_class.as_ref().map(ToSql::to_sql);
     let descending = options.asc == Some(false);
     Ok(NewPart { of, descending, nulls_first: options.nulls_first, class })
 }
@@ -55,15 +56,15 @@ pub(super) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
 /// What follows the table's name.
 fn definition(create: &ast::CreateIndex) -> String {
     let list = |parts: Vec<String>| parts.join(", ");
-    let columns = list(create.columns.iter().map(ToString::to_string).collect());
-    let using = create.using.as_ref().map_or_else(String::new, ToString::to_string);
+    let columns = list(create.columns.iter().map(ToSql::to_sql).collect());
+    let using = create.using.as_ref().map_or_else(String::new, ToSql::to_sql);
     let mut text = format!("USING {} ({columns})", using.to_lowercase());
     if !create.include.is_empty() {
-        let include = list(create.include.iter().map(ToString::to_string).collect());
+        let include = list(create.include.iter().map(ToSql::to_sql).collect());
         text.push_str(&format!(" INCLUDE ({include})"));
     }
     if let Some(predicate) = &create.predicate {
-        text.push_str(&format!(" WHERE {predicate}"));
+        text.push_str(&format!(" WHERE {predicate}", predicate = predicate.to_sql()));
     }
     text
 }

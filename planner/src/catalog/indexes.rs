@@ -10,6 +10,7 @@ use super::defs::{
     ColumnDef, ColumnId, IndexColumn, IndexDef, IndexId, IndexState, Noted, TableDef,
 };
 use super::operations::NewKey;
+use super::partition_keys;
 use super::snapshot::CatalogSnapshot;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::beside;
@@ -316,6 +317,7 @@ pub(super) fn drop(
         )
         .with_hint(format!("You can drop constraint {name} on table {} instead.", table.name)));
     }
+    partition_keys::refuse_drop(catalog, table, index)?;
     let prefix: Bytes = table.index_prefix(index.id);
     let end = quorate_txn::keys::prefix_end(&prefix);
     change.garbage.push(Span::new(prefix, end));

@@ -1,5 +1,5 @@
 //! Who may carry out which statement. A statement goes by the rights of the role that its session
-//! acts as; a query of a view by those of the view's owner.
+//! acts as; a query of a view by those of the view's owner, unless the view is `security_invoker`.
 
 use super::NewType;
 use super::change::CatalogChange;
@@ -49,20 +49,35 @@ pub fn check_superuser(catalog: &CatalogSnapshot, who: TableId, what: &str) -> S
 /// # Errors
 /// `42501`
 pub fn check_needs(catalog: &CatalogSnapshot, who: TableId, needs: &[Need]) -> SqlResult<()> {
+    check_as(catalog, (who, who), needs, &mut Vec::new())
+}
+
+/// Checks the needs of `reader`, which is the statement's role `invoker` or the owner of a view.
+/// `seen` holds the views whose own needs were checked.
+fn check_as(
+    catalog: &CatalogSnapshot,
+    (invoker, reader): (TableId, TableId),
+    needs: &[Need],
+    seen: &mut Vec<TableId>,
+) -> SqlResult<()> {
     let access = catalog.access();
-    if !access.is_superuser(who) {
-        check_all(catalog, who, needs)?;
+    if !access.is_superuser(reader) {
+        check_all(catalog, reader, needs)?;
     }
-    // A view reads with its owner's rights, whoever reads it.
     let views = needs.iter().filter_map(|need| catalog.view_by_id(need.relation));
     for view in views {
+        if seen.contains(&view.id) {
+            continue;
+        }
+        seen.push(view.id);
         let owner = access.owner(On::Object(view.id));
+        let reader = if view.security_invoker { invoker } else { owner };
         let reads = view.reads.iter().map(|(relation, _)| Need {
             relation: *relation,
             rights: Rights::SELECT,
             columns: None,
         });
-        check_needs(catalog, owner, &reads.collect::<Vec<_>>())?;
+        check_as(catalog, (invoker, reader), &reads.collect::<Vec<_>>(), seen)?;
     }
     Ok(())
 }

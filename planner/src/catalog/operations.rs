@@ -23,6 +23,7 @@ use super::snapshot::CatalogSnapshot;
 use super::type_ddl::{DropMode, NewKind, TypeAlteration};
 use super::use_index::UseIndex;
 use super::user_types::{TypeDef, undefined_type};
+use super::view_options::ViewOptions;
 use super::views::{NewRelation, RelationKind};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::parts;
@@ -240,6 +241,8 @@ pub enum Alteration {
     DropIdentity(String, bool),
     /// `SET SCHEMA`
     SetSchema(String),
+    /// `SET (…)` and `RESET (…)` of a view.
+    SetViewOptions(ViewOptions),
     /// What means nothing here: `SET STATISTICS`, `REPLICA IDENTITY` and their kind.
     Nothing,
 }
@@ -479,6 +482,9 @@ pub const ROLE_FORMAT: u32 = 11;
 /// The first with ranges, bit strings, composite types and the settings of `ALTER SYSTEM`.
 const RANGE_FORMAT: u32 = 12;
 
+/// The format that knows views with `security_invoker`.
+const INVOKER_FORMAT: u32 = 13;
+
 /// The format that knows types with fewer digits of a second, databases, and indexes
 /// that are built beside writers.
 pub const ROUNDED_FORMAT: u32 = 9;
@@ -538,7 +544,22 @@ impl DdlOp {
         }
     }
 
+    fn sets_security_invoker(&self) -> bool {
+        let options = match self {
+            Self::CreateOf(new) => &new.options,
+            Self::AlterRelation { alterations, .. } => match alterations.as_slice() {
+                [Alteration::SetViewOptions(options)] => options,
+                _ => return false,
+            },
+            _ => return false,
+        };
+        options.security_invoker == Some(true)
+    }
+
     fn own_format(&self) -> u32 {
+        if self.sets_security_invoker() {
+            return INVOKER_FORMAT;
+        }
         if self.temporary().is_some() {
             // Its schema may come with it.
             return SCHEMA_FORMAT;

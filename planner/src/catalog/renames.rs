@@ -8,12 +8,13 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
-use super::expressions::{self, quoted};
+use super::expressions::{self, may_contain, quoted};
 use crate::error::SqlResult;
 use crate::full_name::{self, in_schema, local, sql_with_schema};
 use crate::parse::dialect::Postgres;
 use crate::parse::names::folded;
 use crate::parse::tokens::tokenize;
+use crate::print::ToSql;
 use crate::walk;
 
 fn full(name: &ObjectName) -> String {
@@ -43,7 +44,7 @@ fn with_uses(sql: &str, relation: &str, change: impl Fn(&mut TableFactor)) -> Sq
     }
     let mut tree = Parser::new(&Postgres).try_with_sql(sql)?.parse_statement()?;
     let _: ControlFlow<()> = walk::visit_mut(&mut tree, &mut Uses(relation, change));
-    Ok(tree.to_string())
+    Ok(tree.to_sql())
 }
 
 /// A query with another name for a relation.
@@ -114,7 +115,7 @@ fn rewrite(sql: &mut String, mut change: impl FnMut(&mut Expr)) -> SqlResult<()>
         ControlFlow::Continue(())
     });
     if after != before {
-        let text = after.to_string();
+        let text = after.to_sql();
         text[1..text.len() - 1].clone_into(sql);
     }
     Ok(())
@@ -131,7 +132,7 @@ fn cast_to<'a>(ty: &'a mut DataType, wanted: &str) -> Option<&'a mut ObjectName>
 
 /// Casts name a type by its new name.
 pub(super) fn of_type(sql: &mut String, from: &str, to: &str) -> SqlResult<()> {
-    if !sql.to_lowercase().contains(&local(from).to_lowercase()) {
+    if !may_contain(sql, local(from)) {
         return Ok(());
     }
     let to = Parser::new(&Postgres).try_with_sql(&full_name::sql(to))?.parse_object_name(false)?;
@@ -150,7 +151,7 @@ pub(super) fn of_label(
     (ty, columns): (&str, &[String]),
     (from, to): (&str, &str),
 ) -> SqlResult<()> {
-    if !sql.contains(&from.replace('\'', "''")) {
+    if !may_contain(sql, from) {
         return Ok(());
     }
     let relabel = |part: &mut Expr| {

@@ -1,6 +1,8 @@
 //! Sequences: what the catalog keeps of them, and how they count. Their value is a row of its own,
 //! which transactions do not take back.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -8,10 +10,12 @@ use super::change::CatalogChange;
 use super::codec;
 use super::ddl::{exists, missing, short_name};
 use super::defs::{ColumnId, SequenceDef, TableDef, TableId};
+use super::expressions::{self, may_contain, parts_of_name, rename_sequences};
 use super::snapshot::CatalogSnapshot;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name;
 use crate::kv::{Span, WriteOp};
+use crate::print::{ToSql, literal};
 use crate::types::PgType;
 
 /// Where a sequence is.
@@ -298,8 +302,8 @@ pub(super) fn renamed_in_defaults(
 pub(super) fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
     let mut names = false;
     for default in table.columns.iter_mut().filter_map(|column| column.default.as_mut()) {
-        if asks(&default.sql, from) {
-            default.sql = next_value_of(to);
+        if let Some(sql) = renamed(&default.sql, from, to) {
+            default.sql = sql;
             names = true;
         }
     }
@@ -308,15 +312,32 @@ pub(super) fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
 
 /// The default of a column that counts.
 pub fn next_value_of(sequence: &str) -> String {
-    let name = full_name::sql(sequence).replace('\'', "''");
-    format!("nextval('{name}'::regclass)")
+    format!("nextval({}::regclass)", literal(&full_name::sql(sequence)))
 }
 
 /// Whether a default asks a sequence.
 pub fn asks(default: &str, sequence: &str) -> bool {
-    let plain = default.replace("public.", "").replace(' ', "").to_lowercase();
-    let wanted = next_value_of(sequence).to_lowercase();
-    plain == wanted || plain == wanted.replace("::regclass", "")
+    renamed(default, sequence, sequence).is_some()
+}
+
+/// A default with another name for a sequence; `None` if it does not name that.
+fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
+    if !may_contain(default, full_name::local(from)) {
+        return None;
+    }
+    let (mut expr, found) = (expressions::parse(default).ok()?, Cell::new(false));
+    rename_sequences(&mut expr, |text| {
+        let name = match parts_of_name(text).ok()?.as_slice() {
+            [.., schema, name] => full_name::in_schema(schema, name),
+            alone => alone.concat(),
+        };
+        (name == from).then(|| full_name::sql(to)).inspect(|_| found.set(true))
+    });
+    let (sql, usual) = (expr.to_sql(), next_value_of(to));
+    // Tools recognise a column that counts by the exact text of its default.
+    let is_usual =
+        [&usual, &usual.replace("::regclass", "")].map(|own| own.eq_ignore_ascii_case(&sql));
+    found.get().then(|| if is_usual.contains(&true) { usual } else { sql })
 }
 
 /// `DROP SEQUENCE`

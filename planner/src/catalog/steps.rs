@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::attach;
 use super::bounds::Bound;
 use super::defs::TableDef;
 use super::expressions::with_column_renamed;
@@ -177,7 +178,8 @@ impl DdlOp {
             Self::AlterTable { table, alterations, .. }
                 if let [.., Alteration::Attach(parent, _)] = alterations.as_slice() =>
             {
-                [self.clone()].into_iter().chain(default(parent, table)).collect()
+                let keys = attach::missing_keys(catalog, parent, table);
+                [self.clone()].into_iter().chain(default(parent, table)).chain(keys).collect()
             }
             Self::AlterTable { table, alterations, .. }
                 if !alterations.contains(&Alteration::Only) =>

@@ -17,6 +17,7 @@ use super::defs::{
 use super::operations::NewColumn;
 use super::options::OnCommit;
 use super::snapshot::CatalogSnapshot;
+use super::view_options::ViewOptions;
 use super::{codec, renames};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::sql_with_schema;
@@ -71,6 +72,8 @@ pub struct NewRelation {
     pub with_data: bool,
     /// Of a temporary table.
     pub on_commit: Option<OnCommit>,
+    /// Of a view.
+    pub options: ViewOptions,
 }
 
 fn invalid(message: String) -> SqlError {
@@ -115,7 +118,8 @@ impl NewRelation {
         let NewQuery { sql, reads, .. } = self.query.clone();
         if self.kind == RelationKind::View {
             let columns = view_columns(&columns)?;
-            let view = ViewDef { id, name, columns, sql, reads, comment: None };
+            let mut view = ViewDef::of(id, name, columns, sql, reads);
+            self.options.apply(&mut view, change);
             change.writes.push(codec::put_view(&view)?);
             return Ok(());
         }
@@ -154,7 +158,8 @@ impl NewRelation {
             }
         }
         let NewQuery { sql, reads, .. } = self.query.clone();
-        let view = ViewDef { columns, sql, reads, ..old.clone() };
+        let mut view = ViewDef { columns, sql, reads, security_invoker: false, ..old.clone() };
+        self.options.apply(&mut view, change);
         change.writes.push(codec::put_view(&view)?);
         Ok(())
     }

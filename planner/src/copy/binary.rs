@@ -8,6 +8,9 @@ use crate::error::SqlResult;
 /// What a file begins with.
 pub const SIGNATURE: &[u8] = b"PGCOPY\n\xFF\r\n\0";
 
+/// The count of fields that ends a file.
+const TRAILER: i16 = -1;
+
 /// The fields of a record; `None` is NULL.
 pub type Record = Vec<Option<Vec<u8>>>;
 
@@ -52,15 +55,13 @@ impl BinaryRecords {
     /// # Errors
     /// `22P04` for bytes that are no record.
     pub fn next(&mut self, last: bool) -> SqlResult<Option<Record>> {
-        if self.ended || (!self.has_begun && !self.begin()?) {
-            return match last && !self.ended {
-                true => Err(bad_copy("unexpected EOF in COPY data")),
-                false => Ok(None),
-            };
-        }
-        let found = self.whole_record()?;
+        let has_begun = self.has_begun || self.begin()?;
+        let found = if has_begun && !self.ended { self.whole_record()? } else { None };
         match found {
-            None if last && !self.ended && !self.bytes.is_empty() => {
+            None if self.ended && !self.bytes.is_empty() => {
+                Err(bad_copy("received copy data after EOF marker"))
+            }
+            None if last && (!has_begun || !self.bytes.is_empty()) => {
                 Err(bad_copy("unexpected EOF in COPY data"))
             }
             found => Ok(found),
@@ -73,10 +74,13 @@ impl BinaryRecords {
             return Ok(None);
         }
         let count = rest.get_i16();
-        let Ok(count) = usize::try_from(count) else {
+        if count == TRAILER {
+            self.bytes.advance(size_of_val(&TRAILER));
             self.ended = true;
             return Ok(None);
-        };
+        }
+        let count = usize::try_from(count)
+            .map_err(|_| bad_copy(format!("row field count is {count}, which no row can have")))?;
         let mut fields = Vec::with_capacity(count);
         for _ in 0..count {
             if rest.len() < 4 {

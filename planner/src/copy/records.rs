@@ -3,6 +3,8 @@
 //! Bytes come in pieces of any size. They are brought to UTF-8 first (a byte-order mark says what
 //! they are, whatever the statement says), cut into records, and records into fields.
 
+use std::borrow::Cow;
+
 use encoding_rs::{Decoder, DecoderResult};
 
 use super::bad_copy;
@@ -92,6 +94,14 @@ impl Records {
             let (result, read, written) =
                 decoder.decode_to_utf8_without_replacement(rest, &mut self.text[start..], last);
             self.text.truncate(start + written);
+            // A byte-order mark may have chosen another encoding.
+            if decoder.encoding() == encoding.decoding()
+                && encoding.has_controls()
+                && let Ok(text) = std::str::from_utf8(&self.text[start..])
+                && let Cow::Owned(text) = encoding.with_controls(text.into())
+            {
+                self.text.splice(start.., text.into_bytes());
+            }
             rest = &rest[read..];
             match result {
                 DecoderResult::InputEmpty => break,
@@ -261,6 +271,9 @@ impl Records {
         loop {
             let mut at = 0;
             while at < rest.len() && rest[at] != self.options.delimiter {
+                if rest[at..].starts_with(b"\\.") {
+                    return Err(bad_copy("end-of-copy marker is not alone on its line"));
+                }
                 at += if rest[at] == b'\\' { 2 } else { 1 };
             }
             let end = at.min(rest.len());

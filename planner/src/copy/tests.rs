@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use super::binary::BinaryRecords;
 use super::options::{CopyOptions, Given, Unsettled};
 use super::records::{Record, Records};
+use crate::encodings::TextEncoding;
 use crate::error::SqlResult;
 
 fn options(given: &[(&str, &str)]) -> CopyOptions {
@@ -41,9 +42,12 @@ fn texts(records: &[Record]) -> Vec<Vec<&str>> {
 
 #[test]
 fn text_has_backslashes() {
-    let file = b"a\\tb\t\\N\t\n\\\\N\t\\101\\x42\\x\t\\.x\n1\t2\t3\n\\.\nbehind the end\n";
+    let file = b"a\\tb\t\\N\t\n\\\\N\t\\101\\x42\\x\t\\,x\n1\t2\t3\n\\.\nbehind the end\n";
     let found = read(file, &options(&[]), 3).expect("records");
-    assert_eq!(texts(&found), [["a\tb", "∅", ""], ["\\N", "ABx", ".x"], ["1", "2", "3"]]);
+    assert_eq!(texts(&found), [["a\tb", "∅", ""], ["\\N", "ABx", ",x"], ["1", "2", "3"]]);
+    for file in [&b"a\\.b\n"[..], b"a\t\\.\n"] {
+        assert_eq!(read(file, &options(&[]), 3).expect_err("a marker").sqlstate.code(), "22P04");
+    }
 }
 
 #[test]
@@ -75,6 +79,12 @@ fn files_come_as_people_save_them() {
     let windows = [("format", "csv"), ("encoding", "WIN1252")];
     let found = read(b"\xE4\x80,1", &options(&windows), 1).expect("records");
     assert_eq!(texts(&found), [["ä€", "1"]]);
+    for (name, letter) in [("LATIN1", "ð"), ("LATIN5", "ğ")] {
+        let (file, text) = (b"\x80\x9F\xF0", format!("\u{80}\u{9F}{letter}"));
+        let found = read(file, &options(&[("encoding", name)]), 2).expect("records");
+        assert_eq!(texts(&found), [[&text]]);
+        assert_eq!(TextEncoding::named(name).unwrap().encode(&text).unwrap(), &file[..]);
+    }
     let error = read(b"a,1\n\xE4,2\n", &csv, 100).expect_err("no UTF-8");
     assert_eq!(error.sqlstate.code(), "22021");
     assert!(error.hint.as_deref().is_some_and(|hint| hint.contains("WIN1252")), "{error:?}");
@@ -102,6 +112,25 @@ fn a_binary_file_has_a_head_and_an_end() {
     let mut other = BinaryRecords::default();
     other.push(b"a,b\n");
     assert!(other.next(false).is_err());
+}
+
+#[test]
+fn a_binary_file_drops_no_rows() {
+    let header = [super::binary::SIGNATURE, &[0; 8]].concat();
+    let (row, trailer) = (&[0, 1, 0, 0, 0, 1, b'x'][..], &[0xFF, 0xFF][..]);
+    let whole = [&header, row, trailer].concat();
+    let negative_count = [&header, row, &[0xFF, 0xFE], row, trailer].concat();
+    for file in [whole.repeat(2), [&whole, &b"\n"[..]].concat(), negative_count] {
+        for piece in 1..=file.len() {
+            let mut records = BinaryRecords::default();
+            let read = file.chunks(piece).try_for_each(|piece| {
+                records.push(piece);
+                while records.next(false)?.is_some() {}
+                SqlResult::Ok(())
+            });
+            assert_eq!(read.expect_err("it has more").sqlstate.code(), "22P04");
+        }
+    }
 }
 
 /// Letters that mean something in one of the formats.

@@ -27,6 +27,7 @@ use crate::exec::values::{Rows, ValuesTable};
 use crate::parse::names::folded;
 use crate::plan::build::{Build, OWN_TABLE, Scope};
 use crate::plan::instance::Template;
+use crate::print::ToSql;
 use crate::row::primary_key_of_entry;
 use crate::walk;
 
@@ -85,7 +86,7 @@ pub fn plan(
     let mut from = format!("FROM {OWN_TABLE} AS {}", quoted(alias));
     if let Some(mut selection) = update.selection {
         rename_excluded(&mut selection, table)?;
-        from.push_str(&format!(" WHERE {selection}"));
+        from.push_str(&format!(" WHERE {selection}", selection = selection.to_sql()));
     }
     let rows = ValuesTable { schema: Arc::new(both_rows(table)), rows: Rows::Input(None) };
     let scope = Scope::of(rows);

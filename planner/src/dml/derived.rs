@@ -17,10 +17,11 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::exec::RunState;
 use crate::exec::values::{Rows, ValuesTable};
 use crate::full_name::local;
-use crate::parse::query_of_expressions;
+use crate::parse::query_of_row;
 use crate::plan::build::{Build, OWN_TABLE, Scope};
 use crate::plan::instance::Template;
 use crate::plan::meaning as semantics;
+use crate::semantics::once::is_volatile_node;
 use crate::types::{PgType, Style, style};
 
 /// What is computed of each row of a table.
@@ -72,7 +73,7 @@ pub fn type_of(
     not_immutable: &str,
 ) -> SqlResult<PgType> {
     let plan = style::with(Style::default(), || over_rows(build, table, &[sql.to_owned()]))?;
-    let changes = |expr: &Expr| Ok(matches!(expr, Expr::Placeholder(_)) || expr.is_volatile_node());
+    let changes = |expr: &Expr| Ok(matches!(expr, Expr::Placeholder(_)) || is_volatile_node(expr));
     let mut found = false;
     plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {
@@ -100,7 +101,8 @@ pub(super) fn listed(
     let fields = table.visible_columns().map(|c| c.ty.field(&c.name, true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     let own = ValuesTable { schema, rows: Rows::Input(None) };
-    let plan = build.logical(query_of_expressions(&sql)?, Scope::of(own))?;
+    let query = query_of_row(&sql, "a generated column, constraint, index or conversion")?;
+    let plan = build.logical(query, Scope::of(own))?;
     build.engine.analyze(plan)
 }
 

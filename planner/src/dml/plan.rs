@@ -22,13 +22,14 @@ use crate::full_name::{PUBLIC, local};
 use crate::parse::Overriding;
 use crate::parse::dialect::Postgres;
 use crate::parse::names::folded;
-use crate::parse::query_of_expressions;
+use crate::parse::query_of_row;
 use crate::plan::build::{Build, OWN_TABLE, Scope, parameter_index};
 use crate::plan::meaning as semantics;
 use crate::plan::table::KvTable;
+use crate::print::ToSql;
 use crate::semantics::session::{CURRVAL, LASTVAL, NEXTVAL, SETVAL};
 use crate::types::{PgType, Simple};
-use crate::walk;
+use crate::walk::{self, has_query};
 
 /// Parses SQL that this module wrote.
 pub fn parse_own(sql: &str) -> SqlResult<ast::Statement> {
@@ -51,7 +52,7 @@ fn default_sql(column: &ColumnDef) -> SqlResult<String> {
         let name = parser.parse_object_name(false).ok()?;
         (name.0.len() == 1).then(|| format!("{PUBLIC}.{text}"))
     });
-    Ok(expr.to_string())
+    Ok(expr.to_sql())
 }
 
 fn is_overridden(column: &ColumnDef, overriding: Overriding) -> bool {
@@ -180,7 +181,8 @@ pub fn copied_rows(
     if let Some(condition) = condition {
         sql.push_str(&format!(" WHERE {condition}"));
     }
-    let source = build.logical(query_of_expressions(&sql)?, Scope::of(rows))?;
+    let source =
+        build.logical(query_of_row(&sql, "COPY FROM WHERE condition")?, Scope::of(rows))?;
     let plan = insert_projection(build, &table, &places, source)?;
     let source = build.template(plan)?;
     let (kind, assigned) = (DmlKind::Insert, vec![]);
@@ -277,8 +279,11 @@ fn untyped_as_columns(
     if types.iter().all(Option::is_none) { Ok(plan) } else { semantics::settle(plan, &types) }
 }
 
-/// Cells that are planned together.
-const CELLS_MAX: usize = 4096;
+/// Cells that are planned together. DataFusion compares each with all the others, and each piece
+/// takes time for all parameters of the statement.
+fn cells_max(parameters: usize) -> usize {
+    64 + 2 * parameters.isqrt()
+}
 
 /// Rows of VALUES, each cell brought to the type of its column by itself. DataFusion is shown them
 /// as the select list of one row: it would have the cells of a column agree.
@@ -292,7 +297,11 @@ fn rows_of_values(
     let mut values: Vec<Vec<Expr>> = Vec::with_capacity(rows.len());
     let mut rows = rows.into_iter().peekable();
     while rows.peek().is_some() {
-        let some = rows.by_ref().take((CELLS_MAX / width).max(1)).flatten().enumerate();
+        let some = rows
+            .by_ref()
+            .take((cells_max(build.params.len()) / width).max(1))
+            .flatten()
+            .enumerate();
         let alias = |i: usize| ast::Ident::with_quote('"', format!("column{i}"));
         let list = some.map(|(i, expr)| ast::SelectItem::ExprWithAlias { expr, alias: alias(i) });
         let plan = build.logical(select_of(list.collect())?, Scope::default())?;
@@ -381,19 +390,6 @@ fn asks_sequence(expr: &ast::Expr) -> bool {
         _ => ControlFlow::Continue(()),
     });
     asks.is_break()
-}
-
-/// Whether there is a query in it.
-pub fn has_query(part: &impl ast::Visit) -> bool {
-    struct Queries;
-    impl ast::Visitor for Queries {
-        type Break = ();
-
-        fn pre_visit_query(&mut self, _: &ast::Query) -> ControlFlow<()> {
-            ControlFlow::Break(())
-        }
-    }
-    walk::visit(part, &mut Queries).is_break()
 }
 
 fn check_width(width: usize, places: &mut Vec<usize>, named: bool) -> SqlResult<()> {
@@ -516,7 +512,7 @@ pub fn update(build: &mut Build<'_>, update: ast::Update) -> SqlResult<DmlPlan> 
     match update.from {
         Some(ast::UpdateTableFromKind::BeforeSet(more))
         | Some(ast::UpdateTableFromKind::AfterSet(more)) => {
-            others = more.iter().map(|item| format!(", {item}")).collect();
+            others = more.iter().map(|item| format!(", {item}", item = item.to_sql())).collect();
         }
         None => {}
     }
@@ -524,7 +520,7 @@ pub fn update(build: &mut Build<'_>, update: ast::Update) -> SqlResult<DmlPlan> 
     let joined = returning.joined_columns();
     let mut from = format!("{joined} FROM {OWN_TABLE} AS {}{others}", quoted(&alias));
     if let Some(selection) = update.selection {
-        from.push_str(&format!(" WHERE {selection}"));
+        from.push_str(&format!(" WHERE {selection}", selection = selection.to_sql()));
     }
     let scope = target_scope(build, &table);
     let (plan, assigned) = changed_rows(build, &table, &alias, assignments, &from, scope)?;
@@ -568,8 +564,8 @@ pub(super) fn changed_rows(
             ty => ty.without_modifier(),
         };
         let text = match literal.is_some() || parameter_index(&expr).is_some() {
-            true => format!("CAST({expr} AS {ty})"),
-            false => format!("({expr})"),
+            true => format!("CAST({expr} AS {ty})", expr = expr.to_sql()),
+            false => format!("({expr})", expr = expr.to_sql()),
         };
         list.push(format!("{text} AS \"quorate_new_{i}\""));
     }
@@ -646,12 +642,17 @@ pub fn delete(build: &mut Build<'_>, delete: ast::Delete) -> SqlResult<DmlPlan> 
         return Err(SqlError::unsupported("this form of DELETE"));
     }
     let (table, alias) = target_of(build, &target.relation)?;
-    let others: String = delete.using.iter().flatten().map(|item| format!(", {item}")).collect();
+    let others: String = delete
+        .using
+        .iter()
+        .flatten()
+        .map(|item| format!(", {item}", item = item.to_sql()))
+        .collect();
     let returning = Clause::new(build, (&table, &alias), delete.returning, &others)?;
     let list = all_columns(&table, &alias).join(", ") + &returning.joined_columns();
     let mut sql = format!("SELECT {list} FROM {OWN_TABLE} AS {}{others}", quoted(&alias));
     if let Some(selection) = &delete.selection {
-        sql.push_str(&format!(" WHERE {selection}"));
+        sql.push_str(&format!(" WHERE {selection}", selection = selection.to_sql()));
     }
     let scope = target_scope(build, &table);
     let plan = build.logical(parse_own(&sql)?, scope)?;

@@ -8,7 +8,7 @@ use datafusion::arrow::array::{RecordBatch, new_null_array};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
 
-use super::plan::{has_query, parse_own, quoted};
+use super::plan::{parse_own, quoted};
 use crate::catalog::TableDef;
 use crate::error::{SqlError, SqlResult};
 use crate::exec::values::{Rows, ValuesTable};
@@ -17,7 +17,9 @@ use crate::parse::names::folded;
 use crate::plan::OutColumn;
 use crate::plan::build::{Build, OWN_TABLE, Scope};
 use crate::plan::instance::Template;
+use crate::print::ToSql;
 use crate::walk;
+use crate::walk::has_query;
 
 /// A RETURNING clause that reads no table of the statement but the written one.
 pub(super) struct Clause<'a> {
@@ -86,7 +88,7 @@ impl<'a> Clause<'a> {
     }
 
     fn query(&self, others: &str) -> SqlResult<Statement> {
-        let list: Vec<_> = self.items.iter().map(ToString::to_string).collect();
+        let list: Vec<_> = self.items.iter().map(ToSql::to_sql).collect();
         let (list, alias) = (list.join(", "), quoted(self.alias));
         parse_own(&format!("SELECT {list} FROM {OWN_TABLE} AS {alias}{others}"))
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, UInt64Array};
 use datafusion::arrow::compute::take_record_batch;
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 
 use super::conflict::Conflict;
 use super::foreign::Touched;
@@ -18,6 +18,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::exec::scan::GETS_PER_REQUEST;
 use crate::exec::{RunState, SessionValues};
 use crate::kv::{KvTxn, LockStrength, RowLock};
+use crate::memory::KeptRows;
 use crate::plan::instance::PlanStream;
 use datafusion::common::ScalarValue;
 
@@ -103,12 +104,13 @@ pub async fn last(
 pub async fn part(
     plan: &DmlPlan,
     context: &mut DmlContext,
+    kept: &mut KeptRows,
 ) -> SqlResult<(Vec<RecordBatch>, Touched, usize)> {
     let written = write(plan, context, vec![]).await?;
     context.earlier.extend(written.keys);
     let rows = match &plan.returning {
         Some(returning) => {
-            returning.rows.execute(context.state(written.returned))?.try_collect().await?
+            kept.collect(returning.rows.execute(context.state(written.returned))?).await?
         }
         None => vec![],
     };

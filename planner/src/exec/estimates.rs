@@ -23,12 +23,14 @@ use super::scan::ScanExec;
 use super::steps::StepsExec;
 use super::{outer, yielding};
 use crate::statistics::Estimate;
+use crate::watchdog;
 
 /// Sides change places if the first has so many times the rows of the second.
 const SWAP_FROM: f64 = 1.5;
 
 /// What statistics expect of a node, if they know all its tables.
 pub fn estimate(plan: &dyn ExecutionPlan) -> Option<Estimate> {
+    watchdog::step();
     let input = |i: usize| estimate(plan.children().get(i)?.as_ref());
     let only = |all: Estimate, places: Option<&[usize]>| match places {
         Some(places) => all.projected(places.iter().copied().map(Some)),

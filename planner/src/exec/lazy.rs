@@ -5,10 +5,16 @@
 //! of rows unless nearly all are decided. Where the right side may fail, it becomes a branch of a
 //! CASE, which is computed for its own rows only.
 
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result as DfResult, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator, binary_expr};
+
+use crate::semantics::once::{self, Pass};
 
 /// Functions that have an answer for every value.
 const CERTAIN: &[&str] = &[
@@ -122,12 +128,21 @@ fn decided(value: bool) -> Expr {
 
 /// `left op right`, the right side computed only where the left does not decide.
 fn guarded(left: Expr, right: Expr, op: Operator, truth: bool) -> Expr {
-    let both = |left: Expr, right: Expr| {
-        Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right)))
-    };
     if !may_fail(&right) {
-        return both(left, right);
+        return binary_expr(left, op, right);
     }
+    // A condition whose NULL counts reads its left side twice.
+    if truth || !(once::is_large(&left) || once::is_volatile(&left)) {
+        return as_case(left, right, op, truth);
+    }
+    let field = Arc::new(Field::new("", DataType::Boolean, true));
+    let body = |left| Ok::<_, Infallible>(as_case(left, right, op, truth));
+    let Ok(bound) = once::with(Pass::Physical, (left, &field), body);
+    bound
+}
+
+fn as_case(left: Expr, right: Expr, op: Operator, truth: bool) -> Expr {
+    let both = |left, right| binary_expr(left, op, right);
     let (when, then, otherwise) = match (op, truth) {
         (Operator::And, true) => (left, right, decided(false)),
         (Operator::And, false) => {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt64Array};
-use datafusion::arrow::compute::{filter_record_batch, take, take_record_batch};
+use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -37,6 +37,7 @@ use super::estimates::{estimate, sides};
 use super::filter::evaluate_filter;
 use super::run::RunState;
 use super::scan::{GETS_PER_REQUEST, ScanExec};
+use super::wide_rows::take;
 use crate::catalog::{IndexDef, IndexId};
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::{self, Datum};
@@ -275,13 +276,10 @@ impl LookupJoinExec {
             }
             (outer_rows, optional) = with_all.into_iter().unzip();
         }
-        let left = take_record_batch(&outer, &UInt64Array::from(outer_rows))?;
-        let places = UInt64Array::from(optional);
-        let rows = left.num_rows();
-        let mut columns: Vec<ArrayRef> = left.columns().to_vec();
-        for column in inner.columns() {
-            columns.push(take(column.as_ref(), &places, None)?);
-        }
+        let (outer_at, inner_at) = (UInt64Array::from(outer_rows), UInt64Array::from(optional));
+        let left = outer.columns().iter().map(|column| take(column, &outer_at));
+        let right = inner.columns().iter().map(|column| take(column, &inner_at));
+        let (columns, rows) = (left.chain(right).collect::<DfResult<_>>()?, outer_at.len());
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)
     }
@@ -297,8 +295,8 @@ impl LookupJoinExec {
         let (outer_at, inner_at) = (UInt64Array::from(outer_rows), UInt64Array::from(inner_rows));
         let mut mask = vec![true; outer_at.len()];
         for (left, right) in &self.on {
-            let left = take(outer.column(*left).as_ref(), &outer_at, None)?;
-            let right = take(inner.column(*right).as_ref(), &inner_at, None)?;
+            let left = take(outer.column(*left).as_ref(), &outer_at)?;
+            let right = take(inner.column(*right).as_ref(), &inner_at)?;
             let equal = datafusion::arrow::compute::kernels::cmp::eq(&left, &right)?;
             for (i, keep) in mask.iter_mut().enumerate() {
                 use datafusion::arrow::array::Array;
@@ -309,8 +307,8 @@ impl LookupJoinExec {
             let mut columns: Vec<ArrayRef> = Vec::new();
             for column in filter.column_indices() {
                 columns.push(match column.side {
-                    JoinSide::Left => take(outer.column(column.index).as_ref(), &outer_at, None)?,
-                    _ => take(inner.column(column.index).as_ref(), &inner_at, None)?,
+                    JoinSide::Left => take(outer.column(column.index).as_ref(), &outer_at)?,
+                    _ => take(inner.column(column.index).as_ref(), &inner_at)?,
                 });
             }
             let options = RecordBatchOptions::new().with_row_count(Some(mask.len()));

@@ -21,6 +21,7 @@
 //! * [`series`] makes `generate_series`.
 //! * [`steps`]: filters and projections.
 //! * [`limit`]: LIMIT and OFFSET by parameters.
+//! * [`wide_rows`]: joins of rows with long values.
 //! * [`lock`]: the row locks of a query.
 
 pub mod access;
@@ -55,6 +56,7 @@ pub mod settings;
 pub mod steps;
 pub mod values;
 pub mod ways;
+pub mod wide_rows;
 pub mod window_order;
 pub mod yielding;
 

@@ -7,7 +7,7 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArr
 use datafusion::arrow::datatypes::{DataType, Int32Type, UInt32Type};
 
 use super::run::SessionValues;
-use crate::catalog::ddl_parse::parts_of_name;
+use crate::catalog::expressions::parts_of_name;
 use crate::catalog::named::with_names_of;
 use crate::catalog::{CatalogSnapshot, TypeKind, type_oid};
 use crate::error::{SqlError, SqlResult, SqlState};

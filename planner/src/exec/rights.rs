@@ -7,7 +7,7 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArr
 use datafusion::arrow::datatypes::{DataType, UInt32Type};
 
 use super::run::SessionValues;
-use crate::catalog::ddl_parse::parts_of_name;
+use crate::catalog::expressions::parts_of_name;
 use crate::catalog::roles::{On, RIGHTS, Rights, Sort, role_oid};
 use crate::catalog::{CatalogSnapshot, TableId};
 use crate::error::{SqlError, SqlResult, SqlState};

@@ -29,6 +29,7 @@ use crate::error::{SqlError, SqlResult};
 use crate::kv::KvTxn;
 use crate::types::Style;
 use crate::types::simple::zoned_time;
+use crate::watchdog::Interrupt;
 
 /// Name of the function a parameter becomes in a physical plan.
 pub const PARAMETER_FUNCTION: &str = "quorate_parameter";
@@ -80,6 +81,8 @@ pub struct SessionValues {
     /// The foreign keys that its transaction looks at when it commits; without, all are looked at
     /// when a statement ends.
     pub deferred: Option<Arc<Deferred>>,
+    /// Its timeout and cancel requests.
+    pub interrupt: Option<Arc<dyn Interrupt>>,
     /// What each part of the statement gave that ran before this one.
     pub handed: Arc<Vec<Vec<RecordBatch>>>,
 }

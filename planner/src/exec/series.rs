@@ -152,7 +152,7 @@ impl SeriesExec {
         Ok(Some(match self.function {
             "regexp_split_to_table" => Counter::Parts(patterns::split(&datums)?.into_iter()),
             "regexp_matches" => Counter::Items(patterns::all(&datums)?.into_iter()),
-            "string_to_table" => Counter::Parts(parts(&datums)?.into_iter()),
+            "string_to_table" => Counter::Items(parts(&datums)?.into_iter()),
             "unnest" => Counter::Items(arrays::elements(&datums[0], self.ty)?.into_iter()),
             name if name.starts_with("json") => {
                 Counter::Items(json::parts(name, &datums[0])?.into_iter())
@@ -230,12 +230,12 @@ enum Counter {
 }
 
 /// The parts of a text between separators.
-fn parts(args: &[Datum<'_>]) -> SqlResult<Vec<String>> {
+fn parts(args: &[Datum<'_>]) -> SqlResult<Vec<Datum<'static>>> {
     let texts = args.iter().map(string).collect::<SqlResult<Vec<_>>>()?;
     match texts.as_slice() {
         ["", ..] => Ok(vec![]),
-        [text, ""] => Ok(vec![(*text).to_owned()]),
-        [text, separator] => Ok(text.split(separator).map(str::to_owned).collect()),
+        [text, ""] => Ok(vec![of_string(*text)]),
+        [text, separator] => Ok(text.split(separator).map(of_string).collect()),
         _ => Err(SqlError::unsupported("string_to_table with a text for NULL")),
     }
 }

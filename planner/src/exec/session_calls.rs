@@ -29,6 +29,7 @@ use crate::semantics::session::{
 };
 use crate::types::cell::interval_at;
 use crate::types::datetime::DAY;
+use crate::watchdog::column;
 
 /// What a function of a name gives for so many rows of arguments.
 type Call = fn(&SessionValues, &str, &[ArrayRef], usize) -> SqlResult<ArrayRef>;
@@ -141,7 +142,7 @@ impl ScalarUDFImpl for Bound {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         let rows = args.number_rows;
-        let arrays = args.args.iter().map(|value| value.to_array(rows));
+        let arrays = args.args.into_iter().map(|value| column(value, rows));
         let arrays = arrays.collect::<DfResult<Vec<_>>>()?;
         let state = self.cell.get()?;
         Ok(ColumnarValue::Array((self.call)(&state.session, self.plain.name(), &arrays, rows)?))

@@ -27,6 +27,8 @@ use datafusion::physical_plan::{
 };
 use futures::{Stream, StreamExt};
 
+use crate::watchdog::column;
+
 /// The name of [`StepsExec`].
 pub const STEPS: &str = "StepsExec";
 
@@ -85,7 +87,7 @@ impl Step {
                 }
             }
             Self::Project { exprs, schema } => {
-                let columns = exprs.iter().map(|expr| expr.evaluate(batch)?.into_array(rows));
+                let columns = exprs.iter().map(|expr| column(expr.evaluate(batch)?, rows));
                 let columns = columns.collect::<DfResult<_>>()?;
                 let options = RecordBatchOptions::new().with_row_count(Some(rows));
                 let schema = Arc::clone(schema);

@@ -29,6 +29,7 @@ use futures::Stream;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::correlated::CorrelatedExec;
+use super::wide_rows::Measure;
 
 /// Batches in one turn.
 const BATCHES_PER_TURN: u32 = 8;
@@ -38,9 +39,11 @@ const BATCHES_PER_TURN: u32 = 8;
 const ROWS_SEARCHED_PER_TURN: usize = 1024;
 
 /// What a node gives in one turn,
-const GIVEN: Turn = Turn { batches: BATCHES_PER_TURN, rows: usize::MAX };
+const GIVEN: Turn = Turn { batches: BATCHES_PER_TURN, rows: usize::MAX, is_joined: false };
 /// and what one that searches takes.
-const SEARCHED: Turn = Turn { batches: 1, rows: ROWS_SEARCHED_PER_TURN };
+const SEARCHED: Turn = Turn { batches: 1, rows: ROWS_SEARCHED_PER_TURN, is_joined: true };
+/// What a hash join takes.
+const HASHED: Turn = Turn { batches: u32::MAX, rows: usize::MAX, is_joined: true };
 
 /// The name of [`YieldExec`].
 pub const YIELD: &str = "YieldExec";
@@ -73,6 +76,8 @@ struct Turn {
     batches: u32,
     /// Larger batches are cut.
     rows: usize,
+    /// The batches go into a join ([`super::wide_rows`]).
+    is_joined: bool,
 }
 
 impl DisplayAs for YieldExec {
@@ -125,8 +130,14 @@ impl ExecutionPlan for YieldExec {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> DfResult<SendableRecordBatchStream> {
+        let mut turn = self.turn;
+        let measure = turn.is_joined.then(|| Measure::new(&context));
+        // A cross join makes batches of the size that it takes.
+        if let Some(measure) = measure.as_ref().filter(|_| turn.rows < usize::MAX) {
+            turn.rows = turn.rows.min(measure.rows);
+        }
         let inner = self.input.execute(partition, context)?;
-        Ok(Box::pin(Turns { inner, turn: self.turn, left: self.turn.batches, rest: None }))
+        Ok(Box::pin(Turns { inner, turn, measure, left: turn.batches, rest: None }))
     }
 }
 
@@ -134,6 +145,7 @@ impl ExecutionPlan for YieldExec {
 struct Turns {
     inner: SendableRecordBatchStream,
     turn: Turn,
+    measure: Option<Measure>,
     /// Batches that are left of the turn,
     left: u32,
     /// and rows of the last one that were not given yet.
@@ -164,7 +176,12 @@ impl Stream for Turns {
         self.left -= 1;
         let next = match self.rest.take() {
             Some(rest) => Poll::Ready(Some(Ok(rest))),
-            None => self.inner.as_mut().poll_next(cx),
+            None => self.inner.as_mut().poll_next(cx).map(|next| {
+                next.map(|batch| match (batch, &self.measure) {
+                    (Ok(batch), Some(measure)) => measure.check(&batch).map(|()| batch),
+                    (batch, _) => batch,
+                })
+            }),
         };
         next.map(|next| next.map(|batch| batch.map(|batch| self.part(batch))))
     }
@@ -176,7 +193,7 @@ impl RecordBatchStream for Turns {
     }
 }
 
-/// Puts a [`YieldExec`] over what can make any number of rows, and under what searches for them.
+/// Puts a [`YieldExec`] over what can make any number of rows, and under joins.
 #[derive(Debug, Default)]
 pub struct Yielding;
 
@@ -193,14 +210,14 @@ impl PhysicalOptimizerRule for Yielding {
             let over =
                 |input, turn| -> Arc<dyn ExecutionPlan> { Arc::new(YieldExec { input, turn }) };
             let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep);
-            let node = match SEARCHES.contains(&node.name()) {
-                true => {
-                    let inputs = node.children().into_iter().cloned();
-                    let inputs = inputs.map(|input| over(input, SEARCHED)).collect();
-                    node.replace_children(inputs, options)?
-                }
-                false => node,
+            let taken = match node.name() {
+                "HashJoinExec" => HASHED,
+                name if SEARCHES.contains(&name) => SEARCHED,
+                _ => return Ok(Transformed::yes(over(node, GIVEN))),
             };
+            let inputs = node.children().into_iter().map(|input| over(Arc::clone(input), taken));
+            let inputs = inputs.collect();
+            let node = node.replace_children(inputs, options)?;
             Ok(Transformed::yes(over(node, GIVEN)))
         })
         .data()

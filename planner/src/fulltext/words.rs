@@ -1,6 +1,8 @@
 //! A text taken apart as PostgreSQL's parser `default` does it: words, numbers, addresses, names of
 //! files. Of words with hyphens and of URLs the parts come after the whole.
 
+use crate::watchdog;
+
 /// What a token is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -54,6 +56,7 @@ pub fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut out = Vec::new();
     let mut at = 0;
     while let Some(next) = text[at..].chars().next() {
+        watchdog::step();
         // What stands before says whether a sign belongs to a number.
         match token(text, at, &mut out) {
             Some(end) => at = end,

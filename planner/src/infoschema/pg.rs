@@ -17,6 +17,7 @@ use crate::catalog::foreign_keys::referring;
 use crate::catalog::named::is_temporary;
 use crate::catalog::options::shown;
 use crate::catalog::roles::{On, Sort};
+use crate::catalog::view_options;
 use crate::catalog::{ColumnId, IndexColumn, IndexDef, IndexId, TableDef, TableId};
 use crate::full_name::{self, parts};
 use crate::keyenc::can_be_key;
@@ -432,12 +433,9 @@ fn pg_class(about: &About<'_>) -> Relation {
         let refers =
             !table.foreign_keys.is_empty() || referring(about.catalog, table.id).next().is_some();
         let counts = (table.visible_columns().count(), table.checks.len(), refers);
-        let kind = match table {
-            table if table.materialized.is_some() => "m",
-            table if table.partitioning.is_some() => "p",
-            _ => "r",
-        };
-        add(table.id.oid(), &table.name, kind, counts, options(table));
+        let stored = if table.materialized.is_some() { "m" } else { "r" };
+        let kind = if table.partitioning.is_some() { "p" } else { stored };
+        add(table.id.oid(), &table.name, kind, counts, options(shown(table)));
         for index in shown_indexes(table) {
             let counts = (index.columns.len(), 0, false);
             let kind = if table.partitioning.is_some() { "I" } else { "i" };
@@ -448,7 +446,8 @@ fn pg_class(about: &About<'_>) -> Relation {
         add(def.id.oid(), &def.name, "c", (fields.len(), 0, false), ScalarValue::Null);
     }
     for view in about.catalog.views() {
-        add(view.id.oid(), &view.name, "v", (view.columns.len(), 0, false), ScalarValue::Null);
+        let counts = (view.columns.len(), 0, false);
+        add(view.id.oid(), &view.name, "v", counts, options(view_options::shown(view)));
     }
     for def in about.catalog.sequences() {
         add(def.id.oid(), &def.name, "S", (3, 0, false), ScalarValue::Null);
@@ -456,8 +455,7 @@ fn pg_class(about: &About<'_>) -> Relation {
     out
 }
 
-fn options(table: &TableDef) -> ScalarValue {
-    let shown = shown(table);
+fn options(shown: Vec<String>) -> ScalarValue {
     if shown.is_empty() { ScalarValue::Null } else { texts(shown) }
 }
 

@@ -9,10 +9,11 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::parser::Parser;
 
 use crate::catalog::CatalogSnapshot;
-use crate::catalog::expressions::rename_sequences;
+use crate::catalog::expressions::{parts_of_name, rename_sequences};
 use crate::full_name::PUBLIC;
 use crate::parse::dialect::Postgres;
 use crate::parse::names::folded;
+use crate::print::ToSql;
 use crate::walk;
 
 struct Qualify<'a> {
@@ -74,12 +75,13 @@ impl VisitorMut for Qualify<'_> {
 pub fn expression(sql: &str, catalog: &CatalogSnapshot) -> String {
     let parsed = Parser::new(&Postgres).try_with_sql(sql).and_then(|mut own| own.parse_expr());
     let Ok(mut expr) = parsed else { return sql.to_owned() };
-    let before = expr.to_string();
+    let before = expr.to_sql();
     let _ = walk::visit_mut(&mut expr, &mut Qualify { catalog, with: vec![] });
-    rename_sequences(&mut expr, |name| {
-        catalog.sequences().any(|def| def.name == name).then(|| format!("{PUBLIC}.{name}"))
+    rename_sequences(&mut expr, |text| {
+        let [name] = &parts_of_name(text).ok()?[..] else { return None };
+        catalog.sequences().any(|def| def.name == *name).then(|| format!("{PUBLIC}.{text}"))
     });
-    let after = expr.to_string();
+    let after = expr.to_sql();
     // What needs nothing stays as it was written.
     if after == before { sql.to_owned() } else { after }
 }
@@ -89,5 +91,5 @@ pub fn query(sql: &str, catalog: &CatalogSnapshot) -> String {
     let parsed = Parser::new(&Postgres).try_with_sql(sql).and_then(|mut own| own.parse_query());
     let Ok(mut query) = parsed else { return sql.to_owned() };
     let _ = walk::visit_mut(&mut query, &mut Qualify { catalog, with: vec![] });
-    query.to_string()
+    query.to_sql()
 }

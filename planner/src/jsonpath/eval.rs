@@ -10,6 +10,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::pattern::{Options, Pattern};
 use crate::types::json::Json;
 use crate::types::numeric::Numeric;
+use crate::watchdog;
 
 /// Why a search ends early.
 enum Stop {
@@ -116,6 +117,7 @@ fn whole(number: i64) -> Json {
 impl Scope<'_> {
     #[recursive::recursive]
     fn each(self, expr: &Expr, sink: Sink<'_>) -> Flow {
+        watchdog::step();
         match expr {
             Expr::Literal(value) => sink(value),
             Expr::Root => sink(self.root),

@@ -24,6 +24,7 @@ use crate::infoschema::layout;
 use crate::parse::names::{OWN_SCHEMA, folded};
 use crate::parse::subqueries::ARRAY_ALIAS;
 use crate::plan::table::KvTable;
+use crate::print::ToSql;
 use crate::semantics::cast::{Context, allowed};
 use crate::types::PgType;
 use crate::walk;
@@ -116,7 +117,10 @@ impl Binder<'_> {
                 self.joined(table_with_joins, level)
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
-                let subquery = Box::new(parse(&format!("SELECT * FROM {table_with_joins}"))?);
+                let subquery = Box::new(parse(&format!(
+                    "SELECT * FROM {table_with_joins}",
+                    table_with_joins = table_with_joins.to_sql()
+                ))?);
                 let (alias, sample) = (alias.take(), None);
                 *factor = TableFactor::Derived { lateral: false, subquery, alias, sample };
                 self.factor(factor, level, left)

@@ -11,6 +11,8 @@ use crate::catalog::CatalogSnapshot;
 use crate::catalog::expressions::quoted;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::folded;
+use crate::print::ToSql;
+use crate::print::literal;
 use crate::semantics::series::NAMES as SERIES;
 use crate::semantics::table::known;
 use crate::types::PgType;
@@ -33,7 +35,10 @@ pub(super) fn query_of(
     let called = name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
     match of_call(&called, args, alias.as_ref(), catalog)? {
         Some((query, alias)) if *with_ordinality => {
-            let sql = format!("SELECT *, row_number() OVER () AS ordinality FROM ({query}) AS f");
+            let sql = format!(
+                "SELECT *, row_number() OVER () AS ordinality FROM ({query}) AS f",
+                query = query.to_sql()
+            );
             Ok(Some((parse(&sql)?, alias)))
         }
         plain => Ok(plain),
@@ -77,7 +82,8 @@ fn of_call(
     let [object] = args else { return Ok(None) };
     let query = format!(
         "SELECT quorate_key AS key, {get}({object}::{kind}, quorate_key) AS value \
-         FROM {kind}_object_keys({object}) AS quorate_key"
+         FROM {kind}_object_keys({object}) AS quorate_key",
+        object = object.to_sql()
     );
     Ok(Some((parse(&query)?, named())))
 }
@@ -88,10 +94,11 @@ fn partitions(called: &str, args: &[FunctionArg]) -> Option<String> {
     if called == "pg_options_to_table" {
         return Some(format!(
             "SELECT split_part(o, '=', 1) AS option_name, substr(o, strpos(o, '=') + 1) AS \
-             option_value FROM unnest({table}) AS o"
+             option_value FROM unnest({table}) AS o",
+            table = table.to_sql()
         ));
     }
-    let of = format!("pg_relation_oid(CAST({table} AS text))");
+    let of = format!("pg_relation_oid(CAST({table} AS text))", table = table.to_sql());
     let from = "FROM pg_catalog.quorate_partitions";
     Some(match called {
         "pg_partition_tree" => format!(
@@ -116,8 +123,8 @@ fn alone(
         return Ok(None);
     }
     let alias = alias.cloned().unwrap_or_else(|| new_alias(called));
-    let list: Vec<String> = args.iter().map(ToString::to_string).collect();
-    let query = format!("SELECT {called}({}) AS {}", list.join(", "), alias.name);
+    let list: Vec<String> = args.iter().map(ToSql::to_sql).collect();
+    let query = format!("SELECT {called}({}) AS {}", list.join(", "), alias.name.to_sql());
     Ok(Some((parse(&query)?, alias)))
 }
 
@@ -125,7 +132,10 @@ fn alone(
 fn side_by_side(arrays: &[Expr], numbered: bool) -> SqlResult<Query> {
     let (mut from, mut place) = (String::new(), String::new());
     for (i, array) in arrays.iter().enumerate() {
-        let items = format!("unnest({array}) WITH ORDINALITY AS quorate_u{i} (v{i}, n)");
+        let items = format!(
+            "unnest({array}) WITH ORDINALITY AS quorate_u{i} (v{i}, n)",
+            array = array.to_sql()
+        );
         if i == 0 {
             (from, place) = (items, String::from("quorate_u0.n"));
         } else {
@@ -164,7 +174,7 @@ fn typed_columns(alias: &mut TableAlias) -> SqlResult<Vec<Wanted>> {
             DataType::Array(_) => Kind::Array,
             _ => Kind::Plain,
         };
-        Some(Wanted { name: folded(&column.name), ty: ty.to_string(), kind })
+        Some(Wanted { name: folded(&column.name), ty: ty.to_sql(), kind })
     };
     let columns: Option<Vec<Wanted>> = alias.columns.iter_mut().map(column).collect();
     columns.filter(|columns| !columns.is_empty()).ok_or_else(|| {
@@ -203,15 +213,20 @@ fn columns_like(base: &FunctionArg, catalog: &CatalogSnapshot) -> SqlResult<Vec<
 /// The query that takes these columns out of a JSON, or out of each of a list.
 fn record(kind: &str, called: &str, source: &FunctionArg, columns: &[Wanted]) -> SqlResult<Query> {
     let rows = match called.ends_with("set") {
-        true => format!("{kind}_array_elements({source}) AS quorate_r (quorate_v)"),
-        false => format!("(SELECT {source}::{kind} AS quorate_v) AS quorate_r"),
+        true => format!(
+            "{kind}_array_elements({source}) AS quorate_r (quorate_v)",
+            source = source.to_sql()
+        ),
+        false => {
+            format!("(SELECT {source}::{kind} AS quorate_v) AS quorate_r", source = source.to_sql())
+        }
     };
     let column = |Wanted { name, ty, kind }: &Wanted| {
-        let key = name.replace('\'', "''");
+        let key = literal(name);
         let value = match kind {
-            Kind::Json => format!("pg_json_get(quorate_v, '{key}')"),
-            Kind::Array => format!("pg_json_items(pg_json_get(quorate_v, '{key}'))"),
-            Kind::Plain => format!("pg_json_text(quorate_v, '{key}')"),
+            Kind::Json => format!("pg_json_get(quorate_v, {key})"),
+            Kind::Array => format!("pg_json_items(pg_json_get(quorate_v, {key}))"),
+            Kind::Plain => format!("pg_json_text(quorate_v, {key})"),
         };
         format!("CAST({value} AS {ty}) AS {}", quoted(name))
     };

@@ -11,6 +11,7 @@ use super::scope::{Level, Relation, ident};
 use crate::catalog::TableDef;
 use crate::error::{SqlError, SqlResult};
 use crate::plan::engine::Names;
+use crate::print::ToSql;
 use crate::walk;
 
 /// Where a further column comes from.
@@ -63,7 +64,7 @@ pub fn bind(
     let (own, joined) = level.tables.relations.split_at(1);
     let written = |column: &str| Expr::CompoundIdentifier(vec![ident(&own[0].name), ident(column)]);
     for (of, column) in joined.iter().flat_map(|of| of.columns.iter().map(move |c| (of, c))) {
-        let sql = format!("{}.{}", ident(&of.name), ident(&column.name));
+        let sql = format!("{}.{}", ident(&of.name).to_sql(), ident(&column.name).to_sql());
         sources.push((column.read.clone(), Carried::Joined(sql)));
     }
     let mut carried = Vec::new();

@@ -8,6 +8,7 @@ use super::from::new_alias;
 use super::query::parse;
 use crate::error::{SqlError, SqlResult};
 use crate::parse::names::folded;
+use crate::print::ToSql;
 
 /// Puts the subquery in the place of a table that is sampled.
 pub(super) fn to_query(factor: &mut TableFactor) -> SqlResult<()> {
@@ -28,11 +29,16 @@ pub(super) fn to_query(factor: &mut TableFactor) -> SqlResult<()> {
         return Err(SqlError::unsupported("TABLESAMPLE other than BERNOULLI (n) and SYSTEM (n)"));
     };
     let draw = match seed {
-        Some(seed) => format!("pg_sample_draw(concat({}::float8, quorate_row))", seed.value),
+        Some(seed) => {
+            format!("pg_sample_draw(concat({}::float8, quorate_row))", seed.value.to_sql())
+        }
         None => String::from("random()"),
     };
-    let sql =
-        format!("SELECT * FROM {name} AS quorate_row WHERE {draw} < pg_sample_share({percent})");
+    let sql = format!(
+        "SELECT * FROM {name} AS quorate_row WHERE {draw} < pg_sample_share({percent})",
+        name = name.to_sql(),
+        percent = percent.to_sql()
+    );
     let called = name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
     let (subquery, alias) = (Box::new(parse(&sql)?), alias.take().or(Some(new_alias(&called))));
     *factor = TableFactor::Derived { lateral: false, subquery, alias, sample: None };

@@ -8,6 +8,7 @@ use super::{roles, sequences, storage};
 use crate::catalog::DdlOp;
 use crate::catalog::ddl_parse::partition_bound;
 use crate::catalog::operations::{Alteration, NewSequence};
+use crate::catalog::view_options::ViewOptions;
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Actions that mean nothing here; a name follows those that say `true`.
@@ -79,6 +80,7 @@ impl Alteration {
             Self::Rename(_)
                 | Self::RenameColumn(..)
                 | Self::SetSchema(_)
+                | Self::SetViewOptions(_)
                 | Self::Nothing
                 | Self::Then(_)
         )
@@ -124,7 +126,8 @@ fn action(
                 then(DdlOp::SetOptions { table, if_exists, options })
             }
             ["index"] => Alteration::Nothing,
-            _ => return Err(SqlError::unsupported("changing the options of a view")),
+            ["view"] => Alteration::SetViewOptions(ViewOptions::of(&given)?),
+            _ => return Err(SqlError::unsupported("changing the options of a sequence")),
         }
     } else if r.take_all(&["owner", "to"]) {
         then(roles::table_owner(r, name, if_exists)?)

@@ -95,7 +95,7 @@ pub fn take(tokens: &mut Vec<TokenWithSpan>, whole: &str) -> SqlResult<Option<As
             i += 1;
             continue;
         };
-        let place = position(whole, tokens[i].span.start);
+        let place = position(tokens[i].span.start);
         if depth > 0 {
             return Err(of_a_part(place));
         }

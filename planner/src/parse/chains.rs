@@ -5,26 +5,37 @@
 //! tokens, before there is a tree, and ANDs and ORs, which programs do chain by the thousand, are
 //! put into a balanced tree.
 
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator as Op, Expr, Visitor, VisitorMut};
+use datafusion::sql::sqlparser::ast::{
+    self, BinaryOperator as Op, Expr, Query, Visitor, VisitorMut,
+};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::names::folded;
 use super::tokens::position;
+use crate::balanced::balanced;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::walk;
 
 /// ANDs and ORs in a chain.
 const CONDITIONS_MAX: usize = 10_000;
-/// Other operators in a chain: planning takes cubic time, here a second or two.
+/// Other operators in a chain.
 const OPERATORS_MAX: usize = 300;
 /// `UNION`, `INTERSECT` and `EXCEPT` in a chain.
 const QUERIES_MAX: usize = 500;
+/// Links of chains that are nested in each other. Ten conditions count as one link, and a query as
+/// three.
+const NESTED_LINKS_MAX: usize = 2_000;
 
 /// Subqueries within the expressions of subqueries; with each level, DataFusion's checks of a plan
 /// take twice as long.
 const SUBQUERIES_DEEP_MAX: usize = 12;
+
+/// Uses of the queries of `WITH`, counted with the uses within those.
+const WITH_COPIES_MAX: usize = 10_000;
 
 /// A chain of ANDs or of ORs this long is put into a balanced tree.
 const BALANCED_FROM: usize = 16;
@@ -35,13 +46,22 @@ struct Counted {
     conditions: usize,
     operators: usize,
     queries: usize,
+    /// The links of the longest chain so far.
+    longest: usize,
+    /// The most links that were nested in any inner pair of brackets.
+    inner: usize,
 }
 
 impl Counted {
+    fn nested_links(&self) -> usize {
+        self.longest + self.inner
+    }
+
     fn within_limits(&self) -> bool {
         self.conditions <= CONDITIONS_MAX
             && self.operators <= OPERATORS_MAX
             && self.queries <= QUERIES_MAX
+            && self.nested_links() <= NESTED_LINKS_MAX
     }
 
     fn see(&mut self, token: &Token) {
@@ -125,7 +145,7 @@ fn wants_operand(tokens: &[TokenWithSpan], at: usize, word: Keyword) -> bool {
 }
 
 /// `54001` for a chain that is too long.
-pub(super) fn check(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<()> {
+pub(super) fn check(tokens: &[TokenWithSpan]) -> SqlResult<()> {
     let mut outer = Vec::new();
     let mut here = Counted::default();
     for (i, token) in tokens.iter().enumerate() {
@@ -152,19 +172,22 @@ pub(super) fn check(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<()> {
                 }
             }
             (Token::RParen | Token::RBracket, _) | (_, Keyword::END) => {
-                here = outer.pop().unwrap_or_default();
+                let closed = std::mem::replace(&mut here, outer.pop().unwrap_or_default());
+                here.inner = here.inner.max(closed.nested_links());
             }
             (other, _) => here.see(other),
         }
+        here.longest = here.longest.max(here.operators + 3 * here.queries + here.conditions / 10);
         if !here.within_limits() {
             let limits = format!(
                 "A chain may have {OPERATORS_MAX} operators, {CONDITIONS_MAX} conditions joined \
-                 by AND and OR, and {QUERIES_MAX} queries joined by UNION, INTERSECT and EXCEPT."
+                 by AND and OR, and {QUERIES_MAX} queries joined by UNION, INTERSECT and EXCEPT. \
+                 Chains that are nested in each other have a limit together."
             );
             let message = "stack depth limit exceeded";
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message)
                 .with_detail(limits)
-                .at(position(whole, token.span.start)));
+                .at(position(token.span.start)));
         }
     }
     Ok(())
@@ -208,6 +231,58 @@ pub(super) fn check_subqueries(statement: &ast::Statement) -> SqlResult<()> {
         .with_detail(limit))
 }
 
+/// `54001` for queries of `WITH` that multiply. Each is planned again wherever it is read, so 40 of
+/// them that each read the one before twice would be planned 2^40 times.
+pub(super) fn check_with(statement: &ast::Statement) -> SqlResult<()> {
+    #[derive(Default)]
+    struct Copies {
+        /// The names of the queries of `WITH`, by their addresses.
+        names: HashMap<*const Query, String>,
+        /// The copies that one use of a name makes.
+        of_name: HashMap<String, usize>,
+        /// Those counted so far in each query that is being visited.
+        open: Vec<usize>,
+    }
+    impl Copies {
+        fn add(&mut self, copies: usize) -> ControlFlow<()> {
+            let Some(sum) = self.open.last_mut() else { return ControlFlow::Continue(()) };
+            *sum += copies;
+            if *sum > WITH_COPIES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        }
+    }
+    impl Visitor for Copies {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+            let named = query.with.iter().flat_map(|with| &with.cte_tables);
+            self.names.extend(named.map(|own| (&raw const *own.query, folded(&own.alias.name))));
+            self.open.push(0);
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_relation(&mut self, relation: &ast::ObjectName) -> ControlFlow<()> {
+            let name = relation.0.first().and_then(|part| part.as_ident()).map(folded);
+            self.add(name.and_then(|name| self.of_name.get(&name).copied()).unwrap_or(0))
+        }
+
+        fn post_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+            let copies = self.open.pop().unwrap_or(0);
+            let Some(name) = self.names.remove(&std::ptr::from_ref(query)) else {
+                return self.add(copies);
+            };
+            self.of_name.insert(name, copies + 1);
+            ControlFlow::Continue(())
+        }
+    }
+    if walk::visit(statement, &mut Copies::default()).is_continue() {
+        return Ok(());
+    }
+    let limit =
+        format!("Queries of WITH may be read {WITH_COPIES_MAX} times, directly or through others.");
+    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
+        .with_detail(limit))
+}
+
 /// Puts long chains of ANDs and of ORs into balanced trees, their conditions in the same order.
 pub(super) fn balance(statement: &mut ast::Statement) {
     struct Balance;
@@ -218,7 +293,11 @@ pub(super) fn balance(statement: &mut ast::Statement) {
             for op in [Op::And, Op::Or] {
                 if is_long(expr, &op) {
                     let whole = std::mem::replace(expr, Expr::Tuple(Vec::new()));
-                    *expr = balanced(links(whole, &op), &op);
+                    let join = |left, right| {
+                        let (left, right) = (Box::new(left), Box::new(right));
+                        Expr::BinaryOp { left, op: op.clone(), right }
+                    };
+                    *expr = balanced(links(whole, &op), join).expect("a chain has a first link");
                 }
             }
             ControlFlow::Continue(())
@@ -258,15 +337,6 @@ fn links(whole: Expr, chained: &Op) -> Vec<Expr> {
     }
 }
 
-fn balanced(mut links: Vec<Expr>, op: &Op) -> Expr {
-    if links.len() > 1 {
-        let right = links.split_off(links.len().div_ceil(2));
-        let (left, right) = (balanced(links, op), balanced(right, op));
-        return Expr::BinaryOp { left: Box::new(left), op: op.clone(), right: Box::new(right) };
-    }
-    links.pop().expect("a chain has a first link, and both halves of two or more have one")
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::{parse, tokens};
@@ -274,7 +344,7 @@ mod tests {
 
     fn state_of(sql: &str) -> Option<SqlState> {
         let tokens = tokens::tokenize(sql).expect("tokens");
-        check(&tokens, sql).err().map(|error| error.sqlstate)
+        check(&tokens).err().map(|error| error.sqlstate)
     }
 
     #[test]
@@ -290,6 +360,16 @@ mod tests {
         assert_eq!(state_of(&chain(" UNION SELECT 1", QUERIES_MAX + 1)), too_complex);
         for list in [", 1 + 1", ", (1 + 1)", ", CASE WHEN a + 1 > 2 THEN 1 + 1 ELSE 2 + 2 END"] {
             assert_eq!(state_of(&chain(list, 3 * OPERATORS_MAX)), None, "{list}");
+        }
+    }
+
+    #[test]
+    fn nested_chains_count_together() {
+        for (link, count) in [(" + 1", 290), (" OR a", 2_900), (" UNION SELECT 1", 100)] {
+            let close = format!("{})", link.repeat(count));
+            let nested = |depth| format!("SELECT {}1{}", "(".repeat(depth), close.repeat(depth));
+            assert_eq!(state_of(&nested(6)), None, "{link}");
+            assert_eq!(state_of(&nested(7)), Some(SqlState::STATEMENT_TOO_COMPLEX), "{link}");
         }
     }
 

@@ -89,44 +89,45 @@ const TARGETS_MAX: usize = 1_664;
 /// Relations in a FROM: planning takes cubic time, here two seconds.
 const RELATIONS_MAX: usize = 400;
 
+/// PostgreSQL's limits of `GROUP BY`.
+const CUBE_ELEMENTS_MAX: usize = 12;
+const GROUPING_SETS_MAX: usize = 4_096;
+
 fn is_reserved(ident: &Ident) -> bool {
     ident.quote_style.is_none() && RESERVED.contains(&ident.value.to_ascii_lowercase().as_str())
 }
 
 /// Refuses what PostgreSQL refuses.
-pub(super) fn check(statement: &Statement, text: &str) -> SqlResult<()> {
+pub(super) fn check(statement: &Statement) -> SqlResult<()> {
     if let Statement::ExplainTable { table_name, .. } = statement {
         let first = table_name.0.first().and_then(|part| part.as_ident());
-        return Err(first.map_or_else(
-            || SqlError::syntax("syntax error at or near \"explain\""),
-            |ident| near(ident, text),
-        ));
+        return Err(
+            first.map_or_else(|| SqlError::syntax("syntax error at or near \"explain\""), near)
+        );
     }
-    match walk::visit(statement, &mut Check { text }) {
+    match walk::visit(statement, &mut Check) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok(()),
     }
 }
 
-fn near(ident: &Ident, text: &str) -> SqlError {
+fn near(ident: &Ident) -> SqlError {
     SqlError::syntax(format!("syntax error at or near \"{}\"", ident.value))
-        .at(position(text, ident.span.start))
+        .at(position(ident.span.start))
 }
 
-struct Check<'a> {
-    text: &'a str,
-}
+struct Check;
 
-impl Check<'_> {
+impl Check {
     fn name(&self, ident: &Ident) -> ControlFlow<SqlError> {
         if is_reserved(ident) {
-            return ControlFlow::Break(near(ident, self.text));
+            return ControlFlow::Break(near(ident));
         }
         ControlFlow::Continue(())
     }
 }
 
-impl Visitor for Check<'_> {
+impl Visitor for Check {
     type Break = SqlError;
 
     fn pre_visit_relation(&mut self, relation: &ObjectName) -> ControlFlow<SqlError> {
@@ -152,7 +153,7 @@ impl Visitor for Check<'_> {
             Expr::Function(function) if let Err(error) = super::ordered_sets::check(function) => {
                 let ident = function.name.0.first().and_then(|part| part.as_ident());
                 ControlFlow::Break(match ident {
-                    Some(ident) => error.at(position(self.text, ident.span.start)),
+                    Some(ident) => error.at(position(ident.span.start)),
                     None => error,
                 })
             }
@@ -163,7 +164,7 @@ impl Visitor for Check<'_> {
                     let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
                     let ident = function.name.0.first().and_then(|part| part.as_ident());
                     return ControlFlow::Break(match ident {
-                        Some(ident) => error.at(position(self.text, ident.span.start)),
+                        Some(ident) => error.at(position(ident.span.start)),
                         None => error,
                     });
                 }
@@ -214,12 +215,13 @@ impl Visitor for Check<'_> {
             let message = format!("more than {RELATIONS_MAX} relations in FROM");
             return ControlFlow::Break(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
         }
+        check_grouping_sets(&select.group_by)?;
         for item in &select.projection {
             if let SelectItem::ExprWithAlias { alias, .. } = item
                 && alias.quote_style == Some('\'')
             {
                 let message = format!("syntax error at or near \"'{}'\"", alias.value);
-                let error = SqlError::syntax(message).at(position(self.text, alias.span.start));
+                let error = SqlError::syntax(message).at(position(alias.span.start));
                 return ControlFlow::Break(error);
             }
         }
@@ -249,6 +251,29 @@ impl Visitor for Check<'_> {
         }
         ControlFlow::Continue(())
     }
+}
+
+/// Refuses a `GROUP BY` that expands to too many grouping sets.
+fn check_grouping_sets(group_by: &ast::GroupByExpr) -> ControlFlow<SqlError> {
+    let ast::GroupByExpr::Expressions(keys, _) = group_by else { return ControlFlow::Continue(()) };
+    let mut sets = 1_usize;
+    for key in keys {
+        sets = sets.saturating_mul(match key {
+            Expr::Cube(elements) if elements.len() > CUBE_ELEMENTS_MAX => {
+                let message = format!("CUBE is limited to {CUBE_ELEMENTS_MAX} elements");
+                return ControlFlow::Break(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+            }
+            Expr::Cube(elements) => 1 << elements.len(),
+            Expr::Rollup(elements) => elements.len() + 1,
+            Expr::GroupingSets(own) => own.len(),
+            _ => 1,
+        });
+    }
+    if sets > GROUPING_SETS_MAX {
+        let message = format!("too many grouping sets present (maximum {GROUPING_SETS_MAX})");
+        return ControlFlow::Break(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+    }
+    ControlFlow::Continue(())
 }
 
 /// Whether an expression calls a window function, subqueries left out.

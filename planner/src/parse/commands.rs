@@ -240,7 +240,7 @@ fn named(r: &mut Reader<'_>, verb: &str) -> SqlResult<StatementKind> {
         return Err(r.error());
     }
     let rest = &r.tokens[r.at..];
-    let offset = rest.first().map_or(0, |first| position(r.text, first.span.start) - 1);
+    let offset = rest.first().map_or(0, |first| position(first.span.start) - 1);
     Ok(StatementKind::Prepare { name, types, body: text_of(r.text, rest).into(), offset })
 }
 

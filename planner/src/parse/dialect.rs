@@ -8,6 +8,8 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
+use crate::watchdog;
+
 /// PostgreSQL's dialect. With any expression as the name of an argument (`json_object('a': 1)`,
 /// which we have not), sqlparser reads each argument of a call twice, the arguments within it four
 /// times, and so on.
@@ -86,6 +88,7 @@ impl Dialect for Postgres {
 
     /// `inet '::1'`: sqlparser reads such literals only for the types that it knows.
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        watchdog::step();
         if is_set_operation(parser) {
             parser.advance_token();
             let query = parser.parse_query().map(Expr::Subquery);

@@ -14,6 +14,7 @@ use super::dialect::Postgres;
 use super::names::folded;
 use super::tokens::is_word;
 use crate::error::{SqlError, SqlResult};
+use crate::print::ToSql;
 use crate::walk;
 
 const CALL: &str = "_pg_expandarray";
@@ -44,7 +45,7 @@ fn argument(expr: &Expr) -> Option<String> {
         Expr::Nested(inner) => argument(inner),
         Expr::Function(call) => {
             let last = call.name.0.last()?.as_ident().map(folded)?;
-            let args = call.args.to_string();
+            let args = call.args.to_sql();
             (last == CALL).then(|| args[1..args.len() - 1].to_owned())
         }
         _ => None,

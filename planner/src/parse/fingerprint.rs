@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::Literal;
 use super::tokens::{position, word};
+use crate::print;
 use crate::types::PgType;
 use crate::types::numeric::Numeric;
 
@@ -50,18 +51,14 @@ pub fn without_values(text: &str) -> String {
                 // Writing to a string cannot fail.
                 let _ = write!(out, "${last}");
             }
-            other => _ = write!(out, "{other}"),
+            other => out.push_str(&print::token(other)),
         }
     }
     out
 }
 
 /// Replaces literals by parameters where that is safe.
-pub fn lift(
-    mut tokens: Vec<TokenWithSpan>,
-    params: usize,
-    text: &str,
-) -> (Vec<TokenWithSpan>, Vec<Literal>) {
+pub fn lift(mut tokens: Vec<TokenWithSpan>, params: usize) -> (Vec<TokenWithSpan>, Vec<Literal>) {
     let first = tokens.first().and_then(word);
     let plain = matches!(first.as_deref(), Some("select" | "insert" | "update" | "delete"));
     if params > 0 || !plain {
@@ -76,7 +73,7 @@ pub fn lift(
         if let Some(mut literal) = literal_of(&tokens[at].token) {
             // Only a string can be found to be wrong when it is bound.
             if literal.ty.is_none() {
-                literal.position = position(text, tokens[at].span.start);
+                literal.position = position(tokens[at].span.start);
             }
             lifted.push(literal);
             tokens[at].token = Token::Placeholder(format!("${}", lifted.len()));
@@ -257,7 +254,7 @@ pub fn fingerprint(tokens: &[TokenWithSpan], lifted: &[Literal]) -> String {
                 out.extend(w.value.chars().flat_map(char::to_lowercase));
             }
             other => {
-                let _ = write!(out, "{other}");
+                out.push_str(&print::token(other));
             }
         }
         out.push(' ');

@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
 use super::aggregates;
 use super::subqueries::{keep_name, parse};
 use crate::error::{SqlError, SqlResult};
+use crate::print::ToSql;
 use crate::walk;
 
 /// Rewrites them wherever they stand.
@@ -63,7 +64,12 @@ fn compared(expr: &Expr) -> Option<SqlResult<String>> {
     });
     found.is_break().then(|| match super::rewrite::columns(left) {
         Some(_) => Err(SqlError::unsupported("a row of aggregates beside a subquery")),
-        None => Ok(format!("pg_element({left}) {op} {quantifier} (ARRAY({query}))")),
+        None => Ok(format!(
+            "pg_element({left}) {op} {quantifier} (ARRAY({query}))",
+            left = left.to_sql(),
+            query = query.to_sql(),
+            op = op.to_sql()
+        )),
     })
 }
 

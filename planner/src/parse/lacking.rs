@@ -20,7 +20,7 @@ const LACKING: &[(&str, &str)] = &[
 ];
 
 /// `0A000` for the first of these that a statement has.
-pub(super) fn refusal(tokens: &[TokenWithSpan], text: &str) -> Option<SqlError> {
+pub(super) fn refusal(tokens: &[TokenWithSpan]) -> Option<SqlError> {
     let spelled = |token: &TokenWithSpan| match &token.token {
         Token::LParen | Token::RParen | Token::Comma => token.token.to_string(),
         _ => word(token).unwrap_or_default(),
@@ -32,6 +32,6 @@ pub(super) fn refusal(tokens: &[TokenWithSpan], text: &str) -> Option<SqlError> 
         let mut places = words.windows(pattern.len());
         let at = places.position(|some| some.iter().zip(&pattern).all(is_one))?;
         let named = &tokens[at + usize::from(pattern.len() > 1)];
-        Some(SqlError::unsupported(what).at(position(text, named.span.start)))
+        Some(SqlError::unsupported(what).at(position(named.span.start)))
     })
 }

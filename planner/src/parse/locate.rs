@@ -18,13 +18,13 @@ struct Place<'a> {
 }
 
 /// The error with its place, if it has none yet and its words tell of one.
-pub(super) fn located(error: SqlError, tokens: &[TokenWithSpan], text: &str) -> SqlError {
+pub(super) fn located(error: SqlError, tokens: &[TokenWithSpan]) -> SqlError {
     if error.position.is_some() {
         return error;
     }
     match (Place { tokens }).of(&error) {
         Some(at) => {
-            let place = position(text, tokens[at].span.start);
+            let place = position(tokens[at].span.start);
             error.at(place)
         }
         None => error,

@@ -31,12 +31,14 @@ mod expanded;
 pub mod fingerprint;
 mod having;
 mod inference;
+mod internal;
 mod lacking;
 mod likes;
 mod locate;
 mod maintenance;
 pub(crate) mod moments;
 pub mod names;
+mod offsets;
 mod operators;
 pub mod ordered_sets;
 mod reader;
@@ -76,8 +78,9 @@ use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
 use crate::catalog::named::{Path, public_alone, with_names_of};
 use crate::catalog::{CatalogSnapshot, DdlOp, create_domain, ddl_op};
 use crate::copy::Copy;
-use crate::error::{SqlError, SqlResult};
+use crate::error::{SqlError, SqlResult, SqlState};
 use crate::kv::{LockStrength, LockWait};
+use crate::print::ToSql;
 use crate::types::PgType;
 use crate::walk;
 use dialect::Postgres;
@@ -262,8 +265,18 @@ pub struct Parsed {
 
 /// The statements of a text. A text of only white space is one [`StatementKind::Empty`].
 pub fn parse(text: &str) -> SqlResult<Vec<Statement>> {
+    let tokens = tokens::tokenize(text)?;
+    internal::refuse(&tokens)?;
+    statements(tokens, text)
+}
+
+/// The same for a text that the planner has written. It may call internal functions.
+pub(crate) fn parse_generated(text: &str) -> SqlResult<Vec<Statement>> {
+    statements(tokens::tokenize(text)?, text)
+}
+
+fn statements(mut all: Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Statement>> {
     let whole: Arc<str> = text.into();
-    let mut all = tokens::tokenize(text)?;
     let notices = tokens::cut_names(&mut all);
     let mut out = Vec::new();
     for part in tokens::split(all) {
@@ -277,7 +290,7 @@ pub fn parse(text: &str) -> SqlResult<Vec<Statement>> {
 }
 
 fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Statement> {
-    chains::check(&tokens, whole)?;
+    chains::check(&tokens)?;
     let text: Arc<str> = tokens::text_of(whole, &tokens).into();
     let kind = commands::command(&tokens, whole)?.unwrap_or(StatementKind::Plan);
     let text = match &kind {
@@ -317,7 +330,7 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
             statement.fingerprint = Arc::clone(&statement.text);
         } else {
             statement.as_of = asof::take(&mut tokens, whole)?;
-            let (tokens, lifted) = fingerprint::lift(tokens, statement.params, whole);
+            let (tokens, lifted) = fingerprint::lift(tokens, statement.params);
             statement.fingerprint = fingerprint::fingerprint(&tokens, &lifted).into();
             statement.tokens = tokens.into();
             statement.lifted = lifted;
@@ -350,7 +363,7 @@ impl Statement {
 
     /// The error with the place of the name it is about, if it tells of one.
     pub fn located(&self, error: SqlError) -> SqlError {
-        locate::located(error, &self.tokens, &self.whole)
+        locate::located(error, &self.tokens)
     }
 
     /// The syntax tree of a statement that becomes a plan.
@@ -400,7 +413,7 @@ impl Statement {
 pub fn with_schemas(sql: &str, path: &Path, catalog: &CatalogSnapshot) -> SqlResult<String> {
     let mut tree = tree(&tokens::tokenize(sql)?, sql)?;
     search_path::apply(path, &mut tree, catalog)?;
-    Ok(tree.to_string())
+    Ok(tree.to_sql())
 }
 
 /// Parses a query of ours that is made of expressions users wrote: these mean what they mean in a
@@ -409,7 +422,24 @@ pub fn with_schemas(sql: &str, path: &Path, catalog: &CatalogSnapshot) -> SqlRes
 /// # Errors
 /// What is wrong with them.
 pub fn query_of_expressions(sql: &str) -> SqlResult<ast::Statement> {
-    let mut query = Parser::new(&Postgres).try_with_sql(sql)?.parse_statement()?;
+    rewritten(Parser::new(&Postgres).try_with_sql(sql)?.parse_statement()?)
+}
+
+/// The same for expressions over one row of a table. No rights are checked for them, so they must
+/// not read anything else. `place` names them in the error.
+///
+/// # Errors
+/// `0A000` for a subquery.
+pub fn query_of_row(sql: &str, place: &str) -> SqlResult<ast::Statement> {
+    let query = Parser::new(&Postgres).try_with_sql(sql)?.parse_statement()?;
+    if walk::queries(&query) > 1 {
+        let message = format!("cannot use subquery in {place}");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    rewritten(query)
+}
+
+fn rewritten(mut query: ast::Statement) -> SqlResult<ast::Statement> {
     chains::balance(&mut query);
     rewrite::plain(&mut query)?;
     chains::balance(&mut query);
@@ -426,7 +456,7 @@ fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Parsed> {
     let tokens = inference::named(tokens, whole)?;
     let tokens = tokens.as_ref();
     let mut statement = tree(tokens, whole)?;
-    check::check(&statement, whole)?;
+    check::check(&statement)?;
     clauses::refuse(&statement)?;
     clauses::end_recursions(&mut statement)?;
     ties::to_ranks(&mut statement)?;
@@ -434,6 +464,7 @@ fn parsed(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Parsed> {
     windows::resolve(&mut statement)?;
     chains::balance(&mut statement);
     chains::check_subqueries(&statement)?;
+    chains::check_with(&statement)?;
     empty_catalog::forget_arrays(&mut statement);
     stand_ins::put(&mut statement);
 
@@ -504,7 +535,7 @@ fn tree(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
         (Ok(_), next) => tokens::error_near(&next, whole),
         (Err(error), _) => tokens::syntax_error(&error, &tokens, whole),
     };
-    Err(lacking::refusal(&tokens, whole).unwrap_or(error))
+    Err(lacking::refusal(&tokens).unwrap_or(error))
 }
 
 /// A locking clause.

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{DataType, Expr, Statement, TimezoneInfo, V
 use datafusion::sql::sqlparser::parser::Parser;
 
 use super::dialect::Postgres;
+use crate::print::ToSql;
 use crate::walk;
 
 /// Rewrites them; whether there are any.
@@ -50,7 +51,7 @@ fn function(expr: &Expr) -> Option<Expr> {
     };
     parse(&match zoned {
         None => String::from(day),
-        Some(_) => format!("CAST({day} AS {ty})"),
+        Some(_) => format!("CAST({day} AS {ty})", ty = ty.to_sql()),
     })
 }
 

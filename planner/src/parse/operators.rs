@@ -9,7 +9,8 @@ use datafusion::sql::sqlparser::tokenizer::{
     Location, Span, Token, TokenWithSpan, Tokenizer, TokenizerError,
 };
 
-use super::tokens::byte_at;
+use super::offsets::{Offsets, byte_at};
+use crate::watchdog;
 
 /// Characters that no operator of the SQL standard has.
 const SPECIAL: [char; 10] = ['~', '!', '@', '#', '^', '&', '|', '`', '?', '%'];
@@ -26,15 +27,18 @@ pub(super) fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, TokenizerError>
     let (mut rest, mut from) = (text, Location { line: 1, column: 1 });
     for comments in 0.. {
         let first = out.len();
-        let done =
-            Tokenizer::new(&PostgreSqlDialect {}, rest).tokenize_with_location_into_buf(&mut out);
+        let mut tokenizer = Tokenizer::new(&PostgreSqlDialect {}, rest);
+        let done = tokenizer.tokenize_with_location_into_buf_with_mapper(&mut out, |token| {
+            watchdog::step();
+            token
+        });
         let comment = out[first..].iter().position(|t| comment_in(&t.token).is_some());
         let comment = comment.filter(|_| comments < COMMENTS_MAX).map(|i| first + i);
         let end = comment.and_then(|i| {
             out.truncate(i + 1);
             before_comment(&mut out[i])
         });
-        let next = end.map(|end| (byte_at(rest, end), behind(from, end)));
+        let next = end.map(|end| (byte_at(Offsets::of(rest).at(end)), behind(from, end)));
         for token in &mut out[first..] {
             token.span = Span::new(behind(from, token.span.start), behind(from, token.span.end));
         }

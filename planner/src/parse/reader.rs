@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
 
     /// The place of a token, counted from 1.
     pub(super) fn position(&self, token: &TokenWithSpan) -> usize {
-        position(self.text, token.span.start)
+        position(token.span.start)
     }
 
     /// The error for the next token.

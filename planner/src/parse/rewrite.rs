@@ -5,8 +5,9 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator as Op, Expr, VisitMut, VisitorMut};
 
+use crate::balanced::balanced;
 use crate::error::{SqlError, SqlResult};
-use crate::walk;
+use crate::{walk, watchdog};
 
 /// Rewrites rows and `FETCH FIRST`.
 pub fn plain(statement: &mut impl VisitMut) -> SqlResult<()> {
@@ -472,15 +473,14 @@ fn rows(expr: &Expr) -> SqlResult<Option<Expr>> {
         }
         Expr::InList { expr, list, negated } => {
             let Some(left) = columns(expr) else { return Ok(None) };
-            let mut any: Option<Expr> = None;
+            let mut equals = Vec::with_capacity(list.len());
             for item in list {
                 let Some(right) = columns(item) else { return Ok(None) };
                 let Some(equal) = compare(&Op::Eq, &left, &right)? else { return Ok(None) };
-                any = Some(match any {
-                    Some(before) => binary(before, Op::Or, equal),
-                    None => equal,
-                });
+                watchdog::step();
+                equals.push(equal);
             }
+            let any = balanced(equals, |left, right| binary(left, Op::Or, right));
             Ok(any.map(|any| match negated {
                 true => Expr::UnaryOp {
                     op: ast::UnaryOperator::Not,
@@ -502,7 +502,7 @@ fn is_cast_row(expr: &Expr) -> bool {
 /// A condition on each column of a row.
 fn of_each(columns: Vec<Expr>, condition: fn(Box<Expr>) -> Expr) -> Option<Expr> {
     let conditions = columns.into_iter().map(|column| condition(Box::new(column)));
-    conditions.reduce(|all, one| binary(all, Op::And, one))
+    balanced(conditions.collect(), |left, right| binary(left, Op::And, right))
 }
 
 /// Whether it is a number: a value that is no row.

@@ -13,6 +13,7 @@ use super::dialect::Postgres;
 use crate::error::{SqlError, SqlResult};
 use crate::parse::aggregates;
 use crate::parse::names::{column_name, folded};
+use crate::print::ToSql;
 use crate::semantics::series::NAMES;
 use crate::walk;
 
@@ -167,7 +168,11 @@ fn side_by_side(select: &mut ast::Select, calls: &[ast::Function]) -> SqlResult<
     }
     let (mut from, mut place) = (String::new(), String::new());
     for (i, call) in calls.iter().enumerate() {
-        let series = format!("{call} WITH ORDINALITY AS quorate_s{i} ({}, n)", value(i));
+        let series = format!(
+            "{call} WITH ORDINALITY AS quorate_s{i} ({}, n)",
+            value(i),
+            call = call.to_sql()
+        );
         if i == 0 {
             (from, place) = (series, "quorate_s0.n".into());
         } else {

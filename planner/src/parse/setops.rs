@@ -11,6 +11,8 @@ use datafusion::sql::sqlparser::parser::Parser;
 use super::dialect::Postgres;
 use crate::error::{SqlError, SqlResult};
 use crate::parse::names::{column_name, folded};
+use crate::print::ToSql;
+use crate::print::quoted;
 use crate::walk;
 
 /// What the two sides are called.
@@ -73,13 +75,12 @@ fn numbered(body: &mut SetExpr) -> SqlResult<()> {
     let side = |side: &SetExpr, alias: &str| {
         format!(
             "SELECT {own}, row_number() OVER (PARTITION BY {own}) AS quorate_n \
-             FROM ({side}) AS {alias} ({own})"
+             FROM ({side}) AS {alias} ({own})",
+            side = side.to_sql()
         )
     };
-    let shown = names
-        .iter()
-        .enumerate()
-        .map(|(i, name)| format!("quorate_s{} AS \"{}\"", i + 1, name.replace('"', "\"\"")));
+    let shown =
+        names.iter().enumerate().map(|(i, name)| format!("quorate_s{} AS {}", i + 1, quoted(name)));
     let sql = format!(
         "SELECT {} FROM ({} {word} {}) AS quorate_set",
         shown.collect::<Vec<_>>().join(", "),

@@ -17,6 +17,11 @@ pub(super) fn parameters(r: &mut Reader<'_>) -> SqlResult<Option<Parameters>> {
         r.at = from;
         return Ok(None);
     }
+    list(r, set).map(Some)
+}
+
+/// The parameters after an opening bracket, with values if they are `set`.
+pub(super) fn list(r: &mut Reader<'_>, set: bool) -> SqlResult<Parameters> {
     let mut given = Vec::new();
     loop {
         let mut name = r.name()?;
@@ -35,7 +40,7 @@ pub(super) fn parameters(r: &mut Reader<'_>) -> SqlResult<Option<Parameters>> {
             return Err(r.error());
         }
     }
-    Ok(Some(given))
+    Ok(given)
 }
 
 /// What they mean for a table.

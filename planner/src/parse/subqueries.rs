@@ -14,6 +14,8 @@ use datafusion::sql::sqlparser::parser::Parser;
 use super::dialect::Postgres;
 use crate::error::{SqlError, SqlResult};
 use crate::parse::names::column_name;
+use crate::print::ToSql;
+use crate::print::literal;
 use crate::walk;
 
 /// The name a subquery gets here; nobody types it.
@@ -101,8 +103,12 @@ fn column_by_column(assignment: &mut ast::Assignment) -> SqlResult<()> {
     }
     let names: Vec<String> = (0..targets.len()).map(name).collect();
     let columns = names.join(", ");
-    let column =
-        |name: &String| parse(&format!("(SELECT {name} FROM ({query}) AS {ALIAS} ({columns}))"));
+    let column = |name: &String| {
+        parse(&format!(
+            "(SELECT {name} FROM ({query}) AS {ALIAS} ({columns}))",
+            query = query.to_sql()
+        ))
+    };
     assignment.value = Expr::Tuple(names.iter().map(column).collect::<SqlResult<_>>()?);
     Ok(())
 }
@@ -255,7 +261,8 @@ fn anywhere(expr: &mut Expr) -> SqlResult<()> {
         let column = name(0);
         *expr = parse(&format!(
             "coalesce((SELECT array_agg({column}) FROM ({query}) AS {ARRAY_ALIAS} ({column})), \
-             '{{}}')"
+             '{{}}')",
+            query = query.to_sql()
         ))?;
         return Ok(());
     }
@@ -331,7 +338,12 @@ fn of_array(expr: &mut Expr) -> SqlResult<()> {
     if !is_comparison(op) {
         return Err(SqlError::unsupported(format_args!("{op} ANY or ALL of an array")));
     }
-    *expr = parse(&format!("{name}({left}, {right}, '{op}')"))?;
+    *expr = parse(&format!(
+        "{name}({left}, {right}, {op})",
+        left = left.to_sql(),
+        right = right.to_sql(),
+        op = literal(&op.to_sql())
+    ))?;
     Ok(())
 }
 
@@ -379,14 +391,19 @@ impl Quantified {
     fn comparison(&self) -> SqlResult<String> {
         let columns: Vec<String> = (0..self.left.len()).map(name).collect();
         if let [left] = self.left.as_slice() {
-            return Ok(format!("({left}) {} {ALIAS}.{}", self.op, columns[0]));
+            return Ok(format!(
+                "({left}) {} {ALIAS}.{}",
+                self.op.to_sql(),
+                columns[0],
+                left = left.to_sql()
+            ));
         }
         let right: Vec<Expr> = columns
             .iter()
             .map(|c| Expr::CompoundIdentifier(vec![Ident::new(ALIAS), Ident::new(c)]))
             .collect();
         match super::rewrite::compare(&self.op, &self.left, &right)? {
-            Some(compared) => Ok(compared.to_string()),
+            Some(compared) => Ok(compared.to_sql()),
             None => Err(SqlError::unsupported(format_args!("{} of rows", self.op))),
         }
     }
@@ -395,7 +412,7 @@ impl Quantified {
         let columns: Vec<String> = (0..self.left.len()).map(name).collect();
         format!(
             "EXISTS (SELECT 1 FROM ({}) AS {ALIAS} ({}) WHERE {condition})",
-            self.query,
+            self.query.to_sql(),
             columns.join(", ")
         )
     }
@@ -567,10 +584,13 @@ fn count(query: &Query, condition: &str) -> String {
         let mut select = select.clone();
         select.projection =
             vec![ast::SelectItem::UnnamedExpr(Expr::Identifier(Ident::new("quorate_count")))];
-        return format!("({})", select.to_string().replacen("quorate_count", "count(*)", 1));
+        return format!("({})", select.to_sql().replacen("quorate_count", "count(*)", 1));
     }
     let columns = if condition.is_empty() { String::new() } else { format!(" ({})", name(0)) };
-    format!("(SELECT count(*) FROM ({query}) AS {ALIAS}{columns}{condition})")
+    format!(
+        "(SELECT count(*) FROM ({query}) AS {ALIAS}{columns}{condition})",
+        query = query.to_sql()
+    )
 }
 
 /// Whether a select list calls functions: one of them might be an aggregate.
@@ -588,12 +608,13 @@ fn calls_function(select: &ast::Select) -> bool {
 fn membership(expr: &Expr, query: &Query, negated: bool) -> String {
     let column = format!("{ALIAS}.{}", name(0));
     let (found, none) = if negated { ("FALSE", "TRUE") } else { ("TRUE", "FALSE") };
-    let equal = count(query, &format!(" WHERE ({expr}) = {column}"));
+    let equal = count(query, &format!(" WHERE ({expr}) = {column}", expr = expr.to_sql()));
     let nulls = count(query, &format!(" WHERE {column} IS NULL"));
     let any = count(query, " WHERE TRUE");
     format!(
         "(CASE WHEN {equal} > 0 THEN {found} \
          WHEN {nulls} > 0 OR (({expr}) IS NULL AND {any} > 0) THEN CAST(NULL AS boolean) \
-         ELSE {none} END)"
+         ELSE {none} END)",
+        expr = expr.to_sql()
     )
 }

@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use super::dialect::Postgres;
 use super::distinct_on::meant;
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::print::ToSql;
 use crate::walk;
 
 /// The call that marks how many rows there are at least.
@@ -42,7 +43,7 @@ fn of_query(query: &mut Query) -> SqlResult<()> {
     };
     let Some(count) = limit.as_ref().and_then(marked) else { return Ok(()) };
     *limit = None;
-    let skipped = offset.as_ref().map_or_else(|| "0".into(), |offset| offset.value.to_string());
+    let skipped = offset.as_ref().map_or_else(|| "0".into(), |offset| offset.value.to_sql());
     let order = match query.order_by.as_ref().map(|order| &order.kind) {
         Some(OrderByKind::Expressions(order)) if !order.is_empty() => order,
         _ => {
@@ -56,7 +57,7 @@ fn of_query(query: &mut Query) -> SqlResult<()> {
     };
     let keys = order.iter().map(|sort| {
         let expr = meant(&sort.expr, &select.projection).clone();
-        OrderByExpr { expr, ..sort.clone() }.to_string()
+        OrderByExpr { expr, ..sort.clone() }.to_sql()
     });
     let keys = keys.collect::<Vec<_>>().join(", ");
     let last = format!("CAST({skipped} AS bigint) + CAST({count} AS bigint)");
@@ -70,7 +71,7 @@ fn of_query(query: &mut Query) -> SqlResult<()> {
 fn marked(limit: &Expr) -> Option<String> {
     match limit {
         Expr::Function(call) if call.name.to_string() == WITH_TIES => match &call.args {
-            FunctionArguments::List(list) => list.args.first().map(ToString::to_string),
+            FunctionArguments::List(list) => list.args.first().map(ToSql::to_sql),
             _ => None,
         },
         _ => None,

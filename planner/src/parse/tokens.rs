@@ -2,8 +2,10 @@
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::ParserError;
-use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Whitespace};
+use datafusion::sql::sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Whitespace};
 
+pub use super::offsets::position;
+use super::offsets::{Offsets, byte_at};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::{BETWEEN, IN_DATABASE};
 use crate::kv::LockStrength;
@@ -20,14 +22,18 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
             }
             other => format!("syntax error: {other}"),
         };
-        SqlError::syntax(message).at(position(text, e.location))
+        SqlError::syntax(message).at(position(Offsets::of(text).at(e.location)))
     })?;
     tokens.retain(|t| !matches!(t.token, Token::Whitespace(_)));
-    refuse_full_names(text, &tokens)?;
     if let Some(token) = tokens.iter().find(|token| is_hexadecimal_number(token)) {
         let error = SqlError::syntax("trailing junk after numeric literal");
-        return Err(error.at(position(text, token.span.start)));
+        return Err(error.at(position(Offsets::of(text).at(token.span.start))));
     }
+    let (mut tokens, mut offsets) = (joined(tokens), Offsets::of(text));
+    for token in &mut tokens {
+        token.span = Span::new(offsets.at(token.span.start), offsets.at(token.span.end));
+    }
+    refuse_full_names(text, &tokens)?;
     // Placeholders with names are our own, within plans.
     let number = |p: &str| p.len() > 1 && p[1..].bytes().all(|b| b.is_ascii_digit());
     let mut slices = Slices::default();
@@ -39,9 +45,9 @@ pub fn tokenize(text: &str) -> SqlResult<Vec<TokenWithSpan>> {
     };
     if let Some((near, token)) = tokens.iter().find_map(|t| Some((near(&t.token)?, t))) {
         let error = SqlError::syntax(format!("syntax error at or near \"{near}\""));
-        return Err(error.at(position(text, token.span.start)));
+        return Err(error.at(position(token.span.start)));
     }
-    Ok(joined(tokens))
+    Ok(tokens)
 }
 
 /// sqlparser reads `0x1f` as `x'1f'`, which is one character longer.
@@ -63,7 +69,7 @@ fn refuse_full_names(text: &str, tokens: &[TokenWithSpan]) -> SqlResult<()> {
     match tokens.iter().find(is_one) {
         Some(token) => {
             let message = "U+FFFE and U+FFFF are no characters, and stand in no name";
-            Err(SqlError::new(SqlState::INVALID_NAME, message).at(position(text, token.span.start)))
+            Err(SqlError::new(SqlState::INVALID_NAME, message).at(position(token.span.start)))
         }
         None => Ok(()),
     }
@@ -170,26 +176,10 @@ pub fn split(tokens: Vec<TokenWithSpan>) -> Vec<Vec<TokenWithSpan>> {
     out
 }
 
-/// A place as a number of characters from the start, counted from 1.
-pub fn position(text: &str, place: Location) -> usize {
-    let before: usize = text
-        .split_inclusive('\n')
-        .take(usize::try_from(place.line.saturating_sub(1)).unwrap_or(0))
-        .map(|line| line.chars().count())
-        .sum();
-    before + usize::try_from(place.column).unwrap_or(1)
-}
-
-/// The same as a number of bytes from the start.
-pub(super) fn byte_at(text: &str, place: Location) -> usize {
-    let at = position(text, place).saturating_sub(1);
-    text.char_indices().nth(at).map_or(text.len(), |(i, _)| i)
-}
-
 /// The text from the first to the last of some tokens.
 pub fn text_of<'a>(text: &'a str, tokens: &[TokenWithSpan]) -> &'a str {
     let (Some(first), Some(last)) = (tokens.first(), tokens.last()) else { return "" };
-    let (start, end) = (byte_at(text, first.span.start), byte_at(text, last.span.end));
+    let (start, end) = (byte_at(first.span.start), byte_at(last.span.end));
     text.get(start..end).unwrap_or("")
 }
 
@@ -200,8 +190,7 @@ pub fn error_near(token: &TokenWithSpan, text: &str) -> SqlError {
     }
     let shown = text_of(text, std::slice::from_ref(token));
     let shown = if shown.is_empty() { token.token.to_string() } else { shown.to_owned() };
-    SqlError::syntax(format!("syntax error at or near \"{shown}\""))
-        .at(position(text, token.span.start))
+    SqlError::syntax(format!("syntax error at or near \"{shown}\"")).at(position(token.span.start))
 }
 
 /// What PostgreSQL says where sqlparser gives up.

@@ -10,6 +10,7 @@ use crate::catalog::operations::NewCheck;
 use crate::catalog::type_ddl::{DropMode, TypeAlteration};
 use crate::catalog::{DdlOp, DefaultExpr};
 use crate::error::{SqlError, SqlResult};
+use crate::print::ToSql;
 
 /// The statement after `ALTER` or `DROP`; `None` if it is another one.
 pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
@@ -81,7 +82,7 @@ fn expression(all: &[TokenWithSpan], text: &str) -> SqlResult<String> {
     let mut parser = Parser::new(&Postgres).with_tokens_with_locations(all);
     let expr = parser.parse_expr()?;
     match parser.peek_token() {
-        end if end.token == Token::EOF => Ok(expr.to_string()),
+        end if end.token == Token::EOF => Ok(expr.to_sql()),
         more => Err(tokens::error_near(&more, text)),
     }
 }

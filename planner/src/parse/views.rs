@@ -4,8 +4,10 @@
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::reader::Reader;
+use super::storage;
 use super::tokens::{is_word, text_of};
 use crate::catalog::expressions::quoted;
+use crate::catalog::view_options::ViewOptions;
 use crate::catalog::views::{NewQuery, NewRelation, RelationKind};
 use crate::catalog::{DdlOp, OnCommit};
 use crate::error::{SqlError, SqlResult};
@@ -74,9 +76,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         },
         false => Vec::new(),
     };
-    if r.take("with") && (!r.take_token(&Token::LParen) || r.until_closed().is_none()) {
-        return Err(r.error());
-    }
+    let options = options(r, kind)?;
     let on_commit = on_commit(r)?;
     if r.take("tablespace") {
         r.name()?;
@@ -103,7 +103,22 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
         query,
         with_data,
         on_commit,
+        options,
     })))
+}
+
+/// `WITH (…)`. The storage parameters of a table are skipped.
+fn options(r: &mut Reader<'_>, kind: RelationKind) -> SqlResult<ViewOptions> {
+    if !r.take("with") {
+        return Ok(ViewOptions::default());
+    }
+    if !r.take_token(&Token::LParen) {
+        return Err(r.error());
+    }
+    match kind {
+        RelationKind::View => ViewOptions::of(&storage::list(r, true)?),
+        _ => r.until_closed().map(|_| ViewOptions::default()).ok_or_else(|| r.error()),
+    }
 }
 
 fn on_commit(r: &mut Reader<'_>) -> SqlResult<Option<OnCommit>> {
@@ -188,5 +203,6 @@ pub(super) fn select_into(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Opt
         query: NewQuery::of(&sql),
         with_data: true,
         on_commit: None,
+        options: ViewOptions::default(),
     })))
 }

@@ -7,6 +7,7 @@ use super::parse::{Piece, Place};
 use super::set::Set;
 use crate::error::SqlResult;
 use crate::types::letters;
+use crate::watchdog;
 
 /// Steps a pattern may have; repetitions count as often as they repeat.
 const STEPS_MAX: usize = 100_000;
@@ -226,6 +227,7 @@ impl Program {
             }
             let Some(c) = chars.next() else { return };
             at += c.len_utf8();
+            watchdog::progress(now.order.len());
             next.clear();
             for (step, began) in now.order.iter().filter(|(_, began)| *began < limit) {
                 let Step::One(set) = &self.steps[*step] else { continue };

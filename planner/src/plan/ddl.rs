@@ -213,7 +213,7 @@ fn settle_index(new: &mut NewIndex, table: &TableDef, build: &mut Build<'_>) -> 
     const PREDICATE: &str = "functions in index predicate must be marked IMMUTABLE";
     let condition = new.predicate.as_ref().map(|own| own.sql.clone());
     for expression in new.expressions() {
-        if dml::plan::has_query(&expressions::parse(&expression.sql)?) {
+        if walk::has_query(&expressions::parse(&expression.sql)?) {
             let message = "cannot use subquery in index expression";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
@@ -285,7 +285,7 @@ fn try_conditions(op: &DdlOp, build: &mut Build<'_>) -> SqlResult<()> {
         if let Some(definition) = write.and_then(|write| write.value.as_ref()) {
             let table = codec::decode_table(definition)?;
             for check in &table.checks {
-                if dml::plan::has_query(&expressions::parse(&check.sql)?) {
+                if walk::has_query(&expressions::parse(&check.sql)?) {
                     let message = "cannot use subquery in check constraint";
                     return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
                 }
@@ -443,7 +443,7 @@ impl Planner {
         for (sql, error) in
             own.chain(keys).chain(dml::unique::duplicates(table)).collect::<Vec<_>>()
         {
-            let statement = crate::parse::parse(&sql)?.remove(0);
+            let statement = crate::parse::parse_generated(&sql)?.remove(0);
             let plan = self.prepare(&statement, catalog, &Settings::default(), &[])?;
             let context = ExecContext {
                 txn: Arc::clone(&txn),

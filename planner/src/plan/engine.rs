@@ -12,7 +12,7 @@ use datafusion::catalog::{TableProvider, cte_worktable::CteWorkTable};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Result as DfResult, TableReference};
-use datafusion::execution::disk_manager::DiskManagerBuilder;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::expr::ScalarFunction;
@@ -45,10 +45,12 @@ use crate::exec::values::{Rows, ValuesTable};
 use crate::exec::{RunCell, Slot, bound_to_session, lazy};
 use crate::full_name::{PUBLIC, in_schema};
 use crate::infoschema;
-use crate::memory::Account;
+use crate::memory::{Account, spill_folder};
 use crate::parse::names::OWN_SCHEMA;
 use crate::plan::meaning as semantics;
+use crate::semantics::{large_constants, once};
 use crate::types::PgType;
+use crate::watchdog;
 
 /// Temporary files of all statements together; beyond it they fail with `53200`.
 const SPILL_BYTES_MAX: u64 = 1 << 30;
@@ -98,7 +100,10 @@ fn config() -> SessionConfig {
 
 /// What all statements of the process share: files for what does not fit into memory.
 fn runtime_env() -> DfResult<Arc<RuntimeEnv>> {
-    let disk = DiskManagerBuilder::default().with_max_temp_directory_size(SPILL_BYTES_MAX);
+    let mode = spill_folder().map(|folder| DiskManagerMode::Directories(vec![folder]));
+    let disk = DiskManagerBuilder::default()
+        .with_mode(mode.unwrap_or_default())
+        .with_max_temp_directory_size(SPILL_BYTES_MAX);
     RuntimeEnvBuilder::new().with_disk_manager_builder(disk).build_arc()
 }
 
@@ -127,12 +132,16 @@ impl Engine {
 
     /// The context of executions that take their memory from an account. It names no functions: a
     /// physical plan holds its own.
-    pub fn task_context(&self, memory_pool: Arc<Account>) -> Arc<TaskContext> {
+    pub fn task_context(
+        &self,
+        memory_pool: Arc<Account>,
+        config: SessionConfig,
+    ) -> Arc<TaskContext> {
         let runtime = RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() };
         Arc::new(TaskContext::new(
             None,
             String::new(),
-            self.state.config().clone(),
+            config,
             HashMap::new(),
             HashMap::new(),
             HashMap::new(),
@@ -166,12 +175,13 @@ impl Engine {
         constants::check(&plan, &self.state)?;
         let rest = |plan| {
             let plan = extremes::by_index(plan)?;
-            Ok(self.state.optimizer().optimize(plan, &self.state, |_, _| {})?)
+            Ok(self.state.optimizer().optimize(plan, &self.state, |_, _| watchdog::check_now())?)
         };
         if !correlated::has_subqueries(&plan)? {
             return rest(plan);
         }
-        let joined = self.decorrelation.optimize(plan.clone(), &self.state, |_, _| {});
+        let joined =
+            self.decorrelation.optimize(plan.clone(), &self.state, |_, _| watchdog::check_now());
         let joined = joined.map_err(SqlError::from).and_then(correlated::sound);
         // What it gets lost in are applies too.
         joined
@@ -206,6 +216,7 @@ pub(super) fn physical_planner(cell: &Arc<RunCell>) -> DefaultPhysicalPlanner {
 /// Gives placeholders and tables the cell of a plan instance.
 pub(super) fn bind(plan: LogicalPlan, cell: &Arc<RunCell>) -> SqlResult<LogicalPlan> {
     let bound = plan.transform_up_with_subqueries(|node| {
+        watchdog::step();
         let mut changed = false;
         let node = match node {
             LogicalPlan::TableScan(mut scan) => {
@@ -225,12 +236,15 @@ pub(super) fn bind(plan: LogicalPlan, cell: &Arc<RunCell>) -> SqlResult<LogicalP
             // The name of an aggregate with a FILTER has the parameters in it.
             let name = names.save(&expr);
             let bound = bind_expr(expr, cell)?.update_data(|expr| name.restore(expr));
-            if scans || !lazy::is_needed(&bound.data)? {
+            let is_lazy = !scans && lazy::is_needed(&bound.data)?;
+            if !is_lazy && !once::occurs(&bound.data) {
                 return Ok(bound);
             }
-            let name = names.save(&bound.data);
-            let lazy = lazy::conditions(bound.data, truth)?;
-            Ok(lazy.update_data(|expr| name.restore(expr)))
+            let (name, mut expr) = (names.save(&bound.data), bound.data);
+            if is_lazy {
+                expr = lazy::conditions(expr, truth)?.data;
+            }
+            Ok(Transformed::yes(name.restore(once::bind(expr)?.data)))
         })?;
         node.transformed |= changed;
         Ok(node)
@@ -265,6 +279,9 @@ fn bound_source(
 
 fn bind_expr(expr: Expr, cell: &Arc<RunCell>) -> DfResult<Transformed<Expr>> {
     expr.transform_up(|expr| {
+        if large_constants::are_copied_by(&expr) {
+            return expr.map_children(large_constants::checked);
+        }
         if let Some(bound) = bound_to_session(&expr, cell) {
             return Ok(Transformed::yes(bound));
         }
@@ -284,6 +301,7 @@ fn bind_expr(expr: Expr, cell: &Arc<RunCell>) -> DfResult<Transformed<Expr>> {
 /// Functions that read the session become placeholders, so that no pass computes them early.
 fn bind_session_functions(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
     let bound = plan.transform_up_with_subqueries(|node| {
+        watchdog::step();
         // Nodes above know the columns of aggregates and windows by their expressions.
         let names = NamePreserver::new(&node);
         let bound = node.map_expressions(|expr| {

@@ -2,14 +2,18 @@
 //! statement fails, not the session.
 
 use std::any::Any;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::watchdog;
 
 /// Does `work`; a panic becomes `54000` if something grew too large, else `XX000`. What `work`
 /// changed must not be used after that.
 pub fn guarded<T>(work: impl FnOnce() -> T) -> SqlResult<T> {
-    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| of_panic(panic.as_ref()))
+    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| match watchdog::is_stop(panic.as_ref()) {
+        true => resume_unwind(panic),
+        false => of_panic(panic.as_ref()),
+    })
 }
 
 fn of_panic(panic: &(dyn Any + Send)) -> SqlError {

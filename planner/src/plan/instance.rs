@@ -13,7 +13,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -29,8 +29,11 @@ use super::engine::Engine;
 use super::guard::guarded;
 use crate::error::SqlResult;
 use crate::exec::run::is_stateless;
+use crate::exec::wide_rows::BatchRows;
 use crate::exec::{RunCell, RunState, yielding};
 use crate::memory::{Account, Ledger};
+use crate::semantics::once;
+use crate::watchdog::{Interrupt, watched};
 
 /// Instances a template keeps for the next executions.
 const POOL_MAX: usize = 16;
@@ -44,6 +47,8 @@ pub struct Template {
     engine: Arc<Engine>,
     logical: LogicalPlan,
     schema: SchemaRef,
+    /// An execution can begin again without anybody noticing.
+    is_pure: bool,
     pool: Mutex<Vec<Instance>>,
     built: AtomicU64,
 }
@@ -56,6 +61,7 @@ pub struct Instance {
     cell: Arc<RunCell>,
     account: Arc<Account>,
     context: Arc<TaskContext>,
+    batch_rows: Arc<BatchRows>,
     stateless: bool,
     searches: bool,
     uses: u32,
@@ -65,8 +71,10 @@ impl Instance {
     fn new(engine: &Engine, plan: Arc<dyn ExecutionPlan>, cell: Arc<RunCell>) -> Self {
         let (stateless, searches) = (is_stateless(&plan), yielding::searches(&plan));
         let account = Ledger::shared().account();
-        let context = engine.task_context(Arc::clone(&account));
-        Self { plan, cell, account, context, stateless, searches, uses: 0 }
+        let batch_rows = Arc::new(BatchRows::default());
+        let config = engine.state().config().clone().with_extension(Arc::clone(&batch_rows));
+        let context = engine.task_context(Arc::clone(&account), config);
+        Self { plan, cell, account, context, batch_rows, stateless, searches, uses: 0 }
     }
 }
 
@@ -79,6 +87,7 @@ impl Template {
         let first = Instance::new(&engine, plan, cell);
         Ok(Arc::new(Self {
             schema: first.plan.schema(),
+            is_pure: !once::has_volatile(&logical),
             engine,
             logical,
             pool: Mutex::new(vec![first]),
@@ -148,11 +157,14 @@ impl Template {
     pub fn execute(self: &Arc<Self>, state: RunState) -> SqlResult<PlanStream> {
         let mut loan = Loan { template: Arc::clone(self), instance: Some(self.take()?) };
         let instance = loan.instance.as_mut().expect("just put there");
+        let interrupt = state.session.interrupt.clone();
         instance.cell.set(Arc::new(state));
+        instance.batch_rows.set_can_restart(self.is_pure);
         let plan = Arc::clone(&instance.plan);
-        let stream = plan.execute(0, Arc::clone(&instance.context))?;
+        let stream = watched(interrupt.as_ref(), || plan.execute(0, Arc::clone(&instance.context)));
         let searches = instance.searches;
-        Ok(PlanStream { stream, plan, searches, failed: false, loan })
+        let stream = stream.inspect_err(|_| loan.instance = None)??;
+        Ok(PlanStream { stream, plan, searches, interrupt, failed: false, loan })
     }
 }
 
@@ -177,6 +189,7 @@ pub struct PlanStream {
     stream: SendableRecordBatchStream,
     plan: Arc<dyn ExecutionPlan>,
     searches: bool,
+    interrupt: Option<Arc<dyn Interrupt>>,
     failed: bool,
     loan: Loan,
 }
@@ -185,6 +198,26 @@ impl PlanStream {
     /// The plan that is being executed, for its metrics.
     pub fn plan(&self) -> &Arc<dyn ExecutionPlan> {
         &self.plan
+    }
+
+    /// Polls the plan, and begins again where a join needs smaller batches.
+    fn poll_plan(&mut self, cx: &mut Context<'_>) -> Poll<Option<DfResult<RecordBatch>>> {
+        loop {
+            let next = ready!(self.stream.as_mut().poll_next(cx));
+            let Some(instance) = &mut self.loan.instance else { return Poll::Ready(next) };
+            let Some(rows) = instance.batch_rows.take_wanted() else {
+                instance.batch_rows.set_can_restart(false);
+                return Poll::Ready(next);
+            };
+            // The next execution takes a new instance, with the usual size.
+            instance.uses = USES_MAX;
+            let config = instance.context.session_config().clone().with_batch_size(rows);
+            let engine = &self.loan.template.engine;
+            instance.context = engine.task_context(Arc::clone(&instance.account), config);
+            instance.plan = reset_plan_states(Arc::clone(&instance.plan))?;
+            self.plan = Arc::clone(&instance.plan);
+            self.stream = self.plan.execute(0, Arc::clone(&instance.context))?;
+        }
     }
 }
 
@@ -202,9 +235,10 @@ impl Stream for PlanStream {
         if let Some(instance) = &self.loan.instance {
             instance.account.check()?;
         }
-        let searches = self.searches;
-        let mut poll = || self.stream.as_mut().poll_next(cx);
-        match guarded(|| if searches { yielding::in_place(poll) } else { poll() }) {
+        let (searches, interrupt) = (self.searches, self.interrupt.clone());
+        let mut poll = || self.poll_plan(cx);
+        let poll = || guarded(|| if searches { yielding::in_place(poll) } else { poll() });
+        match watched(interrupt.as_ref(), poll).flatten() {
             Ok(polled) => polled,
             Err(error) => {
                 // What it left behind is in no state to be used again.

@@ -21,6 +21,7 @@ use crate::dml::plan::{parse_own, target_of, target_scope};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::parse::names::folded;
 use crate::parse::spelling::NOTHING;
+use crate::print::ToSql;
 
 /// What becomes of a row: the number of a clause, below zero if it inserts.
 const ACTION: &str = "quorate_action";
@@ -83,7 +84,7 @@ pub(super) fn plan(build: &mut Build<'_>, merge: Merge, parts: Vec<Part>) -> Sql
     let mut early = Early { build, parts, silent: vec![] };
     let rows = early.hand(&template, names)?;
     early.parts.push(Part::Query(template));
-    let rows = format!("({rows}) AS {}", quoted(&source));
+    let rows = format!("({rows}) AS {}", quoted(&source), rows = rows.to_sql());
     let same: Vec<String> = keys
         .iter()
         .enumerate()
@@ -94,25 +95,28 @@ pub(super) fn plan(build: &mut Build<'_>, merge: Merge, parts: Vec<Part>) -> Sql
         let matched = format!("{} AND {chosen}", same.join(" AND "));
         let statement = match &clause.action {
             MergeAction::Update(update) => {
-                let list: Vec<_> = update.assignments.iter().map(ToString::to_string).collect();
+                let list: Vec<_> = update.assignments.iter().map(ToSql::to_sql).collect();
                 let list = list.join(", ");
-                format!("UPDATE {} SET {list} FROM {rows} WHERE {matched}", merge.table)
+                format!("UPDATE {} SET {list} FROM {rows} WHERE {matched}", merge.table.to_sql())
             }
             MergeAction::Delete { .. } => {
-                format!("DELETE FROM {} USING {rows} WHERE {matched}", merge.table)
+                format!("DELETE FROM {} USING {rows} WHERE {matched}", merge.table.to_sql())
             }
             MergeAction::Insert(insert) => {
                 let (columns, values) = inserted(insert, &table)?;
                 let TableFactor::Table { name, .. } = &merge.table else {
                     return Err(SqlError::syntax("a table is expected"));
                 };
-                format!("INSERT INTO {name} ({columns}) SELECT {values} FROM {rows} WHERE {chosen}")
+                format!(
+                    "INSERT INTO {name} ({columns}) SELECT {values} FROM {rows} WHERE {chosen}",
+                    name = name.to_sql()
+                )
             }
         };
         early.write(parse_own(&statement)?)?;
     }
     if !matches!(early.parts.last(), Some(Part::Write(_))) {
-        early.write(parse_own(&format!("DELETE FROM {} WHERE false", merge.table))?)?;
+        early.write(parse_own(&format!("DELETE FROM {} WHERE false", merge.table.to_sql()))?)?;
     }
     let mut parts = early.parts;
     let Some(Part::Write(last)) = parts.pop() else {
@@ -136,7 +140,7 @@ fn joined(merge: &Merge, keys: &[&ColumnDef], (alias, source): (&str, &str)) -> 
         let there = if is_matched(clause)? { "IS NOT NULL" } else { "IS NULL" };
         query.push_str(&format!(" WHEN {first} {there}"));
         if let Some(predicate) = &clause.predicate {
-            query.push_str(&format!(" AND ({predicate})"));
+            query.push_str(&format!(" AND ({predicate})", predicate = predicate.to_sql()));
         }
         query.push_str(&format!(" THEN {}", number(i, clause)));
     }
@@ -144,9 +148,9 @@ fn joined(merge: &Merge, keys: &[&ColumnDef], (alias, source): (&str, &str)) -> 
     let join = if only_matched { "JOIN" } else { "LEFT JOIN" };
     query.push_str(&format!(
         " END AS int) AS {ACTION} FROM {} {join} {OWN_TABLE} AS {} ON {}",
-        merge.source,
+        merge.source.to_sql(),
         quoted(alias),
-        merge.on
+        merge.on.to_sql()
     ));
     Ok(query)
 }
@@ -206,7 +210,7 @@ fn inserted(insert: &MergeInsertExpr, table: &Arc<TableDef>) -> SqlResult<(Strin
     };
     let columns: Vec<String> = match insert.columns.is_empty() {
         true => table.visible_columns().map(|column| quoted(&column.name)).collect(),
-        false => insert.columns.iter().map(ToString::to_string).collect(),
+        false => insert.columns.iter().map(ToSql::to_sql).collect(),
     };
     let wrong = |more: &str, than: &str| {
         Err(SqlError::syntax(format!("INSERT has more {more} than {than}")))
@@ -223,7 +227,7 @@ fn inserted(insert: &MergeInsertExpr, table: &Arc<TableDef>) -> SqlResult<(Strin
     };
     let given = columns.into_iter().zip(&row.content).filter(|(_, expr)| !is_default(expr));
     let (columns, values): (Vec<String>, Vec<String>) =
-        given.map(|(column, expr)| (column, expr.to_string())).unzip();
+        given.map(|(column, expr)| (column, expr.to_sql())).unzip();
     match columns.is_empty() {
         true => Err(SqlError::unsupported("a MERGE that inserts defaults alone")),
         false => Ok((columns.join(", "), values.join(", "))),

@@ -125,12 +125,23 @@ fn names_anything(node: &impl Visit) -> bool {
     let found = walk::expressions(node, |expr| match expr {
         Expr::Identifier(_)
         | Expr::CompoundIdentifier(_)
-        | Expr::Subquery(_)
-        | Expr::Exists { .. }
-        | Expr::InSubquery { .. } => ControlFlow::Break(()),
+        | Expr::Wildcard(_)
+        | Expr::QualifiedWildcard(..) => ControlFlow::Break(()),
+        Expr::Function(call) if takes_row(call) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     });
-    found.is_break()
+    found.is_break() || walk::has_query(node)
+}
+
+/// Whether an argument of a call is `t.*`. `count(*)` reads no column.
+fn takes_row(call: &ast::Function) -> bool {
+    let FunctionArguments::List(list) = &call.args else { return false };
+    list.args.iter().any(|arg| {
+        let (FunctionArg::Unnamed(arg)
+        | FunctionArg::Named { arg, .. }
+        | FunctionArg::ExprNamed { arg, .. }) = arg;
+        matches!(arg, FunctionArgExpr::QualifiedWildcard(_))
+    })
 }
 
 impl Visitor for Found {
@@ -186,6 +197,7 @@ impl Visitor for Found {
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
         if let TableFactor::NestedJoin { table_with_joins, alias } = factor {
             self.joins([&**table_with_joins]);
+            self.names.extend(alias.iter().map(|own| format!("{} as a row", folded(&own.name))));
             self.stars |= alias.as_ref().is_some_and(|alias| !alias.columns.is_empty());
         }
         if let TableFactor::Table { name, alias, .. } = factor {
@@ -211,18 +223,7 @@ impl Visitor for Found {
             // What stands before a column is its table.
             Expr::CompoundIdentifier(names) => self.names.extend(names.last().map(folded)),
             Expr::Wildcard(_) | Expr::QualifiedWildcard(..) => self.stars = true,
-            Expr::Function(call) => {
-                let FunctionArguments::List(list) = &call.args else {
-                    return ControlFlow::Continue(());
-                };
-                // `count(*)` reads no column.
-                self.stars |= list.args.iter().any(|arg| {
-                    let (FunctionArg::Unnamed(arg)
-                    | FunctionArg::Named { arg, .. }
-                    | FunctionArg::ExprNamed { arg, .. }) = arg;
-                    matches!(arg, FunctionArgExpr::QualifiedWildcard(_))
-                });
-            }
+            Expr::Function(call) => self.stars |= takes_row(call),
             _ => {}
         }
         ControlFlow::Continue(())

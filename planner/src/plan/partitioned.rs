@@ -40,6 +40,6 @@ pub(super) fn as_query(
     let query = query_of(&sql, catalog)?;
     let columns = table.visible_columns().cloned().collect();
     let (id, name) = (table.id, table.name.clone());
-    let view = ViewDef { id, name, columns, sql, reads: vec![], comment: None };
+    let view = ViewDef::of(id, name, columns, sql, vec![]);
     Ok((Arc::new(view), query))
 }

@@ -33,6 +33,8 @@ use crate::parse::Overriding;
 use crate::parse::names::folded;
 use crate::parse::query_of_expressions;
 use crate::plan::OutColumn;
+use crate::print::ToSql;
+use crate::print::literal;
 use crate::types::{PgType, Style, style, text};
 
 /// The column that says to which partition a row goes.
@@ -58,7 +60,7 @@ fn key_of(
             PgType::Int4 | PgType::Numeric(_) if text.starts_with(|c: char| c.is_ascii_digit()) => {
                 text
             }
-            _ => format!("'{}'", text.replace('\'', "''")),
+            _ => literal(&text),
         };
     }
     Ok(value.is_null())
@@ -302,8 +304,11 @@ impl Early<'_, '_> {
         });
         let keys: Vec<String> =
             (0..).zip(&by.keys).map(|(i, k)| format!("{k} AS quorate_k{i}")).collect();
-        let sql =
-            format!("SELECT {list}, {}, {place} AS {PLACE} FROM ({rows}) AS rows", keys.join(", "));
+        let sql = format!(
+            "SELECT {list}, {}, {place} AS {PLACE} FROM ({rows}) AS rows",
+            keys.join(", "),
+            rows = rows.to_sql()
+        );
         let plan = self.build.logical(parse_own(&sql)?, Scope::default().for_client())?;
         let names = self.build.outputs.iter().map(|output| output.name.clone()).collect();
         let template = self.build.template(plan)?;
@@ -311,9 +316,9 @@ impl Early<'_, '_> {
         let (table, by) = (table.name.clone(), by.clone());
         self.parts.push(Part::Routed(template, Routed { table, by }));
 
-        let on = insert.on.as_ref().map_or_else(String::new, ToString::to_string);
+        let on = insert.on.as_ref().map_or_else(String::new, ToSql::to_sql);
         let returning = insert.returning.map_or_else(String::new, |items| {
-            let items: Vec<String> = items.iter().map(ToString::to_string).collect();
+            let items: Vec<String> = items.iter().map(ToSql::to_sql).collect();
             format!(" RETURNING {}", items.join(", "))
         });
         let mut returned = Vec::new();
@@ -323,6 +328,7 @@ impl Early<'_, '_> {
                  WHERE {PLACE} = {i} {on}{returning}",
                 sql_with_schema(&partition.name),
                 quoted(&alias),
+                rows = rows.to_sql()
             );
             returned.extend(self.write(parse_own(&sql)?)?);
         }
@@ -343,7 +349,9 @@ impl Early<'_, '_> {
             let new = assigned.iter().find(|(at, _)| Some(*at) == place);
             let name = quoted(&column.name);
             match new {
-                Some((_, expr)) => format!("CAST(({expr}) AS {}) AS {name}", column.ty),
+                Some((_, expr)) => {
+                    format!("CAST(({expr}) AS {}) AS {name}", column.ty, expr = expr.to_sql())
+                }
                 None => format!("{}.{name} AS {name}", quoted(alias)),
             }
         };
@@ -364,8 +372,11 @@ impl Early<'_, '_> {
         let same: Vec<String> =
             same.map(|(i, key)| format!("old.{key} = new.quorate_k{i}")).collect();
         let name = sql_with_schema(&leaf.name);
-        let delete =
-            format!("DELETE FROM {name} AS old USING ({rows}) AS new WHERE {}", same.join(" AND "));
+        let delete = format!(
+            "DELETE FROM {name} AS old USING ({rows}) AS new WHERE {}",
+            same.join(" AND "),
+            rows = rows.to_sql()
+        );
         self.write(parse_own(&delete)?)?;
         Ok(rows)
     }
@@ -386,7 +397,8 @@ impl Early<'_, '_> {
             _ => local(&table.name).to_owned(),
         };
         let selection = update.selection.as_ref();
-        let selection = selection.map_or_else(String::new, |own| format!(" WHERE {own}"));
+        let selection =
+            selection.map_or_else(String::new, |own| format!(" WHERE {own}", own = own.to_sql()));
         let assigned = crate::dml::plan::assignments(table, update.assignments.clone())?;
         let catalog = Arc::clone(self.build.catalog);
         let leaves = catalog.with_partitions(table);
@@ -396,13 +408,13 @@ impl Early<'_, '_> {
         let names = (alias.as_str(), selection.as_str());
         for leaf in leaves.iter().filter(|leaf| leaf.partitioning.is_none()) {
             let rows = self.take_out(leaf, table, &assigned, names)?;
-            moved.push(format!("SELECT {list} FROM ({rows}) AS new"));
+            moved.push(format!("SELECT {list} FROM ({rows}) AS new", rows = rows.to_sql()));
         }
         if moved.is_empty() {
             return Ok(vec![]);
         }
         let returning = update.returning.as_ref().map_or_else(String::new, |items| {
-            let items: Vec<String> = items.iter().map(ToString::to_string).collect();
+            let items: Vec<String> = items.iter().map(ToSql::to_sql).collect();
             format!(" RETURNING {}", items.join(", "))
         });
         let insert = format!(
@@ -423,7 +435,7 @@ fn all_of(queries: &[Query]) -> SqlResult<Option<Query>> {
     if queries.is_empty() {
         return Ok(None);
     }
-    let all: Vec<String> = queries.iter().map(ToString::to_string).collect();
+    let all: Vec<String> = queries.iter().map(ToSql::to_sql).collect();
     match parse_own(&all.join(" UNION ALL "))? {
         Statement::Query(query) => Ok(Some(*query)),
         _ => Err(SqlError::internal("a SELECT is no query")),

@@ -17,6 +17,8 @@ use crate::full_name::PUBLIC;
 use crate::infoschema::layout;
 use crate::parse::dialect::Postgres;
 use crate::parse::names::folded;
+use crate::print::ToSql;
+use crate::print::literal;
 use crate::semantics::session::{
     OBJECT_NAME, OBJECT_OID, QUALIFIED_EXPR, QUALIFIED_TYPE, RELATION_OID, TYPE_OID,
 };
@@ -72,14 +74,14 @@ fn of_catalog(expr: &mut Expr, catalog: &CatalogSnapshot) -> SqlResult<()> {
         }
         // A parameter: a relation's name, or its oid as text.
         Expr::Cast { expr: of, data_type: DataType::Regclass, .. } if is_parameter(of) => {
-            *expr = parse(&format!("{RELATION_OID}(CAST({of} AS text))"))?;
+            *expr = parse(&format!("{RELATION_OID}(CAST({of} AS text))", of = of.to_sql()))?;
         }
         Expr::Cast { expr: of, data_type: DataType::Custom(name, _), .. }
             if type_name(name) == "regtype" =>
         {
             **of = match named_type(of)? {
                 Some(oid) => parse(&format!("CAST({oid} AS oid)"))?,
-                None => parse(&format!("{TYPE_OID}({of})"))?,
+                None => parse(&format!("{TYPE_OID}({of})", of = of.to_sql()))?,
             };
         }
         // An oid of something else, shown as its name, and the other way round.
@@ -93,14 +95,14 @@ fn of_catalog(expr: &mut Expr, catalog: &CatalogSnapshot) -> SqlResult<()> {
                     ast::Value::SingleQuotedString(text) if kind == "regprocedure" => {
                         let name = text.split('(').next().unwrap_or_default();
                         let name = name.trim().trim_start_matches("pg_catalog.");
-                        parse(&format!("CAST('{}' AS text)", name.replace('\'', "''")))?
+                        parse(&format!("CAST({} AS text)", literal(name)))?
                     }
                     ast::Value::SingleQuotedString(text) => {
-                        parse(&format!("{OBJECT_OID}('{}', '{kind}')", text.replace('\'', "''")))?
+                        parse(&format!("{OBJECT_OID}({}, '{kind}')", literal(text)))?
                     }
                     _ => return Ok(()),
                 },
-                of => parse(&format!("{OBJECT_NAME}(({of}), '{kind}')"))?,
+                of => parse(&format!("{OBJECT_NAME}(({of}), '{kind}')", of = of.to_sql()))?,
             };
         }
         Expr::Cast { expr: inner, data_type: DataType::Text, .. } => {
@@ -108,7 +110,7 @@ fn of_catalog(expr: &mut Expr, catalog: &CatalogSnapshot) -> SqlResult<()> {
                 inner.as_ref()
                 && type_name(name) == "regtype"
             {
-                *expr = parse(&format!("format_type({of}, NULL)"))?;
+                *expr = parse(&format!("format_type({of}, NULL)", of = of.to_sql()))?;
             }
         }
         _ => {}
@@ -190,7 +192,7 @@ fn current_schemas(args: &[ast::FunctionArg]) -> Option<String> {
     let Some(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(arg))) = args.first() else {
         return None;
     };
-    let quoted = |schema: &String| format!("'{}'", schema.replace('\'', "''"));
+    let quoted = |schema: &String| literal(schema);
     let path = looked_up(|_, path| path.iter().map(quoted).collect::<Vec<_>>())?;
     let system = path.iter().all(|schema| schema != "'pg_catalog'");
     let all: Vec<String> =
@@ -201,7 +203,10 @@ fn current_schemas(args: &[ast::FunctionArg]) -> Option<String> {
     };
     let own = path.into_iter().filter(|own| !is_temporary(own.trim_matches('\''))).collect();
     let (all, own) = (array(all), array(own));
-    Some(format!("(SELECT CASE WHEN {arg} THEN {all} ELSE {own} END AS current_schemas)"))
+    Some(format!(
+        "(SELECT CASE WHEN {arg} THEN {all} ELSE {own} END AS current_schemas)",
+        arg = arg.to_sql()
+    ))
 }
 
 pub(super) fn parse(text: &str) -> SqlResult<Expr> {

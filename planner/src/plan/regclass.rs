@@ -11,6 +11,8 @@ use crate::catalog::{CatalogSnapshot, object_named};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name;
 use crate::parse::query_of_expressions;
+use crate::print::ToSql;
+use crate::print::literal;
 
 /// The name of a relation, and whether it may be missing.
 fn named(expr: &Expr) -> Option<(&str, bool)> {
@@ -39,7 +41,7 @@ fn named(expr: &Expr) -> Option<(&str, bool)> {
 /// The oid, as SQL; NULL if the relation is missing and may be.
 fn oid(expr: &Expr, catalog: &CatalogSnapshot) -> SqlResult<Option<String>> {
     let Some((text, may_miss)) = named(expr) else { return Ok(None) };
-    let cast = parse(&format!("'{}'::regclass", text.replace('\'', "''")))?;
+    let cast = parse(&format!("{}::regclass", literal(text)))?;
     match relation_oid(&cast, catalog) {
         Ok(oid) => Ok(oid.map(|oid| oid.to_string())),
         Err(error) if may_miss && error.sqlstate == SqlState::UNDEFINED_TABLE => {
@@ -57,7 +59,7 @@ fn shown(expr: &Expr, catalog: &CatalogSnapshot) -> SqlResult<Option<Expr>> {
         _ if text.bytes().all(|byte| byte.is_ascii_digit()) => {
             return parse(&format!("CAST(CAST({oid} AS oid) AS regclass)")).map(Some);
         }
-        _ => format!("'{}'", full_name::sql(&object_named(text)?).replace('\'', "''")),
+        _ => literal(&full_name::sql(&object_named(text)?)),
     };
     parse(&format!("CAST({name} AS text)")).map(Some)
 }
@@ -105,7 +107,8 @@ fn in_body(body: &mut SetExpr, catalog: &CatalogSnapshot) -> SqlResult<()> {
         && select.from.is_empty()
         && call.name.to_string().trim_start_matches("pg_catalog.") == "pg_partition_ancestors"
         && let Ok(SetExpr::Select(rows)) =
-            query_of_expressions(&format!("SELECT * FROM {call}")).and_then(body_of)
+            query_of_expressions(&format!("SELECT * FROM {call}", call = call.to_sql()))
+                .and_then(body_of)
     {
         *select = rows;
         return Ok(());

@@ -55,7 +55,7 @@ use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, Filter, LogicalPlan, Operator, Projection, TryCast,
+    BinaryExpr, Expr, Filter, Join, LogicalPlan, Operator, Projection, TryCast,
 };
 use datafusion::optimizer::common_subexpr_eliminate::CommonSubexprEliminate;
 use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
@@ -303,7 +303,8 @@ fn lists_together(expr: Expr) -> DfResult<Transformed<Expr>> {
 }
 
 /// DataFusion's rule that makes joins of a list of tables and a condition, kept from joins for
-/// which NULL equals NULL: it would give all keys of a chain one meaning.
+/// which NULL equals NULL: it would give all keys of a chain one meaning. Many joins keep their
+/// order, because it takes the fourth power of their number and cannot be interrupted.
 #[derive(Debug)]
 struct CrossJoins(EliminateCrossJoin);
 
@@ -325,12 +326,17 @@ impl OptimizerRule for CrossJoins {
         plan: LogicalPlan,
         config: &dyn OptimizerConfig,
     ) -> DfResult<Transformed<LogicalPlan>> {
-        let nulls = plan.exists(|node| {
-            Ok(matches!(node, LogicalPlan::Join(join)
-                if join.join_type == JoinType::Inner
-                    && join.null_equality == NullEquality::NullEqualsNull))
+        const CHAIN_MAX: usize = 32;
+        fn inner(node: &LogicalPlan) -> Option<&Join> {
+            let LogicalPlan::Join(join) = node else { return None };
+            (join.join_type == JoinType::Inner).then_some(join)
+        }
+        let is_left_alone = plan.exists(|node| {
+            let mut chain = std::iter::successors(inner(node), |join| inner(&join.left));
+            Ok(inner(node).is_some_and(|join| join.null_equality == NullEquality::NullEqualsNull)
+                || chain.nth(CHAIN_MAX).is_some())
         })?;
-        if nulls { Ok(Transformed::no(plan)) } else { self.0.rewrite(plan, config) }
+        if is_left_alone { Ok(Transformed::no(plan)) } else { self.0.rewrite(plan, config) }
     }
 }
 

@@ -15,13 +15,17 @@ use crate::catalog::views::{NewQuery, reading};
 use crate::catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, SequenceDef, TableId};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::full_name::sql_with_schema;
-use crate::parse::{parse, with_schemas};
+use crate::parse::{self, parse, parse_generated, with_schemas};
+use crate::print::literal;
 use crate::semantics::session::SEQUENCE_PLACE;
 use crate::types::PgType;
 
 /// The syntax tree of a query that the catalog keeps as text.
 pub(super) fn query_of(sql: &str, catalog: &CatalogSnapshot) -> SqlResult<Query> {
-    let mut statements = parse(sql)?;
+    query_in(parse(sql)?, catalog)
+}
+
+fn query_in(mut statements: Vec<parse::Statement>, catalog: &CatalogSnapshot) -> SqlResult<Query> {
     let statement = match (statements.pop(), statements.is_empty()) {
         (Some(statement), true) => statement,
         _ => return Err(SqlError::syntax("one query is expected")),
@@ -52,8 +56,8 @@ pub(super) fn of_sequence(
     def: &SequenceDef,
     catalog: &CatalogSnapshot,
 ) -> SqlResult<(Arc<ViewDef>, Query)> {
-    let name = sql_with_schema(&def.name).replace('\'', "''");
-    let place = |called: bool| format!("{SEQUENCE_PLACE}('{name}', {called})");
+    let name = literal(&sql_with_schema(&def.name));
+    let place = |called: bool| format!("{SEQUENCE_PLACE}({name}, {called})");
     let sql = format!(
         "SELECT {} AS last_value, CAST(0 AS bigint) AS log_cnt, {} = 1 AS is_called",
         place(false),
@@ -64,9 +68,9 @@ pub(super) fn of_sequence(
     let columns = columns.iter().enumerate().map(|(i, (name, ty))| {
         ColumnDef::of(ColumnId(u32::try_from(i + 1).unwrap_or(u32::MAX)), (*name).to_owned(), *ty)
     });
-    let query = query_of(&sql, catalog)?;
+    let query = query_in(parse_generated(&sql)?, catalog)?;
     let (id, name) = (def.id, def.name.clone());
-    let view = ViewDef { id, name, columns: columns.collect(), sql, reads: vec![], comment: None };
+    let view = ViewDef::of(id, name, columns.collect(), sql, vec![]);
     Ok((Arc::new(view), query))
 }
 
@@ -138,7 +142,7 @@ fn as_view(catalog: &CatalogSnapshot, id: TableId) -> Option<Arc<ViewDef>> {
     let Some(table) = catalog.table_by_id(id) else { return catalog.view_by_id(id).cloned() };
     let Materialized { sql, reads, .. } = table.materialized.clone()?;
     let (name, columns) = (table.name.clone(), table.visible_columns().cloned().collect());
-    Some(Arc::new(ViewDef { id, name, columns, sql, reads, comment: None }))
+    Some(Arc::new(ViewDef::of(id, name, columns, sql, reads)))
 }
 
 pub(super) fn in_the_way(what: &str, view: &ViewDef) -> SqlError {

@@ -12,7 +12,6 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::logical_expr::Volatility;
 use datafusion::sql::sqlparser::ast::{self, Query, SetExpr, VisitMut, VisitorMut};
-use futures::TryStreamExt;
 
 use super::around::{reads, times_read};
 use super::build::{Build, Scope};
@@ -23,6 +22,7 @@ use super::{Body, ExecContext, Execution, locks};
 use crate::catalog::expressions::quoted;
 use crate::dml::{self, DmlKind, DmlPlan};
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::memory::KeptRows;
 use crate::parse::names::{OWN_SCHEMA, folded};
 use crate::parse::query_of_expressions;
 use crate::types::PgType;
@@ -334,16 +334,18 @@ impl With {
             context.reads = Some(context.txn.write_snapshot()?);
         }
         let (mut touched, mut merged, mut count) = (Vec::new(), 0, 0);
+        let mut kept = KeptRows::default();
         for (n, part) in self.parts.iter().enumerate() {
             let rows: Vec<RecordBatch> = match part {
-                Part::Query(query) => query.execute(context.state(vec![]))?.try_collect().await?,
+                Part::Query(query) => kept.collect(query.execute(context.state(vec![]))?).await?,
                 Part::Routed(query, routed) => {
-                    let rows: Vec<_> = query.execute(context.state(vec![]))?.try_collect().await?;
+                    let rows = kept.collect(query.execute(context.state(vec![]))?).await?;
                     routed.check(&rows)?;
                     rows
                 }
                 Part::Write(plan) => {
-                    let (rows, more, written) = dml::run::part(plan, &mut context).await?;
+                    let (rows, more, written) =
+                        dml::run::part(plan, &mut context, &mut kept).await?;
                     let is_counted = |own: &Spread| n >= own.first && plan.kind == own.counted;
                     count += if self.spread.as_ref().is_some_and(is_counted) { written } else { 0 };
                     touched.push((plan.as_ref(), more));

@@ -30,6 +30,7 @@ use crate::error::{SqlError, SqlResult};
 use crate::exec::fetch::RowReader;
 use crate::exec::filter::evaluate_filter;
 use crate::row::{Decoding, RowLayout, TableDecoder};
+use crate::watchdog::watched;
 
 pub use summary::{Aggregates, Summary};
 
@@ -177,9 +178,9 @@ impl ProgramEngine {
     }
 }
 
-/// Turns a panic of a library into an error.
+/// Limits the working memory, and turns a panic of a library into an error.
 fn guarded<T>(work: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
-    catch_unwind(AssertUnwindSafe(work))
+    catch_unwind(AssertUnwindSafe(|| watched(None, work).flatten()))
         .unwrap_or_else(|_| Err(SqlError::corrupt("a scan program broke down")))
 }
 

@@ -30,6 +30,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::Datum;
 use crate::types::array::array_of;
 use crate::types::{PgType, Simple, Style, style};
+use crate::watchdog;
 
 /// Names of our aggregates.
 pub const OURS: [&str; 14] = [
@@ -665,6 +666,8 @@ impl StringAgg {
         for row in 0..values[0].len() {
             let Some(value) = text(&values[0], row)? else { continue };
             let separator = text(&values[1], row)?;
+            let compared = if self.distinct { size_of_val(&self.parts[..]) } else { 0 };
+            watchdog::progress(value.len() + compared);
             if self.distinct && self.parts.iter().any(|p| p.value == value) {
                 continue;
             }
@@ -689,6 +692,7 @@ impl Accumulator for StringAgg {
         }
         let mut text: Option<String> = None;
         for part in &self.parts {
+            watchdog::progress(part.value.len());
             match &mut text {
                 Some(text) => {
                     text.push_str(part.separator.as_deref().unwrap_or(""));
@@ -701,7 +705,8 @@ impl Accumulator for StringAgg {
     }
 
     fn size(&self) -> usize {
-        let part = |p: &Part| p.key.len() + p.value.len() + size_of::<Part>();
+        let separator = |p: &Part| p.separator.as_ref().map_or(0, String::len);
+        let part = |p: &Part| p.key.len() + p.value.len() + separator(p) + size_of::<Part>();
         size_of::<Self>() + self.parts.iter().map(part).sum::<usize>()
     }
 

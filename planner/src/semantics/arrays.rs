@@ -4,10 +4,12 @@ use std::cmp::Ordering;
 
 use super::cast::{self, of_string, string};
 use super::evaluator::{Call, Evaluator};
+use super::strings::joined;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{Datum, owned};
 use crate::types::array::{PgArray, array_of, element_of, text_of};
 use crate::types::{PgType, Simple};
+use crate::watchdog;
 
 /// Their names, `pg_…` for operators and brackets.
 pub const NAMES: &[&str] = &[
@@ -297,6 +299,7 @@ fn join(ty: PgType, a: &Datum<'_>, b: &Datum<'_>) -> SqlResult<Datum<'static>> {
 
 /// Whether two elements are the same; NULL is the same as NULL.
 fn equal(a: &Datum<'_>, b: &Datum<'_>, ty: PgType) -> SqlResult<bool> {
+    watchdog::step();
     Ok(match (a, b) {
         (Datum::Null, _) | (_, Datum::Null) => matches!((a, b), (Datum::Null, Datum::Null)),
         (a, b) => a == b || order(a, b, ty)?.is_eq(),
@@ -362,8 +365,9 @@ fn to_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             Datum::Null => texts.extend(null.map(str::to_owned)),
             item => texts.push(text_of(&item, own)?),
         }
+        watchdog::step();
     }
-    Ok(of_string(texts.join(separator)))
+    joined(&texts, separator)
 }
 
 fn split(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
@@ -371,17 +375,20 @@ fn split(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return Ok(Datum::Null);
     }
     let text = string(&v[0])?;
-    let parts: Vec<String> = match &v[1] {
+    let null = v.get(2).filter(|null| !matches!(null, Datum::Null)).map(string).transpose()?;
+    let item = |part: &str| {
+        watchdog::step();
+        if Some(part) == null { Datum::Null } else { of_string(part) }
+    };
+    let items = match &v[1] {
         _ if text.is_empty() => vec![],
-        Datum::Null => text.chars().map(String::from).collect(),
+        Datum::Null => text.split_inclusive(|_| true).map(item).collect(),
         separator => match string(separator)? {
-            "" => vec![text.to_owned()],
-            separator => text.split(separator).map(str::to_owned).collect(),
+            "" => vec![item(text)],
+            separator => text.split(separator).map(item).collect(),
         },
     };
-    let null = v.get(2).filter(|null| !matches!(null, Datum::Null)).map(string).transpose()?;
-    let item = |part: String| if Some(&*part) == null { Datum::Null } else { of_string(part) };
-    PgArray::of(parts.into_iter().map(item).collect()).datum(PgType::Text)
+    PgArray::of(items).datum(PgType::Text)
 }
 
 /// An array of so many times the same.
@@ -415,6 +422,7 @@ fn fill(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if size == 0 {
         return PgArray::of(vec![]).datum(own);
     }
+    watchdog::reserve((size as usize).saturating_mul(size_of::<Datum<'_>>() + v[0].length()));
     PgArray { dimensions, items: vec![owned(v[0].clone()); size as usize] }.datum(own)
 }
 

@@ -12,6 +12,7 @@ use crate::types::datetime::{self, DAY};
 use crate::types::numeric::{Numeric, out_of_range};
 use crate::types::simple::{money, network, procedure, zoned_time};
 use crate::types::{PgType, RowType, Simple, text, zone};
+use crate::watchdog;
 
 /// How a cast came to be: each allows what the ones before allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -154,6 +155,7 @@ pub fn string<'a>(value: &'a Datum<'_>) -> SqlResult<&'a str> {
 
 /// A string as a value.
 pub fn of_string(value: impl Into<String>) -> Datum<'static> {
+    watchdog::step();
     Datum::Bytes(Cow::Owned(value.into().into_bytes()))
 }
 

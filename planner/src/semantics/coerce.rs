@@ -14,10 +14,17 @@ use super::common::common_type;
 use super::compare::{compare, in_list, in_subquery, is_comparison, range, set_comparison};
 use super::evaluator::{Arg, Resolved};
 use super::function::{arg_of, call, called};
+use super::once::{self, Pass};
 use super::session::{RELATION_NAME, RELATION_OID};
 use super::{ops, resolve, table, windows};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::{PgType, Simple, TYPE_KEY};
+use crate::watchdog;
+
+/// Operators of a chain that stays whole. Only such a chain is folded or finds an index.
+const CHAIN_MAX: usize = 48;
+/// Operators in each further piece of a longer one.
+const PIECE_MAX: usize = 12;
 
 /// What an expression is taken for: its type, and its value if it is a literal.
 pub fn arg(expr: &Expr, schema: &DFSchema) -> SqlResult<Arg> {
@@ -42,6 +49,12 @@ fn literal_of(expr: &Expr) -> Option<&ScalarValue> {
 /// expression within, which takes quadratic time in chains of our functions.
 fn field_of(expr: &Expr, schema: &DFSchema) -> DfResult<FieldRef> {
     match expr {
+        Expr::ScalarFunction(ScalarFunction { func, args })
+            if once::is_one(func)
+                && let [_, body] = &args[..] =>
+        {
+            field_of(body, schema)
+        }
         Expr::ScalarFunction(ScalarFunction { func, args }) if called(func).is_some() => {
             let fields =
                 args.iter().map(|arg| field_of(arg, schema)).collect::<DfResult<Vec<_>>>()?;
@@ -153,7 +166,21 @@ pub fn expression(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> 
     expr.transform_up(|e| Ok(Transformed::yes(node(e, schema)?)))
 }
 
+/// The expression that `body` builds around an operand that it reads several times.
+pub fn shared(
+    operand: Expr,
+    schema: &DFSchema,
+    body: impl FnOnce(Expr) -> SqlResult<Expr>,
+) -> SqlResult<Expr> {
+    if !once::is_large(&operand) && !once::is_volatile(&operand) {
+        return body(operand);
+    }
+    let field = field_of(&operand, schema)?;
+    once::with(Pass::Meaning, (operand, &field), body)
+}
+
 fn node(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
+    watchdog::step();
     Ok(match expr {
         Expr::Literal(value, None) => literal(value)?,
         Expr::BinaryExpr(binary) => binary_expr(binary, schema)?,
@@ -170,6 +197,10 @@ fn node(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
         Expr::IsNotNull(row) if is_row(&row, schema) => row_is(*row, false),
         Expr::Negative(inner) => our_call("pg_neg", vec![*inner], schema)?,
         Expr::Between(between) => range(between, schema)?,
+        Expr::Case(Case { expr: Some(subject), when_then_expr, else_expr }) => {
+            let case = |subject| Case::new(Some(Box::new(subject)), when_then_expr, else_expr);
+            shared(*subject, schema, |subject| case_expr(case(subject), schema))?
+        }
         Expr::Case(case) => case_expr(case, schema)?,
         Expr::Cast(cast) => {
             let to = PgType::of_field(&cast.field)?;
@@ -488,10 +519,15 @@ fn ends_in_escape(pattern: &Expr) -> bool {
 fn scalar_function(function: ScalarFunction, schema: &DFSchema) -> SqlResult<Expr> {
     let ScalarFunction { func, args } = function;
     if let Some(name) = called(&func) {
-        return our_call(name, args, schema);
+        return match <[Expr; 2]>::try_from(args) {
+            Ok([left, right]) if !table::operator_symbol(name).is_empty() => {
+                chained(left, schema, |left| our_call(name, vec![left, right], schema))
+            }
+            args => our_call(name, args.map_or_else(|args| args, Vec::from), schema),
+        };
     }
     let name = func.name().to_owned();
-    if table::is_outside(&name) {
+    if table::is_outside(&name) || once::is_one(&func) {
         return Ok(Expr::ScalarFunction(ScalarFunction { func, args }));
     }
     // What DataFusion's planner made of a construct of the grammar.
@@ -503,6 +539,37 @@ fn scalar_function(function: ScalarFunction, schema: &DFSchema) -> SqlResult<Exp
         Some(ours) => our_call(ours, args, schema),
         None => Err(SqlError::unsupported(format_args!("the function {name}"))),
     }
+}
+
+/// Calls that are nested in their first arguments, as the operators of `a + b + c` are.
+fn chain_length(expr: &Expr) -> usize {
+    fn first(expr: &Expr) -> Option<&Expr> {
+        let Expr::ScalarFunction(call) = expr else { return None };
+        called(&call.func).and(call.args.first())
+    }
+    std::iter::successors(first(expr), |expr| first(expr)).count()
+}
+
+/// The next operator of a chain. DataFusion's passes take cubic time in the depth of calls, so a
+/// long chain is cut into pieces, each of which has the result of the one before as its operand.
+fn chained(
+    left: Expr,
+    schema: &DFSchema,
+    operator: impl FnOnce(Expr) -> SqlResult<Expr>,
+) -> SqlResult<Expr> {
+    let operand = match once::parts(left) {
+        (left, None) if chain_length(&left) < CHAIN_MAX => return operator(left),
+        (operand, Some(piece)) if (1..PIECE_MAX).contains(&chain_length(&piece)) => {
+            return Ok(once::of_parts(operand, operator(piece)?));
+        }
+        (operand, Some(body)) if chain_length(&body) == 0 => {
+            return operator(once::of_parts(operand, body));
+        }
+        (operand, Some(piece)) => once::of_parts(operand, piece),
+        (left, None) => left,
+    };
+    let field = field_of(&operand, schema)?;
+    once::with(Pass::Meaning, (operand, &field), operator)
 }
 
 fn operator_of(name: &str) -> Option<Operator> {
@@ -591,11 +658,23 @@ fn coalesce(args: Vec<Expr>, resolved: &Resolved, schema: &DFSchema) -> SqlResul
         PgType::Simple(Simple::Row(_)) => call("pg_key", vec![value]).is_not_null(),
         _ => value.is_not_null(),
     };
-    let whens = values
-        .into_iter()
-        .map(|value| (Box::new(is_there(value.clone())), Box::new(value)))
-        .collect();
-    joined(Expr::Case(Case::new(None, whens, Some(Box::new(last)))), ty, &told, schema)
+    let mut rest = last;
+    for value in values.into_iter().rev() {
+        rest = shared(value, schema, |value| {
+            Ok(with_first_branch(is_there(value.clone()), value, rest))
+        })?;
+    }
+    joined(rest, ty, &told, schema)
+}
+
+/// `CASE WHEN when THEN then ELSE otherwise END`, as one `CASE` if `otherwise` is one too.
+fn with_first_branch(when: Expr, then: Expr, otherwise: Expr) -> Expr {
+    let mut case = match otherwise {
+        Expr::Case(case @ Case { expr: None, .. }) => case,
+        other => Case::new(None, vec![], Some(Box::new(other))),
+    };
+    case.when_then_expr.insert(0, (Box::new(when), Box::new(then)));
+    Expr::Case(case)
 }
 
 fn nullif(mut args: Vec<Expr>, schema: &DFSchema) -> SqlResult<Expr> {
@@ -604,10 +683,12 @@ fn nullif(mut args: Vec<Expr>, schema: &DFSchema) -> SqlResult<Expr> {
     };
     let ty = resolve::nullif_type(&arg(&value, schema)?, &arg(&other, schema)?)?;
     let told = told_by_branch(&value, schema)?;
-    let equal = compare(Operator::Eq, value.clone(), other, schema)?;
-    let value = value_of(value, ty, schema)?;
-    let null = tagged(ScalarValue::try_from(&ty.arrow())?, ty);
-    let whens = vec![(Box::new(equal), Box::new(null))];
-    let case = Expr::Case(Case::new(None, whens, Some(Box::new(value))));
+    let case = shared(value, schema, |value| {
+        let equal = compare(Operator::Eq, value.clone(), other, schema)?;
+        let value = value_of(value, ty, schema)?;
+        let null = tagged(ScalarValue::try_from(&ty.arrow())?, ty);
+        let whens = vec![(Box::new(equal), Box::new(null))];
+        Ok(Expr::Case(Case::new(None, whens, Some(Box::new(value)))))
+    })?;
     joined(case, ty, &[told], schema)
 }

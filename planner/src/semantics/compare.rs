@@ -4,11 +4,12 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::{Between, InList, InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlanBuilder, Operator, Subquery};
 
-use super::coerce::{arg, bare, convert, implicit, tagged};
+use super::coerce::{arg, bare, convert, implicit, shared, tagged};
 use super::common::common_type;
 use super::evaluator::Arg;
 use super::function::{call, called};
-use super::{cast, resolve};
+use super::{cast, once, resolve};
+use crate::balanced::balanced;
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::Datum;
 use crate::types::numeric::Numeric;
@@ -157,9 +158,12 @@ pub fn range(between: Between, schema: &DFSchema) -> SqlResult<Expr> {
             *expr = convert(*expr, subject.ty, ty, false)?;
         }
     }
-    let above = compare(Operator::GtEq, (*expr).clone(), *low, schema)?;
-    let below = compare(Operator::LtEq, *expr, *high, schema)?;
-    let inside = above.and(below);
+    let inside = |value: Expr| {
+        let above = compare(Operator::GtEq, value.clone(), *low, schema)?;
+        Ok(above.and(compare(Operator::LtEq, value, *high, schema)?))
+    };
+    // PostgreSQL computes a volatile operand for each bound, too.
+    let inside = if once::is_large(&expr) { shared(*expr, schema, inside) } else { inside(*expr) }?;
     Ok(if negated { Expr::Not(Box::new(inside)) } else { inside })
 }
 
@@ -237,16 +241,34 @@ pub fn in_list(mut list: InList, schema: &DFSchema) -> SqlResult<Expr> {
             list.into_iter().map(|e| implicit(e, ty, schema)).collect::<SqlResult<Vec<_>>>()?;
         return Ok(Expr::InList(InList::new(Box::new(expr), list, negated)));
     }
-    let mut any: Option<Expr> = None;
-    for item in list {
-        let equal = compare(Operator::Eq, (*expr).clone(), item, schema)?;
-        any = Some(match any {
-            Some(before) => before.or(equal),
-            None => equal,
-        });
-    }
-    let any = any.ok_or_else(|| SqlError::syntax("syntax error at or near \")\""))?;
+    let any = shared(*expr, schema, |value| {
+        let sides = |item| comparison_sides(Operator::Eq, value.clone(), item, (schema, schema));
+        let any = any_equal(list.into_iter().map(sides).collect::<SqlResult<_>>()?);
+        any.ok_or_else(|| SqlError::syntax("syntax error at or near \")\""))
+    })?;
     Ok(if negated { Expr::Not(Box::new(any)) } else { any })
+}
+
+/// Whether the sides of any pair are equal. Many constants that are compared with the same
+/// expression become a list, which is planned in linear time and looked up in a set.
+fn any_equal(pairs: Vec<(Expr, Expr)>) -> Option<Expr> {
+    const COMPARISONS_MAX: usize = 512;
+    let is_constant =
+        |item: &Expr| !item.any_column_refs() && !item.contains_outer() && !item.is_volatile();
+    let mut groups: Vec<(Expr, Vec<Expr>)> = Vec::new();
+    let mut conditions = Vec::new();
+    let is_long = pairs.len() > COMPARISONS_MAX;
+    for (left, right) in pairs {
+        if !is_long || !is_constant(&right) {
+            conditions.push(left.eq(right));
+        } else if let Some((_, items)) = groups.iter_mut().find(|(own, _)| *own == left) {
+            items.push(right);
+        } else {
+            groups.push((left, vec![right]));
+        }
+    }
+    conditions.extend(groups.into_iter().map(|(left, items)| left.in_list(items, false)));
+    balanced(conditions, Expr::or)
 }
 
 /// Whether all items have the same type, or none has one.

@@ -19,6 +19,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::Datum;
 use crate::row::ColumnBuilder;
 use crate::types::{PgType, Style, style};
+use crate::watchdog;
 
 /// A function of ours.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -73,6 +74,7 @@ pub fn called(udf: &ScalarUDF) -> Option<&'static str> {
 }
 
 fn write_call(name: &str, args: &[Expr], out: &mut String) {
+    watchdog::step();
     out.push_str(name);
     out.push('(');
     for (i, arg) in args.iter().enumerate() {
@@ -125,6 +127,7 @@ impl ScalarUDFImpl for PgFunction {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {
+        watchdog::step();
         let types = args
             .arg_fields
             .iter()
@@ -225,6 +228,7 @@ fn invoke(name: &'static str, call: &ScalarFunctionArgs) -> SqlResult<ColumnarVa
             ColumnarValue::Scalar(value) => value.to_array()?,
         });
     }
+    watchdog::progress(rows);
     if let Some(done) = ops::vectorized(name, &arrays, ret, rows)? {
         return Ok(done);
     }
@@ -248,7 +252,9 @@ fn invoke(name: &'static str, call: &ScalarFunctionArgs) -> SqlResult<ColumnarVa
             builder.append(&Datum::Null)?;
             continue;
         }
-        builder.append(&eval(&Call { name, types: &types, ret }, &cells)?)?;
+        let value = eval(&Call { name, types: &types, ret }, &cells)?;
+        watchdog::progress(cells.iter().chain([&value]).map(Datum::length).sum());
+        builder.append(&value)?;
     }
     let array = builder.finish();
     if scalar && rows == 1 && !table::is_volatile(name) {

@@ -8,6 +8,7 @@ use crate::keyenc::Datum;
 use crate::pattern::{Groups, Options, Pattern};
 use crate::types::PgType;
 use crate::types::array::PgArray;
+use crate::watchdog;
 
 /// What computes an operator or function of regular expressions.
 pub fn evaluator(name: &str) -> Option<Evaluator> {
@@ -98,6 +99,7 @@ pub fn split(v: &[Datum<'_>]) -> SqlResult<Vec<String>> {
     let (pattern, _) = flagged(v, 2, Some("regexp_split_to_table()"))?;
     let (mut parts, mut taken, mut before) = (Vec::new(), 0, 0);
     for (from, to) in Matches::new(&pattern, text, 1).filter_map(|groups| groups[0]) {
+        watchdog::step();
         if from < text.len() && to > before {
             parts.push(text[taken..from].to_owned());
             taken = to;

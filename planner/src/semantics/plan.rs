@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
 
 use super::{coerce, compare, distinct, setops, values, windows};
 use crate::error::SqlResult;
+use crate::watchdog;
 
 /// The plan with PostgreSQL's meaning in all its expressions.
 pub fn meaning(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
@@ -27,6 +28,7 @@ pub fn meaning(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
 /// Inputs come first: what is in the subqueries of a node reads their columns.
 #[recursive::recursive]
 fn meant(node: LogicalPlan) -> SqlResult<LogicalPlan> {
+    watchdog::step();
     let node = match node {
         LogicalPlan::Join(mut join) if setops::is_begun(&join) => {
             join.left = Arc::new(set_side(Arc::unwrap_or_clone(join.left))?);

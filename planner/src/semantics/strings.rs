@@ -8,6 +8,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::Datum;
 use crate::types::numeric::{Numeric, out_of_range};
 use crate::types::{PgType, letters, text};
+use crate::watchdog;
 
 /// Bytes a function may make of one value.
 const RESULT_BYTES_MAX: usize = 256 << 20;
@@ -237,9 +238,9 @@ fn replace(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 fn translate(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let from: Vec<char> = string(&v[1])?.chars().collect();
     let to: Vec<char> = string(&v[2])?.chars().collect();
-    let map = |c: char| match from.iter().position(|f| *f == c) {
-        Some(i) => to.get(i).copied(),
-        None => Some(c),
+    let map = |c: char| {
+        watchdog::progress(size_of_val(&from[..]));
+        from.iter().position(|f| *f == c).map_or(Some(c), |i| to.get(i).copied())
     };
     Ok(of_string(string(&v[0])?.chars().filter_map(map).collect::<String>()))
 }
@@ -260,6 +261,7 @@ pub fn check_size(bytes: usize) -> SqlResult<()> {
     if bytes > RESULT_BYTES_MAX {
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large"));
     }
+    watchdog::reserve(bytes);
     Ok(())
 }
 
@@ -589,9 +591,8 @@ fn format_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         if positioned {
             next = number.parse().map_err(|_| wrong("number is out of range"))?;
             if next == 0 {
-                return Err(wrong(
-                    "format specifies argument 0, but arguments are numbered from 1",
-                ));
+                let message = "format specifies argument 0, but arguments are numbered from 1";
+                return Err(wrong(message));
             }
             number.clear();
         }
@@ -629,6 +630,7 @@ fn format_text(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             ('I', value) => quote_ident(&shown(value, *ty)?),
             (_, value) => quote_literal(&shown(value, *ty)?),
         };
+        watchdog::progress(text.len());
         let blanks = " ".repeat(width.saturating_sub(text.chars().count()));
         out.push_str(&if left { text + &blanks } else { blanks + &text });
     }
@@ -645,5 +647,11 @@ fn concat_ws(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
             parts.push(shown(value, *ty)?);
         }
     }
-    Ok(of_string(parts.join(&to_string(&v[0], call.types[0])?)))
+    joined(&parts, &to_string(&v[0], call.types[0])?)
+}
+
+/// Texts with a separator between them, unless that is too large.
+pub(super) fn joined(parts: &[String], separator: &str) -> SqlResult<Datum<'static>> {
+    watchdog::reserve(parts.len().saturating_mul(separator.len()));
+    Ok(of_string(parts.join(separator)))
 }

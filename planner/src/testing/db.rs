@@ -106,6 +106,7 @@ impl MemDb {
             advisory: None,
             sequences: None,
             notify: None,
+            interrupt: None,
         };
         Ok(ExecContext { txn, params, lifted: vec![], session, catalog: self.catalog()? })
     }

@@ -13,6 +13,7 @@ use super::{PgType, binary, text};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
 use crate::row::{value_bytes, value_from};
+use crate::watchdog;
 
 /// Dimensions an array may have, as in PostgreSQL.
 const DIMENSIONS_MAX: usize = 6;
@@ -49,6 +50,7 @@ impl PgArray {
     pub fn key(&self, element: PgType) -> SqlResult<Vec<u8>> {
         let mut out = Vec::new();
         for item in &self.items {
+            watchdog::progress(item.length());
             keyenc::encode_part(item, element, &mut out)?;
         }
         out.extend_from_slice(&[END, self.dimensions.len() as u8]);
@@ -85,6 +87,7 @@ impl PgArray {
         let as_key = if keyenc::can_be_key(element) { element } else { PgType::Bytea };
         while *rest.first().ok_or_else(corrupt)? != END {
             let (item, after) = keyenc::decode(rest, as_key)?;
+            watchdog::progress(item.length());
             items.push(item);
             rest = after;
         }

@@ -1,6 +1,7 @@
 //! JSON: reading, and the forms that `jsonb` has: its text, and bytes that order as its values do.
 
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::watchdog;
 
 use crate::types::numeric::Numeric;
 
@@ -108,6 +109,7 @@ impl Reader<'_> {
             let message = format!("JSON with more than {DEPTH_MAX} levels");
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
         }
+        watchdog::step();
         let start = self.at;
         let value = match self.peek() {
             Some(b'{') => self.object(depth)?,

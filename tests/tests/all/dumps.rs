@@ -41,7 +41,7 @@ const SHOP: &str = "
     ";
 
 /// What a dump has, without the lines that are new each time.
-fn dump(pg_dump: &Path, url: &str) -> String {
+pub fn dump(pg_dump: &Path, url: &str) -> String {
     let done = Command::new(pg_dump).arg(url).output().expect("pg_dump starts");
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let text = String::from_utf8(done.stdout).expect("a dump is text");
@@ -49,7 +49,7 @@ fn dump(pg_dump: &Path, url: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-fn restore(psql: &Path, url: &str, dump: &str) {
+pub fn restore(psql: &Path, url: &str, dump: &str) {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("dump.sql");
     std::fs::write(&file, dump).expect("written");

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array,
+    Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, UInt64Array, new_null_array,
 };
-use datafusion::arrow::compute::{concat_batches, take};
+use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::cast::as_boolean_array;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -26,6 +26,8 @@ use super::{Answers, Gives};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::exec::filter::evaluate_filter;
 use crate::exec::run::{RunCell, RunState, is_stateless};
+use crate::exec::wide_rows::take;
+use crate::watchdog;
 
 /// Rows of one batch: a limit above wants no more answers than it shows.
 const BATCH_ROWS: usize = 256;
@@ -347,7 +349,7 @@ impl Applying {
             let answer = self.asked.answer(vec![]).await?;
             self.row += part.num_rows();
             let mut columns = part.columns().to_vec();
-            columns.push(answer.to_array_of_size(part.num_rows())?);
+            columns.push(watchdog::column(answer.clone().into(), part.num_rows())?);
             return Ok(Some(RecordBatch::try_new(Arc::clone(&self.schema), columns)?));
         }
         let part = batch.slice(self.row, BATCH_ROWS.min(batch.num_rows() - self.row));
@@ -454,10 +456,10 @@ impl Found {
 
     /// The outer rows beside what was found for them.
     fn joined(self, batch: &RecordBatch, schema: &SchemaRef) -> DfResult<RecordBatch> {
-        let places = UInt32Array::from(self.outer);
+        let places = UInt64Array::from_iter_values(self.outer.into_iter().map(u64::from));
         let mut columns = Vec::with_capacity(schema.fields().len());
         for column in batch.columns() {
-            columns.push(take(column.as_ref(), &places, None)?);
+            columns.push(take(column.as_ref(), &places)?);
         }
         let own = concat_batches(&self.schema, &self.parts)?;
         columns.extend(own.columns().iter().cloned());

@@ -10,6 +10,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::Datum;
 use crate::semantics::evaluator::Call;
 use crate::semantics::md5;
+use crate::watchdog;
 
 /// The digits of bcrypt's salts.
 const SALT_DIGITS: &[u8; 64] = b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -128,6 +129,7 @@ fn crypt(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if cost > COST_MAX {
         return Err(only_bcrypt());
     }
+    watchdog::check_now();
     let hashed =
         bcrypt::hash_with_salt(v[0].bytes()?, cost, salt.to_be_bytes()).map_err(|_| wrong())?;
     Ok(hashed.format_for_version(bcrypt::Version::TwoA).into_bytes().into())

@@ -1,0 +1,106 @@
+//! The reasons for which a session stops its statement: a cancel request, `statement_timeout`,
+//! `pg_terminate_backend` and the shutdown of the node. A statement that waits is woken by the
+//! session. One that computes asks here, through the planner's watchdog.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::watchdog::Interrupt;
+
+use crate::activity::Activity;
+use crate::kvclient::KvClient;
+use crate::runtime;
+use crate::stopping::{Stage, Stopping};
+
+/// How long a statement computes before other tasks move away from its thread. They include the
+/// one that receives a cancel request.
+const WORKER_HELD_MAX: Duration = Duration::from_millis(50);
+
+/// The interrupts of one session.
+pub struct Interrupts {
+    kv: Arc<KvClient>,
+    stopping: Stopping,
+    activity: Arc<Activity>,
+    times: Mutex<Times>,
+}
+
+/// Monotonic times of the running statement.
+#[derive(Default)]
+struct Times {
+    /// When it times out.
+    deadline: Option<Duration>,
+    /// Since when it has held its worker thread without waiting.
+    computes_since: Option<Duration>,
+}
+
+impl fmt::Debug for Interrupts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Interrupts")
+    }
+}
+
+impl Interrupts {
+    /// For the session that has this activity.
+    pub fn new(kv: Arc<KvClient>, stopping: Stopping, activity: Arc<Activity>) -> Arc<Self> {
+        Arc::new(Self { kv, stopping, activity, times: Mutex::default() })
+    }
+
+    /// Gives the running statement so much time from now on; `None`: no limit.
+    pub fn set_timeout(&self, limit: Option<Duration>) {
+        self.times.lock().deadline = limit.map(|limit| self.kv.clock().monotonic() + limit);
+    }
+
+    /// The time that the running statement has left.
+    pub fn time_left(&self) -> Option<Duration> {
+        self.times.lock().deadline.map(|at| at.saturating_sub(self.kv.clock().monotonic()))
+    }
+
+    /// The error for a statement whose session was woken.
+    pub fn why_cancelled(&self) -> SqlError {
+        if self.stopping.has_reached(Stage::Ending) {
+            return node_stops();
+        }
+        if self.activity.is_ended() {
+            return ended_by_another();
+        }
+        SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
+    }
+}
+
+impl Interrupt for Interrupts {
+    fn check(&self, is_first: bool) -> Result<(), SqlError> {
+        if self.activity.is_cancelled() {
+            return Err(self.why_cancelled());
+        }
+        let (now, mut times) = (self.kv.clock().monotonic(), self.times.lock());
+        if times.deadline.is_some_and(|at| at <= now) {
+            return Err(timed_out());
+        }
+        if is_first {
+            times.computes_since = Some(now);
+        } else if times.computes_since.take_if(|since| *since + WORKER_HELD_MAX <= now).is_some() {
+            runtime::release_worker();
+        }
+        Ok(())
+    }
+}
+
+/// The error of `statement_timeout`.
+pub fn timed_out() -> SqlError {
+    SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
+}
+
+/// The error of a session that another one has ended.
+pub fn ended_by_another() -> SqlError {
+    let message = "terminating connection due to administrator command";
+    SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
+}
+
+/// The error of a session whose node is shutting down.
+pub fn node_stops() -> SqlError {
+    let message = "terminating connection because the node is shutting down";
+    SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
+}

@@ -1,0 +1,136 @@
+//! No statement ends or hangs a node: each obeys its timeout, cancel requests and the memory limit.
+
+use std::time::Duration;
+
+use quorate_tests::bank::{self, sqlstate};
+use quorate_tests::cluster::{self, Cluster, Options};
+use tokio_postgres::{Client, NoTls};
+
+/// How long the test waits for an answer. Each statement here would take many minutes.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Computes for hours within one row, and allocates next to nothing.
+const ENDLESS: &str = "SELECT translate(repeat('a', 30000000), repeat('b', 1000000), 'c')";
+
+/// A terabyte, in batches that fit.
+const MANY_ROWS: &str = "repeat('x', 10000 + g % 2) FROM generate_series(1, 100000000) g";
+
+async fn node(memory_bytes: usize) -> (Cluster, Client) {
+    let mut options = Options::replicated(1, 1);
+    options.args.extend([String::from("--sql-memory-bytes"), memory_bytes.to_string()]);
+    let cluster = Cluster::start(options).await;
+    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let tables = "CREATE TABLE w (id int PRIMARY KEY, v text, c bpchar);
+        INSERT INTO w VALUES (0, repeat('x', 500000), repeat('x', 2000000))";
+    client.batch_execute(tables).await.expect("made");
+    (cluster, client)
+}
+
+async fn refusal(client: &Client, sql: &str) -> String {
+    let shown = &sql[..sql.len().min(120)];
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.batch_execute(sql)).await;
+    sqlstate(&answer.expect(shown).expect_err(shown)).to_owned()
+}
+
+fn nested(around: &str, depth: usize) -> String {
+    (0..depth).fold(String::from("true"), |inner, _| around.replace('@', &inner))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn planning_and_computing_obey_timeouts_and_cancel_requests() {
+    let _alone = cluster::alone().await;
+    let (cluster, client) = node(1 << 30).await;
+    let values: Vec<String> = (0..100_000).map(|n| n.to_string()).collect();
+    let long_list = format!("SELECT 1 FROM w WHERE id IN ({})", values.join(", "));
+    client.batch_execute("SET statement_timeout = '50ms'").await.expect("set");
+    let planned = client.prepare(&long_list).await;
+    assert_eq!(sqlstate(&planned.expect_err("planning takes longer")), "57014");
+    for sql in [
+        &long_list,
+        ENDLESS,
+        "SELECT translate(repeat('a', 9999999), v, '') FROM w",
+        "SELECT array_fill(1, ARRAY[300000]) || 2 @> array_fill(2, ARRAY[300000])",
+        "SELECT count(crypt(g::text, gen_salt('bf', 9))) FROM generate_series(1, 100000) g",
+    ] {
+        assert_eq!(refusal(&client, sql).await, "57014");
+    }
+    client.batch_execute("RESET statement_timeout").await.expect("set");
+
+    // More statements than the node has threads: it must still receive the cancel requests.
+    let mut clients = Vec::new();
+    for _ in 0..=std::thread::available_parallelism().map_or(2, usize::from).min(8) {
+        clients.push(bank::connect(&cluster.url(0)).await.expect("it answers"));
+    }
+    let ended = futures::future::join_all(clients.iter().map(|own| refusal(own, ENDLESS)));
+    let cancels = async {
+        loop {
+            for own in &clients {
+                own.cancel_token().cancel_query(NoTls).await.expect("it is sent");
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    let states = tokio::select! { states = ended => states, () = cancels => unreachable!() };
+    assert_eq!(states, vec!["57014"; clients.len()]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn statements_that_would_exhaust_the_memory_fail_alone() {
+    let _alone = cluster::alone().await;
+    let (cluster, client) = node(256 << 20).await;
+    let rows = "FROM generate_series(1, 10000) g";
+    for sql in [
+        &format!("SELECT sum(length(repeat('x', 1000000 + g))) {rows}"),
+        &format!("SELECT repeat('x', 400000) {rows}"),
+        &format!("SELECT max(repeat('x', 400000)) {rows}"),
+        &format!("SELECT count(CASE WHEN g > 0 THEN repeat('x', 5000000)::bpchar END) {rows}"),
+        &format!("SELECT string_agg(repeat('x', 1000), '') OVER (ORDER BY g) {rows}"),
+        &format!("SELECT {}", nested("((@, 1) < (true, 2))", 40)),
+        "WITH RECURSIVE r (s) AS (SELECT 'x' UNION ALL SELECT s || s FROM r) SELECT s FROM r",
+        "SELECT count(*) FROM w WHERE length(repeat(v, 500) || repeat(c, 100)) > 0",
+        "SELECT array_fill(repeat('x', 1000000), ARRAY[100000])",
+        "SELECT array_to_string(array_fill(1, ARRAY[10000]), repeat('x', 10000000))",
+        "SELECT format(repeat('%1$s', 100000), repeat('x', 1000000))",
+        &format!("WITH a AS (SELECT random(), {MANY_ROWS}) SELECT count(*) FROM a, a b"),
+        &format!("DECLARE c CURSOR WITH HOLD FOR SELECT {MANY_ROWS}; FETCH ALL c"),
+    ] {
+        assert_eq!(refusal(&client, sql).await, "53200", "{}", &sql[..sql.len().min(120)]);
+    }
+    let doubling = (0..40).map(|i| format!(", c{} AS (SELECT a.x FROM c{i} a, c{i} b)", i + 1));
+    let sql = format!("WITH c0 AS (SELECT 1 x){} SELECT x FROM c40", doubling.collect::<String>());
+    assert_eq!(refusal(&client, &sql).await, "54001");
+    let chains = nested(&format!("(@{})", " + 1".repeat(290)), 100);
+    assert_eq!(refusal(&client, &format!("SELECT {chains}")).await, "54001");
+    let cube = |keys: usize| format!("CUBE (id{})", ", id + 1".repeat(keys - 1));
+    assert_eq!(refusal(&client, &format!("SELECT 1 FROM w GROUP BY {}", cube(30))).await, "54011");
+    let cubes = format!("SELECT 1 FROM w GROUP BY {0}, {0}, {0}", cube(10));
+    assert_eq!(refusal(&client, &cubes).await, "54001");
+
+    // In batches of the usual size these joins would take 2 to 8 GB at once.
+    for on in ["g * 0 = id", "g > id", "true"] {
+        let sql =
+            format!("SELECT count(c), count(g) FROM w JOIN generate_series(1, 1500) g ON {on}");
+        assert_eq!(client.query_one(&sql, &[]).await.expect(&sql).get::<_, i64>(0), 1_500);
+    }
+    let sql = format!("SELECT {} FROM w", nested("coalesce(@, id > 0)", 40));
+    assert!(client.query_one(&sql, &[]).await.expect("it is planned").get::<_, bool>(0));
+    let peak = cluster::peak_resident_bytes(cluster.pid(0));
+    assert!(peak < 2 << 30, "the node took {peak} bytes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sorts_spill_into_the_data_folder_which_a_restart_cleans() {
+    let _alone = cluster::alone().await;
+    let (mut cluster, client) = node(32 << 20).await;
+    let files = |cluster: &Cluster| {
+        let folders = std::fs::read_dir(cluster.data_dir(0).join("spill")).expect("it is there");
+        folders.flat_map(|own| std::fs::read_dir(own.unwrap().path()).unwrap()).count()
+    };
+    let sorted = "BEGIN; DECLARE c CURSOR FOR
+        SELECT repeat('x', 300) || g FROM generate_series(1, 200000) g ORDER BY 1; FETCH c";
+    client.batch_execute(sorted).await.expect("it spills");
+    assert!(files(&cluster) > 0);
+    cluster.kill(0);
+    cluster.restart(0);
+    assert_eq!(files(&cluster), 0);
+}
