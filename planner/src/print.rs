@@ -131,7 +131,7 @@ mod tests {
             format!("SELECT {name}({name} => {value}) {name} FROM {name}.{name} {name} ({name})"),
             format!("WITH {name} AS (SELECT DATE {value}) SELECT ({name}).{name}::{name}"),
             format!("SELECT 1 FROM a JOIN b USING ({name}) WHERE c LIKE {value} ESCAPE {value}"),
-            format!("SELECT extract({value} FROM a), f() OVER {name} WINDOW {name} AS ()"),
+            format!("SELECT extract({value} FROM a), f() OVER {name} FROM t WINDOW {name} AS ()"),
             format!("UPDATE {name} SET {name} = {value} COLLATE {name} RETURNING {name}.*"),
             format!("INSERT INTO a ({name}) VALUES ({value}) ON CONFLICT ({name}) DO NOTHING"),
         ]

@@ -105,6 +105,12 @@ fn long_statements() -> Vec<(usize, Statement)> {
 async fn planning_allocates_in_proportion_to_the_length_of_a_statement() {
     let db = MemDb::new();
     db.run("CREATE TABLE t (id int PRIMARY KEY, a int, n numeric)").await.unwrap();
+    // The stack that a node gives its threads.
+    let planner = std::thread::Builder::new().stack_size(16 << 20);
+    planner.spawn(move || compare_lengths(&db)).unwrap().join().unwrap();
+}
+
+fn compare_lengths(db: &MemDb) {
     let mut steep = vec![];
     for (parts, statement) in long_statements() {
         let [short, long] = [parts, 4 * parts].map(|parts| {

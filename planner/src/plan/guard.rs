@@ -43,7 +43,8 @@ mod tests {
         assert_eq!(guarded(|| 1).expect("no panic"), 1);
     }
 
-    /// arrow panics when it repeats a value of a megabyte for each of 8,192 rows.
+    /// arrow would panic when it repeats a value of a megabyte for each of 8,192 rows. The watchdog
+    /// refuses that before it is allocated.
     #[tokio::test]
     async fn a_batch_that_is_too_large_fails_its_statement() {
         let db = MemDb::new();
@@ -51,7 +52,7 @@ mod tests {
         let Err(error) = db.run(sql).await else {
             panic!("it has no result");
         };
-        assert_eq!(error.sqlstate, SqlState::PROGRAM_LIMIT_EXCEEDED);
+        assert_eq!(error.sqlstate, SqlState::OUT_OF_MEMORY);
         assert!(db.run("SELECT 1").await.is_ok());
     }
 }
