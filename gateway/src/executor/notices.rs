@@ -5,7 +5,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use super::{Executor, Notice};
 
 impl Executor {
-    /// Settings that the client is told at the start and when they change.
+    /// Settings that the gateway reports at the start and when they change.
     pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
         self.settings.reported()
     }

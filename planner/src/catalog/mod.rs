@@ -53,7 +53,7 @@ pub mod named;
 pub mod operations;
 pub mod options;
 mod partition_keys;
-mod partitions;
+pub mod partitions;
 mod renames;
 pub mod role_ops;
 pub mod roles;

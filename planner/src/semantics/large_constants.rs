@@ -27,7 +27,7 @@ pub fn are_copied_by(expr: &Expr) -> bool {
     }
 }
 
-/// Makes a large constant a bound operand, whose copies are checked by [`crate::watchdog::column`].
+/// Makes a large constant a bound operand, whose copies are checked by `watchdog::column`.
 pub fn checked(expr: Expr) -> DfResult<Transformed<Expr>> {
     if !is_large(&expr) {
         return Ok(Transformed::no(expr));
