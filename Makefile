@@ -3,6 +3,11 @@
 #   make demo     build, start a three-node cluster in one process and open a SQL shell on it
 #                 (development profile, whose first build takes half as long; RELEASE=1 for speed;
 #                 ARGS="--nodes 5 --no-shell" is handed to `quorate demo`)
+#   make check    clippy
+#   make t        the tests whose names contain T=name, in the crates that have them; or all
+#                 tests of the crate in the folder P=planner/functions
+#   make sql      one SQL or sqllogictest file, F=file, on a database in memory
+#   make bench-build  an optimised binary, built incrementally in a folder that is kept
 #   make test     every check that continuous integration runs
 #   make simulate one seed of the simulator, SEED=n or a fresh one (docs/simulator.md;
 #                 ARGS="--trace" is handed to `simulate`)
@@ -10,8 +15,9 @@
 #                 SEED=n, ARGS="--seconds 600" is handed to `compare`)
 #   make clients  unmodified clients on Quorate; `scripts/clients` puts PostgreSQL beside it
 #   make package  a Debian package of a release build (docs/installing.md)
-#   make verify   the checks without the tests: formatting, lints, documentation, tidy
-#   make fix      format the code and rewrite the golden files
+#   make tidy     style and layout; builds nothing of the database
+#   make verify   the checks without the tests: formatting, tidy, lints, documentation
+#   make fix      format the code, and rewrite the golden files and the reference pages
 #
 # verify and test never change a file of the repository; fix does.
 
@@ -19,6 +25,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := test
 .PHONY: demo test verify fix setup setup-lint setup-postgres fmt-check clippy doc tidy build tests
+.PHONY: check t sql bench-build reference
 .PHONY: simulate simulation compare prune package clients setup-python
 MAKEFLAGS += --no-print-directory
 
@@ -37,9 +44,13 @@ export PATH := $(CURDIR)/scripts/unity:$(PATH)
 STEP := @scripts/step
 CARGO := cargo
 
-# Always the whole workspace: selecting one package would unify dependency features differently
-# and build DataFusion and RocksDB a second time. The release binary is for use, not for tests, so
-# it is built without what the tests switch on.
+# Selected alone, a package would give its dependencies other features, and DataFusion and RocksDB
+# would be built a second time. So select the whole workspace, or add this (tests/features).
+UNIFIED := -p quorate-features
+
+BENCH_DIR ?= $(HOME)/.cache/quorate/bench
+
+# The release binary is for use, not for tests, so it is built without what the tests switch on.
 ifdef RELEASE
 BUILD := $(CARGO) build --locked --release -p quorate-cli
 QUORATE := $(TARGET_DIR)/release/quorate
@@ -51,6 +62,21 @@ endif
 demo: setup
 	$(STEP) "build" $(BUILD)
 	@exec $(QUORATE) demo $(ARGS)
+
+check: setup setup-lint
+	@$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+
+t: setup
+	@scripts/some-tests '$(T)' '$(P)'
+
+sql: setup
+	@$(CARGO) build --locked -p quorate-planner $(UNIFIED) --example sql
+	@$(TARGET_DIR)/debug/examples/sql '$(F)'
+
+bench-build: setup
+	$(STEP) "build" env CARGO_INCREMENTAL=1 CARGO_TARGET_DIR=$(BENCH_DIR) \
+		$(CARGO) build --locked --release -p quorate-cli
+	@echo $(BENCH_DIR)/release/quorate
 
 simulate: setup
 	$(STEP) "build the simulator" $(CARGO) build --locked --workspace --bins
@@ -66,16 +92,18 @@ package: setup
 	@scripts/package $(TARGET_DIR)/release/quorate $(TARGET_DIR)/package
 
 # Cheapest first, and one after the other: they share the build directory.
-test: $(PRUNE) verify simulation clients tests
+test: $(PRUNE) verify reference simulation clients tests
 
 prune: setup
 	$(STEP) "remove earlier builds" $(CARGO) clean --locked --workspace
 
-verify: setup fmt-check clippy doc tidy
+verify: fmt-check tidy clippy doc
 
 fix: setup setup-lint setup-postgres
 	$(STEP) "format" $(CARGO) fmt --all
 	$(STEP) "golden files" env UPDATE_GOLDENFILES=1 $(CARGO) test --locked --workspace
+	$(STEP) "build" $(CARGO) build --locked --workspace --bins
+	$(STEP) "reference" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate scripts/reference
 
 setup:
 	@scripts/setup build
@@ -92,19 +120,22 @@ setup-python:
 fmt-check: setup setup-lint
 	$(STEP) "rustfmt" $(CARGO) fmt --all --check
 
-clippy: fmt-check
+tidy: setup
+	$(STEP) "tidy" $(CARGO) test --locked --quiet -p quorate-tidy $(UNIFIED) --test repository
+
+clippy: fmt-check tidy
 	$(STEP) "clippy" $(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
 doc: clippy
 	$(STEP) "rustdoc" env RUSTDOCFLAGS="-D warnings" \
 		$(CARGO) doc --locked --workspace --no-deps --document-private-items
 
-tidy: doc
-	$(STEP) "tidy" $(CARGO) test --locked --workspace --quiet --test all tidy
-
-build: tidy
+build: doc
 	$(STEP) "build tests" $(CARGO) test --locked --workspace --no-run
 	$(STEP) "build quorate" $(CARGO) build --locked --workspace --bins
+
+reference: build setup-python
+	$(STEP) "reference" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate scripts/reference --check
 
 # Unmodified clients: what PostgreSQL passes, Quorate has to.
 clients: build setup-postgres setup-python

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 use chrono::{DateTime, SecondsFormat};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::parse::fingerprint::without_values;
+use quorate_planner::syntax::fingerprint::without_values;
 use quorate_proto::Timestamp;
 
 /// Characters of a name or a statement that are written.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_planner::exec::activity::StatementRow;
-use quorate_planner::parse::fingerprint::without_values;
+use quorate_planner::syntax::fingerprint::without_values;
 
 /// Kinds of statements that are told apart; then the rarest are forgotten.
 const KINDS_MAX: usize = 5_000;

@@ -56,7 +56,7 @@ fn build() -> PathBuf {
     let target = profile.parent().expect("the profile's folder lies in the target folder");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args(["build", "--workspace", "--bins"]).current_dir(crate::tidy::root());
+    command.args(["build", "--workspace", "--bins"]).current_dir(crate::root());
     command.env("CARGO_TARGET_DIR", target);
     if profile.ends_with("release") {
         command.arg("--release");

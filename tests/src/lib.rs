@@ -1,6 +1,5 @@
 //! What Quorate's tests are made with: a raw wire client, a PostgreSQL to compare with, runners of
-//! sqllogictest files and of anomaly scripts, a cluster of real processes, a simulator, and the
-//! checks that keep the code tidy.
+//! sqllogictest files and of anomaly scripts, a cluster of real processes, and a simulator.
 //!
 //! The tests themselves are in `tests/all`, one binary with a module per subject.
 #![allow(
@@ -20,5 +19,10 @@ pub mod postgres;
 pub mod process;
 pub mod sim;
 pub mod slt;
-pub mod tidy;
 pub mod wire;
+
+/// The root of the repository.
+pub fn root() -> &'static std::path::Path {
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent();
+    root.expect("the tests crate is a folder of the repository")
+}

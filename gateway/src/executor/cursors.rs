@@ -9,6 +9,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use parking_lot::Mutex;
+use quorate_planner::batch::error::OrSql as _;
 use quorate_planner::catalog::{TableDef, TableId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::settings::CursorRow;
@@ -87,7 +88,7 @@ impl Cursors {
         };
         let row = row.ok_or_else(|| wrong("is not positioned on a row"))?;
         let key = row.columns()[cursor.columns.len()..].iter();
-        key.map(|column| Ok(ScalarValue::try_from_array(column, 0)?)).collect()
+        key.map(|column| Ok(ScalarValue::try_from_array(column, 0).or_sql()?)).collect()
     }
 
     /// The rows of `pg_cursors`.

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
+use quorate_planner::batch::error::OrSql as _;
 use quorate_planner::catalog::{DdlOp, type_named};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::functions::cast::{Context, allowed};
 use quorate_planner::parse::{StatementKind, parse};
 use quorate_planner::plan::ddl::{OpenDefault, open_defaults, with_values};
-use quorate_planner::semantics::cast::{Context, allowed};
 use quorate_planner::types::PgType;
 
 use super::{Executor, Outcome, Params, Ready, State};
@@ -140,7 +141,7 @@ impl Executor {
         };
         let columns = batch.columns().iter();
         let values = columns.map(|column| ScalarValue::try_from_array(column, row));
-        let values = values.collect::<Result<Params, _>>()?;
+        let values = values.collect::<Result<Params, _>>().or_sql()?;
         self.statement_ended(1);
         Ok(values)
     }

@@ -10,8 +10,9 @@ use datafusion::physical_plan::EmptyRecordBatchStream;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
+use quorate_planner::batch::error::OrSql as _;
+use quorate_planner::batch::memory::KeptRows;
 use quorate_planner::error::SqlError;
-use quorate_planner::memory::KeptRows;
 use quorate_planner::types::relations::{self, Names};
 use quorate_planner::types::{PgType, Style, style};
 use quorate_proto::Timestamp;
@@ -43,7 +44,7 @@ impl RowSource {
     ) -> Result<Self, SqlError> {
         let (mut batches, mut bytes) = (Vec::new(), 0);
         while bytes < TAKEN_BYTES_MAX {
-            let Some(batch) = stream.next().await.transpose()? else { break };
+            let Some(batch) = stream.next().await.transpose().or_sql()? else { break };
             bytes += batch.get_array_memory_size();
             batches.push(Ok(batch));
         }
@@ -60,7 +61,7 @@ impl RowSource {
             Arc::new(rows.iter().map(|row| row.get(i).cloned()).collect::<StringArray>())
         };
         let batch = RecordBatch::try_new(schema.clone(), (0..names.len()).map(column).collect())?;
-        let stream = MemoryStream::try_new(vec![batch], schema, None)?;
+        let stream = MemoryStream::try_new(vec![batch], schema, None).or_sql()?;
         Ok(Self::new(text_columns(names), Box::pin(stream)))
     }
 
@@ -75,9 +76,9 @@ impl RowSource {
             [] => Ok(new_empty_array(schema.field(i).data_type())),
             _ => ScalarValue::iter_to_array(rows.iter().map(|row| row[i].clone())),
         };
-        let arrays = (0..columns.len()).map(column).collect::<Result<Vec<_>, _>>()?;
+        let arrays = (0..columns.len()).map(column).collect::<Result<Vec<_>, _>>().or_sql()?;
         let batch = RecordBatch::try_new(schema.clone(), arrays)?;
-        let stream = MemoryStream::try_new(vec![batch], schema, None)?;
+        let stream = MemoryStream::try_new(vec![batch], schema, None).or_sql()?;
         Ok(Self::new(typed_columns(columns), Box::pin(stream)))
     }
 
@@ -86,7 +87,7 @@ impl RowSource {
         let schema = Arc::new(Schema::new(vec![PgType::Int8.field(name, true)]));
         let column: ArrayRef = Arc::new(Int64Array::from(vec![number]));
         let batch = RecordBatch::try_new(schema.clone(), vec![column])?;
-        let stream = MemoryStream::try_new(vec![batch], schema, None)?;
+        let stream = MemoryStream::try_new(vec![batch], schema, None).or_sql()?;
         Ok(Self::new(columns_of(&[name], PgType::Int8), Box::pin(stream)))
     }
 
@@ -125,7 +126,7 @@ impl RowSource {
 
     /// The next rows, of which none was taken.
     pub async fn next_batch(&mut self) -> Result<Option<RecordBatch>, SqlError> {
-        Ok(self.stream.next().await.transpose()?)
+        Ok(self.stream.next().await.transpose().or_sql()?)
     }
 
     /// Makes sure the current batch has a row left; `false` at the end.
@@ -136,7 +137,7 @@ impl RowSource {
             }
             match self.stream.next().await {
                 Some(batch) => {
-                    self.batch = Some(batch.map_err(SqlError::from)?);
+                    self.batch = Some(batch.or_sql()?);
                     self.next_row = 0;
                 }
                 None => {

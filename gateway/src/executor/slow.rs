@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_planner::parse::fingerprint::without_values;
+use quorate_planner::syntax::fingerprint::without_values;
 
 use super::Executor;
 

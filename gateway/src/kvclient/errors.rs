@@ -139,7 +139,7 @@ fn session(who: &pb::LockOwner) -> String {
 fn person(who: &pb::LockOwner) -> String {
     // Where roles count, the values of another session are not for whoever meets it.
     let statement = match quorate_proto::tls::own() {
-        Some(_) => quorate_planner::parse::fingerprint::without_values(&who.statement),
+        Some(_) => quorate_planner::syntax::fingerprint::without_values(&who.statement),
         None => who.statement.clone(),
     };
     format!("{} with: {statement}", session(who))

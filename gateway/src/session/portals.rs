@@ -7,9 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::common::ScalarValue;
+use quorate_planner::batch::error::OrSql as _;
+use quorate_planner::batch::scalar::parse_value;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::types::{Format, PgType, parse_value, recode};
+use quorate_planner::types::{Format, PgType, recode};
 
 use super::output::{Answer, Output};
 use super::transaction_retry::size_of_params;
@@ -280,6 +282,6 @@ fn parse_parameter(
             parse_value(&recode::binary(bytes, ty, &decode)?, ty, format)
         }
         Some(bytes) => parse_value(bytes, ty, format),
-        None => ScalarValue::try_from(&ty.arrow()).map_err(SqlError::from),
+        None => ScalarValue::try_from(&ty.arrow()).or_sql(),
     }
 }

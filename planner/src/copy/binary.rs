@@ -1,9 +1,9 @@
 //! PostgreSQL's binary format of `COPY`.
 
 use bytes::{Buf as _, BytesMut};
+use quorate_types::error::SqlResult;
 
 use super::bad_copy;
-use crate::error::SqlResult;
 
 /// What a file begins with.
 pub const SIGNATURE: &[u8] = b"PGCOPY\n\xFF\r\n\0";

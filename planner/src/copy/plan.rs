@@ -3,22 +3,21 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
+use quorate_batch::guard::guarded;
+use quorate_bind::copy::options::CopyOptions;
+use quorate_bind::copy::{Copy, Of};
+use quorate_catalog::expressions::quoted;
+use quorate_catalog::kv::Span;
+use quorate_catalog::{CatalogSnapshot, TableDef, TableId, with_types_of};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, Style, full_name, style};
 
-use super::options::CopyOptions;
 use super::rows::RowMaker;
-use super::{Copy, Of};
-use crate::catalog::expressions::quoted;
-use crate::catalog::{CatalogSnapshot, TableDef, TableId, with_types_of};
 use crate::dml::foreign::Touched;
 use crate::dml::plan::copied_rows;
 use crate::dml::run::{DmlContext, write_rows};
 use crate::dml::{DmlKind, DmlPlan};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name;
-use crate::kv::Span;
-use crate::plan::guard::guarded;
 use crate::plan::{Planner, Settings};
-use crate::types::{PgType, Style, style};
 
 /// The query whose rows a `COPY TO` writes.
 ///
@@ -145,7 +144,7 @@ impl CopyIn {
 
     /// The keys of the table's rows, without those of its other indexes.
     pub fn rows_span(&self) -> Span {
-        let start = self.table.index_prefix(crate::catalog::IndexId::PRIMARY);
+        let start = self.table.index_prefix(quorate_catalog::IndexId::PRIMARY);
         Span::new(start.clone(), quorate_txn::keys::prefix_end(&start))
     }
 

@@ -6,11 +6,11 @@
 use std::borrow::Cow;
 
 use encoding_rs::{Decoder, DecoderResult};
+use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
+use quorate_types::encodings::TextEncoding;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::bad_copy;
-use super::options::{CopyOptions, FileFormat, Header};
-use crate::encodings::TextEncoding;
-use crate::error::{SqlError, SqlResult, SqlState};
 
 /// A record that is larger is none of a file that is meant so.
 const RECORD_BYTES_MAX: usize = 256 << 20;

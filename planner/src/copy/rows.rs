@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use quorate_batch::error::OrSql as _;
+use quorate_batch::scalar::{Scalar as _, parse_value};
+use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
+use quorate_types::column::ColumnBuilder;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
+use quorate_types::{Format, PgType, Style, style};
 
-use super::binary::BinaryRecords;
-use super::options::{CopyOptions, FileFormat, Header};
-use super::records::Records;
-use super::{bad_copy, binary, records};
-use crate::error::{SqlError, SqlResult};
-use crate::keyenc::Datum;
-use crate::row::ColumnBuilder;
-use crate::types::{Format, PgType, Style, parse_value, style};
+use super::bad_copy;
+use super::binary::{self, BinaryRecords};
+use super::records::{self, Records};
 
 /// Rows that are written together at most.
 const ROWS_MAX: usize = 4_096;
@@ -225,9 +227,7 @@ impl RowMaker {
             };
             let parsed = match bytes {
                 Some(bytes) => parse_value(bytes, *ty, format),
-                None => {
-                    datafusion::common::ScalarValue::try_from(&ty.arrow()).map_err(SqlError::from)
-                }
+                None => datafusion::common::ScalarValue::try_from(&ty.arrow()).or_sql(),
             };
             parsed.map_err(|mut error| {
                 if ty.is_number() && shown.is_some_and(is_local_number) {

@@ -1,12 +1,12 @@
 //! Files and rows: what is written is read back, however the bytes are cut.
 
 use proptest::prelude::*;
+use quorate_bind::copy::options::{CopyOptions, Given, Unsettled};
+use quorate_types::encodings::TextEncoding;
+use quorate_types::error::SqlResult;
 
 use super::binary::BinaryRecords;
-use super::options::{CopyOptions, Given, Unsettled};
 use super::records::{Record, Records};
-use crate::encodings::TextEncoding;
-use crate::error::SqlResult;
 
 fn options(given: &[(&str, &str)]) -> CopyOptions {
     let mut options = Unsettled::default();
@@ -151,7 +151,7 @@ proptest! {
         piece in 1usize..40,
     ) {
         use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
-        use crate::types::PgType::Text;
+        use quorate_types::PgType::Text;
         let mut given = Unsettled::default();
         if csv {
             given.take("format", Given::Text("csv".into())).expect("a format");

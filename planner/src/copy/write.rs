@@ -4,12 +4,12 @@ use std::borrow::Cow;
 
 use datafusion::arrow::array::{Array as _, RecordBatch};
 use datafusion::arrow::datatypes::DataType;
+use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
+use quorate_types::encodings::TextEncoding;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{Format, PgType, encode_cell};
 
 use super::binary::SIGNATURE;
-use super::options::{CopyOptions, FileFormat, Header};
-use crate::encodings::TextEncoding;
-use crate::error::{SqlError, SqlResult};
-use crate::types::{Format, PgType, encode_cell};
 
 /// Writes rows as a file has them.
 pub struct RowWriter {

@@ -2,16 +2,16 @@
 
 use std::slice::from_ref;
 
-use datafusion::sql::sqlparser::ast::{self, Expr};
+use quorate_batch::exec::access::{conjuncts, is_implied};
+use quorate_catalog::expressions::parse;
+use quorate_catalog::{ColumnId, IndexDef, IndexId, IndexState, TableDef};
+use quorate_syntax::inference::Inference;
+use quorate_syntax::names::folded;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+use sqlparser::ast::{self, Expr};
 
 use super::parts;
-use crate::catalog::expressions::parse;
-use crate::catalog::{ColumnId, IndexDef, IndexId, IndexState, TableDef};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::access::{conjuncts, is_implied};
-use crate::full_name::local;
-use crate::parse::Inference;
-use crate::parse::names::folded;
 use crate::plan::build::Build;
 
 /// The unique index a target names.

@@ -7,6 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, new_null_array};
 use datafusion::common::ScalarValue;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::fetch::RowReader;
+use quorate_batch::exec::{RunState, SessionValues};
+use quorate_batch::scalar::Scalar as _;
+use quorate_catalog::kv::{KvTxn, WriteOp};
+use quorate_catalog::{
+    CatalogSnapshot, ColumnDef, IndexDef, TableDef, describe_key, with_types_of,
+};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::value::value_from;
 
 use super::Target;
 use super::checks::{self, Checks};
@@ -14,16 +25,9 @@ use super::derived::{self, Derived, assigned, computed, over_rows};
 use super::plan::quoted;
 use super::run::row_ids;
 use super::write::{check_not_null, entries_of, entry_of};
-use crate::catalog::{CatalogSnapshot, ColumnDef, IndexDef, TableDef, describe_key, with_types_of};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::fetch::RowReader;
-use crate::exec::{RunState, SessionValues};
-use crate::keyenc::Datum;
-use crate::kv::{KvTxn, WriteOp};
 use crate::plan::Planner;
 use crate::plan::build::Build;
 use crate::plan::instance::Template;
-use crate::row::value_from;
 
 /// A page of stored rows.
 pub type Page = [(Bytes, Bytes)];
@@ -222,7 +226,7 @@ impl Copying {
                 Origin::Constant(value) if value.is_null() => {
                     new_null_array(&column.ty.arrow(), count)
                 }
-                Origin::Constant(value) => value.to_array_of_size(count)?,
+                Origin::Constant(value) => value.to_array_of_size(count).or_sql()?,
                 Origin::RowId => row_ids(count, 0)?,
             })
         });

@@ -7,17 +7,18 @@ use datafusion::arrow::array::{Array, AsArray, RecordBatch};
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::logical_expr::LogicalPlan;
 use futures::StreamExt;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::RunState;
+use quorate_catalog::TableDef;
+use quorate_catalog::bounds::BOUND;
+use quorate_catalog::expressions::with_column_renamed;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::derived::listed;
 use super::write::row_text;
-use crate::catalog::TableDef;
-use crate::catalog::bounds::BOUND;
-use crate::catalog::expressions::with_column_renamed;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::RunState;
 use crate::plan::build::Build;
 use crate::plan::instance::Template;
-use crate::types::PgType;
 
 /// What domains call the value that they are asked about.
 const VALUE: &str = "value";
@@ -66,10 +67,10 @@ pub fn plan(build: &mut Build<'_>, table: &TableDef) -> SqlResult<Option<Checks>
         let message = format!("{what} functions are not allowed in check constraints");
         Err(SqlError::new(state, message))
     };
-    if plan.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_))))? {
+    if plan.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_)))).or_sql()? {
         return refused(SqlState::GROUPING_ERROR, "aggregate");
     }
-    if plan.exists(|node| Ok(matches!(node, LogicalPlan::Window(_))))? {
+    if plan.exists(|node| Ok(matches!(node, LogicalPlan::Window(_)))).or_sql()? {
         return refused(SqlState::WINDOWING_ERROR, "window");
     }
     for field in plan.schema().fields() {
@@ -102,7 +103,7 @@ impl Checks {
         let mut stream =
             self.rows.execute(RunState { input: vec![rows.project(&shown)?], ..state })?;
         let mut before = 0;
-        while let Some(batch) = stream.next().await.transpose()? {
+        while let Some(batch) = stream.next().await.transpose().or_sql()? {
             for row in 0..batch.num_rows() {
                 let fails = |column: &Arc<dyn Array>| match column.as_boolean_opt() {
                     Some(column) => !column.is_null(row) && !column.value(row),

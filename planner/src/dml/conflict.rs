@@ -12,24 +12,25 @@ use bytes::Bytes;
 use datafusion::arrow::array::{RecordBatch, UInt64Array};
 use datafusion::arrow::compute::take_record_batch;
 use datafusion::arrow::datatypes::Schema;
-use datafusion::sql::sqlparser::ast::{self, Expr, Ident, VisitorMut};
 use futures::StreamExt;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::fetch::RowReader;
+use quorate_batch::exec::scan::GETS_PER_REQUEST;
+use quorate_batch::exec::values::{Rows, ValuesTable};
+use quorate_catalog::row::primary_key_of_entry;
+use quorate_catalog::{IndexId, TableDef};
+use quorate_syntax::names::folded;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, Expr, Ident, VisitorMut};
 
 use super::arbiter::arbiter;
 use super::plan::{assignments, changed_rows, quoted};
 use super::run::Statement;
 use super::write::{check_not_null, entries_of};
-use crate::catalog::{IndexId, TableDef};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::fetch::RowReader;
-use crate::exec::scan::GETS_PER_REQUEST;
-use crate::exec::values::{Rows, ValuesTable};
-use crate::parse::names::folded;
 use crate::plan::build::{Build, OWN_TABLE, Scope};
 use crate::plan::instance::Template;
-use crate::print::ToSql;
-use crate::row::primary_key_of_entry;
-use crate::walk;
 
 /// The name of the row that was to be inserted.
 const EXCLUDED: &str = "excluded";
@@ -299,7 +300,7 @@ impl Statement<'_> {
         let columns = old.columns().iter().chain(new).cloned().collect();
         let input = RecordBatch::try_new(Arc::new(both_rows(table)), columns)?;
         let mut stream = update.source.execute(self.context.state(vec![input]))?;
-        while let Some(batch) = stream.next().await.transpose()? {
+        while let Some(batch) = stream.next().await.transpose().or_sql()? {
             if batch.num_rows() > 0 {
                 self.change(&batch, &update.assigned).await?;
             }

@@ -3,13 +3,14 @@
 //! A statement that breaks one leaves a note. At the commit it counts only what is there then: if
 //! the row that is referred to is still missing, no row may refer to it.
 
+use quorate_batch::exec::deferred::Deferred;
+use quorate_batch::exec::scan::GETS_PER_REQUEST;
+use quorate_catalog::defs::Action;
+use quorate_catalog::kv::Span;
+use quorate_types::error::SqlResult;
+
 use super::foreign::{key_of, missing_parent, planned, scalars, span_of, still_referred};
 use super::run::DmlContext;
-use crate::catalog::defs::Action;
-use crate::error::SqlResult;
-use crate::exec::deferred::Deferred;
-use crate::exec::scan::GETS_PER_REQUEST;
-use crate::kv::Span;
 
 /// Looks at what waits, unless it may go on waiting.
 ///

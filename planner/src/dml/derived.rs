@@ -10,19 +10,20 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use futures::TryStreamExt as _;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::RunState;
+use quorate_batch::exec::values::{Rows, ValuesTable};
+use quorate_batch::functions::once::is_volatile_node;
+use quorate_catalog::{ColumnDef, TableDef};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+use quorate_types::{PgType, Style, style};
 
 use super::plan::quoted;
-use crate::catalog::{ColumnDef, TableDef};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::RunState;
-use crate::exec::values::{Rows, ValuesTable};
-use crate::full_name::local;
 use crate::parse::query_of_row;
 use crate::plan::build::{Build, OWN_TABLE, Scope};
 use crate::plan::instance::Template;
 use crate::plan::meaning as semantics;
-use crate::semantics::once::is_volatile_node;
-use crate::types::{PgType, Style, style};
 
 /// What is computed of each row of a table.
 #[derive(Debug)]
@@ -80,7 +81,8 @@ pub fn type_of(
             found |= expr.exists(changes)?;
             Ok(TreeNodeRecursion::Continue)
         })
-    })?;
+    })
+    .or_sql()?;
     if found {
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, not_immutable));
     }
@@ -120,7 +122,7 @@ pub fn over_rows(
     let plan = listed(build, table, &list)?;
     let refused =
         |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)));
-    if plan.exists(refused)? {
+    if plan.exists(refused).or_sql()? {
         let message = "aggregate and window functions are not allowed here";
         return Err(SqlError::new(SqlState::GROUPING_ERROR, message));
     }
@@ -137,7 +139,7 @@ pub(super) fn assigned(plan: LogicalPlan, targets: &[&ColumnDef]) -> SqlResult<L
         Ok(value.alias(format!("quorate_as_{i}")))
     });
     let exprs = exprs.collect::<SqlResult<Vec<_>>>()?;
-    Ok(LogicalPlanBuilder::from(plan).project(exprs)?.build()?)
+    Ok(LogicalPlanBuilder::from(plan).project(exprs).or_sql()?.build().or_sql()?)
 }
 
 /// What a plan over rows of a table gives for these, which may have more than its visible columns.
@@ -150,7 +152,7 @@ pub(super) async fn computed(
     let shown: Vec<usize> =
         (0..table.columns.len()).filter(|i| !table.columns[*i].hidden).collect();
     let stream = template.execute(RunState { input: vec![rows.project(&shown)?], ..state })?;
-    let batches: Vec<RecordBatch> = stream.try_collect().await?;
+    let batches: Vec<RecordBatch> = stream.try_collect().await.or_sql()?;
     let batch = concat_batches(template.schema(), &batches)?;
     if batch.num_rows() != rows.num_rows() {
         return Err(SqlError::internal("a value for each row is expected"));

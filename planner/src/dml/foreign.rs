@@ -9,27 +9,28 @@ use std::sync::Arc;
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::RunState;
+use quorate_batch::exec::deferred::Later;
+use quorate_batch::exec::fetch::BatchRow;
+use quorate_batch::exec::scan::GETS_PER_REQUEST;
+use quorate_batch::scalar::{Scalar as _, to_text};
+use quorate_catalog::defs::{Action, ForeignKeyDef};
+use quorate_catalog::foreign_keys::{key_index, referring};
+use quorate_catalog::kv::Span;
+use quorate_catalog::{CatalogSnapshot, ColumnId, TableDef, with_types_of};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::{self, Datum, owned};
+use sqlparser::ast;
 
 use super::plan::{delete, parse_own, quoted, update};
 use super::run::DmlContext;
 use super::{DmlKind, DmlPlan};
-use crate::catalog::defs::{Action, ForeignKeyDef};
-use crate::catalog::foreign_keys::{key_index, referring};
-use crate::catalog::{CatalogSnapshot, ColumnId, TableDef, with_types_of};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::RunState;
-use crate::exec::deferred::Later;
-use crate::exec::fetch::BatchRow;
-use crate::exec::scan::GETS_PER_REQUEST;
-use crate::keyenc::{self, Datum, owned};
-use crate::kv::Span;
 use crate::parse::Overriding;
 use crate::plan::build::{Build, Scope};
 use crate::plan::engine::Engine;
 use crate::plan::instance::Template;
-use crate::types::text::to_text;
 
 /// The foreign keys that a statement has to keep.
 #[derive(Debug, Default)]
@@ -268,7 +269,7 @@ pub(super) fn span_of(
     key: &ForeignKeyDef,
     values: &[Datum<'static>],
 ) -> SqlResult<(Bytes, Bytes)> {
-    let leads = |index: &&crate::catalog::IndexDef| {
+    let leads = |index: &&quorate_catalog::IndexDef| {
         let first = index.columns.get(..key.columns.len());
         index.is_complete()
             && first
@@ -375,7 +376,7 @@ impl Planned {
             Self::Find(query) => {
                 let state = RunState { txn, params, session, input: vec![], outer: vec![] };
                 let mut rows = query.execute(state)?;
-                while let Some(batch) = rows.next().await.transpose()? {
+                while let Some(batch) = rows.next().await.transpose().or_sql()? {
                     if batch.num_rows() > 0 {
                         return Ok(true);
                     }

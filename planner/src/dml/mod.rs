@@ -32,11 +32,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use quorate_catalog::TableDef;
+use quorate_catalog::row::Encoding;
+use quorate_types::error::SqlResult;
 
-use crate::catalog::TableDef;
-use crate::error::SqlResult;
 use crate::plan::instance::Template;
-use crate::row::Encoding;
 
 /// What a statement does with the rows of its query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

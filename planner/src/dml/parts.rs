@@ -7,15 +7,16 @@ use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan};
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::access::Parts;
+use quorate_batch::exec::ways::unqualified;
+use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{Style, style};
 
 use super::derived::over_rows;
-use crate::catalog::{CatalogSnapshot, TableDef};
-use crate::error::{SqlError, SqlResult};
-use crate::exec::access::Parts;
-use crate::exec::ways::unqualified;
 use crate::plan::build::Build;
 use crate::plan::engine::Engine;
-use crate::types::{Style, style};
 
 /// The parts of a table's indexes that mean in this session what they meant to whoever wrote the
 /// entries.
@@ -37,9 +38,9 @@ pub fn as_condition(build: &mut Build<'_>, table: &TableDef, sql: &str) -> SqlRe
     let LogicalPlan::Projection(list) = build.engine.optimize(plan)? else {
         return Err(SqlError::internal("a select list is expected"));
     };
-    let expr = unqualified(list.expr[0].clone().unalias())?;
+    let expr = unqualified(list.expr[0].clone().unalias()).or_sql()?;
     let fields = table.visible_columns().map(|column| column.ty.field(&column.name, true));
-    let schema = DFSchema::try_from(Schema::new(fields.collect::<Vec<_>>()))?;
+    let schema = DFSchema::try_from(Schema::new(fields.collect::<Vec<_>>())).or_sql()?;
     if style::current() != Style::default() && depends_on_style(&expr, &schema)? {
         return Err(SqlError::unsupported("an expression that depends on the session"));
     }
@@ -66,6 +67,7 @@ fn depends_on_style(expr: &Expr, schema: &DFSchema) -> SqlResult<bool> {
                 | DataType::Null
         );
         Ok(TreeNodeRecursion::Continue)
-    })?;
+    })
+    .or_sql()?;
     Ok(found)
 }

@@ -6,34 +6,36 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, Values};
-use datafusion::sql::sqlparser::ast::{self, SetExpr};
-use datafusion::sql::sqlparser::parser::Parser;
+use quorate_batch::error::OrSql as _;
+use quorate_catalog::expressions;
+use quorate_syntax::tokens::parser_error;
+use sqlparser::ast::{self, SetExpr};
+use sqlparser::parser::Parser;
 
 use super::conflict::{self, Conflict};
 use super::foreign::References;
 use super::returning::Clause;
 use super::{DmlKind, DmlPlan, Target, checks, derived, parts};
-use crate::catalog::expressions;
-pub use crate::catalog::expressions::quoted;
-use crate::catalog::{ColumnDef, TableDef};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::values::{Rows, ValuesTable};
-use crate::full_name::{PUBLIC, local};
 use crate::parse::Overriding;
-use crate::parse::dialect::Postgres;
-use crate::parse::names::folded;
 use crate::parse::query_of_row;
 use crate::plan::build::{Build, OWN_TABLE, Scope, parameter_index};
 use crate::plan::meaning as semantics;
-use crate::plan::table::KvTable;
-use crate::print::ToSql;
-use crate::semantics::session::{CURRVAL, LASTVAL, NEXTVAL, SETVAL};
-use crate::types::{PgType, Simple};
-use crate::walk::{self, has_query};
+use quorate_batch::exec::values::{Rows, ValuesTable};
+use quorate_batch::table::KvTable;
+pub use quorate_catalog::expressions::quoted;
+use quorate_catalog::{ColumnDef, TableDef};
+use quorate_functions::session::{CURRVAL, LASTVAL, NEXTVAL, SETVAL};
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::names::folded;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::walk::{self, has_query};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, local};
+use quorate_types::{PgType, Simple};
 
 /// Parses SQL that this module wrote.
 pub fn parse_own(sql: &str) -> SqlResult<ast::Statement> {
-    let mut parsed = Parser::parse_sql(&Postgres, sql)?;
+    let mut parsed = Parser::parse_sql(&Postgres, sql).map_err(parser_error)?;
     match (parsed.pop(), parsed.is_empty()) {
         (Some(mut statement), true) => {
             crate::parse::rewrite::calls_again(&mut statement);
@@ -214,7 +216,7 @@ fn insert_source(
 ) -> SqlResult<LogicalPlan> {
     let Some(mut query) = source else {
         places.clear();
-        return Ok(LogicalPlanBuilder::empty(true).build()?);
+        return Ok(LogicalPlanBuilder::empty(true).build().or_sql()?);
     };
     if let SetExpr::Values(values) = query.body.as_mut()
         && query.order_by.is_none()
@@ -320,7 +322,7 @@ fn rows_of_values(
         .iter()
         .enumerate()
         .map(|(i, place)| table.columns[*place].ty.field(format!("column{}", i + 1), true));
-    let schema = DFSchema::try_from(Schema::new(fields.collect::<Vec<_>>()))?;
+    let schema = DFSchema::try_from(Schema::new(fields.collect::<Vec<_>>())).or_sql()?;
     Ok(LogicalPlan::Values(Values { schema: Arc::new(schema), values }))
 }
 
@@ -360,11 +362,13 @@ fn rows_with_queries(
             Ok(value.alias(format!("column{}", i + 1)))
         });
         let exprs = exprs.collect::<SqlResult<Vec<_>>>()?;
-        parts.push(Arc::new(LogicalPlanBuilder::from(plan).project(exprs)?.build()?));
+        parts.push(Arc::new(
+            LogicalPlanBuilder::from(plan).project(exprs).or_sql()?.build().or_sql()?,
+        ));
     }
     match parts.len() {
         1 => Ok(parts.pop().map(Arc::unwrap_or_clone).expect("there is one")),
-        _ => Ok(LogicalPlan::Union(Union::try_new(parts)?)),
+        _ => Ok(LogicalPlan::Union(Union::try_new(parts).or_sql()?)),
     }
 }
 
@@ -404,8 +408,8 @@ fn check_width(width: usize, places: &mut Vec<usize>, named: bool) -> SqlResult<
 }
 
 fn parse_expr(sql: &str) -> SqlResult<ast::Expr> {
-    let mut parser = Parser::new(&Postgres).try_with_sql(sql)?;
-    let mut expr = parser.parse_expr()?;
+    let mut parser = Parser::new(&Postgres).try_with_sql(sql).map_err(parser_error)?;
+    let mut expr = parser.parse_expr().map_err(parser_error)?;
     crate::parse::rewrite::calls_again(&mut expr);
     Ok(expr)
 }
@@ -431,13 +435,13 @@ fn insert_projection(
         };
         exprs.push(expr.alias(&column.name));
     }
-    Ok(LogicalPlanBuilder::from(source).project(exprs)?.build()?)
+    Ok(LogicalPlanBuilder::from(source).project(exprs).or_sql()?.build().or_sql()?)
 }
 
 /// A column's default, brought to its type.
 pub fn default_expr(build: &mut Build<'_>, column: &ColumnDef) -> SqlResult<Expr> {
     if column.default.is_none() {
-        return Ok(Expr::Literal(ScalarValue::try_from(&column.ty.arrow())?, None));
+        return Ok(Expr::Literal(ScalarValue::try_from(&column.ty.arrow()).or_sql()?, None));
     }
     let refuse = |what: &str| {
         let message = format!("cannot use {what} in DEFAULT expression");
@@ -465,7 +469,7 @@ pub fn default_expr(build: &mut Build<'_>, column: &ColumnDef) -> SqlResult<Expr
     if let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = &expr
         && !column.ty.is_string()
     {
-        return Ok(Expr::Literal(crate::types::text::from_text(text, column.ty)?, None));
+        return Ok(Expr::Literal(quorate_batch::scalar::from_text(text, column.ty)?, None));
     }
     semantics::assignment_cast(expr, &ty, column)
 }
@@ -586,7 +590,7 @@ pub(super) fn changed_rows(
         };
         exprs.push(expr);
     }
-    let plan = LogicalPlanBuilder::from(plan).project(exprs)?.build()?;
+    let plan = LogicalPlanBuilder::from(plan).project(exprs).or_sql()?.build().or_sql()?;
     Ok((plan, assigned))
 }
 

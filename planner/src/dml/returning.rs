@@ -6,20 +6,19 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, new_null_array};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
-use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
+use quorate_batch::exec::values::{Rows, ValuesTable};
+use quorate_catalog::TableDef;
+use quorate_syntax::names::folded;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::walk::{self, has_query};
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{Expr, SelectItem, Statement};
 
 use super::plan::{parse_own, quoted};
-use crate::catalog::TableDef;
-use crate::error::{SqlError, SqlResult};
-use crate::exec::values::{Rows, ValuesTable};
 use crate::names::returning::{Carried, bind, carried_name};
-use crate::parse::names::folded;
 use crate::plan::OutColumn;
 use crate::plan::build::{Build, OWN_TABLE, Scope};
 use crate::plan::instance::Template;
-use crate::print::ToSql;
-use crate::walk;
-use crate::walk::has_query;
 
 /// A RETURNING clause that reads no table of the statement but the written one.
 pub(super) struct Clause<'a> {

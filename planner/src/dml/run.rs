@@ -7,20 +7,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, UInt64Array};
 use datafusion::arrow::compute::take_record_batch;
+use datafusion::common::ScalarValue;
 use futures::StreamExt;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::scan::GETS_PER_REQUEST;
+use quorate_batch::exec::{RunState, SessionValues};
+use quorate_batch::memory::KeptRows;
+use quorate_catalog::kv::{KvTxn, RowLock};
+use quorate_catalog::{CatalogSnapshot, IndexId, TableDef, describe_key};
+use quorate_syntax::locking::LockStrength;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::conflict::Conflict;
 use super::foreign::Touched;
 use super::write::{Entries, Writes, check_not_null, entries_before, entries_of};
 use super::{DmlKind, DmlPlan, Target};
-use crate::catalog::{CatalogSnapshot, IndexId, TableDef, describe_key};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::scan::GETS_PER_REQUEST;
-use crate::exec::{RunState, SessionValues};
-use crate::kv::{KvTxn, LockStrength, RowLock};
-use crate::memory::KeptRows;
 use crate::plan::instance::PlanStream;
-use datafusion::common::ScalarValue;
 
 /// What a statement needs from its execution.
 pub struct DmlContext {
@@ -157,7 +159,7 @@ async fn write(
         touched: Touched::default(),
     };
     // A statement sees the table as it was: nothing is written before the last row is read.
-    while let Some(batch) = stream.next().await.transpose()? {
+    while let Some(batch) = stream.next().await.transpose().or_sql()? {
         if batch.num_rows() > 0 {
             statement.take(batch).await?;
             context.txn.will_write(statement.writes.bytes())?;

@@ -3,15 +3,15 @@
 
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
+use quorate_batch::exec::access::whole_prefix;
+use quorate_batch::exec::deferred::Later;
+use quorate_catalog::kv::ScanRequest;
+use quorate_catalog::{ColumnId, IndexDef, TableDef};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::{self, Datum};
 
 use super::foreign::{shown, values};
 use super::run::DmlContext;
-use crate::catalog::{ColumnId, IndexDef, TableDef};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::access::whole_prefix;
-use crate::exec::deferred::Later;
-use crate::keyenc::{self, Datum};
-use crate::kv::ScanRequest;
 
 fn columns(index: &IndexDef) -> Vec<ColumnId> {
     index.columns.iter().map(|part| part.column).collect()
@@ -40,7 +40,7 @@ pub(super) fn note(
 pub(super) async fn check(table: &TableDef, note: &Later, context: &DmlContext) -> SqlResult<bool> {
     let Some(index) = table.index_named(&note.key) else { return Ok(false) };
     let Some(initially) = index.deferred else { return Ok(false) };
-    let name = crate::full_name::local(&index.name);
+    let name = quorate_types::full_name::local(&index.name);
     if context.session.deferred.as_ref().is_some_and(|all| all.defers(name, initially)) {
         return Ok(true);
     }
@@ -79,7 +79,7 @@ pub fn duplicates(table: &TableDef) -> impl Iterator<Item = (String, SqlError)> 
         let sql = format!(
             "SELECT 1 FROM {} WHERE {} OR num_nulls({names}) = 0 GROUP BY {names} \
              HAVING count(*) > 1 LIMIT 1",
-            crate::full_name::sql(&table.name),
+            quorate_types::full_name::sql(&table.name),
             index.nulls_equal
         );
         let message = format!("could not create unique index \"{}\"", index.name);

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::fetch::BatchRow;
+use quorate_batch::scalar::to_text;
+use quorate_catalog::kv::WriteOp;
+use quorate_catalog::{IndexDef, IndexId, IndexState, TableDef, row};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
 
 use super::Target;
-use crate::catalog::{IndexDef, IndexId, IndexState, TableDef};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::fetch::BatchRow;
-use crate::keyenc::Datum;
-use crate::kv::WriteOp;
-use crate::row;
-use crate::types::text::to_text;
 
 /// A key that must hold nothing else, and the row that wants it.
 #[derive(Debug, Clone)]
@@ -235,7 +235,7 @@ pub(super) fn row_text(table: &TableDef, batch: &RecordBatch, row: usize) -> Sql
         if column.hidden {
             continue;
         }
-        let value = datafusion::common::ScalarValue::try_from_array(array, row)?;
+        let value = datafusion::common::ScalarValue::try_from_array(array, row).or_sql()?;
         cells.push(to_text(&value, column.ty)?.unwrap_or_else(|| "null".into()));
     }
     Ok(cells.join(", "))

@@ -2,20 +2,20 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
-use datafusion::sql::sqlparser::ast::{
+use quorate_batch::aggregates;
+use quorate_functions::json::{JSON_LINE, JSON_OBJECT, JSON_PAIR, JSON_ROW, JSONB_OBJECT};
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{
     self, AccessExpr, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     ObjectName, Query, VisitorMut,
 };
 
 use super::Binder;
 use super::scope::{Level, Relation};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::folded;
 use crate::parse::values;
-use crate::semantics::aggregates;
-use crate::semantics::json::{JSON_LINE, JSON_OBJECT, JSON_PAIR, JSON_ROW, JSONB_OBJECT};
-use crate::walk;
 
 /// Reserved words that are functions without brackets.
 const FUNCTIONS: [&str; 5] =

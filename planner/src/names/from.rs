@@ -5,29 +5,30 @@ use std::sync::Arc;
 
 use datafusion::common::TableReference;
 use datafusion::logical_expr::TableSource;
-use datafusion::sql::sqlparser::ast::{
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::series::ORDINALITY;
+use quorate_batch::infoschema::layout;
+use quorate_batch::table::KvTable;
+use quorate_functions::cast::{Context, allowed};
+use quorate_syntax::names::{OWN_SCHEMA, folded};
+use quorate_syntax::print::ToSql;
+use quorate_syntax::walk;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{self, local};
+use sqlparser::ast::{
     self, BinaryOperator, Expr, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor,
     TableWithJoins,
 };
 
-use super::exprs::binary;
+use super::Binder;
+use super::exprs::{self, binary};
 use super::functions::query_of;
 use super::output::{Origin, Output};
 use super::query::{parse, with_aliases};
 use super::scope::{Column, Level, Relation, Tables, ident, only};
 use super::views::refuse_unfilled;
-use super::{Binder, exprs};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::series::ORDINALITY;
-use crate::full_name::{self, local};
-use crate::infoschema::layout;
-use crate::parse::names::{OWN_SCHEMA, folded};
 use crate::parse::subqueries::ARRAY_ALIAS;
-use crate::plan::table::KvTable;
-use crate::print::ToSql;
-use crate::semantics::cast::{Context, allowed};
-use crate::types::PgType;
-use crate::walk;
 
 /// Which side of a join may get rows of NULLs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -207,7 +208,7 @@ impl Binder<'_> {
             }
             _ => return Err(SqlError::syntax("improper qualified name (too many dotted names)")),
         };
-        let source = self.names.source(&reference)?;
+        let source = self.names.source(&reference).or_sql()?;
         let stored = KvTable::of_source(&source);
         if let Some(stored) = stored {
             refuse_unfilled(&stored.table)?;

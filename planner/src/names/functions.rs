@@ -1,21 +1,20 @@
 //! Functions in FROM that stand for a query: those that take a JSON apart into columns, several
 //! arrays side by side, and functions that give one value.
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::expressions::quoted;
+use quorate_functions::REGISTRY;
+use quorate_syntax::names::folded;
+use quorate_syntax::print::{ToSql, literal};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     DataType, Expr, FunctionArg, FunctionArgExpr, Query, TableAlias, TableFactor,
 };
 
 use super::from::new_alias;
 use super::query::parse;
-use crate::catalog::CatalogSnapshot;
-use crate::catalog::expressions::quoted;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::folded;
-use crate::print::ToSql;
-use crate::print::literal;
 use crate::semantics::series::NAMES as SERIES;
-use crate::semantics::table::known;
-use crate::types::PgType;
 
 /// Functions whose rows are those of a relation of the catalog.
 const RELATIONS: &[&str] = &["pg_get_keywords"];
@@ -119,7 +118,7 @@ fn alone(
     args: &[FunctionArg],
     alias: Option<&TableAlias>,
 ) -> SqlResult<Option<(Query, TableAlias)>> {
-    if known(called).is_none() || SERIES.contains(&called) {
+    if REGISTRY.known(called).is_none() || SERIES.contains(&called) {
         return Ok(None);
     }
     let alias = alias.cloned().unwrap_or_else(|| new_alias(called));
@@ -167,7 +166,7 @@ enum Kind {
 
 /// The columns that an alias tells, with their types, which it then has no more.
 fn typed_columns(alias: &mut TableAlias) -> SqlResult<Vec<Wanted>> {
-    let column = |column: &mut datafusion::sql::sqlparser::ast::TableAliasColumnDef| {
+    let column = |column: &mut sqlparser::ast::TableAliasColumnDef| {
         let ty = column.data_type.take()?;
         let kind = match &ty {
             DataType::JSON | DataType::JSONB => Kind::Json,
@@ -194,7 +193,7 @@ fn columns_like(base: &FunctionArg, catalog: &CatalogSnapshot) -> SqlResult<Vec<
     if !expr.to_string().eq_ignore_ascii_case("null") {
         return Err(refused());
     }
-    let name = crate::catalog::object_name(name)?;
+    let name = quorate_catalog::object_name(name)?;
     let row = catalog.row_type(&name).ok_or_else(|| {
         SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
     })?;

@@ -2,14 +2,14 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Query, Select, Visitor};
+use quorate_batch::aggregates;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{Expr, GroupByExpr, Query, Select, Visitor};
 
 use super::exprs::side_taken;
 use super::query::unnested;
 use super::scope::Tables;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::semantics::aggregates;
-use crate::walk;
 
 /// Adds to a bound GROUP BY the merged columns of `USING` whose side it has, and the columns that
 /// are read of a table whose primary key it has, in subqueries or behind outer joins.

@@ -40,13 +40,13 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
+use sqlparser::ast;
 
 pub use output::{Origin, Output};
 
-use crate::catalog::defs::ViewDef;
-use crate::error::SqlResult;
 use crate::plan::engine::Names;
+use quorate_catalog::defs::ViewDef;
+use quorate_types::error::SqlResult;
 use scope::Level;
 
 /// Ends a name that would be the same as another one; not typed by anybody.

@@ -1,6 +1,6 @@
 //! Columns of a query's result.
 
-use crate::types::PgType;
+use quorate_types::PgType;
 
 /// Where the values of a column are stored, as `RowDescription` tells it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

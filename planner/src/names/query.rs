@@ -1,15 +1,16 @@
 //! What is around a SELECT: WITH, set operations, brackets, LIMIT.
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::names::folded;
+use quorate_syntax::tokens::parser_error;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     self, Cte, Expr, LimitClause, OrderBy, OrderByKind, Query, SetExpr, TableAlias, Value,
 };
-use datafusion::sql::sqlparser::parser::Parser;
+use sqlparser::parser::Parser;
 
 use super::scope::{Level, ident};
 use super::{Binder, Output, unique_name};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::dialect::Postgres;
-use crate::parse::names::folded;
 
 impl Binder<'_> {
     /// Resolves the names of a query; the columns of its result.
@@ -126,7 +127,11 @@ impl Binder<'_> {
 
 /// A query that this module wrote.
 pub(super) fn parse(sql: &str) -> SqlResult<Query> {
-    Ok(*Parser::new(&Postgres).try_with_sql(sql)?.parse_query()?)
+    Ok(*Parser::new(&Postgres)
+        .try_with_sql(sql)
+        .map_err(parser_error)?
+        .parse_query()
+        .map_err(parser_error)?)
 }
 
 /// `(SELECT …) ORDER BY …` is one SELECT to PostgreSQL.

@@ -3,16 +3,16 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
+use quorate_catalog::TableDef;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 
 use super::Binder;
 use super::output::Output;
 use super::scope::{Level, Relation, ident};
-use crate::catalog::TableDef;
-use crate::error::{SqlError, SqlResult};
 use crate::plan::engine::Names;
-use crate::print::ToSql;
-use crate::walk;
 
 /// Where a further column comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]

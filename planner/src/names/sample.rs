@@ -1,14 +1,14 @@
 //! `TABLESAMPLE`: a subquery that draws each row by itself, for `SYSTEM` too: there are no pages.
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::names::folded;
+use quorate_syntax::print::ToSql;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{
     TableFactor, TableSample, TableSampleKind, TableSampleMethod, TableSampleQuantity,
 };
 
 use super::from::new_alias;
 use super::query::parse;
-use crate::error::{SqlError, SqlResult};
-use crate::parse::names::folded;
-use crate::print::ToSql;
 
 /// Puts the subquery in the place of a table that is sampled.
 pub(super) fn to_query(factor: &mut TableFactor) -> SqlResult<()> {

@@ -1,10 +1,10 @@
 //! Tables and columns that can be named, and PostgreSQL's way to look them up.
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{Expr, Ident};
 
 use super::output::{Origin, Output};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::types::PgType;
 
 /// A column that an expression can read.
 #[derive(Debug, Clone)]

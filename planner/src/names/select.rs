@@ -7,7 +7,11 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::names::{column_name, folded};
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, RowType};
+use sqlparser::ast::{
     AccessExpr, CastKind, DataType, Distinct, ExactNumberInfo, Expr, GroupByExpr, ObjectName,
     OrderBy, OrderByKind, Select, SelectItem, SelectItemQualifiedWildcardKind, Value,
 };
@@ -16,11 +20,7 @@ use super::output::{Origin, Output};
 use super::query::{ambiguous, position, unnested};
 use super::scope::{Column, Level, ident};
 use super::{Binder, exprs, grouped, unique_name};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::{column_name, folded};
 use crate::parse::rewrite::{function, text};
-use crate::types::{PgType, RowType};
-use crate::walk;
 
 /// An entry of a select list.
 struct Item {
@@ -169,7 +169,7 @@ impl Binder<'_> {
         }
         self.expression(&mut row, level)?;
         let ty = match unnested(&row) {
-            Expr::Cast { data_type, .. } => Some(crate::catalog::pg_type(data_type)?),
+            Expr::Cast { data_type, .. } => Some(quorate_catalog::pg_type(data_type)?),
             row => known_column(row, level).and_then(|(ty, _)| ty),
         };
         let ty = ty.ok_or_else(|| {

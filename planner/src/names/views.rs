@@ -1,16 +1,16 @@
 //! Views in FROM: each is the query that it was made of, which sees nothing of the one around, and
 //! tables as they were then.
 
-use datafusion::sql::sqlparser::ast::{ObjectName, Query, TableAlias, TableAliasColumnDef};
+use quorate_catalog::{TableDef, TableId};
+use quorate_syntax::names::folded;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name;
+use sqlparser::ast::{ObjectName, Query, TableAlias, TableAliasColumnDef};
 
 use super::Binder;
 use super::from::new_alias;
 use super::output::Origin;
 use super::scope::{Level, Tables, ident};
-use crate::catalog::{TableDef, TableId};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name;
-use crate::parse::names::folded;
 
 impl Binder<'_> {
     /// The query of a view and its columns; `None` if the name is of none.

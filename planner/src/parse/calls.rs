@@ -1,9 +1,8 @@
 //! Calls as DataFusion takes them: every argument in its place, whatever it was called by.
 
-use datafusion::sql::sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr};
-
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::folded;
+use quorate_syntax::names::folded;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr};
 
 /// Functions whose arguments have names, and what stands for one that is left out.
 const PARAMETERS: &[(&str, &[&str], Option<&str>)] = &[
@@ -93,8 +92,9 @@ fn in_order(
 
 #[cfg(test)]
 mod tests {
-    use super::super::parse;
-    use crate::error::SqlState;
+    use crate::parse::Trees as _;
+    use quorate_bind::parse;
+    use quorate_types::error::SqlState;
 
     #[test]
     fn arguments_go_to_their_places() {

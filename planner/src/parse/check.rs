@@ -3,17 +3,15 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_functions::aggregates::EQUAL_WINDOWS;
+use quorate_syntax::names::{OWN_SCHEMA, folded};
+use quorate_syntax::tokens::position;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     self, Expr, Ident, JoinConstraint, JoinOperator, ObjectName, SelectItem, Statement,
     TableFactor, Visitor,
 };
-
-use super::tokens::position;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::OWN_SCHEMA;
-use crate::parse::names::folded;
-use crate::semantics::table::EQUAL_WINDOWS;
-use crate::walk;
 
 /// PostgreSQL's reserved words that no expression starts with.
 const RESERVED: [&str; 64] = [

@@ -5,14 +5,13 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{
     self, Cte, Query, Select, SetExpr, SetOperator, Statement, TableAlias, TableFactor,
     TableFunctionArgs, Visitor, VisitorMut,
 };
-
-use crate::error::{SqlError, SqlResult};
-use crate::parse::names::folded;
-use crate::walk;
 
 /// Refuses them.
 pub(super) fn refuse(statement: &Statement) -> SqlResult<()> {
@@ -298,11 +297,12 @@ fn one_level_down(query: &mut Query) {
 
 #[cfg(test)]
 mod tests {
+    use crate::parse::Trees as _;
     use futures::executor::block_on;
 
-    use super::super::parse;
-    use crate::error::SqlState;
     use crate::testing::MemDb;
+    use quorate_bind::parse;
+    use quorate_types::error::SqlState;
 
     fn refused(text: &str) -> String {
         let parsed = parse(text).and_then(|all| all[0].parse_plan());

@@ -5,19 +5,19 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::names::{column_name, folded};
+use quorate_syntax::spelling::keeps_collations;
+use quorate_syntax::walk;
+use quorate_types::collation::ICU_SUFFIX;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     BinaryOperator as Op, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
     FunctionArguments, Ident, ObjectName, OrderByExpr, OrderByKind, Query, SelectItem, SetExpr,
     Statement, VisitorMut, WindowType,
 };
-use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
+use sqlparser::tokenizer::TokenWithSpan;
 
-use super::names::{column_name, folded};
 use super::rewrite::{function, text};
-use super::spelling::keeps_collations;
-use crate::collation::ICU_SUFFIX;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::walk;
 
 /// Rewrites a statement.
 pub(super) fn to_keys(statement: &mut Statement, tokens: &[TokenWithSpan]) -> SqlResult<()> {

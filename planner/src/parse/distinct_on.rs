@@ -3,14 +3,13 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     Distinct, Expr, OrderByExpr, OrderByKind, OrderByOptions, Query, SelectItem, SetExpr,
     Statement, Value, VisitorMut,
 };
-
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::folded;
-use crate::walk;
 
 /// Brings them in order wherever they stand.
 pub(super) fn align(statement: &mut Statement) -> SqlResult<()> {

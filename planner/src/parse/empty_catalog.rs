@@ -6,13 +6,12 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_batch::infoschema::is_empty;
+use quorate_syntax::names::{column_name, folded};
+use quorate_syntax::walk;
+use sqlparser::ast::{
     self, Expr, Ident, SelectItem, SetExpr, Statement, TableFactor, Value, VisitorMut,
 };
-
-use crate::infoschema::is_empty;
-use crate::parse::names::{column_name, folded};
-use crate::walk;
 
 /// Takes arrays out of queries over nothing.
 pub(super) fn forget_arrays(statement: &mut Statement) {

@@ -4,18 +4,17 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::names::folded;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::tokens::{is_word, parser_error};
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{
     AccessExpr, Expr, Ident, Query, Select, SelectItem, SetExpr, Statement, VisitorMut,
 };
-use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
-
-use super::dialect::Postgres;
-use super::names::folded;
-use super::tokens::is_word;
-use crate::error::{SqlError, SqlResult};
-use crate::print::ToSql;
-use crate::walk;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::TokenWithSpan;
 
 const CALL: &str = "_pg_expandarray";
 /// What it is called in FROM.
@@ -69,7 +68,11 @@ fn part(expr: &Expr) -> Option<(&Expr, String)> {
 fn column(part: &str) -> SqlResult<Expr> {
     let cast = if part == "n" { "int" } else { "smallint" };
     let text = format!("CAST({ROWS}.{part} AS {cast})");
-    Ok(Parser::new(&Postgres).try_with_sql(&text)?.parse_expr()?)
+    Ok(Parser::new(&Postgres)
+        .try_with_sql(&text)
+        .map_err(parser_error)?
+        .parse_expr()
+        .map_err(parser_error)?)
 }
 
 /// The name of a column for a part of the rows in another.
@@ -117,7 +120,11 @@ impl Whole {
         let text = format!(
             "SELECT 1 FROM t CROSS JOIN LATERAL unnest({of}) WITH ORDINALITY AS {ROWS}(x, n)"
         );
-        let query = Parser::new(&Postgres).try_with_sql(&text)?.parse_query()?;
+        let query = Parser::new(&Postgres)
+            .try_with_sql(&text)
+            .map_err(parser_error)?
+            .parse_query()
+            .map_err(parser_error)?;
         if let SetExpr::Select(mut own) = *query.body
             && let Some(own) = own.from.pop()
         {

@@ -5,15 +5,13 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator as Op, Expr, Query, Statement, VisitorMut,
-};
+use quorate_functions::aggregates;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{self, BinaryOperator as Op, Expr, Query, Statement, VisitorMut};
 
-use super::aggregates;
 use super::subqueries::{keep_name, parse};
-use crate::error::{SqlError, SqlResult};
-use crate::print::ToSql;
-use crate::walk;
 
 /// Rewrites them wherever they stand.
 pub(super) fn rewrite(statement: &mut Statement) -> SqlResult<()> {

@@ -1,251 +1,70 @@
-//! Text to statements.
+//! Rewrites the syntax tree of a statement into the syntax that DataFusion takes.
 //!
-//! A text is cut into tokens once. Commands that sqlparser lacks, or that need no plan, are read
-//! from the tokens ([`commands`], [`split`]); DDL is parsed at once; everything else only when a
-//! plan is made, which a known fingerprint ([`fingerprint`]) spares.
+//! The statements themselves come from [`quorate_bind`], whose types are exported here too.
 
-mod absent;
-pub mod aggregates;
-mod alterations;
-mod asof;
-mod assignments;
-mod backups;
-mod blocks;
 mod calls;
-mod chains;
-mod channels;
 mod check;
 mod clauses;
-mod cluster;
 mod collate;
-pub mod commands;
-mod comments;
-mod copying;
-mod cursors;
-mod databases;
-pub(crate) mod ddl_spelling;
-pub mod dialect;
 mod distinct_on;
 mod empty_catalog;
 mod expanded;
-pub mod fingerprint;
 mod having;
-mod inference;
-mod internal;
-mod lacking;
-mod likes;
-mod locate;
-mod maintenance;
 pub(crate) mod moments;
-pub mod names;
-mod offsets;
-mod operators;
 pub mod ordered_sets;
-mod reader;
-mod regroup;
 pub mod rewrite;
-mod roles;
 mod rows;
-mod schedules;
-mod schemas;
 pub mod search_path;
-mod sequences;
 mod series;
 pub mod setops;
-mod sets;
-pub mod spelling;
-pub mod split;
 mod stand_ins;
-mod storage;
 pub(crate) mod subqueries;
 mod ties;
-pub mod tokens;
-mod txn_status;
-mod user_types;
 pub(crate) mod values;
-mod views;
 mod windows;
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
-use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast::{self, Visitor};
-use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::named::Path;
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::locking::{LockStrength, LockWait};
+use quorate_syntax::print::ToSql;
+use quorate_syntax::tokens::{self, parser_error};
+use quorate_syntax::tree::tree;
+use quorate_syntax::{asof, chains, inference, walk};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, Visitor};
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::TokenWithSpan;
 
-use crate::catalog::named::{Path, public_alone, with_names_of};
-use crate::catalog::{CatalogSnapshot, DdlOp, create_domain, ddl_op};
-use crate::copy::Copy;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::kv::{LockStrength, LockWait};
-use crate::print::ToSql;
-use crate::types::PgType;
-use crate::walk;
-use dialect::Postgres;
-
-pub use absent::LockTable;
-pub use asof::AsOf;
-pub use backups::BackupCommand;
-pub use blocks::{DoBlock, Handler, Step};
-pub use channels::ChannelCommand;
-pub use cluster::{ClusterCommand, JobAction};
-pub use commands::{IsolationLevel, TxnModes};
-pub use cursors::{Declare, Direction, Fetch};
-pub use inference::Inference;
-pub use maintenance::Maintenance;
-pub use schedules::ScheduleCommand;
+pub use quorate_bind::commands::*;
+pub use quorate_bind::{Statement, StatementKind, parse};
+pub use quorate_syntax::asof::AsOf;
+pub use quorate_syntax::fingerprint::Literal;
 pub use search_path::SearchPath;
-pub use sets::SetValue;
-pub use split::{SplitTarget, key_prefix, split_keys};
-pub use txn_status::{TokenSource, TxnStatusCall, TxnStatusQuery};
 
-/// How deep statements may nest.
-const DEPTH_MAX: usize = 160;
+/// The syntax trees of a [`Statement`] that becomes a plan.
+pub trait Trees {
+    /// The tree with placeholders for the lifted literals.
+    fn parse_plan(&self) -> SqlResult<Parsed>;
 
-/// A literal lifted out of a statement: the value of a parameter after the client's own.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Literal {
-    /// Its type; `None` for a string, which gets its type from where it stands.
-    pub ty: Option<PgType>,
-    /// Its value; of a string, the text.
-    pub value: ScalarValue,
-    /// Where it stands: a character of the whole text, counted from 1.
-    pub position: usize,
+    /// The tree with the literals as they stand in the text.
+    fn parse_literal(&self) -> SqlResult<Parsed>;
 }
 
-impl Literal {
-    /// The value in the type planning found for it.
-    pub fn value_as(&self, ty: PgType) -> SqlResult<ScalarValue> {
-        match (&self.ty, &self.value) {
-            (None, ScalarValue::Utf8(Some(text))) => {
-                crate::types::text::from_text(text, ty).map_err(|error| error.at(self.position))
-            }
-            _ => Ok(self.value.clone()),
-        }
+impl Trees for Statement {
+    fn parse_plan(&self) -> SqlResult<Parsed> {
+        parsed(self.tokens(), self.whole())
     }
-}
 
-/// What kind of statement it is, and all that commands say.
-#[derive(Debug, Clone, PartialEq)]
-pub enum StatementKind {
-    /// `LISTEN`, `UNLISTEN`, `NOTIFY`
-    Channel(ChannelCommand),
-    /// Nothing but white space and comments.
-    Empty,
-    /// `SELECT`, `INSERT`, `UPDATE`, `DELETE`, `VALUES`, `EXPLAIN` and whatever else sqlparser
-    /// knows: see [`Statement::parse_plan`].
-    Plan,
-    /// A change of the catalog.
-    Ddl(DdlOp),
-    /// `BEGIN`, `START TRANSACTION`
-    Begin(TxnModes),
-    /// `COMMIT`, `END`; `true`: `AND CHAIN`.
-    Commit(bool),
-    /// `ROLLBACK`, `ABORT`; `true`: `AND CHAIN`.
-    Rollback(bool),
-    /// `SAVEPOINT`
-    Savepoint(String),
-    /// `ROLLBACK TO SAVEPOINT`
-    RollbackTo(String),
-    /// `RELEASE SAVEPOINT`
-    Release(String),
-    /// `SET TRANSACTION`
-    SetTransaction(TxnModes),
-    /// `SET SESSION CHARACTERISTICS AS TRANSACTION`
-    SetCharacteristics(TxnModes),
-    /// `SET`; `true`: `LOCAL`.
-    Set(String, SetValue, bool),
-    /// `SELECT txn_status('token')` and its kind.
-    TxnStatus(TxnStatusCall),
-    /// `SHOW`; `None`: `ALL`.
-    Show(Option<String>),
-    /// `RESET`; `None`: `ALL`.
-    Reset(Option<String>),
-    /// `DISCARD ALL`
-    DiscardAll,
-    /// `DISCARD TEMP`
-    DiscardTemporary,
-    /// `SET CONSTRAINTS`
-    SetConstraints {
-        /// Which; none: all.
-        names: Vec<String>,
-        /// Whether they are looked at when the transaction commits.
-        deferred: bool,
-    },
-    /// A command about something of which there is none (cursors, listeners, temporary tables): the
-    /// tag to answer.
-    Nothing(&'static str),
-    /// `DEALLOCATE`; `None`: `ALL`.
-    Deallocate(Option<String>),
-    /// `PREPARE name (types) AS body`
-    Prepare {
-        /// Its name.
-        name: String,
-        /// Types of its parameters, as far as they are said.
-        types: Vec<String>,
-        /// The statement.
-        body: Arc<str>,
-        /// Characters of the text before it.
-        offset: usize,
-    },
-    /// `EXECUTE name (arguments)`
-    Execute {
-        /// The prepared statement.
-        name: String,
-        /// The text of each argument.
-        args: Vec<String>,
-    },
-    /// `ALTER TABLE … SPLIT AT VALUES`, `ALTER INDEX … SPLIT AT VALUES`
-    SplitAt(SplitTarget, Vec<Vec<Option<String>>>),
-    /// `ALTER TABLE … UNSPLIT AT VALUES …`, or `ALL`: ranges may be merged there again.
-    UnsplitAt(SplitTarget, Option<Vec<Vec<Option<String>>>>),
-    /// `BACKUP`, `RESTORE`, `SHOW BACKUPS`
-    Backup(BackupCommand),
-    /// `DO`
-    Do(Box<DoBlock>),
-    /// A schedule of backups.
-    Schedule(ScheduleCommand),
-    /// `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and their kind
-    Cluster(ClusterCommand),
-    /// `COPY`
-    Copy(Arc<Copy>),
-    /// `DECLARE`
-    Declare(Declare),
-    /// `FETCH`, `MOVE`
-    Fetch(Fetch),
-    /// `CLOSE`; `None`: `ALL`.
-    CloseCursor(Option<String>),
-    /// `VACUUM`, `ANALYZE`
-    Maintenance(Maintenance),
-    /// There is nothing to do, of which the client is told: the tag to answer, and why.
-    Noted(String, Box<SqlError>),
-    /// `LOCK TABLE`
-    LockTable(LockTable),
-}
-
-/// One statement of a text.
-#[derive(Debug, Clone)]
-pub struct Statement {
-    /// Its text, without the semicolon.
-    pub text: Arc<str>,
-    /// What it is the same plan as: its tokens, literals lifted.
-    pub fingerprint: Arc<str>,
-    /// The literals that were lifted: parameters after the client's own.
-    pub lifted: Vec<Literal>,
-    /// The highest `$n` in the text.
-    pub params: usize,
-    /// What it is.
-    pub kind: StatementKind,
-    /// The moment of the past it reads.
-    pub as_of: Option<AsOf>,
-    /// What the client should know of the text up to its end.
-    pub notices: Vec<SqlError>,
-    /// It is the query of a cursor.
-    pub of_cursor: bool,
-    tokens: Arc<[TokenWithSpan]>,
-    whole: Arc<str>,
+    fn parse_literal(&self) -> SqlResult<Parsed> {
+        let mut tokens = tokens::split(tokens::tokenize(&self.text)?).pop().unwrap_or_default();
+        tokens::cut_names(&mut tokens);
+        asof::take(&mut tokens, &self.text)?;
+        parsed(&tokens, &self.text)
+    }
 }
 
 /// A statement that becomes a plan.
@@ -261,149 +80,6 @@ pub struct Parsed {
     pub overriding: Overriding,
     /// It says `'today'::date` or the like.
     pub has_moments: bool,
-}
-
-/// The statements of a text. A text of only white space is one [`StatementKind::Empty`].
-pub fn parse(text: &str) -> SqlResult<Vec<Statement>> {
-    let tokens = tokens::tokenize(text)?;
-    internal::refuse(&tokens)?;
-    statements(tokens, text)
-}
-
-/// The same for a text that the planner has written. It may call internal functions.
-pub(crate) fn parse_generated(text: &str) -> SqlResult<Vec<Statement>> {
-    statements(tokens::tokenize(text)?, text)
-}
-
-fn statements(mut all: Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Statement>> {
-    let whole: Arc<str> = text.into();
-    let notices = tokens::cut_names(&mut all);
-    let mut out = Vec::new();
-    for part in tokens::split(all) {
-        out.push(statement(&whole, part)?);
-    }
-    if out.is_empty() {
-        out.push(statement(&whole, Vec::new())?);
-    }
-    out[0].notices = notices;
-    Ok(out)
-}
-
-fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Statement> {
-    chains::check(&tokens)?;
-    let text: Arc<str> = tokens::text_of(whole, &tokens).into();
-    let kind = commands::command(&tokens, whole)?.unwrap_or(StatementKind::Plan);
-    let text = match &kind {
-        // Others see what a session runs.
-        StatementKind::Ddl(DdlOp::Role(op)) if op.has_password() => {
-            Arc::from(fingerprint::without_values(&text))
-        }
-        // A url may have a secret, and a block a password.
-        StatementKind::Backup(_) | StatementKind::Schedule(_) | StatementKind::Do(_) => {
-            Arc::from(fingerprint::without_values(&text))
-        }
-        _ => text,
-    };
-    let mut statement = Statement {
-        text,
-        fingerprint: "".into(),
-        lifted: Vec::new(),
-        params: fingerprint::highest_parameter(&tokens),
-        kind,
-        as_of: None,
-        notices: Vec::new(),
-        of_cursor: false,
-        tokens: Arc::from([]),
-        whole: Arc::clone(whole),
-    };
-    if statement.kind == StatementKind::Plan {
-        if commands::is_ddl(&tokens) {
-            let parse = |tokens: &[TokenWithSpan]| ddl(tokens, whole);
-            let mut r = reader::Reader::new(&tokens, whole);
-            let altered = r.take("alter").then(|| alterations::statement(&mut r, &parse));
-            let op = match altered.transpose()?.flatten() {
-                None => parse(&tokens)?,
-                altered => altered,
-            };
-            statement.kind = op.map_or(StatementKind::Plan, StatementKind::Ddl);
-            statement.tokens = tokens.into();
-            statement.fingerprint = Arc::clone(&statement.text);
-        } else {
-            statement.as_of = asof::take(&mut tokens, whole)?;
-            let (tokens, lifted) = fingerprint::lift(tokens, statement.params);
-            statement.fingerprint = fingerprint::fingerprint(&tokens, &lifted).into();
-            statement.tokens = tokens.into();
-            statement.lifted = lifted;
-        }
-    }
-    Ok(statement)
-}
-
-/// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
-fn ddl(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
-    let mut tokens = ddl_spelling::known(tokens, whole)?;
-    let identities = sequences::take_identities(&mut tokens, whole)?;
-    let likes = likes::take(&mut tokens, whole)?;
-    if let Some(rest) = commands::after_create_domain(&tokens) {
-        return create_domain(spelling::known(rest)?).map(Some);
-    }
-    let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
-    op.identity_options().into_iter().zip(identities).for_each(|(own, given)| *own = given);
-    if let DdlOp::CreateTable { likes: own, .. } = &mut op {
-        own.extend(likes);
-    }
-    Ok(Some(op))
-}
-
-impl Statement {
-    /// The types of the lifted literals, which follow the client's parameters.
-    pub fn lifted_types(&self) -> impl Iterator<Item = Option<PgType>> + '_ {
-        self.lifted.iter().map(|literal| literal.ty)
-    }
-
-    /// The error with the place of the name it is about, if it tells of one.
-    pub fn located(&self, error: SqlError) -> SqlError {
-        locate::located(error, &self.tokens)
-    }
-
-    /// The syntax tree of a statement that becomes a plan.
-    pub fn parse_plan(&self) -> SqlResult<Parsed> {
-        parsed(&self.tokens, &self.whole)
-    }
-
-    /// The same with the literals as they stand in the text.
-    pub fn parse_literal(&self) -> SqlResult<Parsed> {
-        let mut tokens = tokens::split(tokens::tokenize(&self.text)?).pop().unwrap_or_default();
-        tokens::cut_names(&mut tokens);
-        asof::take(&mut tokens, &self.text)?;
-        parsed(&tokens, &self.text)
-    }
-
-    /// The statement with the names of a command looked up in a catalog; those of a plan are when
-    /// it is planned.
-    ///
-    /// # Errors
-    /// `3F000` for a schema that is not there.
-    pub fn looked_up(self, catalog: &Arc<CatalogSnapshot>, path: &Path) -> SqlResult<Self> {
-        let names = matches!(
-            self.kind,
-            StatementKind::Ddl(_)
-                | StatementKind::Copy(_)
-                | StatementKind::LockTable(_)
-                | StatementKind::Maintenance(_)
-                | StatementKind::Cluster(_)
-                | StatementKind::SplitAt(..)
-                | StatementKind::UnsplitAt(..)
-        );
-        let plain = *path == public_alone() && !self.text.contains('.');
-        // Roles are in no schema, and their passwords not in the text.
-        let of_role = matches!(self.kind, StatementKind::Ddl(DdlOp::Role(_)));
-        if !names || plain || of_role {
-            return Ok(self);
-        }
-        let mut again = with_names_of(catalog, path, || parse(&self.text))?;
-        Ok(Self { notices: self.notices, whole: self.whole, ..again.swap_remove(0) })
-    }
 }
 
 /// The text of a query with the schemas that a path gives its names.
@@ -422,7 +98,13 @@ pub fn with_schemas(sql: &str, path: &Path, catalog: &CatalogSnapshot) -> SqlRes
 /// # Errors
 /// What is wrong with them.
 pub fn query_of_expressions(sql: &str) -> SqlResult<ast::Statement> {
-    rewritten(Parser::new(&Postgres).try_with_sql(sql)?.parse_statement()?)
+    rewritten(
+        Parser::new(&Postgres)
+            .try_with_sql(sql)
+            .map_err(parser_error)?
+            .parse_statement()
+            .map_err(parser_error)?,
+    )
 }
 
 /// The same for expressions over one row of a table. No rights are checked for them, so they must
@@ -431,7 +113,11 @@ pub fn query_of_expressions(sql: &str) -> SqlResult<ast::Statement> {
 /// # Errors
 /// `0A000` for a subquery.
 pub fn query_of_row(sql: &str, place: &str) -> SqlResult<ast::Statement> {
-    let query = Parser::new(&Postgres).try_with_sql(sql)?.parse_statement()?;
+    let query = Parser::new(&Postgres)
+        .try_with_sql(sql)
+        .map_err(parser_error)?
+        .parse_statement()
+        .map_err(parser_error)?;
     if walk::queries(&query) > 1 {
         let message = format!("cannot use subquery in {place}");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -523,21 +209,6 @@ fn without_overriding(tokens: &[TokenWithSpan]) -> (Cow<'_, [TokenWithSpan]>, Ov
     (Cow::Owned(left), if is(at + 1, "system") { Overriding::System } else { Overriding::User })
 }
 
-fn tree(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
-    let tokens = assignments::to_calls(spelling::known(tokens::plain(tokens))?);
-    let mut parser = Parser::new(&Postgres)
-        .with_recursion_limit(DEPTH_MAX)
-        .with_tokens_with_locations(tokens.clone());
-    let error = match (parser.parse_statement(), parser.peek_token()) {
-        (Ok(tree), next) if next.token == datafusion::sql::sqlparser::tokenizer::Token::EOF => {
-            return Ok(tree);
-        }
-        (Ok(_), next) => tokens::error_near(&next, whole),
-        (Err(error), _) => tokens::syntax_error(&error, &tokens, whole),
-    };
-    Err(lacking::refusal(&tokens).unwrap_or(error))
-}
-
 /// A locking clause.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockClause {
@@ -561,7 +232,7 @@ fn lock_clauses(
             Some(ast::NonBlock::Nowait) => LockWait::NoWait,
             Some(ast::NonBlock::SkipLocked) => LockWait::SkipLocked,
         };
-        let table = clause.of.as_ref().map(crate::catalog::object_name).transpose()?;
+        let table = clause.of.as_ref().map(quorate_catalog::object_name).transpose()?;
         locks.push(LockClause { table, strength, wait });
     }
     Ok(locks)
@@ -608,5 +279,4 @@ fn take_locks(
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;

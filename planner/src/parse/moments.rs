@@ -3,12 +3,11 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{DataType, Expr, Statement, TimezoneInfo, Value};
-use datafusion::sql::sqlparser::parser::Parser;
-
-use super::dialect::Postgres;
-use crate::print::ToSql;
-use crate::walk;
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::walk;
+use sqlparser::ast::{DataType, Expr, Statement, TimezoneInfo, Value};
+use sqlparser::parser::Parser;
 
 /// Rewrites them; whether there are any.
 pub(super) fn into_functions(statement: &mut Statement) -> bool {

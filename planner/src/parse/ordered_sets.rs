@@ -1,20 +1,14 @@
 //! `percentile_cont(0.5) WITHIN GROUP (ORDER BY x)` and its kin, as functions of an array of the
 //! values in their order.
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_functions::aggregates;
+use quorate_functions::arrays::ordered::{CONTINUOUS, DISCRETE, MODE};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Value,
 };
 
-use super::aggregates;
 use super::rewrite::{element, function};
-use crate::error::{SqlError, SqlResult, SqlState};
-
-/// The most frequent value.
-pub const MODE: &str = "mode";
-/// What lies at a part of the way through the values,
-pub const CONTINUOUS: &str = "percentile_cont";
-/// or the value there.
-pub const DISCRETE: &str = "percentile_disc";
 
 fn is_one(call: &Function) -> Option<String> {
     let name = call.name.to_string().to_lowercase();

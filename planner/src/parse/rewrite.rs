@@ -3,11 +3,12 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator as Op, Expr, VisitMut, VisitorMut};
-
-use crate::balanced::balanced;
-use crate::error::{SqlError, SqlResult};
-use crate::{walk, watchdog};
+use quorate_syntax::balanced::balanced;
+use quorate_syntax::spelling::{ONE_SIDED, SYMMETRIC};
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::watchdog;
+use sqlparser::ast::{self, BinaryOperator as Op, Expr, VisitMut, VisitorMut};
 
 /// Rewrites rows and `FETCH FIRST`.
 pub fn plain(statement: &mut impl VisitMut) -> SqlResult<()> {
@@ -16,7 +17,7 @@ pub fn plain(statement: &mut impl VisitMut) -> SqlResult<()> {
         type Break = SqlError;
 
         fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
-            super::regroup::regroup(expr);
+            quorate_syntax::regroup::regroup(expr);
             exact_float(expr);
             ControlFlow::Continue(())
         }
@@ -125,12 +126,6 @@ pub fn exponent(expr: &Expr) -> Option<String> {
         _ => None,
     }
 }
-
-/// What stands around the first bound of a BETWEEN whose bounds may stand in any order.
-pub(super) const SYMMETRIC: &str = "pg_symmetric";
-
-/// The schema of operators that are functions of what is on their right.
-pub const ONE_SIDED: &str = "quorate";
 
 /// Constructs of the grammar as the calls and casts they stand for.
 fn grammar(expr: &mut Expr) -> Option<Expr> {
@@ -512,7 +507,7 @@ fn is_plain_value(expr: &Expr) -> bool {
 
 fn no_operator(left: &str, op: &Op, right: &str) -> SqlError {
     SqlError::new(
-        crate::error::SqlState::UNDEFINED_FUNCTION,
+        quorate_types::error::SqlState::UNDEFINED_FUNCTION,
         format!("operator does not exist: {left} {op} {right}"),
     )
 }

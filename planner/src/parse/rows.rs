@@ -3,13 +3,13 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_functions::json::JSON_ROW;
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
     ObjectName, Query, SelectItem, SetExpr, Statement, TableFactor, Value,
 };
-
-use super::names::{JSON_ROW, folded};
-use crate::walk;
 
 /// Rewrites them.
 pub(super) fn of_subqueries(statement: &mut Statement) {

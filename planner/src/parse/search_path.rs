@@ -5,16 +5,13 @@
 use std::ops::ControlFlow;
 use std::sync::{Arc, LazyLock};
 
-use datafusion::sql::sqlparser::ast::{
-    self, Ident, ObjectName, ObjectNamePart, Statement, Visitor,
-};
-
-use crate::catalog::CatalogSnapshot;
-use crate::catalog::named::{Path, TEMPORARY, is_temporary, public_alone};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name::{PUBLIC, in_schema};
-use crate::parse::names::folded;
-use crate::walk;
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::named::{Path, TEMPORARY, is_temporary, public_alone};
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, in_schema};
+use sqlparser::ast::{self, Ident, ObjectName, ObjectNamePart, Statement, Visitor};
 
 const INFORMATION: &str = "information_schema";
 /// Stands for the schema that is called like the user.
@@ -129,7 +126,7 @@ pub(crate) fn apply(
             return ControlFlow::Continue(());
         }
         let has = |schema: &&String| match schema.as_str() {
-            INFORMATION => crate::infoschema::is_information(&table),
+            INFORMATION => quorate_batch::infoschema::is_information(&table),
             schema => there(&in_schema(schema, &table)),
         };
         match path.iter().find(has) {

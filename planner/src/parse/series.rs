@@ -4,18 +4,17 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    self, Expr, Ident, SelectItem, Statement, TableFactor, Visitor, VisitorMut,
-};
-use datafusion::sql::sqlparser::parser::Parser;
+use quorate_functions::aggregates;
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::names::{column_name, folded};
+use quorate_syntax::print::ToSql;
+use quorate_syntax::tokens::parser_error;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{self, Expr, Ident, SelectItem, Statement, TableFactor, Visitor, VisitorMut};
+use sqlparser::parser::Parser;
 
-use super::dialect::Postgres;
-use crate::error::{SqlError, SqlResult};
-use crate::parse::aggregates;
-use crate::parse::names::{column_name, folded};
-use crate::print::ToSql;
 use crate::semantics::series::NAMES;
-use crate::walk;
 
 const ALIAS: &str = "quorate_series";
 
@@ -182,8 +181,8 @@ fn side_by_side(select: &mut ast::Select, calls: &[ast::Function]) -> SqlResult<
     }
     let values = (0..calls.len()).map(value).collect::<Vec<_>>().join(", ");
     let text = format!("LATERAL (SELECT {values} FROM {from} ORDER BY {place}) AS {ALIAS}");
-    let mut parser = Parser::new(&Postgres).try_with_sql(&text)?;
-    select.from.push(parser.parse_table_and_joins()?);
+    let mut parser = Parser::new(&Postgres).try_with_sql(&text).map_err(parser_error)?;
+    select.from.push(parser.parse_table_and_joins().map_err(parser_error)?);
     Ok(())
 }
 

@@ -3,17 +3,16 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::names::{column_name, folded};
+use quorate_syntax::print::{ToSql, quoted};
+use quorate_syntax::tokens::parser_error;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{
     self, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement, VisitorMut,
 };
-use datafusion::sql::sqlparser::parser::Parser;
-
-use super::dialect::Postgres;
-use crate::error::{SqlError, SqlResult};
-use crate::parse::names::{column_name, folded};
-use crate::print::ToSql;
-use crate::print::quoted;
-use crate::walk;
+use sqlparser::parser::Parser;
 
 /// What the two sides are called.
 pub const SIDES: [&str; 2] = ["quorate_left", "quorate_right"];
@@ -87,7 +86,7 @@ fn numbered(body: &mut SetExpr) -> SqlResult<()> {
         side(left, SIDES[0]),
         side(right, SIDES[1]),
     );
-    let mut parser = Parser::new(&Postgres).try_with_sql(&sql)?;
-    *body = *parser.parse_query()?.body;
+    let mut parser = Parser::new(&Postgres).try_with_sql(&sql).map_err(parser_error)?;
+    *body = *parser.parse_query().map_err(parser_error)?.body;
     Ok(())
 }

@@ -2,12 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    Ident, ObjectName, Statement, TableAlias, TableFactor, VisitorMut,
-};
-
-use crate::parse::names::folded;
-use crate::walk;
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use sqlparser::ast::{Ident, ObjectName, Statement, TableAlias, TableFactor, VisitorMut};
 
 /// Each function, and the table it stands for.
 const TABLES: &[(&str, &str)] = &[("pg_show_all_settings", "pg_settings")];
@@ -44,7 +41,8 @@ pub(super) fn put(statement: &mut Statement) {
 
 #[cfg(test)]
 mod tests {
-    use crate::parse::parse;
+    use crate::parse::Trees as _;
+    use quorate_bind::parse;
 
     #[test]
     fn the_settings_are_a_table_too() {

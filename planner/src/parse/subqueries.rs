@@ -6,17 +6,16 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::names::column_name;
+use quorate_syntax::print::{ToSql, literal};
+use quorate_syntax::tokens::parser_error;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{
     self, BinaryOperator as Op, Expr, Ident, Query, Statement, Value, VisitMut, VisitorMut,
 };
-use datafusion::sql::sqlparser::parser::Parser;
-
-use super::dialect::Postgres;
-use crate::error::{SqlError, SqlResult};
-use crate::parse::names::column_name;
-use crate::print::ToSql;
-use crate::print::literal;
-use crate::walk;
+use sqlparser::parser::Parser;
 
 /// The name a subquery gets here; nobody types it.
 const ALIAS: &str = "quorate_q";
@@ -441,8 +440,8 @@ impl Quantified {
 }
 
 pub(super) fn parse(text: &str) -> SqlResult<Expr> {
-    let mut parser = Parser::new(&Postgres).try_with_sql(text)?;
-    Ok(parser.parse_expr()?)
+    let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
+    Ok(parser.parse_expr().map_err(parser_error)?)
 }
 
 /// The elements of an array in the text, `ARRAY[…]` or `'{…}'`.

@@ -1,9 +1,9 @@
 //! Texts to statements.
 
 use proptest::prelude::*;
+use quorate_types::error::SqlState;
 
 use super::*;
-use crate::error::SqlState;
 
 fn one(text: &str) -> Statement {
     let mut all = parse(text).expect(text);

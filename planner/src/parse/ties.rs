@@ -1,22 +1,21 @@
 //! `FETCH FIRST n ROWS WITH TIES` as a condition on the rank of a row: what the parser finds is
-//! `LIMIT quorate_with_ties(n)` (see [`super::spelling`]).
+//! `LIMIT quorate_with_ties(n)` (see [`quorate_syntax::spelling`]).
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::spelling::WITH_TIES;
+use quorate_syntax::tokens::parser_error;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     Expr, FunctionArguments, LimitClause, OrderByExpr, OrderByKind, Query, SetExpr, Statement,
     VisitorMut,
 };
-use datafusion::sql::sqlparser::parser::Parser;
+use sqlparser::parser::Parser;
 
-use super::dialect::Postgres;
 use super::distinct_on::meant;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::print::ToSql;
-use crate::walk;
-
-/// The call that marks how many rows there are at least.
-pub(super) const WITH_TIES: &str = "quorate_with_ties";
 
 /// Puts the conditions in.
 pub(super) fn to_ranks(statement: &mut Statement) -> SqlResult<()> {
@@ -62,7 +61,11 @@ fn of_query(query: &mut Query) -> SqlResult<()> {
     let keys = keys.collect::<Vec<_>>().join(", ");
     let last = format!("CAST({skipped} AS bigint) + CAST({count} AS bigint)");
     let ranked = format!("rank() OVER (ORDER BY {keys}) <= {last} AND CAST({count} AS bigint) > 0");
-    let ranked = Parser::new(&Postgres).try_with_sql(&ranked)?.parse_expr()?;
+    let ranked = Parser::new(&Postgres)
+        .try_with_sql(&ranked)
+        .map_err(parser_error)?
+        .parse_expr()
+        .map_err(parser_error)?;
     select.qualify = Some(ranked);
     Ok(())
 }

@@ -3,14 +3,14 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{AccessExpr, DataType, Expr, Subscript, Value, VisitMut};
+use quorate_catalog::named::looked_up;
+use quorate_catalog::{expressions, object_name};
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{AccessExpr, DataType, Expr, Subscript, Value, VisitMut};
 
-use super::names::folded;
 use super::rewrite::{self, columns, function, text};
-use crate::catalog::named::looked_up;
-use crate::catalog::{expressions, object_name};
-use crate::error::{SqlError, SqlResult};
-use crate::walk;
 
 /// A row of these names and values.
 pub fn row(fields: impl Iterator<Item = (String, Expr)>) -> Expr {

@@ -3,14 +3,13 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     self, Expr, Ident, NamedWindowExpr, Query, Select, SetExpr, Statement, VisitorMut, WindowSpec,
     WindowType,
 };
-
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::folded;
-use crate::walk;
 
 /// Puts them there. Subqueries come first: a name means the window of its own SELECT.
 pub(super) fn resolve(statement: &mut Statement) -> SqlResult<()> {
@@ -112,10 +111,11 @@ impl VisitorMut for Windows {
 
 #[cfg(test)]
 mod tests {
+    use crate::parse::Trees as _;
     use futures::executor::block_on;
 
-    use super::super::parse;
     use crate::testing::MemDb;
+    use quorate_bind::parse;
 
     /// The statement with its windows in place, without its WINDOW clause.
     fn resolved(text: &str) -> String {

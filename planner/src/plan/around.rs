@@ -5,13 +5,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::sql::sqlparser::ast::{self, Query};
+use quorate_batch::exec::values::{Rows, ValuesTable};
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{self, Query};
 
-use crate::error::{SqlError, SqlResult};
-use crate::exec::values::{Rows, ValuesTable};
 use crate::parse::LockClause;
-use crate::parse::names::folded;
-use crate::walk;
 
 /// What planning the parts of a statement leaves to the rest.
 #[derive(Debug, Default)]

@@ -10,26 +10,26 @@ use datafusion::catalog::TableProvider;
 use datafusion::catalog::default_table_source::provider_as_source;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableSource};
-use datafusion::sql::sqlparser::ast;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::Slot;
+use quorate_batch::statistics::{Basis, Statistics};
+use quorate_catalog::defs::{Reads, ViewDef};
+use quorate_catalog::views::refuse_write;
+use quorate_catalog::{CatalogSnapshot, TableDef, TableId};
+use quorate_syntax::locking::LockStrength;
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, in_schema};
+use sqlparser::ast;
 
 use super::around::Around;
 use super::engine::{Engine, Names, PartsOf};
 use super::informed::informed;
 use super::instance::Template;
-use crate::catalog::defs::{Reads, ViewDef};
-use crate::catalog::views::refuse_write;
-use crate::catalog::{CatalogSnapshot, TableDef, TableId};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::Slot;
-use crate::full_name::{PUBLIC, in_schema};
-use crate::kv::LockStrength;
 use crate::names::{self, Output};
-use crate::parse::LockClause;
-use crate::parse::Overriding;
-use crate::parse::names::folded;
-use crate::statistics::{Basis, Statistics};
-use crate::types::PgType;
-use crate::walk;
+use crate::parse::{LockClause, Overriding};
 
 /// Parameters a statement may have (the wire protocol's limit).
 const PARAMS_MAX: usize = 65_535;
@@ -280,11 +280,14 @@ impl Build<'_> {
             }
             Ok(Transformed::yes(Expr::Placeholder(placeholder)))
         };
-        let open = plan.clone().transform_up_with_subqueries(|node| match node {
-            // Nodes of ours and VALUES are typed already.
-            LogicalPlan::Extension(_) | LogicalPlan::Values(_) => Ok(Transformed::no(node)),
-            node => node.map_expressions(|expr| expr.transform_up(forget)),
-        })?;
+        let open = plan
+            .clone()
+            .transform_up_with_subqueries(|node| match node {
+                // Nodes of ours and VALUES are typed already.
+                LogicalPlan::Extension(_) | LogicalPlan::Values(_) => Ok(Transformed::no(node)),
+                node => node.map_expressions(|expr| expr.transform_up(forget)),
+            })
+            .or_sql()?;
         super::meaning::meaning(open.data)
     }
 
@@ -340,7 +343,8 @@ impl Build<'_> {
                     Ok(TreeNodeRecursion::Continue)
                 })
             })
-        })?;
+        })
+        .or_sql()?;
         let before = self.params.clone();
         let here: HashSet<usize> = found.iter().map(|(i, _)| *i).collect();
         for (i, ty) in found {

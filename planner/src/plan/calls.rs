@@ -4,14 +4,13 @@
 use std::ops::ControlFlow;
 
 use datafusion::execution::SessionState;
-use datafusion::sql::sqlparser::ast::{
+use quorate_batch::aggregates;
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     self, DuplicateTreatment, Expr, FunctionArgumentClause, FunctionArguments, Visitor,
 };
-
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::folded;
-use crate::semantics::{aggregates, table};
-use crate::walk;
 
 /// Refuses it, as PostgreSQL does.
 pub fn check(statement: &ast::Statement, state: &SessionState) -> SqlResult<()> {
@@ -39,7 +38,7 @@ impl Visitor for Calls<'_> {
         if self.state.aggregate_functions().contains_key(&name)
             && !self.state.scalar_functions().contains_key(&name)
             && !aggregates::is_one(&name)
-            && !table::EQUAL_WINDOWS.contains(&name.as_str())
+            && !quorate_functions::aggregates::EQUAL_WINDOWS.contains(&name.as_str())
         {
             let error = SqlError::unsupported(format_args!("the aggregate {name}"));
             return ControlFlow::Break(error);
@@ -103,8 +102,8 @@ fn beside(call: &ast::Function) -> Option<(&'static str, &'static str)> {
 mod tests {
     use futures::executor::block_on;
 
-    use crate::error::SqlState;
     use crate::testing::MemDb;
+    use quorate_types::error::SqlState;
 
     #[test]
     fn a_scalar_function_is_no_aggregate() {

@@ -24,26 +24,28 @@ use datafusion::logical_expr::{
     BinaryExpr, Case, Expr, ExprSchemable, Extension, Filter, Join, LogicalPlan,
     LogicalPlanBuilder, Operator, Union,
 };
+use quorate_batch::error::{OrDf as _, OrSql as _, to_datafusion};
+use quorate_batch::exec::Slot;
+use quorate_batch::exec::correlated::{Apply, Gives, free_slot};
+use quorate_batch::exec::series::Series;
+use quorate_batch::table::KvTable;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::engine::Engine;
 use super::meaning;
+use super::outward::{Outward, References, refers_outward};
 use super::shapes::{self, Lookup, holds_subquery};
-use super::table::KvTable;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::Slot;
-use crate::exec::correlated::{Apply, Gives, free_slot};
-use crate::exec::series::Series;
 
 /// Applies for what DataFusion would not understand.
 pub fn before(plan: LogicalPlan, engine: &Engine) -> SqlResult<LogicalPlan> {
-    if !has_subqueries(&plan)? {
+    if !has_subqueries(&plan).or_sql()? {
         return Ok(plan);
     }
-    let plan = plan.transform_down_with_subqueries(prepared).data()?;
-    let slot = free_slot(&plan)?;
+    let plan = plan.transform_down_with_subqueries(prepared).data().or_sql()?;
+    let slot = free_slot(&plan).or_sql()?;
     let mut lowering = Lowering { engine, slot, when: too_much, lookups: "quorate_lookup" };
-    let lowered = plan.transform_down_with_subqueries(|node| Ok(lowering.node(node)?));
-    recomputed(lowered.data()?)
+    let lowered = plan.transform_down_with_subqueries(|node| Ok(lowering.node(node).or_df()?));
+    recomputed(lowered.data().or_sql()?)
 }
 
 /// The plan with schemas that tell truly what can be NULL, now that subqueries are columns.
@@ -54,7 +56,7 @@ fn recomputed(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
             node => node.recompute_schema()?,
         }))
     });
-    Ok(recomputed.data()?)
+    Ok(recomputed.data().or_sql()?)
 }
 
 /// The node with its subqueries in the forms joins can be made of.
@@ -69,7 +71,7 @@ fn prepared(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     })?;
     node.transform_data(|node| match node {
         LogicalPlan::Filter(filter) if holds_subquery(&filter.predicate)? => {
-            Ok(Transformed::yes(absences(filter)?))
+            Ok(Transformed::yes(absences(filter).or_df()?))
         }
         node => Ok(Transformed::no(node)),
     })
@@ -83,7 +85,7 @@ fn simpler(expr: Expr) -> DfResult<Transformed<Expr>> {
         }
         // `… ORDER BY … LIMIT 1` as an aggregate.
         Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty() => {
-            let first = meaning::first_of_sorted(&subquery.subquery)?;
+            let first = meaning::first_of_sorted(&subquery.subquery).or_df()?;
             match first {
                 Some(first) if shapes::is_keyed(&first)? => {
                     Transformed::yes(Expr::ScalarSubquery(subquery.with_plan(Arc::new(first))))
@@ -118,13 +120,15 @@ fn absences(filter: Filter) -> SqlResult<LogicalPlan> {
         };
         let InSubquery { expr, subquery, negated: absent } = of;
         let absent = absent != negated;
-        let outward = refers_outward(&subquery.subquery)?;
+        let outward = refers_outward(&subquery.subquery).or_sql()?;
         if !absent
-            || (outward && (holds_subquery(&expr)? || !shapes::is_plain(&subquery.subquery)?))
+            || (outward
+                && (holds_subquery(&expr).or_sql()?
+                    || !shapes::is_plain(&subquery.subquery).or_sql()?))
         {
             kept.push(Expr::InSubquery(InSubquery { expr, subquery, negated: absent }));
         } else if outward {
-            let subquery = shapes::not_in(&expr, &subquery, &around)?;
+            let subquery = shapes::not_in(&expr, &subquery, &around).or_sql()?;
             kept.push(Expr::Exists(Exists { subquery, negated: true }));
         } else {
             let mut member = *expr;
@@ -140,12 +144,12 @@ fn absences(filter: Filter) -> SqlResult<LogicalPlan> {
     let mut plan = LogicalPlanBuilder::from(Arc::unwrap_or_clone(filter.input));
     if !members.is_empty() {
         let columns = around.iter().map(|column| Expr::Column(column.into()));
-        plan = plan.project(columns.chain(members).collect::<Vec<_>>())?;
+        plan = plan.project(columns.chain(members).collect::<Vec<_>>()).or_sql()?;
     }
     if let Some(predicate) = conjunction(kept) {
-        plan = plan.filter(predicate)?;
+        plan = plan.filter(predicate).or_sql()?;
     }
-    narrowed(plan.build()?, &around)
+    narrowed(plan.build().or_sql()?, &around)
 }
 
 /// `x = (query)` as `x IN (query)` where an index begins with `x`: the join that is made of it
@@ -159,15 +163,17 @@ fn found_by_key(conjunct: Expr, input: &LogicalPlan) -> SqlResult<Expr> {
         | (Expr::ScalarSubquery(subquery), Expr::Column(column)) => (column, subquery),
         _ => return Ok(conjunct),
     };
-    let leads = input.exists(|node| {
-        let LogicalPlan::TableScan(scan) = node else { return Ok(false) };
-        let Some(stored) = KvTable::of_source(&scan.source) else { return Ok(false) };
-        let table = &stored.table;
-        let firsts = table.indexes.iter().filter_map(|index| index.columns.first());
-        let mut firsts = firsts.filter_map(|part| table.column(part.column));
-        Ok(firsts.any(|first| first.name == column.name))
-    })?;
-    if !leads || refers_outward(&subquery.subquery)? {
+    let leads = input
+        .exists(|node| {
+            let LogicalPlan::TableScan(scan) = node else { return Ok(false) };
+            let Some(stored) = KvTable::of_source(&scan.source) else { return Ok(false) };
+            let table = &stored.table;
+            let firsts = table.indexes.iter().filter_map(|index| index.columns.first());
+            let mut firsts = firsts.filter_map(|part| table.column(part.column));
+            Ok(firsts.any(|first| first.name == column.name))
+        })
+        .or_sql()?;
+    if !leads || refers_outward(&subquery.subquery).or_sql()? {
         return Ok(conjunct);
     }
     let single = meaning::single(subquery.subquery.as_ref().clone())?;
@@ -178,28 +184,30 @@ fn found_by_key(conjunct: Expr, input: &LogicalPlan) -> SqlResult<Expr> {
 
 /// Applies for what DataFusion made no join of.
 pub fn after(plan: LogicalPlan, engine: &Engine) -> SqlResult<LogicalPlan> {
-    let slot = free_slot(&plan)?;
+    let slot = free_slot(&plan).or_sql()?;
     let mut lowering = Lowering { engine, slot, when: left_over, lookups: "quorate_late" };
-    let lowered = plan.transform_down_with_subqueries(|node| Ok(lowering.node(node)?));
-    Ok(lowered.data()?)
+    let lowered = plan.transform_down_with_subqueries(|node| Ok(lowering.node(node).or_df()?));
+    Ok(lowered.data().or_sql()?)
 }
 
 /// The plan, if every column in it is one of its node's inputs: DataFusion loses those of derived
 /// tables as it makes joins.
 pub fn sound(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
-    let lost = plan.exists(|node| {
-        let inputs = node.inputs();
-        if inputs.is_empty() {
-            return Ok(false);
-        }
-        let schema = merge_schema(&inputs);
-        let mut lost = false;
-        node.apply_expressions(|expr| {
-            lost |= expr.column_refs().into_iter().any(|column| !schema.has_column(column));
-            Ok(TreeNodeRecursion::Continue)
-        })?;
-        Ok(lost)
-    })?;
+    let lost = plan
+        .exists(|node| {
+            let inputs = node.inputs();
+            if inputs.is_empty() {
+                return Ok(false);
+            }
+            let schema = merge_schema(&inputs);
+            let mut lost = false;
+            node.apply_expressions(|expr| {
+                lost |= expr.column_refs().into_iter().any(|column| !schema.has_column(column));
+                Ok(TreeNodeRecursion::Continue)
+            })?;
+            Ok(lost)
+        })
+        .or_sql()?;
     if lost {
         return Err(SqlError::internal("a subquery was made a join of columns that are not there"));
     }
@@ -262,7 +270,7 @@ fn with_single_values(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     node.map_expressions(|expr| {
         expr.transform_up(|expr| match expr {
             Expr::ScalarSubquery(subquery) if !shapes::is_one_row(&subquery.subquery) => {
-                let single = meaning::single(subquery.subquery.as_ref().clone())?;
+                let single = meaning::single(subquery.subquery.as_ref().clone()).or_df()?;
                 let subquery = subquery.with_plan(Arc::new(single));
                 Ok(Transformed::yes(Expr::ScalarSubquery(subquery)))
             }
@@ -279,118 +287,6 @@ fn left_over(_: &LogicalPlan, expr: &Expr) -> DfResult<bool> {
         Expr::Exists(_) | Expr::InSubquery(_) => true,
         _ => false,
     })
-}
-
-/// Whether a query refers to anything around it.
-pub fn refers_outward(query: &LogicalPlan) -> DfResult<bool> {
-    Ok(References::of(query)?.any)
-}
-
-/// What a query refers to around it.
-#[derive(Default)]
-struct References {
-    /// It does.
-    any: bool,
-    /// It does so from within a subquery of its own.
-    deep: bool,
-    /// To what.
-    columns: Vec<Column>,
-}
-
-impl References {
-    fn of(query: &LogicalPlan) -> DfResult<Self> {
-        let mut found = Self::default();
-        Outward {
-            inner: vec![],
-            each: &mut |reference, depth| {
-                if let Expr::OuterReferenceColumn(_, column) = reference {
-                    found.columns.push(column.clone());
-                }
-                found.any = true;
-                found.deep |= depth > 0;
-                Ok(None)
-            },
-        }
-        .plan(query.clone())?;
-        Ok(found)
-    }
-}
-
-/// Goes through the references of a query to those around it.
-struct Outward<'a> {
-    /// Columns of the rows that the subqueries on the way down are asked for.
-    inner: Vec<DFSchema>,
-    /// What a reference becomes, given how many subqueries of the query it stands in.
-    each: &'a mut dyn FnMut(&Expr, usize) -> DfResult<Option<Expr>>,
-}
-
-impl Outward<'_> {
-    fn plan(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
-        let around = merge_schema(&plan.inputs());
-        let names = NamePreserver::new(&plan);
-        let plan = plan.map_expressions(|expr| {
-            let name = names.save(&expr);
-            let changed = self.expression(expr, &around)?;
-            Ok(changed.update_data(|expr| name.restore(expr)))
-        })?;
-        match plan.data {
-            LogicalPlan::Join(mut join) => {
-                join.left = Arc::new(self.plan(Arc::unwrap_or_clone(join.left))?);
-                // A LATERAL on the right refers to rows on the left.
-                let lateral = is_lateral(&join)?;
-                self.inner.extend(lateral.then(|| join.left.schema().as_ref().clone()));
-                join.right = Arc::new(self.plan(Arc::unwrap_or_clone(join.right))?);
-                self.inner.truncate(self.inner.len() - usize::from(lateral));
-                LogicalPlan::Join(join).recompute_schema()
-            }
-            LogicalPlan::Subquery(subquery) => Ok(LogicalPlan::Subquery(self.subquery(subquery)?)),
-            node => node
-                .map_children(|child| self.plan(child).map(Transformed::yes))?
-                .data
-                .recompute_schema(),
-        }
-    }
-
-    fn subquery(&mut self, subquery: Subquery) -> DfResult<Subquery> {
-        let mut references = Vec::with_capacity(subquery.outer_ref_columns.len());
-        for reference in subquery.outer_ref_columns {
-            let changed = self.reference(reference)?;
-            references.extend((!changed.transformed).then_some(changed.data));
-        }
-        let query = self.plan(Arc::unwrap_or_clone(subquery.subquery))?;
-        let spans = subquery.spans;
-        Ok(Subquery { subquery: Arc::new(query), outer_ref_columns: references, spans })
-    }
-
-    fn reference(&mut self, expr: Expr) -> DfResult<Transformed<Expr>> {
-        let Expr::OuterReferenceColumn(_, column) = &expr else { return Ok(Transformed::no(expr)) };
-        if self.inner.iter().any(|schema| schema.has_column(column)) {
-            return Ok(Transformed::no(expr));
-        }
-        let depth = self.inner.len();
-        Ok((self.each)(&expr, depth)?.map_or(Transformed::no(expr), Transformed::yes))
-    }
-
-    fn expression(&mut self, expr: Expr, around: &DFSchema) -> DfResult<Transformed<Expr>> {
-        expr.transform_up(|expr| {
-            let mut within = |subquery: Subquery| {
-                self.inner.push(around.clone());
-                let done = self.subquery(subquery);
-                self.inner.pop();
-                done
-            };
-            Ok(Transformed::yes(match expr {
-                Expr::ScalarSubquery(subquery) => Expr::ScalarSubquery(within(subquery)?),
-                Expr::Exists(Exists { subquery, negated }) => {
-                    Expr::Exists(Exists { subquery: within(subquery)?, negated })
-                }
-                Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-                    Expr::InSubquery(InSubquery { expr, subquery: within(subquery)?, negated })
-                }
-                other => return self.reference(other),
-            }))
-        })
-    }
 }
 
 /// A query whose references are parameters, and what they stand for.
@@ -415,13 +311,14 @@ impl Lowering<'_> {
             return self.join(join);
         }
         if !can_ask(&node) {
-            return Ok(with_single_values(node)?);
+            return Ok(with_single_values(node).or_sql()?);
         }
         let mut any = false;
         node.apply_expressions(|expr| {
             any |= expr.exists(|expr| (self.when)(&node, expr))?;
             Ok(TreeNodeRecursion::Continue)
-        })?;
+        })
+        .or_sql()?;
         if !any {
             return Ok(Transformed::no(node));
         }
@@ -445,7 +342,7 @@ impl Lowering<'_> {
             let name = names.save(&expr);
             exprs.push(name.restore(self.values(&node, expr, &mut input)?));
         }
-        narrowed(node.with_new_exprs(exprs, vec![input])?, &schema)
+        narrowed(node.with_new_exprs(exprs, vec![input]).or_sql()?, &schema)
     }
 
     /// A filter: what needs no subquery is asked first.
@@ -455,17 +352,17 @@ impl Lowering<'_> {
         let mut input = Arc::unwrap_or_clone(filter.input);
         let (mut plain, mut asking) = (Vec::new(), Vec::new());
         for conjunct in split_conjunction_owned(filter.predicate) {
-            match conjunct.exists(|expr| Ok(subquery_of(expr).is_some()))? {
+            match conjunct.exists(|expr| Ok(subquery_of(expr).is_some())).or_sql()? {
                 true => asking.push(conjunct),
                 false => plain.push(conjunct),
             }
         }
         if let Some(plain) = conjunction(plain) {
-            input = LogicalPlanBuilder::from(input).filter(plain)?.build()?;
+            input = LogicalPlanBuilder::from(input).filter(plain).or_sql()?.build().or_sql()?;
         }
         for conjunct in asking {
             let conjunct = self.values(&node, conjunct, &mut input)?;
-            input = LogicalPlanBuilder::from(input).filter(conjunct)?.build()?;
+            input = LogicalPlanBuilder::from(input).filter(conjunct).or_sql()?.build().or_sql()?;
         }
         narrowed(input, &schema)
     }
@@ -473,18 +370,18 @@ impl Lowering<'_> {
     /// A join with LATERAL on its right, or with subqueries in its condition.
     fn join(&mut self, mut join: Join) -> SqlResult<Transformed<LogicalPlan>> {
         let node = LogicalPlan::Join(join.clone());
-        if is_lateral(&join)? {
+        if is_lateral(&join).or_sql()? {
             return self.lateral(join).map(Transformed::yes);
         }
         let Some(filter) = join.filter.clone() else { return Ok(Transformed::no(node)) };
-        if !filter.exists(|expr| (self.when)(&node, expr))? {
+        if !filter.exists(|expr| (self.when)(&node, expr)).or_sql()? {
             return Ok(Transformed::no(node));
         }
         join.filter = None;
         if join.join_type != JoinType::Inner {
             return self.outer_join(&node, join, filter).map(Transformed::yes);
         }
-        let filter = Filter::try_new(filter, Arc::new(LogicalPlan::Join(join)))?;
+        let filter = Filter::try_new(filter, Arc::new(LogicalPlan::Join(join))).or_sql()?;
         self.filter(filter).map(Transformed::yes)
     }
 
@@ -514,14 +411,14 @@ impl Lowering<'_> {
                 (false, true) => &mut left,
                 (false, false) => {
                     let what = "a subquery that refers to both sides of an outer join";
-                    return Err(SqlError::unsupported(what).into());
+                    return Err(to_datafusion(SqlError::unsupported(what)));
                 }
             };
-            Ok(Transformed::yes(self.values(node, expr, side)?))
+            Ok(Transformed::yes(self.values(node, expr, side).or_df()?))
         });
-        join.filter = Some(lowered.data()?);
+        join.filter = Some(lowered.data().or_sql()?);
         (join.left, join.right) = (Arc::new(left), Arc::new(right));
-        narrowed(LogicalPlan::Join(join).recompute_schema()?, node.schema())
+        narrowed(LogicalPlan::Join(join).recompute_schema().or_sql()?, node.schema())
     }
 
     /// Rows of the right side for each row of the left.
@@ -536,7 +433,8 @@ impl Lowering<'_> {
             LogicalPlan::Subquery(s) => Ok(Transformed::yes(Arc::unwrap_or_clone(s.subquery))),
             node => Ok(Transformed::no(node)),
         };
-        let mut right = Arc::unwrap_or_clone(join.right).transform_down(unwrapped).data()?;
+        let mut right =
+            Arc::unwrap_or_clone(join.right).transform_down(unwrapped).data().or_sql()?;
         let equal = join.on.into_iter().map(|(l, r)| l.eq(r));
         if let Some(condition) = conjunction(equal.chain(join.filter)) {
             // Of the right side, as a condition on its rows.
@@ -548,7 +446,11 @@ impl Lowering<'_> {
                 }
                 other => Ok(Transformed::no(other)),
             });
-            right = LogicalPlanBuilder::from(right).filter(outward.data()?)?.build()?;
+            right = LogicalPlanBuilder::from(right)
+                .filter(outward.data().or_sql()?)
+                .or_sql()?
+                .build()
+                .or_sql()?;
         }
         let freed = self.freed(right, left.schema())?;
         self.apply(left, freed, gives, None)
@@ -573,7 +475,7 @@ impl Lowering<'_> {
         input: &mut LogicalPlan,
         reached: Option<&Expr>,
     ) -> SqlResult<Expr> {
-        if !expr.exists(|expr| (self.when)(node, expr))? {
+        if !expr.exists(|expr| (self.when)(node, expr)).or_sql()? {
             return Ok(expr);
         }
         let (gives, subquery, member, negated) = match expr {
@@ -600,16 +502,16 @@ impl Lowering<'_> {
             }
             other => {
                 let lowered = other.map_children(|child| {
-                    Ok(Transformed::yes(self.values_where(node, child, input, reached)?))
+                    Ok(Transformed::yes(self.values_where(node, child, input, reached).or_df()?))
                 });
-                return Ok(lowered.data()?);
+                return Ok(lowered.data().or_sql()?);
             }
         };
         let member =
             member.map(|expr| self.values_where(node, expr, input, reached)).transpose()?;
         // Only what is left for DataFusion to make a join of cannot be told beforehand.
         let reached = match reached {
-            Some(reached) if !holds_subquery(reached)? => Some(reached.clone()),
+            Some(reached) if !holds_subquery(reached).or_sql()? => Some(reached.clone()),
             _ => None,
         };
         let value = self.value(gives, subquery, member, (input, reached))?;
@@ -653,7 +555,7 @@ impl Lowering<'_> {
         }
         let around = Arc::clone(input.schema());
         if gives == Gives::Value
-            && let Some(lookup) = Lookup::of(&query)?
+            && let Some(lookup) = Lookup::of(&query).or_sql()?
             && lookup.on.iter().all(|(_, outer)| refers_to(outer, &around))
         {
             return self.looked_up(lookup, input);
@@ -684,18 +586,19 @@ impl Lowering<'_> {
                 }
                 other => Ok(Transformed::no(other)),
             });
-            on.push(Expr::Column(Column::from_name(key)).eq(outer.data()?));
+            on.push(Expr::Column(Column::from_name(key)).eq(outer.data().or_sql()?));
         }
-        let rows = LogicalPlanBuilder::from(lookup.rows).project(columns)?.build()?;
+        let rows =
+            LogicalPlanBuilder::from(lookup.rows).project(columns).or_sql()?.build().or_sql()?;
         let below = LogicalPlanBuilder::from(std::mem::take(input));
-        *input = below.join_on(rows, JoinType::Left, on)?.build()?;
+        *input = below.join_on(rows, JoinType::Left, on).or_sql()?.build().or_sql()?;
         Ok(Expr::Column(Column::from_name(name)))
     }
 
     /// Whether each row of a query is equal to an expression of the outer row.
     fn compared(&mut self, freed: Freed, member: Expr, around: &DFSchema) -> SqlResult<Freed> {
         let Freed { query, mut outer, first_slot } = freed;
-        let (_, field) = member.to_field(around)?;
+        let (_, field) = member.to_field(around).or_sql()?;
         let slot = first_slot + outer.len();
         self.slot = self.slot.max(slot + 1);
         outer.push(member);
@@ -703,7 +606,7 @@ impl Lowering<'_> {
         let member = Expr::Placeholder(Placeholder::new_with_field(id, Some(field)));
         let column = Expr::Column(query.schema().qualified_field(0).into());
         let equal = member.eq(column).alias("equal");
-        let query = LogicalPlanBuilder::from(query).project([equal])?.build()?;
+        let query = LogicalPlanBuilder::from(query).project([equal]).or_sql()?.build().or_sql()?;
         Ok(Freed { query, outer, first_slot })
     }
 
@@ -726,7 +629,7 @@ impl Lowering<'_> {
             let field = Some(Arc::clone(field));
             Ok(Some(Expr::Placeholder(Placeholder::new_with_field(id, field))))
         };
-        let query = Outward { inner: vec![], each: &mut each }.plan(query)?;
+        let query = Outward { inner: vec![], each: &mut each }.plan(query).or_sql()?;
         self.slot = first_slot + outer.len().max(1);
         Ok(Freed { query, outer, first_slot })
     }
@@ -793,5 +696,9 @@ fn narrowed(plan: LogicalPlan, schema: &DFSchemaRef) -> SqlResult<LogicalPlan> {
         return Ok(plan);
     }
     let columns = schema.iter().map(|column| Expr::Column(column.into()));
-    Ok(LogicalPlanBuilder::from(plan).project(columns.collect::<Vec<_>>())?.build()?)
+    Ok(LogicalPlanBuilder::from(plan)
+        .project(columns.collect::<Vec<_>>())
+        .or_sql()?
+        .build()
+        .or_sql()?)
 }

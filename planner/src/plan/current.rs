@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, FromTable, Statement};
+use quorate_catalog::TableDef;
+use quorate_syntax::names::folded;
+use quorate_syntax::spelling::CURRENT_OF;
+use quorate_types::error::SqlResult;
+use sqlparser::ast::{Expr, FromTable, Statement};
 
 use super::build::Build;
 use super::qualified::parse;
-use crate::catalog::TableDef;
 use crate::dml::plan::{quoted, target_of};
-use crate::error::SqlResult;
-use crate::parse::names::folded;
-use crate::parse::spelling::CURRENT_OF;
 
 /// Puts the condition into a statement that names a cursor; answers that name, and the table.
 pub(super) fn by_key(

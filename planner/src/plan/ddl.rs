@@ -5,38 +5,37 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::logical_expr::Expr;
-use datafusion::sql::sqlparser::ast;
 use futures::StreamExt as _;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::SessionValues;
+use quorate_batch::scalar::Scalar as _;
+use quorate_catalog::after::{after, finished};
+use quorate_catalog::alter_table::drop_column;
+use quorate_catalog::bounds::{BOUND, Bound};
+use quorate_catalog::defs::{ForeignKeyDef, PartitionOf};
+use quorate_catalog::indexes::NewIndex;
+use quorate_catalog::kv::KvTxn;
+use quorate_catalog::named::Path;
+use quorate_catalog::operations::{Alteration, CatalogChange, NewCheck, NewType};
+use quorate_catalog::type_ddl::{NewKind, TypeAlteration};
+use quorate_catalog::{
+    CatalogSnapshot, ColumnDef, ColumnId, DdlOp, DefaultExpr, NewColumn, TableDef, TableOptions,
+    Work, codec, expressions,
+};
+use quorate_functions::REGISTRY;
 use quorate_proto::Timestamp;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::value::value_bytes;
+use quorate_types::{PgType, Style, full_name, style, text};
+use sqlparser::ast;
 
 use super::build::Build;
 use super::partitions::settle_bound;
 use super::{ExecContext, Execution, Planner, Settings, views};
-use crate::catalog::after::{after, finished};
-use crate::catalog::alter_table::drop_column;
-use crate::catalog::bounds::{BOUND, Bound};
-use crate::catalog::defs::ForeignKeyDef;
-use crate::catalog::defs::PartitionOf;
-use crate::catalog::expressions;
-use crate::catalog::indexes::NewIndex;
-use crate::catalog::named::Path;
-use crate::catalog::operations::{Alteration, CatalogChange, NewCheck, NewType};
-use crate::catalog::type_ddl::{NewKind, TypeAlteration};
-use crate::catalog::{
-    CatalogSnapshot, ColumnDef, ColumnId, DdlOp, DefaultExpr, NewColumn, TableDef, TableOptions,
-    Work, codec,
-};
 use crate::dml::backfill::Copying;
 use crate::dml::{self, checks};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::SessionValues;
-use crate::full_name;
-use crate::keyenc::Datum;
-use crate::kv::KvTxn;
-use crate::row::value_bytes;
-use crate::semantics::table::is_volatile;
-use crate::types::{PgType, Style, style, text};
-use crate::walk;
 
 const NOT_IMMUTABLE: &str = "functions in index expression must be marked IMMUTABLE";
 
@@ -255,7 +254,7 @@ fn plain_time(expr: &Expr, ty: PgType) -> SqlResult<Option<String>> {
     let (Expr::Literal(value, _), Date | Interval | Timestamp | TimestampTz) = (expr, ty) else {
         return Ok(None);
     };
-    let text = style::with(Style::default(), || text::to_text(value, ty))?;
+    let text = style::with(Style::default(), || quorate_batch::scalar::to_text(value, ty))?;
     Ok(text.map(|text| format!("'{text}'::{ty}")))
 }
 
@@ -402,7 +401,9 @@ pub fn with_values(
 fn changes_each_time(sql: &str) -> bool {
     let Ok(expr) = expressions::parse(sql) else { return true };
     let volatile = walk::expressions(&expr, |part| match part {
-        ast::Expr::Function(call) if is_volatile(&call.name.to_string().to_lowercase()) => {
+        ast::Expr::Function(call)
+            if REGISTRY.is_evaluated_each_time(&call.name.to_string().to_lowercase()) =>
+        {
             ControlFlow::Break(())
         }
         _ => ControlFlow::Continue(()),
@@ -443,7 +444,7 @@ impl Planner {
         for (sql, error) in
             own.chain(keys).chain(dml::unique::duplicates(table)).collect::<Vec<_>>()
         {
-            let statement = crate::parse::parse_generated(&sql)?.remove(0);
+            let statement = quorate_bind::parse_generated(&sql)?.remove(0);
             let plan = self.prepare(&statement, catalog, &Settings::default(), &[])?;
             let context = ExecContext {
                 txn: Arc::clone(&txn),
@@ -455,7 +456,7 @@ impl Planner {
             let Execution::Rows(mut rows) = plan.execute(context).await? else {
                 return Err(SqlError::internal("a SELECT gives rows"));
             };
-            while let Some(batch) = rows.next().await.transpose()? {
+            while let Some(batch) = rows.next().await.transpose().or_sql()? {
                 if batch.num_rows() > 0 {
                     return Err(error);
                 }

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::catalog::TableProvider;
+use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::catalog::default_table_source::{DefaultTableSource, provider_as_source};
-use datafusion::catalog::{TableProvider, cte_worktable::CteWorkTable};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Result as DfResult, TableReference};
@@ -28,29 +28,32 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::planner::{ParserOptions, PlannerContext, SqlToRel};
-use datafusion::sql::sqlparser::ast;
 use parking_lot::Mutex;
+use quorate_batch::at_once::run_to_end;
+use quorate_batch::error::{OrDf as _, OrSql as _, to_datafusion};
+use quorate_batch::exec::access::Parts;
+use quorate_batch::exec::run::ParameterUdf;
+use quorate_batch::exec::values::{Rows, ValuesTable};
+use quorate_batch::exec::{RunCell, Slot, bound_to_session, lazy};
+use quorate_batch::functions::once;
+use quorate_batch::infoschema;
+use quorate_batch::memory::QueryPool;
+use quorate_batch::optimizer::{self as rules, constants, extremes};
+use quorate_batch::table::KvTable;
+use quorate_catalog::defs::{Reads, ViewDef};
+use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
+use quorate_syntax::names::OWN_SCHEMA;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, in_schema};
+use quorate_types::memory::{Account, spill_folder};
+use quorate_types::{PgType, watchdog};
+use sqlparser::ast;
 
 use super::around::part_table;
+use super::correlated;
 use super::nodes::Nodes;
-use super::table::KvTable;
-use super::{constants, correlated, extremes, rules};
-use crate::at_once::run_to_end;
-use crate::catalog::defs::{Reads, ViewDef};
-use crate::catalog::{CatalogSnapshot, IndexId, TableDef};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::access::Parts;
-use crate::exec::run::ParameterUdf;
-use crate::exec::values::{Rows, ValuesTable};
-use crate::exec::{RunCell, Slot, bound_to_session, lazy};
-use crate::full_name::{PUBLIC, in_schema};
-use crate::infoschema;
-use crate::memory::{Account, spill_folder};
-use crate::parse::names::OWN_SCHEMA;
 use crate::plan::meaning as semantics;
-use crate::semantics::{large_constants, once};
-use crate::types::PgType;
-use crate::watchdog;
+use crate::semantics::large_constants;
 
 /// Temporary files of all statements together; beyond it they fail with `53200`.
 const SPILL_BYTES_MAX: u64 = 1 << 30;
@@ -115,9 +118,9 @@ impl Engine {
             .with_default_features()
             .with_optimizer_rules(rules::logical())
             .with_physical_optimizer_rules(rules::physical())
-            .with_runtime_env(runtime_env()?)
+            .with_runtime_env(runtime_env().or_sql()?)
             .build();
-        let state = super::functions::register(state)?;
+        let state = semantics::register(state)?;
 
         let mut options = ParserOptions::new();
         options.parse_float_as_decimal = true;
@@ -134,7 +137,7 @@ impl Engine {
     /// physical plan holds its own.
     pub fn task_context(
         &self,
-        memory_pool: Arc<Account>,
+        memory_pool: Arc<QueryPool>,
         config: SessionConfig,
     ) -> Arc<TaskContext> {
         let runtime = RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() };
@@ -165,7 +168,7 @@ impl Engine {
         let types = params.iter().map(|ty| ty.map(|ty| Arc::new(ty.field("", true)))).collect();
         let mut context = PlannerContext::new().with_prepare_param_data_types(types);
         let planner = SqlToRel::new_with_options(names, self.options);
-        let plan = planner.sql_statement_to_plan_with_context(statement, &mut context)?;
+        let plan = planner.sql_statement_to_plan_with_context(statement, &mut context).or_sql()?;
         bind_session_functions(plan)
     }
 
@@ -175,14 +178,18 @@ impl Engine {
         constants::check(&plan, &self.state)?;
         let rest = |plan| {
             let plan = extremes::by_index(plan)?;
-            Ok(self.state.optimizer().optimize(plan, &self.state, |_, _| watchdog::check_now())?)
+            Ok(self
+                .state
+                .optimizer()
+                .optimize(plan, &self.state, |_, _| watchdog::check_now())
+                .or_sql()?)
         };
-        if !correlated::has_subqueries(&plan)? {
+        if !correlated::has_subqueries(&plan).or_sql()? {
             return rest(plan);
         }
         let joined =
             self.decorrelation.optimize(plan.clone(), &self.state, |_, _| watchdog::check_now());
-        let joined = joined.map_err(SqlError::from).and_then(correlated::sound);
+        let joined = joined.or_sql().and_then(correlated::sound);
         // What it gets lost in are applies too.
         joined
             .and_then(|plan| rest(correlated::after(plan, self)?))
@@ -203,7 +210,7 @@ impl Engine {
     ) -> SqlResult<Arc<dyn ExecutionPlan>> {
         let bound = bind(logical.clone(), cell)?;
         let planner = physical_planner(cell);
-        Ok(run_to_end(planner.create_physical_plan(&bound, &self.state))??)
+        Ok(run_to_end(planner.create_physical_plan(&bound, &self.state))?.or_sql()?)
     }
 }
 
@@ -249,7 +256,7 @@ pub(super) fn bind(plan: LogicalPlan, cell: &Arc<RunCell>) -> SqlResult<LogicalP
         node.transformed |= changed;
         Ok(node)
     });
-    Ok(bound.data()?)
+    Ok(bound.data().or_sql()?)
 }
 
 fn bound_source(
@@ -288,7 +295,7 @@ fn bind_expr(expr: Expr, cell: &Arc<RunCell>) -> DfResult<Transformed<Expr>> {
         let Expr::Placeholder(placeholder) = &expr else { return Ok(Transformed::no(expr)) };
         let (Some(slot), Some(field)) = (Slot::parse(&placeholder.id), &placeholder.field) else {
             let message = format!("could not determine data type of parameter {}", placeholder.id);
-            return Err(SqlError::new(SqlState::INDETERMINATE_DATATYPE, message).into());
+            return Err(to_datafusion(SqlError::new(SqlState::INDETERMINATE_DATATYPE, message)));
         };
         let function = ParameterUdf::new(slot, field, Arc::clone(cell));
         Ok(Transformed::yes(Expr::ScalarFunction(ScalarFunction::new_udf(
@@ -306,12 +313,12 @@ fn bind_session_functions(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
         let names = NamePreserver::new(&node);
         let bound = node.map_expressions(|expr| {
             let name = names.save(&expr);
-            let bound = expr.transform_up(super::functions::session_placeholder)?;
+            let bound = expr.transform_up(quorate_batch::functions::session_placeholder)?;
             Ok(bound.update_data(|expr| name.restore(expr)))
         });
         bound?.map_data(|node| node.recompute_schema())
     });
-    Ok(bound.data()?)
+    Ok(bound.data().or_sql()?)
 }
 
 /// Finds the computed parts of a table's indexes, as conditions have them.
@@ -429,7 +436,10 @@ impl<'a> Names<'a> {
         }
         let schema = name.schema().unwrap_or("pg_catalog");
         let provider: Arc<dyn TableProvider> = Arc::new(
-            infoschema::table(schema, table, self.catalog, self.database)?.ok_or_else(missing)?,
+            infoschema::table(schema, table, self.catalog, self.database)
+                .or_df()?
+                .ok_or_else(missing)
+                .or_df()?,
         );
         Ok(provider_as_source(provider))
     }
@@ -472,17 +482,17 @@ impl ContextProvider for Names<'_> {
     }
 
     fn get_higher_order_meta(&self, name: &str) -> Option<Arc<HigherOrderUDF>> {
-        let known = crate::semantics::postgres::knows(name);
+        let known = quorate_functions::resolve::postgres::knows(name);
         self.engine.state.higher_order_functions().get(name).filter(|_| known).cloned()
     }
 
     fn get_aggregate_meta(&self, name: &str) -> Option<Arc<AggregateUDF>> {
-        let known = crate::semantics::postgres::knows(name);
+        let known = quorate_functions::resolve::postgres::knows(name);
         self.engine.state.aggregate_functions().get(name).filter(|_| known).cloned()
     }
 
     fn get_window_meta(&self, name: &str) -> Option<Arc<WindowUDF>> {
-        let known = crate::semantics::postgres::knows(name);
+        let known = quorate_functions::resolve::postgres::knows(name);
         self.engine.state.window_functions().get(name).filter(|_| known).cloned()
     }
 

@@ -9,18 +9,19 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
 use futures::{StreamExt, stream};
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::correlated::CorrelatedExec;
+use quorate_batch::exec::estimates::estimate;
+use quorate_batch::exec::steps::{StepsExec, is_short};
+use quorate_batch::exec::{outer, yielding};
+use quorate_catalog::kv::KvStats;
+use quorate_types::PgType;
+use quorate_types::error::SqlResult;
 
 use super::build::OutColumn;
 use super::with::Part;
 use super::{Body, ExecContext, Execution};
 use crate::dml::{DmlKind, DmlPlan};
-use crate::error::SqlResult;
-use crate::exec::correlated::CorrelatedExec;
-use crate::exec::estimates::estimate;
-use crate::exec::steps::{StepsExec, is_short};
-use crate::exec::{outer, yielding};
-use crate::kv::KvStats;
-use crate::types::PgType;
 
 /// The only column of EXPLAIN.
 pub fn columns() -> Vec<OutColumn> {
@@ -138,7 +139,7 @@ pub(super) async fn execute(
 
 async fn count(mut stream: SendableRecordBatchStream) -> SqlResult<usize> {
     let mut rows = 0;
-    while let Some(batch) = stream.next().await.transpose()? {
+    while let Some(batch) = stream.next().await.transpose().or_sql()? {
         rows += batch.num_rows();
     }
     Ok(rows)

@@ -24,16 +24,18 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use futures::Stream;
 use parking_lot::Mutex;
+use quorate_batch::error::{OrSql as _, to_datafusion};
+use quorate_batch::exec::run::is_stateless;
+use quorate_batch::exec::wide_rows::BatchRows;
+use quorate_batch::exec::{RunCell, RunState, yielding};
+use quorate_batch::functions::once;
+use quorate_batch::guard::guarded;
+use quorate_batch::memory::QueryPool;
+use quorate_types::error::SqlResult;
+use quorate_types::memory::{Account, Ledger};
+use quorate_types::watchdog::{Interrupt, watched};
 
 use super::engine::Engine;
-use super::guard::guarded;
-use crate::error::SqlResult;
-use crate::exec::run::is_stateless;
-use crate::exec::wide_rows::BatchRows;
-use crate::exec::{RunCell, RunState, yielding};
-use crate::memory::{Account, Ledger};
-use crate::semantics::once;
-use crate::watchdog::{Interrupt, watched};
 
 /// Instances a template keeps for the next executions.
 const POOL_MAX: usize = 16;
@@ -59,7 +61,7 @@ pub struct Instance {
     /// The plan.
     pub plan: Arc<dyn ExecutionPlan>,
     cell: Arc<RunCell>,
-    account: Arc<Account>,
+    account: Arc<QueryPool>,
     context: Arc<TaskContext>,
     batch_rows: Arc<BatchRows>,
     stateless: bool,
@@ -70,7 +72,7 @@ pub struct Instance {
 impl Instance {
     fn new(engine: &Engine, plan: Arc<dyn ExecutionPlan>, cell: Arc<RunCell>) -> Self {
         let (stateless, searches) = (is_stateless(&plan), yielding::searches(&plan));
-        let account = Ledger::shared().account();
+        let account = QueryPool::shared();
         let batch_rows = Arc::new(BatchRows::default());
         let config = engine.state().config().clone().with_extension(Arc::clone(&batch_rows));
         let context = engine.task_context(Arc::clone(&account), config);
@@ -163,7 +165,7 @@ impl Template {
         let plan = Arc::clone(&instance.plan);
         let stream = watched(interrupt.as_ref(), || plan.execute(0, Arc::clone(&instance.context)));
         let searches = instance.searches;
-        let stream = stream.inspect_err(|_| loan.instance = None)??;
+        let stream = stream.inspect_err(|_| loan.instance = None)?.or_sql()?;
         Ok(PlanStream { stream, plan, searches, interrupt, failed: false, loan })
     }
 }
@@ -244,7 +246,7 @@ impl Stream for PlanStream {
                 // What it left behind is in no state to be used again.
                 self.failed = true;
                 self.loan.instance = None;
-                Poll::Ready(Some(Err(error.into())))
+                Poll::Ready(Some(Err(to_datafusion(error))))
             }
         }
     }

@@ -12,16 +12,18 @@ use datafusion::common::{Column, JoinType, ScalarValue, TableReference};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::logical_plan::{Limit, Sort, TableScan};
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, LogicalPlanBuilder, Projection};
-use datafusion::sql::sqlparser::ast;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::lock::{LockRows, TableLock, Takes};
+use quorate_batch::table::KvTable;
+use quorate_catalog::kv::RowLock;
+use quorate_catalog::{TableDef, TableId};
+use quorate_syntax::locking::{LockStrength, LockWait};
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast;
 
 use super::build::Build;
-use super::table::KvTable;
-use crate::catalog::{TableDef, TableId};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::lock::{LockRows, TableLock, Takes};
-use crate::kv::{LockStrength, LockWait, RowLock};
 use crate::parse::LockClause;
-use crate::walk;
 
 fn refused(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
@@ -76,10 +78,10 @@ fn names_are_there(build: &Build<'_>, select: &ast::Select) -> SqlResult<()> {
     let named = |factor: &ast::TableFactor| match factor {
         ast::TableFactor::Table { alias: Some(alias), .. }
         | ast::TableFactor::Derived { alias: Some(alias), .. } => {
-            Some(crate::parse::names::folded(&alias.name))
+            Some(quorate_syntax::names::folded(&alias.name))
         }
         ast::TableFactor::Table { name, .. } => {
-            name.0.last().and_then(|part| part.as_ident()).map(crate::parse::names::folded)
+            name.0.last().and_then(|part| part.as_ident()).map(quorate_syntax::names::folded)
         }
         _ => None,
     };
@@ -156,7 +158,7 @@ fn lock_all(plan: LogicalPlan, clauses: &[LockClause], takes: Takes) -> SqlResul
     let keys = keys.into_iter().map(Expr::Column).collect();
     let node = Arc::new(LockRows { input: Arc::new(input), tables, keys, takes });
     let locked = LogicalPlan::Extension(Extension { node });
-    Ok(LogicalPlanBuilder::from(locked).project(out)?.build()?)
+    Ok(LogicalPlanBuilder::from(locked).project(out).or_sql()?.build().or_sql()?)
 }
 
 /// The plan of a cursor, with the primary key behind its columns if its rows are those of one
@@ -246,7 +248,7 @@ fn with_keys(plan: LogicalPlan, targets: &[Target]) -> SqlResult<(LogicalPlan, V
                 }
                 names.push(Column::new_unqualified(name));
             }
-            let plan = Projection::try_new(exprs, Arc::new(input))?;
+            let plan = Projection::try_new(exprs, Arc::new(input)).or_sql()?;
             Ok((LogicalPlan::Projection(plan), names))
         }
         LogicalPlan::Sort(sort) => {
@@ -280,5 +282,5 @@ fn showing_hidden(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
         let scan = LogicalPlanBuilder::scan(scan.table_name.clone(), source, None)?.build()?;
         Ok(Transformed::yes(scan))
     });
-    Ok(shown.data()?)
+    Ok(shown.data().or_sql()?)
 }

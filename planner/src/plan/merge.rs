@@ -7,7 +7,13 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array as _, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::Int32Type;
 use datafusion::arrow::row::{RowConverter, SortField};
-use datafusion::sql::sqlparser::ast::{
+use quorate_catalog::expressions::quoted;
+use quorate_catalog::{ColumnDef, TableDef};
+use quorate_syntax::names::folded;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::spelling::NOTHING;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
     Expr, Merge, MergeAction, MergeClause, MergeClauseKind, MergeInsertExpr, MergeInsertKind,
     ObjectName, TableFactor,
 };
@@ -15,13 +21,7 @@ use datafusion::sql::sqlparser::ast::{
 use super::Body;
 use super::build::{Build, OWN_TABLE};
 use super::with::{Early, Part, With};
-use crate::catalog::expressions::quoted;
-use crate::catalog::{ColumnDef, TableDef};
 use crate::dml::plan::{parse_own, target_of, target_scope};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::parse::names::folded;
-use crate::parse::spelling::NOTHING;
-use crate::print::ToSql;
 
 /// What becomes of a row: the number of a clause, below zero if it inserts.
 const ACTION: &str = "quorate_action";

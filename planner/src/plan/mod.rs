@@ -7,29 +7,25 @@
 //! 3. names get their meaning ([`crate::names`]), parameters their types ([`build`]),
 //! 4. DataFusion's analyzer, PostgreSQL's meaning ([`crate::semantics`]) and DataFusion's optimizer
 //!    make the logical plan of a [`instance::Template`],
-//! 5. which builds physical plans with our scans and lookup joins ([`crate::exec`]).
+//! 5. which builds physical plans with our scans and lookup joins ([`quorate_batch::exec`]).
 //! 6. [`Prepared::execute`] binds parameters to an instance and streams its rows.
 
 mod around;
 pub mod build;
 mod calls;
-mod constants;
 pub mod correlated;
 mod current;
 pub mod ddl;
 pub mod engine;
 pub mod explain;
-mod extremes;
-pub mod functions;
-pub mod guard;
 mod informed;
 pub mod instance;
-mod join_order;
 mod locks;
 pub mod meaning;
 mod merge;
 mod needs;
 mod nodes;
+mod outward;
 mod partitioned;
 mod partitions;
 mod prepare;
@@ -37,9 +33,7 @@ mod qualified;
 
 mod regclass;
 pub mod rewrite;
-mod rules;
 mod shapes;
-pub mod table;
 mod views;
 mod with;
 
@@ -51,17 +45,18 @@ use datafusion::execution::SendableRecordBatchStream;
 pub use build::OutColumn;
 pub use prepare::{Planner, PlannerConfig, Settings};
 
-use crate::catalog::may::Need;
-use crate::catalog::{CatalogSnapshot, TableDef, TableId};
 use crate::dml::DmlPlan;
 use crate::dml::run::{DmlContext, run};
-use crate::error::{SqlError, SqlResult};
-use crate::exec::{RunState, SessionValues};
-use crate::kv::{KvTxn, LockStrength};
-use crate::parse::Literal;
-use crate::statistics::Basis;
-use crate::types::{PgType, style};
 use instance::{PlanStream, Template};
+use quorate_batch::exec::{RunState, SessionValues};
+use quorate_batch::statistics::Basis;
+use quorate_catalog::kv::KvTxn;
+use quorate_catalog::may::Need;
+use quorate_catalog::{CatalogSnapshot, TableDef, TableId};
+use quorate_syntax::fingerprint::Literal;
+use quorate_syntax::locking::LockStrength;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{PgType, style};
 
 /// What a prepared statement does.
 #[derive(Debug)]
@@ -105,7 +100,7 @@ pub struct ExecContext {
     pub txn: Arc<dyn KvTxn>,
     /// Values of the parameters, in the types of [`Prepared::param_types`].
     pub params: Vec<ScalarValue>,
-    /// The literals of the statement that is executed ([`crate::parse::Statement::lifted`]).
+    /// The literals of the statement that is executed ([`quorate_bind::Statement::lifted`]).
     pub lifted: Vec<Literal>,
     /// The session.
     pub session: SessionValues,
@@ -207,7 +202,7 @@ impl Prepared {
     pub async fn execute(&self, mut context: ExecContext) -> SqlResult<Execution> {
         if context.params.len() < self.param_types.len() {
             return Err(SqlError::new(
-                crate::error::SqlState::PROTOCOL_VIOLATION,
+                quorate_types::error::SqlState::PROTOCOL_VIOLATION,
                 format!(
                     "bind message supplies {} parameters, but prepared statement requires {}",
                     context.params.len(),
@@ -220,7 +215,8 @@ impl Prepared {
             let types = &self.all_types[self.param_types.len()..];
             let style = context.session.style;
             for (literal, ty) in std::mem::take(&mut context.lifted).iter().zip(types) {
-                let read = || style::with(style, || literal.value_as(*ty));
+                let read =
+                    || style::with(style, || quorate_batch::scalar::of_literal(literal, *ty));
                 context.params.push(style::at(context.session.txn_time_us, read)?);
             }
         }

@@ -7,19 +7,19 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_catalog::may::Need;
+use quorate_catalog::roles::Rights;
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ColumnId, TableId};
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::full_name::{PUBLIC, in_schema};
+use sqlparser::ast::{
     self, AssignmentTarget, Expr, FromTable, FunctionArg, FunctionArgExpr, FunctionArguments,
     JoinConstraint, JoinOperator, ObjectName, SelectItem, SetExpr, Statement, TableFactor,
     TableObject, TableWithJoins, UpdateTableFromKind, Visit, Visitor,
 };
 
-use crate::catalog::may::Need;
-use crate::catalog::roles::Rights;
-use crate::catalog::{CatalogSnapshot, ColumnDef, ColumnId, TableId};
-use crate::full_name::{PUBLIC, in_schema};
 use crate::parse::Parsed;
-use crate::parse::names::folded;
-use crate::walk;
 
 /// What was found so far.
 #[derive(Default)]

@@ -9,16 +9,17 @@ use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNode};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
+use quorate_batch::error::OrDf as _;
+use quorate_batch::exec::RunCell;
+use quorate_batch::exec::access::Source;
+use quorate_batch::exec::correlated::{Apply, ApplyQuery, CorrelatedExec};
+use quorate_batch::exec::limit::{ParamLimit, ParamLimitExec};
+use quorate_batch::exec::lock::{LockRows, LockRowsExec};
+use quorate_batch::exec::rows::{ParamValues, ParamValuesExec};
+use quorate_batch::exec::series::{Series, SeriesExec};
+use quorate_types::error::{SqlError, SqlState};
 
 use super::engine::bind;
-use crate::error::{SqlError, SqlState};
-use crate::exec::RunCell;
-use crate::exec::access::Source;
-use crate::exec::correlated::{Apply, ApplyQuery, CorrelatedExec};
-use crate::exec::limit::{ParamLimit, ParamLimitExec};
-use crate::exec::lock::{LockRows, LockRowsExec};
-use crate::exec::rows::{ParamValues, ParamValuesExec};
-use crate::exec::series::{Series, SeriesExec};
 
 /// Makes them.
 #[derive(Debug)]
@@ -40,7 +41,7 @@ impl ExtensionPlanner for Nodes {
     ) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {
         let any: &dyn std::any::Any = node.as_any();
         if let Some(values) = any.downcast_ref::<ParamValues>() {
-            let values = ParamValuesExec::try_new(values, Arc::clone(&self.cell))?;
+            let values = ParamValuesExec::try_new(values, Arc::clone(&self.cell)).or_df()?;
             return Ok(Some(Arc::new(values)));
         }
         if let Some(series) = any.downcast_ref::<Series>() {
@@ -70,7 +71,7 @@ impl ExtensionPlanner for Nodes {
             .map(|expr| planner.create_physical_expr(expr, apply.input.schema(), state, context));
         let reached = reached.transpose()?;
         let cell = RunCell::new();
-        let query = bind(apply.query.as_ref().clone(), &cell)?;
+        let query = bind(apply.query.as_ref().clone(), &cell).or_df()?;
         // Its nodes read the cell of its own: they are made by a planner of its own.
         let plan =
             super::engine::physical_planner(&cell).create_physical_plan(&query, state).await?;
@@ -113,8 +114,8 @@ impl Nodes {
         };
         Ok(Arc::new(ParamLimitExec::new(
             Arc::clone(input),
-            source(&limit.skip)?,
-            source(&limit.fetch)?,
+            source(&limit.skip).or_df()?,
+            source(&limit.fetch).or_df()?,
             Arc::clone(&self.cell),
         )))
     }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Query;
+use quorate_catalog::defs::ViewDef;
+use quorate_catalog::expressions::quoted;
+use quorate_catalog::{CatalogSnapshot, ColumnDef, TableDef};
+use quorate_types::error::SqlResult;
+use quorate_types::full_name::sql_with_schema;
+use sqlparser::ast::Query;
 
 use super::views::query_of;
-use crate::catalog::defs::ViewDef;
-use crate::catalog::expressions::quoted;
-use crate::catalog::{CatalogSnapshot, ColumnDef, TableDef};
-use crate::error::SqlResult;
-use crate::full_name::sql_with_schema;
 
 /// Names of columns, as SQL.
 pub(super) fn listed<'a>(columns: impl Iterator<Item = &'a ColumnDef>) -> String {

@@ -10,32 +10,27 @@ use datafusion::arrow::array::{Array as _, RecordBatch};
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr as LogicalExpr, LogicalPlanBuilder};
-use datafusion::sql::sqlparser::ast::{
-    self, FromTable, Ident, ObjectName, Query, Statement, TableFactor,
-};
-
+use quorate_batch::error::OrSql as _;
+use quorate_batch::optimizer::constants::value_of;
+use quorate_catalog::bounds::{Bound, Edge, NewBound, Partitioning};
+use quorate_catalog::expressions::quoted;
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ColumnId, DefaultExpr, TableDef};
+use quorate_syntax::names::folded;
+use quorate_syntax::print::{ToSql, literal};
 use quorate_txn::keys::prefix_end;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{local, parts, sql_with_schema};
+use quorate_types::{PgType, Style, keyenc, style, text};
+use sqlparser::ast::{self, FromTable, Ident, ObjectName, Query, Statement, TableFactor};
 
 use super::Body;
 use super::build::{Build, OWN_TABLE, Scope};
-use super::constants::value_of;
 use super::partitioned::listed;
 use super::with::{Early, Part, Spread, With};
-use crate::catalog::bounds::{Bound, Edge, NewBound, Partitioning};
-use crate::catalog::expressions::quoted;
-use crate::catalog::{CatalogSnapshot, ColumnDef, ColumnId, DefaultExpr, TableDef};
 use crate::dml::plan::{default_expr, parse_own, rows_of_insert, target_scope};
 use crate::dml::{DmlKind, derived};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name::{local, parts, sql_with_schema};
-use crate::keyenc;
-use crate::parse::Overriding;
-use crate::parse::names::folded;
-use crate::parse::query_of_expressions;
+use crate::parse::{Overriding, query_of_expressions};
 use crate::plan::OutColumn;
-use crate::print::ToSql;
-use crate::print::literal;
-use crate::types::{PgType, Style, style, text};
 
 /// The column that says to which partition a row goes.
 const PLACE: &str = "quorate_place";
@@ -50,10 +45,10 @@ fn key_of(
 ) -> SqlResult<bool> {
     let default = Some(DefaultExpr { sql: sql.clone() });
     let column = ColumnDef { default, ..ColumnDef::of(ColumnId(0), "bound".to_owned(), ty) };
-    let value = value_of(&default_expr(build, &column)?)?;
-    keyenc::encode_scalar(&value, ty, key)?;
+    let value = value_of(&default_expr(build, &column)?).or_sql()?;
+    quorate_batch::scalar::encode_scalar(&value, ty, key)?;
     if !value.is_null() {
-        let text = style::with(Style::default(), || text::to_text(&value, ty))?;
+        let text = style::with(Style::default(), || quorate_batch::scalar::to_text(&value, ty))?;
         let text = text.unwrap_or_default();
         *sql = match ty.plain() {
             PgType::Bool => (text == "t").to_string(),
@@ -108,7 +103,7 @@ pub(super) fn settle_bound(
     }
     match &mut new.bound {
         Bound::Default => {}
-        Bound::Hash(..) => types.into_iter().try_for_each(crate::types::hash::check)?,
+        Bound::Hash(..) => types.into_iter().try_for_each(quorate_types::hash::check)?,
         Bound::List(values) => {
             for value in values {
                 let mut key = Vec::new();
@@ -282,7 +277,7 @@ impl Early<'_, '_> {
             Some(LogicalExpr::Column(Column::from(schema.qualified_field(at))))
         });
         let own: Vec<LogicalExpr> = own.collect();
-        let plan = LogicalPlanBuilder::from(plan).project(own)?.build()?;
+        let plan = LogicalPlanBuilder::from(plan).project(own).or_sql()?.build().or_sql()?;
         let template = self.build.template(plan)?;
         let names = table.visible_columns().filter(given).map(|column| column.name.clone());
         let rows = self.hand(&template, names.collect())?;

@@ -3,25 +3,26 @@
 use std::ops::ControlFlow;
 use std::sync::{Arc, LazyLock};
 
-use datafusion::sql::sqlparser::ast;
+use quorate_batch::guard::guarded;
+use quorate_batch::statistics::Statistics;
+use quorate_bind::{Statement, StatementKind};
+use quorate_catalog::named::{Path, public_alone, with_names_of};
+use quorate_catalog::{CatalogSnapshot, DdlOp};
+use quorate_functions::advisory::Function;
+use quorate_syntax::fingerprint::Literal;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{PgType, Style, style};
+use sqlparser::ast;
 
 use super::around::Around;
 use super::build::{Build, Scope};
 use super::engine::Engine;
-use super::guard::guarded;
 use super::with::{self, With};
-use super::{Body, Prepared, explain};
-use super::{current, locks, merge, needs, partitions};
+use super::{Body, Prepared, current, explain, locks, merge, needs, partitions};
 use crate::cache::{CacheStats, PlanCache};
-use crate::catalog::named::{Path, public_alone, with_names_of};
-use crate::catalog::{CatalogSnapshot, DdlOp};
 use crate::dml;
-use crate::error::{SqlError, SqlResult};
-use crate::exec::advisory::Function;
-use crate::parse::{Parsed, Statement, StatementKind, search_path};
-use crate::statistics::Statistics;
-use crate::types::{PgType, Style, style};
-use crate::walk;
+use crate::parse::{Parsed, Trees as _, search_path};
 
 /// Settings of a session that change what a statement means.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -185,7 +186,8 @@ impl Planner {
             params: params.to_vec(),
         };
         let lifted_key = key(&statement.fingerprint, false);
-        let tells = statement.lifted.iter().any(|literal| catalog.is_in_condition(&literal.value));
+        let tells =
+            statement.lifted.iter().any(|literal| catalog.is_in_condition(|| shown(literal)));
         if !tells && let Some(found) = self.kept(&lifted_key) {
             return Ok(found);
         }
@@ -340,4 +342,10 @@ fn plan_main(build: &mut Build<'_>, statement: ast::Statement) -> SqlResult<Plan
 fn writes(plan: dml::DmlPlan) -> SqlResult<Planned> {
     let columns = plan.returning.as_ref().map(|returning| returning.columns.clone());
     Ok((Body::Dml(Box::new(plan)), columns))
+}
+
+/// A lifted literal as the catalog keeps those of index conditions.
+fn shown(literal: &Literal) -> String {
+    let value = quorate_batch::scalar::of_literal(literal, PgType::Text);
+    value.map(|value| value.to_string()).unwrap_or_default()
 }

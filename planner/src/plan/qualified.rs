@@ -3,26 +3,25 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, DataType, Expr, Ident, ObjectName, Statement, VisitorMut,
-};
-
-use datafusion::sql::sqlparser::parser::Parser;
-
-use super::regclass;
-use crate::catalog::named::{is_temporary, looked_up};
-use crate::catalog::{CatalogSnapshot, object_name, type_oid};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name::PUBLIC;
-use crate::infoschema::layout;
-use crate::parse::dialect::Postgres;
-use crate::parse::names::folded;
-use crate::print::ToSql;
-use crate::print::literal;
-use crate::semantics::session::{
+use quorate_batch::infoschema::layout;
+use quorate_catalog::named::{is_temporary, looked_up};
+use quorate_catalog::{CatalogSnapshot, object_name, type_oid};
+use quorate_functions::session::{
     OBJECT_NAME, OBJECT_OID, QUALIFIED_EXPR, QUALIFIED_TYPE, RELATION_OID, TYPE_OID,
 };
-use crate::walk;
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::names::folded;
+use quorate_syntax::print::{ToSql, literal};
+use quorate_syntax::tokens::parser_error;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::PUBLIC;
+use sqlparser::ast::{
+    self, BinaryOperator, DataType, Expr, Ident, ObjectName, Statement, VisitorMut,
+};
+use sqlparser::parser::Parser;
+
+use super::regclass;
 
 const SCHEMA: &str = "pg_catalog";
 
@@ -210,8 +209,8 @@ fn current_schemas(args: &[ast::FunctionArg]) -> Option<String> {
 }
 
 pub(super) fn parse(text: &str) -> SqlResult<Expr> {
-    let mut parser = Parser::new(&Postgres).try_with_sql(text)?;
-    Ok(parser.parse_expr()?)
+    let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
+    Ok(parser.parse_expr().map_err(parser_error)?)
 }
 
 /// The oid of `'name'::regclass`.
@@ -230,8 +229,8 @@ pub(super) fn relation_oid(expr: &Expr, catalog: &CatalogSnapshot) -> SqlResult<
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(text.parse().ok());
     }
-    let mut parser = Parser::new(&Postgres).try_with_sql(text)?;
-    let named = parser.parse_object_name(false)?;
+    let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
+    let named = parser.parse_object_name(false).map_err(parser_error)?;
     let parts: Vec<String> =
         named.0.iter().filter_map(|part| part.as_ident()).map(folded).collect();
     let (schema, name) = match parts.as_slice() {
@@ -331,9 +330,9 @@ fn operator(symbol: &str) -> Option<BinaryOperator> {
 
 #[cfg(test)]
 mod tests {
-    use datafusion::sql::sqlparser::parser::Parser;
+    use sqlparser::parser::Parser;
 
-    use crate::parse::dialect::Postgres;
+    use quorate_syntax::dialect::Postgres;
 
     fn stripped(sql: &str) -> String {
         let mut parsed = Parser::parse_sql(&Postgres, sql).expect("it parses");

@@ -1,18 +1,17 @@
 //! `'name'::regclass` and `to_regclass('name')`: the oid of a relation, or its name where a result
 //! shows it.
 
-use datafusion::sql::sqlparser::ast::{
+use quorate_catalog::{CatalogSnapshot, object_named};
+use quorate_syntax::print::{ToSql, literal};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name;
+use sqlparser::ast::{
     self, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SelectItem,
     SetExpr, Value,
 };
 
 use super::qualified::{parse, relation_oid, strip_cast};
-use crate::catalog::{CatalogSnapshot, object_named};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name;
 use crate::parse::query_of_expressions;
-use crate::print::ToSql;
-use crate::print::literal;
 
 /// The name of a relation, and whether it may be missing.
 fn named(expr: &Expr) -> Option<(&str, bool)> {

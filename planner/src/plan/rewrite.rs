@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::logical_expr::{Expr, Extension, Limit, LogicalPlan};
-
-use crate::error::SqlResult;
-use crate::exec::limit::ParamLimit;
-use crate::exec::rows::ParamValues;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::limit::ParamLimit;
+use quorate_batch::exec::rows::ParamValues;
+use quorate_types::error::SqlResult;
 
 /// Replaces limits and VALUES that hold parameters by nodes of ours.
 pub fn limits(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
@@ -27,7 +27,7 @@ pub fn limits(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
             other => Transformed::no(other),
         })
     });
-    let changed = changed.data()?.transform_up_with_subqueries(|node| {
+    let changed = changed.data().or_sql()?.transform_up_with_subqueries(|node| {
         let LogicalPlan::Values(values) = &node else { return Ok(Transformed::no(node)) };
         let mut cells = values.values.iter().flatten();
         if !cells.try_fold(false, |any, expr| has(expr).map(|this| any || this))? {
@@ -36,5 +36,5 @@ pub fn limits(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
         let node = ParamValues { schema: Arc::clone(&values.schema), rows: values.values.clone() };
         Ok(Transformed::yes(LogicalPlan::Extension(Extension { node: Arc::new(node) })))
     });
-    Ok(changed.data()?)
+    Ok(changed.data().or_sql()?)
 }

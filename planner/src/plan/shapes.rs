@@ -16,10 +16,10 @@ use datafusion::logical_expr::utils::{split_conjunction, split_conjunction_owned
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Filter, JoinType, LogicalPlan, LogicalPlanBuilder, Operator,
 };
+use quorate_batch::exec::lazy::may_fail_for_any_value;
+use quorate_batch::table::KvTable;
 
-use super::correlated::refers_outward;
-use super::table::KvTable;
-use crate::exec::lazy::may_fail_for_any_value;
+use super::outward::refers_outward;
 
 /// Whether a query always has exactly one row.
 pub fn is_one_row(plan: &LogicalPlan) -> bool {

@@ -2,23 +2,24 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Query, Statement};
+use quorate_bind::{parse, parse_generated};
+use quorate_catalog::after::{after, finished};
+use quorate_catalog::codec::object_in;
+use quorate_catalog::defs::{Materialized, Reads, ViewDef};
+use quorate_catalog::named::{Path, public_alone, with_types_of};
+use quorate_catalog::views::{NewQuery, reading};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, SequenceDef, TableId};
+use quorate_functions::session::SEQUENCE_PLACE;
 use quorate_proto::Timestamp;
+use quorate_syntax::print::literal;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::sql_with_schema;
+use sqlparser::ast::{Query, Statement};
 
 use super::build::{Build, Scope};
 use super::qualified;
-use crate::catalog::after::{after, finished};
-use crate::catalog::codec::object_in;
-use crate::catalog::defs::{Materialized, Reads, ViewDef};
-use crate::catalog::named::{Path, public_alone, with_types_of};
-use crate::catalog::views::{NewQuery, reading};
-use crate::catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, SequenceDef, TableId};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::full_name::sql_with_schema;
-use crate::parse::{self, parse, parse_generated, with_schemas};
-use crate::print::literal;
-use crate::semantics::session::SEQUENCE_PLACE;
-use crate::types::PgType;
+use crate::parse::{self, Trees as _, with_schemas};
 
 /// The syntax tree of a query that the catalog keeps as text.
 pub(super) fn query_of(sql: &str, catalog: &CatalogSnapshot) -> SqlResult<Query> {

@@ -11,7 +11,13 @@ use std::sync::Arc;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::logical_expr::Volatility;
-use datafusion::sql::sqlparser::ast::{self, Query, SetExpr, VisitMut, VisitorMut};
+use quorate_batch::memory::KeptRows;
+use quorate_catalog::expressions::quoted;
+use quorate_syntax::names::{OWN_SCHEMA, folded};
+use quorate_syntax::walk;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, Query, SetExpr, VisitMut, VisitorMut};
 
 use super::around::{reads, times_read};
 use super::build::{Build, Scope};
@@ -19,14 +25,8 @@ use super::instance::Template;
 use super::merge::Merged;
 use super::partitions::Routed;
 use super::{Body, ExecContext, Execution, locks};
-use crate::catalog::expressions::quoted;
 use crate::dml::{self, DmlKind, DmlPlan};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::memory::KeptRows;
-use crate::parse::names::{OWN_SCHEMA, folded};
 use crate::parse::query_of_expressions;
-use crate::types::PgType;
-use crate::walk;
 
 /// A statement and what runs before it.
 #[derive(Debug)]

@@ -8,18 +8,19 @@ use datafusion::logical_expr::expr::{Case, Cast, Like, ScalarFunction};
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Expr, ExprSchemable, Operator, ReturnFieldArgs,
 };
+use quorate_batch::error::{OrDf as _, OrSql as _};
+use quorate_batch::functions::adapter::{arg_of, call, called};
+use quorate_batch::functions::once::{self, Pass};
+use quorate_functions::call::{Arg, Resolved};
+use quorate_functions::cast::{Context, allowed, is_text};
+use quorate_functions::resolve::common::common_type;
+use quorate_functions::session::{RELATION_NAME, RELATION_OID};
+use quorate_functions::{REGISTRY, operators as ops, resolve};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, Simple, TYPE_KEY, watchdog};
 
-use super::cast::{Context, allowed, is_text};
-use super::common::common_type;
 use super::compare::{compare, in_list, in_subquery, is_comparison, range, set_comparison};
-use super::evaluator::{Arg, Resolved};
-use super::function::{arg_of, call, called};
-use super::once::{self, Pass};
-use super::session::{RELATION_NAME, RELATION_OID};
-use super::{ops, resolve, table, windows};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::types::{PgType, Simple, TYPE_KEY};
-use crate::watchdog;
+use super::windows;
 
 /// Operators of a chain that stays whole. Only such a chain is folded or finds an index.
 const CHAIN_MAX: usize = 48;
@@ -35,7 +36,7 @@ pub fn arg(expr: &Expr, schema: &DFSchema) -> SqlResult<Arg> {
         }
         _ => {}
     }
-    arg_of(&field_of(expr, schema)?, literal_of(expr))
+    arg_of(&field_of(expr, schema).or_sql()?, literal_of(expr))
 }
 
 fn literal_of(expr: &Expr) -> Option<&ScalarValue> {
@@ -93,7 +94,7 @@ fn told_by_branch(expr: &Expr, schema: &DFSchema) -> DfResult<Option<String>> {
 /// look at it. The value stays as it is.
 pub fn labelled(expr: Expr, ty: Option<PgType>, schema: &DFSchema) -> SqlResult<Expr> {
     let label = ty.map(|ty| ty.tag());
-    if told_type(&expr, schema)? == label {
+    if told_type(&expr, schema).or_sql()? == label {
         return Ok(expr);
     }
     let expr = unlabelled(expr);
@@ -163,7 +164,7 @@ pub fn expression(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> 
     {
         return Ok(Transformed::no(expr));
     }
-    expr.transform_up(|e| Ok(Transformed::yes(node(e, schema)?)))
+    expr.transform_up(|e| Ok(Transformed::yes(node(e, schema).or_df()?)))
 }
 
 /// The expression that `body` builds around an operand that it reads several times.
@@ -175,7 +176,7 @@ pub fn shared(
     if !once::is_large(&operand) && !once::is_volatile(&operand) {
         return body(operand);
     }
-    let field = field_of(&operand, schema)?;
+    let field = field_of(&operand, schema).or_sql()?;
     once::with(Pass::Meaning, (operand, &field), body)
 }
 
@@ -260,7 +261,7 @@ fn literal(value: ScalarValue) -> SqlResult<Expr> {
                 Expr::Literal(ScalarValue::Decimal128(Some(small), 38, s), None)
             }
             (_, Ok(scale)) => {
-                let number = crate::types::numeric::Numeric::Finite { mantissa: v, scale };
+                let number = quorate_types::numeric::Numeric::Finite { mantissa: v, scale };
                 Expr::Literal(ScalarValue::LargeBinary(Some(number.to_bytes())), None)
             }
             _ => return Err(SqlError::unsupported("a number this large")),
@@ -282,7 +283,7 @@ pub fn convert(expr: Expr, from: PgType, to: PgType, explicit: bool) -> SqlResul
     }
     match expr {
         Expr::Literal(value, _) => {
-            let value = ops::convert_literal(&value, from, to, explicit)?;
+            let value = quorate_batch::scalar::convert_literal(&value, from, to, explicit)?;
             return Ok(tagged(value, to));
         }
         Expr::Placeholder(mut placeholder) if from == PgType::Unknown => {
@@ -324,7 +325,7 @@ fn is_kept_alike(from: PgType, to: PgType) -> bool {
             (PgType::Array(_), _) | (_, PgType::Array(_)) => {
                 // Numbers with limits are kept otherwise than those without.
                 from.without_modifier() == to.without_modifier()
-                    && matches!(from, PgType::Array(crate::types::Element::Varchar(_)))
+                    && matches!(from, PgType::Array(quorate_types::Element::Varchar(_)))
             }
             (PgType::Simple(from), PgType::Simple(to)) => from.with_length(None) == to,
             (PgType::Json, PgType::Jsonb) => false,
@@ -436,7 +437,7 @@ fn pattern_text(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
 pub fn without_silent_cast(expr: Expr) -> Expr {
     match expr {
         Expr::Cast(cast)
-            if !cast.field.metadata().contains_key(crate::types::TYPE_KEY)
+            if !cast.field.metadata().contains_key(quorate_types::TYPE_KEY)
                 && matches!(*cast.expr, Expr::Literal(..) | Expr::Placeholder(_)) =>
         {
             *cast.expr
@@ -445,7 +446,7 @@ pub fn without_silent_cast(expr: Expr) -> Expr {
             if value.is_null()
                 && metadata
                     .as_ref()
-                    .is_none_or(|m| !m.inner().contains_key(crate::types::TYPE_KEY)) =>
+                    .is_none_or(|m| !m.inner().contains_key(quorate_types::TYPE_KEY)) =>
         {
             Expr::Literal(ScalarValue::Null, metadata)
         }
@@ -462,8 +463,10 @@ fn case_expr(case: Case, schema: &DFSchema) -> SqlResult<Expr> {
         std::iter::once(otherwise).chain(when_then_expr.iter().map(|(_, then)| then.as_ref()))
     };
     let types = results().map(|value| arg(value, schema)).collect::<SqlResult<Vec<_>>>()?;
-    let told =
-        results().map(|value| told_by_branch(value, schema)).collect::<DfResult<Vec<_>>>()?;
+    let told = results()
+        .map(|value| told_by_branch(value, schema))
+        .collect::<DfResult<Vec<_>>>()
+        .or_sql()?;
     let ty = common_type("CASE", &types)?;
     let mut whens = Vec::with_capacity(when_then_expr.len());
     for (when, then) in when_then_expr {
@@ -520,20 +523,20 @@ fn scalar_function(function: ScalarFunction, schema: &DFSchema) -> SqlResult<Exp
     let ScalarFunction { func, args } = function;
     if let Some(name) = called(&func) {
         return match <[Expr; 2]>::try_from(args) {
-            Ok([left, right]) if !table::operator_symbol(name).is_empty() => {
+            Ok([left, right]) if !quorate_functions::names::operator_symbol(name).is_empty() => {
                 chained(left, schema, |left| our_call(name, vec![left, right], schema))
             }
             args => our_call(name, args.map_or_else(|args| args, Vec::from), schema),
         };
     }
     let name = func.name().to_owned();
-    if table::is_outside(&name) || once::is_one(&func) {
+    if REGISTRY.is_value(&name) || name == "quorate_parameter" || once::is_one(&func) {
         return Ok(Expr::ScalarFunction(ScalarFunction { func, args }));
     }
     // What DataFusion's planner made of a construct of the grammar.
     let ours = match name.as_str() {
         "date_part" => Some("extract"),
-        other => table::known(other),
+        other => REGISTRY.known(other),
     };
     match ours {
         Some(ours) => our_call(ours, args, schema),
@@ -568,7 +571,7 @@ fn chained(
         (operand, Some(piece)) => once::of_parts(operand, piece),
         (left, None) => left,
     };
-    let field = field_of(&operand, schema)?;
+    let field = field_of(&operand, schema).or_sql()?;
     once::with(Pass::Meaning, (operand, &field), operator)
 }
 
@@ -615,8 +618,7 @@ fn our_call(name: &'static str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlRe
             return Ok(call(name, texts));
         }
         "pg_label" => {
-            let plain = ScalarValue::Utf8(Some(String::new()));
-            let told = (types[1].literal != Some(plain)).then_some(resolved.ret);
+            let told = (types[1].text() != Some("")).then_some(resolved.ret);
             return labelled(args.swap_remove(0), told, schema);
         }
         "pg_typeof" if args.len() == 1 => {
@@ -629,7 +631,8 @@ fn our_call(name: &'static str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlRe
     }
     let extreme = matches!(name, "greatest" | "least");
     let values = if extreme { args.as_slice() } else { &[] };
-    let told = values.iter().map(|e| told_type(e, schema)).collect::<DfResult<Vec<_>>>()?;
+    let told =
+        values.iter().map(|e| told_type(e, schema)).collect::<DfResult<Vec<_>>>().or_sql()?;
     let mut converted = Vec::with_capacity(args.len());
     for ((arg, from), to) in args.into_iter().zip(&types).zip(&resolved.args) {
         let to = match (from.ty, *to) {
@@ -639,14 +642,15 @@ fn our_call(name: &'static str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlRe
         };
         converted.push(bare(convert(arg, from.ty, to, false)?));
     }
-    let done = call(table::planned_name(name), converted);
+    let done = call(quorate_functions::names::planned_name(name), converted);
     if extreme { joined(done, resolved.ret, &told, schema) } else { Ok(done) }
 }
 
 /// The first value that is not NULL; the others are not computed.
 fn coalesce(args: Vec<Expr>, resolved: &Resolved, schema: &DFSchema) -> SqlResult<Expr> {
     let ty = resolved.ret;
-    let told = args.iter().map(|e| told_by_branch(e, schema)).collect::<DfResult<Vec<_>>>()?;
+    let told =
+        args.iter().map(|e| told_by_branch(e, schema)).collect::<DfResult<Vec<_>>>().or_sql()?;
     let mut values =
         args.into_iter().map(|e| value_of(e, ty, schema)).collect::<SqlResult<Vec<_>>>()?;
     let Some(last) = values.pop() else { return Err(SqlError::internal("COALESCE of nothing")) };
@@ -682,11 +686,11 @@ fn nullif(mut args: Vec<Expr>, schema: &DFSchema) -> SqlResult<Expr> {
         return Err(SqlError::internal("NULLIF of nothing"));
     };
     let ty = resolve::nullif_type(&arg(&value, schema)?, &arg(&other, schema)?)?;
-    let told = told_by_branch(&value, schema)?;
+    let told = told_by_branch(&value, schema).or_sql()?;
     let case = shared(value, schema, |value| {
         let equal = compare(Operator::Eq, value.clone(), other, schema)?;
         let value = value_of(value, ty, schema)?;
-        let null = tagged(ScalarValue::try_from(&ty.arrow())?, ty);
+        let null = tagged(ScalarValue::try_from(&ty.arrow()).or_sql()?, ty);
         let whens = vec![(Box::new(equal), Box::new(null))];
         Ok(Expr::Case(Case::new(None, whens, Some(Box::new(value)))))
     })?;

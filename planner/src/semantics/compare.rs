@@ -3,17 +3,20 @@
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::{Between, InList, InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlanBuilder, Operator, Subquery};
+use quorate_batch::error::OrSql as _;
+use quorate_batch::functions::adapter::{call, called};
+use quorate_batch::functions::once;
+use quorate_batch::scalar::Scalar as _;
+use quorate_functions::call::Arg;
+use quorate_functions::resolve::common::common_type;
+use quorate_functions::{cast, resolve};
+use quorate_syntax::balanced::balanced;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
+use quorate_types::numeric::Numeric;
+use quorate_types::{PgType, Simple};
 
 use super::coerce::{arg, bare, convert, implicit, shared, tagged};
-use super::common::common_type;
-use super::evaluator::Arg;
-use super::function::{call, called};
-use super::{cast, once, resolve};
-use crate::balanced::balanced;
-use crate::error::{SqlError, SqlResult};
-use crate::keyenc::Datum;
-use crate::types::numeric::Numeric;
-use crate::types::{PgType, Simple};
 
 /// Whether an operator is `=`, `<>`, `<`, `<=`, `>` or `>=`.
 pub fn is_comparison(op: Operator) -> bool {
@@ -25,7 +28,7 @@ pub fn is_comparison(op: Operator) -> bool {
 pub fn needs_key(ty: PgType) -> bool {
     match ty {
         PgType::Array(element) => needs_key(element.ty()) || element.ty() == PgType::Char(None),
-        ty => crate::keyenc::is_lossy(ty),
+        ty => quorate_types::keyenc::is_lossy(ty),
     }
 }
 
@@ -83,9 +86,11 @@ fn literal_in_columns_digits(a: &Arg, b: &Arg) -> Option<PgType> {
     };
     let PgType::Numeric(Some((p, s))) = column.ty else { return None };
     let value = match (from, literal) {
-        (PgType::Unknown, ScalarValue::Utf8(Some(text))) => Numeric::parse(text).ok()?,
+        (PgType::Unknown, Datum::Bytes(text)) => {
+            Numeric::parse(std::str::from_utf8(text).ok()?).ok()?
+        }
         (ty, value) if ty.is_integer() || matches!(ty, PgType::Numeric(_)) => {
-            cast::number(&Datum::of_scalar(value).ok()?, ty).ok()?
+            cast::number(value, ty).ok()?
         }
         _ => return None,
     };
@@ -298,8 +303,10 @@ fn subquery_sides(
         return Ok((left, subquery));
     }
     let plan = LogicalPlanBuilder::from(subquery.subquery.as_ref().clone())
-        .project(vec![right.alias("value")])?
-        .build()?;
+        .project(vec![right.alias("value")])
+        .or_sql()?
+        .build()
+        .or_sql()?;
     Ok((left, subquery.with_plan(std::sync::Arc::new(plan))))
 }
 

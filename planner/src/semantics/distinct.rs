@@ -8,19 +8,22 @@ use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{
     Aggregate, Distinct, DistinctOn, Expr, LogicalPlan, LogicalPlanBuilder,
 };
+use quorate_batch::aggregates;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::functions::adapter::{call, called};
+use quorate_functions::resolve;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
 
 use super::coerce::{self, arg};
-use super::function::{call, called};
-use super::{aggregates, compare, resolve};
-use crate::error::{SqlError, SqlResult};
-use crate::types::PgType;
+use super::compare;
 
 /// Whether the key of a type has another type than the value. (`char(n)` needs none: all values
 /// have the same length.)
 fn changes_type(ty: PgType) -> bool {
     let changes = matches!(ty, PgType::Numeric(None) | PgType::Interval | PgType::Char(None));
     changes
-        || crate::keyenc::has_sort_bytes(ty)
+        || quorate_types::keyenc::has_sort_bytes(ty)
         || (matches!(ty, PgType::Array(_)) && compare::needs_key(ty))
 }
 
@@ -82,11 +85,11 @@ pub fn aggregate(aggregate: Aggregate) -> SqlResult<LogicalPlan> {
         }
     }
     if firsts.is_empty() {
-        return Ok(LogicalPlan::Aggregate(Aggregate::try_new(input, groups, aggr_expr)?));
+        return Ok(LogicalPlan::Aggregate(Aggregate::try_new(input, groups, aggr_expr).or_sql()?));
     }
     let (keys, own) = (groups.len(), aggr_expr.len());
     let all = aggr_expr.into_iter().chain(firsts).collect();
-    let grouped = LogicalPlan::Aggregate(Aggregate::try_new(input, groups, all)?);
+    let grouped = LogicalPlan::Aggregate(Aggregate::try_new(input, groups, all).or_sql()?);
     let column = |i: usize| Expr::Column(grouped.schema().qualified_field(i).into());
     let mut shown: Vec<Expr> = parts
         .into_iter()
@@ -96,7 +99,7 @@ pub fn aggregate(aggregate: Aggregate) -> SqlResult<LogicalPlan> {
         })
         .collect();
     shown.extend((keys..keys + own).map(column));
-    Ok(LogicalPlanBuilder::from(grouped).project(shown)?.build()?)
+    Ok(LogicalPlanBuilder::from(grouped).project(shown).or_sql()?.build().or_sql()?)
 }
 
 fn without_repeats(exprs: Vec<Expr>) -> Vec<Expr> {
@@ -128,10 +131,10 @@ pub fn distinct(distinct: Distinct) -> SqlResult<LogicalPlan> {
         keyed |= needs_key(PgType::of_field(field)?);
     }
     if !keyed {
-        return Ok(LogicalPlan::Distinct(Distinct::All(input)).recompute_schema()?);
+        return Ok(LogicalPlan::Distinct(Distinct::All(input)).recompute_schema().or_sql()?);
     }
     let columns = input.schema().iter().map(|column| Expr::Column(column.into())).collect();
-    aggregate(Aggregate::try_new(input, columns, vec![])?)
+    aggregate(Aggregate::try_new(input, columns, vec![]).or_sql()?)
 }
 
 /// `SELECT DISTINCT ON`: of each group the first row in the order of ORDER BY, and the groups in
@@ -139,7 +142,7 @@ pub fn distinct(distinct: Distinct) -> SqlResult<LogicalPlan> {
 fn distinct_on(on: DistinctOn) -> SqlResult<LogicalPlan> {
     let DistinctOn { on_expr, select_expr, sort_expr, input, schema } = on;
     let around = Arc::clone(input.schema());
-    let key = |expr| compare::sort_key(coerce::expression(expr, &around)?.data, &around);
+    let key = |expr| compare::sort_key(coerce::expression(expr, &around).or_sql()?.data, &around);
     let mut order: Vec<Sort> = Vec::new();
     for sort in sort_expr.into_iter().flatten() {
         let expr = key(sort.expr)?;
@@ -149,12 +152,12 @@ fn distinct_on(on: DistinctOn) -> SqlResult<LogicalPlan> {
     }
     let keys = without_repeats(on_expr.into_iter().map(key).collect::<SqlResult<_>>()?);
     let first = |(i, expr): (usize, Expr)| {
-        let value = coerce::expression(expr.unalias(), &around)?.data;
+        let value = coerce::expression(expr.unalias(), &around).or_sql()?.data;
         Ok(aggregates::first(value, order.clone()).alias(first_name(i)))
     };
     let firsts = select_expr.into_iter().enumerate().map(first).collect::<SqlResult<Vec<_>>>()?;
     let named = keys.iter().enumerate().map(|(i, key)| key.clone().alias(key_name(i)));
-    let grouped = Aggregate::try_new(input, named.collect(), firsts)?;
+    let grouped = Aggregate::try_new(input, named.collect(), firsts).or_sql()?;
     let column = |name| Expr::Column(Column::from_name(name));
     let sorts = order.iter().map_while(|sort| {
         let place = keys.iter().position(|key| *key == sort.expr)?;
@@ -163,12 +166,12 @@ fn distinct_on(on: DistinctOn) -> SqlResult<LogicalPlan> {
     let sorts: Vec<Sort> = sorts.collect();
     let mut plan = LogicalPlanBuilder::from(LogicalPlan::Aggregate(grouped));
     if !sorts.is_empty() {
-        plan = plan.sort(sorts)?;
+        plan = plan.sort(sorts).or_sql()?;
     }
     let shown = schema.iter().enumerate().map(|(i, (qualifier, field))| {
         column(first_name(i)).alias_qualified(qualifier.cloned(), field.name())
     });
-    Ok(plan.project(shown.collect::<Vec<_>>())?.build()?)
+    Ok(plan.project(shown.collect::<Vec<_>>()).or_sql()?.build().or_sql()?)
 }
 
 /// A query of one column as one of exactly one row: its value, NULL if it has no row, `21000` if it
@@ -179,7 +182,11 @@ pub fn single(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
     }
     let (name, column) = (plan.schema().field(0).name().clone(), plan.schema().qualified_field(0));
     let single = aggregates::single(Expr::Column(column.into())).alias(name);
-    Ok(LogicalPlanBuilder::from(plan).aggregate(Vec::<Expr>::new(), [single])?.build()?)
+    Ok(LogicalPlanBuilder::from(plan)
+        .aggregate(Vec::<Expr>::new(), [single])
+        .or_sql()?
+        .build()
+        .or_sql()?)
 }
 
 /// `… ORDER BY … LIMIT 1` as an aggregation, which DataFusion can take apart where it refers to the
@@ -191,8 +198,8 @@ pub fn first_of_sorted(plan: &LogicalPlan) -> SqlResult<Option<LogicalPlan>> {
     let name = plan.schema().field(0).name().clone();
     let Some((value, sorts, input)) = sorted(plan) else { return Ok(None) };
     let first = aggregates::first(value, sorts).alias(name);
-    let first = LogicalPlanBuilder::from(input).aggregate(Vec::<Expr>::new(), [first])?;
-    Ok(Some(first.build()?))
+    let first = LogicalPlanBuilder::from(input).aggregate(Vec::<Expr>::new(), [first]).or_sql()?;
+    Ok(Some(first.build().or_sql()?))
 }
 
 type Sorted = (Expr, Vec<Sort>, LogicalPlan);
@@ -239,7 +246,7 @@ pub fn recursive_part(
         let same = resolve::same_type(from, to);
         if !same && from != PgType::Unknown {
             return Err(SqlError::new(
-                crate::error::SqlState::DATATYPE_MISMATCH,
+                quorate_types::error::SqlState::DATATYPE_MISMATCH,
                 format!(
                     "recursive query \"{name}\" column {} has type {to} in non-recursive term but \
                      type {from} overall",
@@ -249,7 +256,7 @@ pub fn recursive_part(
             .with_hint("Cast the output of the non-recursive term to the correct type."));
         }
         let column = Expr::Column((qualifier, field).into());
-        let told = field.metadata().get(crate::types::TYPE_KEY) == Some(&to.tag());
+        let told = field.metadata().get(quorate_types::TYPE_KEY) == Some(&to.tag());
         changed |= !told || from.arrow() != to.arrow();
         let column = coerce::convert(column, from, to, false)?;
         exprs.push(column.alias_with_metadata(field.name(), Some(coerce::told(to))));
@@ -257,5 +264,5 @@ pub fn recursive_part(
     if !changed {
         return Ok(plan);
     }
-    Ok(LogicalPlanBuilder::from(plan).project(exprs)?.build()?)
+    Ok(LogicalPlanBuilder::from(plan).project(exprs).or_sql()?.build().or_sql()?)
 }

@@ -5,8 +5,7 @@ use std::convert::Infallible;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result as DfResult};
 use datafusion::logical_expr::{Expr, ExprSchemable};
-
-use super::once::{self, Pass};
+use quorate_batch::functions::once::{self, Pass};
 
 /// Bytes from which on the copies of a constant are checked.
 const LARGE_BYTES: usize = 4 << 10;
@@ -27,7 +26,8 @@ pub fn are_copied_by(expr: &Expr) -> bool {
     }
 }
 
-/// Makes a large constant a bound operand, whose copies are checked by `watchdog::column`.
+/// Makes a large constant a bound operand, whose copies are checked by
+/// [`quorate_batch::memory::column`].
 pub fn checked(expr: Expr) -> DfResult<Transformed<Expr>> {
     if !is_large(&expr) {
         return Ok(Transformed::no(expr));

@@ -1,66 +1,24 @@
 //! What SQL means: one pass over a plan before DataFusion's optimizer.
 //!
-//! [`plan::meaning`] gives every expression the types and the meaning PostgreSQL gives it. What has
-//! its own meaning here is in [`table`]; what DataFusion does alike is listed there too; nothing
-//! else passes: it is refused with `0A000`.
+//! [`plan::meaning`] gives every expression the types and the meaning PostgreSQL gives it. A
+//! function that is not in the registry is refused with `0A000`.
 //!
 //! The pass can be run again over its own result and changes nothing then.
 //!
 //! * [`Operators`]: operators keep their SQL names until their types are known.
 //! * [`TypeNames`]: types in casts are PostgreSQL's.
-//! * [`common`], [`resolve`]: which type, which overload; [`cast`]: conversions.
 //! * [`coerce`], [`compare`], [`windows`]: expressions; [`plan`], [`setops`]: nodes.
 
 pub mod aggregates;
-mod array_types;
-pub mod arrays;
-pub mod base64;
-mod builtins;
-pub mod bytes;
-pub mod cast;
 pub mod coerce;
-pub mod common;
 pub mod compare;
-mod degrees;
 pub mod distinct;
-mod enumerated;
-mod evaluator;
-pub mod fixed;
-mod folds;
-pub mod format;
-pub mod function;
-pub mod json;
-mod json_edit;
-mod json_values;
 pub mod large_constants;
-pub mod lists;
-pub mod math;
-pub mod md5;
-mod membership;
-mod moving;
-pub mod network;
-pub mod number_format;
-pub mod once;
-pub mod ops;
-mod ordered;
-pub mod patterns;
+mod missing;
 pub mod plan;
-pub mod postgres;
-mod records;
-pub mod resolve;
 pub mod series;
-pub mod session;
 pub mod setops;
-pub mod statistics;
-pub mod strings;
-mod subscripts;
-pub mod sums;
-pub mod table;
-pub mod text_search;
-pub mod time;
-mod unicode;
 pub mod values;
-mod window_count;
 pub mod windows;
 
 use std::sync::Arc;
@@ -72,46 +30,39 @@ use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, TypePlanner,
 };
 use datafusion::logical_expr::{Expr, GetFieldAccess, LogicalPlan, ScalarUDF};
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
+use quorate_batch::error::{OrDf as _, OrSql as _};
+use quorate_batch::functions::adapter::{self as function, raw_call};
+use quorate_catalog::ColumnDef;
+use quorate_functions::REGISTRY;
+use quorate_functions::resolve::postgres;
+use quorate_syntax::spelling::ONE_SIDED;
+use quorate_types::PgType;
+use quorate_types::error::SqlResult;
+use sqlparser::ast::{self, BinaryOperator};
 
-use crate::catalog::ColumnDef;
-use crate::error::SqlResult;
-use crate::parse::rewrite::ONE_SIDED;
-use crate::types::PgType;
-use function::{PgFunction, raw_call};
-
-/// Registers our functions and aggregates over DataFusion's of the same names.
-pub fn register(state: &mut SessionState) -> SqlResult<()> {
-    for name in table::names() {
-        state.register_udf(PgFunction::udf(name))?;
-    }
-    if let Some(bool_and) = state.aggregate_functions().get("bool_and").cloned() {
-        let every = bool_and.as_ref().clone().with_aliases(["every"]);
-        state.register_udaf(Arc::new(every))?;
-    }
-    for aggregate in aggregates::PgAggregate::all() {
-        state.register_udaf(aggregate)?;
-    }
-    state.register_relation_planner(Arc::new(series::SeriesRelations))?;
-    state.register_relation_planner(Arc::new(values::ValuesRelations))?;
-    Ok(())
+/// Registers the functions, and the planners of `VALUES` and of functions in `FROM`.
+pub fn register(state: SessionState) -> SqlResult<SessionState> {
+    let mut state = quorate_batch::functions::register(state)?;
+    state.register_relation_planner(Arc::new(series::SeriesRelations)).or_sql()?;
+    state.register_relation_planner(Arc::new(values::ValuesRelations)).or_sql()?;
+    Ok(state)
 }
 
 /// What a function is called by its name in SQL text: ours, or one that answers why there is none.
 /// `None`: an aggregate or window function, or no function at all.
 pub fn function_named(state: &SessionState, name: &str) -> Option<Arc<ScalarUDF>> {
-    let ours = |f: &&Arc<ScalarUDF>| function::called(f).is_some() || table::is_outside(name);
+    let ours = |f: &&Arc<ScalarUDF>| function::called(f).is_some() || REGISTRY.is_value(name);
     if let Some(function) = state.scalar_functions().get(name).filter(ours) {
         return Some(Arc::clone(function));
     }
     let other = state.aggregate_functions().contains_key(name)
         || state.window_functions().contains_key(name);
-    (!other && postgres::knows(name)).then(|| postgres::missing(name))
+    (!other && postgres::knows(name)).then(|| missing::missing(name))
 }
 
 /// The plan after DataFusion's analyzer and its checks.
 pub fn checked(plan: LogicalPlan, state: &SessionState) -> SqlResult<LogicalPlan> {
-    Ok(state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?)
+    Ok(state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {}).or_sql()?)
 }
 
 /// An expression of a type brought to the type of the column it is assigned to.
@@ -122,7 +73,7 @@ pub fn assignment_cast(expr: Expr, from: &PgType, to: &ColumnDef) -> SqlResult<E
 /// A cell of VALUES as DataFusion planned it, brought to the type of the column it goes to.
 pub fn assigned_cell(expr: Expr, to: &ColumnDef) -> SqlResult<Expr> {
     let none = DFSchema::empty();
-    let expr = coerce::expression(coerce::without_silent_cast(expr), &none)?.data;
+    let expr = coerce::expression(coerce::without_silent_cast(expr), &none).or_sql()?.data;
     let from = coerce::arg(&expr, &none)?.ty;
     assignment_cast(expr, &from, to)
 }
@@ -176,7 +127,7 @@ fn function_of(op: &BinaryOperator) -> Option<&'static str> {
         BinaryOperator::Custom(symbol) if symbol == "<<=" => "pg_within",
         BinaryOperator::Custom(symbol) if symbol == ">>=" => "pg_around",
         BinaryOperator::PGCustomBinaryOperator(name) if name[0] == ONE_SIDED => {
-            return name.get(1).and_then(|name| table::known(name));
+            return name.get(1).and_then(|name| REGISTRY.known(name));
         }
         _ => return None,
     })
@@ -253,11 +204,6 @@ pub struct TypeNames;
 
 impl TypePlanner for TypeNames {
     fn plan_type_field(&self, ty: &ast::DataType) -> DfResult<Option<FieldRef>> {
-        Ok(Some(Arc::new(crate::catalog::pg_type(ty)?.field("", true))))
+        Ok(Some(Arc::new(quorate_catalog::pg_type(ty).or_df()?.field("", true))))
     }
 }
-
-#[cfg(test)]
-mod judge_tests;
-#[cfg(test)]
-mod table_tests;

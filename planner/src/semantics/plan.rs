@@ -13,16 +13,17 @@ use datafusion::logical_expr::{
     Aggregate, Cast, Expr, ExprSchemable, GroupingSet, Join, LogicalPlan, LogicalPlanBuilder,
     Operator, Projection, RecursiveQuery, SubqueryAlias,
 };
+use quorate_batch::error::{OrDf as _, OrSql as _};
+use quorate_types::error::SqlResult;
+use quorate_types::watchdog;
 
 use super::{coerce, compare, distinct, setops, values, windows};
-use crate::error::SqlResult;
-use crate::watchdog;
 
 /// The plan with PostgreSQL's meaning in all its expressions.
 pub fn meaning(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
-    let plan = plan.transform_down_with_subqueries(work_tables).data()?;
+    let plan = plan.transform_down_with_subqueries(work_tables).data().or_sql()?;
     let begun = |node| Ok(Transformed::yes(setops::begun(node)));
-    meant(plan.transform_down_with_subqueries(begun).data()?)
+    meant(plan.transform_down_with_subqueries(begun).data().or_sql()?)
 }
 
 /// Inputs come first: what is in the subqueries of a node reads their columns.
@@ -38,15 +39,18 @@ fn meant(node: LogicalPlan) -> SqlResult<LogicalPlan> {
         LogicalPlan::Join(mut join) => {
             join.left = Arc::new(meant(Arc::unwrap_or_clone(join.left))?);
             // It may be LATERAL.
-            let right = referring(Arc::unwrap_or_clone(join.right), join.left.schema())?;
+            let right = referring(Arc::unwrap_or_clone(join.right), join.left.schema()).or_sql()?;
             join.right = Arc::new(meant(right)?);
             LogicalPlan::Join(join)
         }
-        node => node.map_children(|child| Ok(Transformed::yes(meant(child)?))).data()?,
+        node => node
+            .map_children(|child| Ok(Transformed::yes(meant(child).or_df()?)))
+            .data()
+            .or_sql()?,
     };
     let around = merge_schema(&node.inputs());
-    let query = |query| Ok(Transformed::yes(meant(referring(query, &around)?)?));
-    fix(node.map_subqueries(query).data()?)
+    let query = |query| Ok(Transformed::yes(meant(referring(query, &around)?).or_df()?));
+    fix(node.map_subqueries(query).data().or_sql()?)
 }
 
 /// A side of INTERSECT or EXCEPT: what has no type yet takes it from the other side, also where
@@ -54,7 +58,7 @@ fn meant(node: LogicalPlan) -> SqlResult<LogicalPlan> {
 fn set_side(side: LogicalPlan) -> SqlResult<LogicalPlan> {
     let LogicalPlan::SubqueryAlias(alias) = side else { return meant(side) };
     let input = Arc::new(meant(Arc::unwrap_or_clone(alias.input))?);
-    Ok(LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(input, alias.alias)?))
+    Ok(LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(input, alias.alias).or_sql()?))
 }
 
 /// A subquery that reads the columns around it as the pass has typed them: DataFusion has taken
@@ -101,39 +105,40 @@ fn settled(node: LogicalPlan) -> SqlResult<LogicalPlan> {
         LogicalPlan::Projection(Projection { mut expr, input, .. }) => {
             for expr in &mut expr {
                 let name = expr.qualified_name();
-                if open(&expr.to_field(input.schema())?.1) {
+                if open(&expr.to_field(input.schema()).or_sql()?.1) {
                     let text =
                         Expr::Cast(Cast::new(Box::new(expr.clone().unalias()), DataType::Utf8));
                     *expr = text.alias_qualified(name.0, name.1);
                 }
             }
-            LogicalPlan::Projection(Projection::try_new(expr, input)?)
+            LogicalPlan::Projection(Projection::try_new(expr, input).or_sql()?)
         }
         LogicalPlan::Limit(_)
         | LogicalPlan::Sort(_)
         | LogicalPlan::Distinct(_)
         | LogicalPlan::Subquery(_)
-        | LogicalPlan::SubqueryAlias(_) => {
-            node.map_children(|child| Ok(Transformed::yes(settled(child)?))).data()?
-        }
+        | LogicalPlan::SubqueryAlias(_) => node
+            .map_children(|child| Ok(Transformed::yes(settled(child).or_df()?)))
+            .data()
+            .or_sql()?,
         other => return Ok(other),
     };
-    Ok(node.recompute_schema()?)
+    Ok(node.recompute_schema().or_sql()?)
 }
 
 fn fix(node: LogicalPlan) -> SqlResult<LogicalPlan> {
     match node {
         // Bounds are counted in 64 bits; scans, names and definitions hold nothing to change.
         LogicalPlan::Limit(_) | LogicalPlan::TableScan(_) | LogicalPlan::EmptyRelation(_) => {
-            Ok(node.recompute_schema()?)
+            Ok(node.recompute_schema().or_sql()?)
         }
         LogicalPlan::SubqueryAlias(_) | LogicalPlan::Subquery(_) => {
-            settled(node.recompute_schema()?)
+            settled(node.recompute_schema().or_sql()?)
         }
         LogicalPlan::Values(of) => values::values(of),
         LogicalPlan::Union(union) => setops::union(union),
         LogicalPlan::Join(join) if setops::is_begun(&join) => {
-            Ok(fix_join(setops::finished(join)?)?.recompute_schema()?)
+            Ok(fix_join(setops::finished(join)?)?.recompute_schema().or_sql()?)
         }
         LogicalPlan::Distinct(distinct) => distinct::distinct(distinct),
         LogicalPlan::RecursiveQuery(query) => {
@@ -142,7 +147,8 @@ fn fix(node: LogicalPlan) -> SqlResult<LogicalPlan> {
             let rest = distinct::recursive_part(&query.name, rest, Some(first))?;
             // Its columns can be NULL if those of either part can.
             let RecursiveQuery { name, static_term, is_distinct, .. } = query;
-            let query = RecursiveQuery::try_new(name, static_term, Arc::new(rest), is_distinct)?;
+            let query =
+                RecursiveQuery::try_new(name, static_term, Arc::new(rest), is_distinct).or_sql()?;
             Ok(LogicalPlan::RecursiveQuery(query))
         }
         node => fix_expressions(node),
@@ -152,8 +158,8 @@ fn fix(node: LogicalPlan) -> SqlResult<LogicalPlan> {
 /// A recursive query reads its own rows as its first part types them.
 fn work_tables(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::RecursiveQuery(query) = node else { return Ok(Transformed::no(node)) };
-    let first = meaning(Arc::unwrap_or_clone(query.static_term))?;
-    let first = distinct::recursive_part(&query.name, first, None)?;
+    let first = meaning(Arc::unwrap_or_clone(query.static_term)).or_df()?;
+    let first = distinct::recursive_part(&query.name, first, None).or_df()?;
     let schema = Arc::new(first.schema().as_arrow().clone());
     let rest = Arc::unwrap_or_clone(query.recursive_term).transform_up_with_subqueries(|node| {
         let LogicalPlan::TableScan(scan) = &node else {
@@ -233,10 +239,10 @@ fn sets_of_columns(aggregate: Aggregate) -> SqlResult<LogicalPlan> {
     let mut input = input;
     if !computed.is_empty() {
         let all = input.schema().columns().into_iter().map(Expr::Column).chain(computed);
-        let below = LogicalPlan::Projection(Projection::try_new(all.collect(), input)?);
+        let below = LogicalPlan::Projection(Projection::try_new(all.collect(), input).or_sql()?);
         input = Arc::new(fix(below)?);
     }
-    Ok(LogicalPlan::Aggregate(Aggregate::try_new(input, group_expr, aggr_expr)?))
+    Ok(LogicalPlan::Aggregate(Aggregate::try_new(input, group_expr, aggr_expr).or_sql()?))
 }
 
 fn fix_expressions(node: LogicalPlan) -> SqlResult<LogicalPlan> {
@@ -255,21 +261,21 @@ fn fix_expressions(node: LogicalPlan) -> SqlResult<LogicalPlan> {
     let fixed = node.map_expressions(|expr| {
         if sorts {
             let expr = coerce::expression(expr, &schema)?.data;
-            return Ok(Transformed::yes(compare::sort_key(expr, &schema)?));
+            return Ok(Transformed::yes(compare::sort_key(expr, &schema).or_df()?));
         }
         let name = names.save(&expr);
         let mut expr = coerce::expression(expr, &schema)?.data;
         if filters {
-            expr = coerce::boolean(expr, "WHERE", &schema)?;
+            expr = coerce::boolean(expr, "WHERE", &schema).or_df()?;
         }
         Ok(Transformed::yes(name.restore(expr)))
     });
-    let node = match fixed.data()? {
+    let node = match fixed.data().or_sql()? {
         LogicalPlan::Aggregate(aggregate) => distinct::aggregate(aggregate)?,
         LogicalPlan::Join(join) => fix_join(join)?,
         other => other,
     };
-    let node = node.recompute_schema()?;
+    let node = node.recompute_schema().or_sql()?;
     match node {
         LogicalPlan::Window(window) => windows::shown(window),
         other => Ok(other),
@@ -284,7 +290,7 @@ fn fix_join(mut join: Join) -> SqlResult<LogicalPlan> {
     }
     join.on = pairs;
     if let Some(filter) = join.filter.take() {
-        let both = left.join(&right)?;
+        let both = left.join(&right).or_sql()?;
         join.filter = Some(coerce::boolean(filter, "JOIN/ON", &both)?);
     }
     Ok(LogicalPlan::Join(join))

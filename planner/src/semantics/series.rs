@@ -6,17 +6,19 @@ use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, LogicalPlanBuilder};
-use datafusion::sql::sqlparser::ast::{
+use quorate_batch::error::{OrDf as _, OrSql as _, to_datafusion};
+use quorate_batch::exec::series::{ORDINALITY, Series};
+use quorate_functions::REGISTRY;
+use quorate_functions::call::Arg;
+use quorate_functions::names::ROWS_OF;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{Element, PgType, zone};
+use sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName,
     TableAlias, TableFactor,
 };
 
-use super::builtins::ROWS_OF;
 use super::coerce::{self, arg};
-use super::evaluator::Arg;
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::exec::series::{ORDINALITY, Series};
-use crate::types::{Element, PgType, zone};
 
 const NAME: &str = "generate_series";
 const MATCHES: &str = "regexp_matches";
@@ -63,9 +65,9 @@ impl RelationPlanner for SeriesRelations {
                 | TableFactor::Function { with_ordinality: true, .. }
         );
         let Some(function) = NAMES.into_iter().find(|name| *name == called) else {
-            if !super::postgres::knows(&called) {
+            if !quorate_functions::resolve::postgres::knows(&called) {
                 let message = format!("function {called} does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).into());
+                return Err(to_datafusion(SqlError::new(SqlState::UNDEFINED_FUNCTION, message)));
             }
             let plan = single_row(name, args, alias.as_ref(), numbered, &called, context)?;
             let alias = alias.clone().unwrap_or_else(|| named(&called));
@@ -78,19 +80,21 @@ impl RelationPlanner for SeriesRelations {
         let mut exprs = Vec::with_capacity(args.len());
         for arg in args {
             let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = arg else {
-                return Err(SqlError::unsupported("a named argument of a function in FROM").into());
+                return Err(to_datafusion(SqlError::unsupported(
+                    "a named argument of a function in FROM",
+                )));
             };
             exprs.push(context.sql_to_expr(expr.clone(), &none)?);
         }
         let mut called = function;
         if function == SUBSCRIPTS {
-            (called, exprs) = (NAME, subscripts(&exprs)?);
+            (called, exprs) = (NAME, subscripts(&exprs).or_df()?);
         }
         for expr in &mut exprs {
             *expr = coerce::expression(std::mem::take(expr), &none)?.data;
         }
         let is_array = |expr| arg(expr, &none).is_ok_and(|arg| matches!(arg.ty, PgType::Array(_)));
-        if let Some(rows) = super::table::known(&format!("{ROWS_OF}{called}"))
+        if let Some(rows) = REGISTRY.known(&format!("{ROWS_OF}{called}"))
             && !exprs.iter().any(is_array)
         {
             let array = coerce::expression(super::raw_call(rows, exprs), &none)?.data;
@@ -101,7 +105,7 @@ impl RelationPlanner for SeriesRelations {
             None => function.to_owned(),
         };
         let alias = alias.clone().or_else(|| Some(named(function)));
-        let series = settled(called, exprs, &column, numbered)?;
+        let series = settled(called, exprs, &column, numbered).or_df()?;
         let plan = LogicalPlan::Extension(Extension { node: std::sync::Arc::new(series) });
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, alias))))
     }
@@ -186,7 +190,7 @@ fn settled(
     let mut converted = Vec::with_capacity(exprs.len());
     for ((expr, arg), to) in exprs.into_iter().zip(&args).zip(types) {
         let expr = coerce::convert(expr, arg.ty, to, false)?;
-        if expr.exists(|e| Ok(matches!(e, Expr::Column(_))))? {
+        if expr.exists(|e| Ok(matches!(e, Expr::Column(_)))).or_sql()? {
             return Err(SqlError::internal("a series of columns"));
         }
         converted.push(expr);
@@ -241,15 +245,17 @@ fn container(function: &str, args: &[Arg]) -> SqlResult<PgType> {
     match args {
         [Arg { ty: ty @ PgType::Array(_), .. }] if function == "unnest" => Ok(*ty),
         [arg] if function != "unnest" && (arg.ty == own || arg.ty == PgType::Unknown) => Ok(own),
-        _ => Err(super::resolve::undefined_function(function, args)),
+        _ => Err(quorate_functions::resolve::undefined_function(function, args)),
     }
 }
 
 /// Two or three texts.
 fn texts(function: &str, args: &[Arg]) -> SqlResult<Vec<PgType>> {
-    super::resolve::refuse_citext(function, args)?;
-    if !(2..=3).contains(&args.len()) || !args.iter().all(|arg| super::cast::is_text(arg.ty)) {
-        return Err(super::resolve::undefined_function(function, args));
+    quorate_functions::resolve::refuse_citext(function, args)?;
+    if !(2..=3).contains(&args.len())
+        || !args.iter().all(|arg| quorate_functions::cast::is_text(arg.ty))
+    {
+        return Err(quorate_functions::resolve::undefined_function(function, args));
     }
     Ok(vec![PgType::Text; args.len()])
 }

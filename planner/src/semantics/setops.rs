@@ -10,14 +10,15 @@ use datafusion::logical_expr::logical_plan::SubqueryAlias;
 use datafusion::logical_expr::{
     Distinct, Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, Union,
 };
+use quorate_batch::error::{OrDf as _, OrSql as _};
+use quorate_functions::call::Arg;
+use quorate_functions::resolve::common::common_type;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
 
 use super::coerce::{arg, convert, labelled, told_type};
-use super::common::common_type;
 use super::distinct;
-use super::evaluator::Arg;
-use crate::error::{SqlError, SqlResult};
 use crate::parse::setops::SIDES;
-use crate::types::PgType;
 
 /// `UNION ALL`; without `ALL` its rows are made distinct above.
 pub fn union(union: Union) -> SqlResult<LogicalPlan> {
@@ -25,7 +26,7 @@ pub fn union(union: Union) -> SqlResult<LogicalPlan> {
     let parts = alike("UNION", parts)?;
     let names = Arc::clone(parts[0].schema());
     let parts = parts.into_iter().map(|part| named_as(part, &names).map(Arc::new));
-    Ok(LogicalPlan::Union(Union::try_new(parts.collect::<SqlResult<_>>()?)?))
+    Ok(LogicalPlan::Union(Union::try_new(parts.collect::<SqlResult<_>>()?).or_sql()?))
 }
 
 /// A part whose columns have these names: if the others turn out to be empty, DataFusion puts it
@@ -38,7 +39,7 @@ fn named_as(part: LogicalPlan, names: &DFSchema) -> SqlResult<LogicalPlan> {
     let named = own.iter().zip(names.iter()).map(|(own, (qualifier, field))| {
         Expr::Column(own.into()).alias_qualified(qualifier.cloned(), field.name())
     });
-    Ok(LogicalPlanBuilder::from(part).project(named)?.build()?)
+    Ok(LogicalPlanBuilder::from(part).project(named).or_sql()?.build().or_sql()?)
 }
 
 /// `INTERSECT` and `EXCEPT`, of which DataFusion's planner makes joins of distinct rows. (Their
@@ -81,7 +82,8 @@ pub fn finished(join: Join) -> SqlResult<Join> {
         JoinConstraint::On,
         join.null_equality,
         join.null_aware,
-    )?)
+    )
+    .or_sql()?)
 }
 
 /// The parts with the same types in their columns, down to what the fields tell.
@@ -109,7 +111,7 @@ fn alike(what: &str, mut parts: Vec<LogicalPlan>) -> SqlResult<Vec<LogicalPlan>>
     let mut lists = converted.collect::<SqlResult<Vec<_>>>()?;
     for (i, ty) in types.iter().enumerate() {
         let told = lists.iter().zip(&parts).map(|(list, part)| told_type(&list[i], part.schema()));
-        let told = told.collect::<DfResult<Vec<_>>>()?;
+        let told = told.collect::<DfResult<Vec<_>>>().or_sql()?;
         let right = match &told[0] {
             Some(name) => *name == ty.tag(),
             None => PgType::of_arrow(&ty.arrow()) == Some(*ty),
@@ -145,7 +147,7 @@ fn projected(part: LogicalPlan, list: Vec<Expr>) -> SqlResult<LogicalPlan> {
         Expr::Column(_) => expr,
         expr => expr.alias_qualified(qualifier.cloned(), field.name()),
     });
-    Ok(LogicalPlanBuilder::from(part).project(named)?.build()?)
+    Ok(LogicalPlanBuilder::from(part).project(named).or_sql()?.build().or_sql()?)
 }
 
 /// What a part has in a column: a bare string, NULL or parameter has no type yet.
@@ -242,11 +244,11 @@ pub fn settle(plan: LogicalPlan, types: &[Option<PgType>]) -> SqlResult<LogicalP
             if inner.iter().any(Option::is_some) {
                 input = below(input, &inner)?;
             }
-            LogicalPlan::Projection(Projection::try_new(exprs, input)?)
+            LogicalPlan::Projection(Projection::try_new(exprs, input).or_sql()?)
         }
         LogicalPlan::SubqueryAlias(alias) => {
             let input = below(alias.input, types)?;
-            LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(input, alias.alias)?)
+            LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(input, alias.alias).or_sql()?)
         }
         LogicalPlan::Sort(mut sort) => {
             sort.input = below(sort.input, types)?;
@@ -270,6 +272,6 @@ fn settle_below(
     if depth == 0 {
         return settle(plan, types);
     }
-    let below = |child| Ok(Transformed::yes(settle_below(child, depth - 1, types)?));
-    Ok(plan.map_children(below).data()?.recompute_schema()?)
+    let below = |child| Ok(Transformed::yes(settle_below(child, depth - 1, types).or_df()?));
+    Ok(plan.map_children(below).data().or_sql()?.recompute_schema().or_sql()?)
 }

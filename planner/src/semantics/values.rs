@@ -12,18 +12,18 @@ use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Values};
-use datafusion::sql::sqlparser::ast::{
-    self, Query, SetExpr, Statement, TableFactor, Visitor, VisitorMut,
-};
-use datafusion::sql::sqlparser::parser::Parser;
+use quorate_batch::error::{OrDf as _, OrSql as _, to_datafusion};
+use quorate_functions::resolve::common::common_type;
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::tokens::parser_error;
+use quorate_syntax::walk;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{self, Query, SetExpr, Statement, TableFactor, Visitor, VisitorMut};
+use sqlparser::parser::Parser;
 
 use super::coerce::{self, arg};
-use super::common::common_type;
 use super::windows;
-use crate::error::{SqlError, SqlResult};
-use crate::parse::dialect::Postgres;
-use crate::types::PgType;
-use crate::walk;
 
 /// Puts every VALUES of a statement into FROM, and offsets of frames into words that DataFusion's
 /// planner reads.
@@ -64,8 +64,8 @@ fn wrap(body: &mut SetExpr, tables: &mut usize) -> SqlResult<()> {
         SetExpr::Values(_) => {
             *tables += 1;
             let sql = format!("SELECT * FROM (VALUES (1)) AS quorate_values_{tables}");
-            let mut parser = Parser::new(&Postgres).try_with_sql(&sql)?;
-            let mut outer = *parser.parse_query()?.body;
+            let mut parser = Parser::new(&Postgres).try_with_sql(&sql).map_err(parser_error)?;
+            let mut outer = *parser.parse_query().map_err(parser_error)?.body;
             if let SetExpr::Select(select) = &mut outer
                 && let Some(from) = select.from.first_mut()
                 && let TableFactor::Derived { subquery, .. } = &mut from.relation
@@ -83,7 +83,12 @@ fn wrap(body: &mut SetExpr, tables: &mut usize) -> SqlResult<()> {
 fn selects(rows: Vec<ast::Parens<Vec<ast::Expr>>>) -> SqlResult<SetExpr> {
     let mut all: Option<SetExpr> = None;
     for row in rows {
-        let mut one = *Parser::new(&Postgres).try_with_sql("SELECT 1")?.parse_query()?.body;
+        let mut one = *Parser::new(&Postgres)
+            .try_with_sql("SELECT 1")
+            .map_err(parser_error)?
+            .parse_query()
+            .map_err(parser_error)?
+            .body;
         if let SetExpr::Select(select) = &mut one {
             let item = |(i, expr): (usize, ast::Expr)| {
                 let alias = ast::Ident::with_quote('"', format!("column{}", i + 1));
@@ -143,13 +148,13 @@ impl RelationPlanner for ValuesRelations {
         for row in &values.rows {
             if row.len() != width {
                 let message = "VALUES lists must all be the same length";
-                return Err(SqlError::syntax(message).into());
+                return Err(to_datafusion(SqlError::syntax(message)));
             }
             let cells = row.iter().map(|cell| context.sql_to_expr(cell.clone(), &none));
             rows.push(cells.collect::<DfResult<Vec<_>>>()?);
         }
         let names = (1..=width).map(|i| format!("column{i}")).collect();
-        let plan = typed(names, rows)?;
+        let plan = typed(names, rows).or_df()?;
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, alias.clone()))))
     }
 }
@@ -176,14 +181,14 @@ fn typed(names: Vec<String>, cells: Vec<Vec<Expr>>) -> SqlResult<LogicalPlan> {
         let fixed = row
             .into_iter()
             .map(|e| Ok(coerce::expression(coerce::without_silent_cast(e), &empty)?.data));
-        rows.push(fixed.collect::<DfResult<Vec<_>>>()?);
+        rows.push(fixed.collect::<DfResult<Vec<_>>>().or_sql()?);
     }
     let mut fields = Vec::with_capacity(names.len());
     for (i, name) in names.into_iter().enumerate() {
         let args = rows.iter().map(|row| arg(&row[i], &empty)).collect::<SqlResult<Vec<_>>>()?;
         let open = args.iter().all(|a| a.ty == PgType::Unknown);
         let told = rows.iter().map(|row| coerce::told_type(&row[i], &empty));
-        let told = told.collect::<DfResult<Vec<_>>>()?;
+        let told = told.collect::<DfResult<Vec<_>>>().or_sql()?;
         let ty = common_type("VALUES", &args)?;
         if !open {
             for (row, arg) in rows.iter_mut().zip(&args) {
@@ -195,10 +200,11 @@ fn typed(names: Vec<String>, cells: Vec<Vec<Expr>>) -> SqlResult<LogicalPlan> {
             .iter()
             .map(|row| row[i].get_type(&empty))
             .find(|t| !matches!(t, Ok(DataType::Null)));
-        let arrow = if open { first.transpose()?.unwrap_or(DataType::Null) } else { ty.arrow() };
+        let arrow =
+            if open { first.transpose().or_sql()?.unwrap_or(DataType::Null) } else { ty.arrow() };
         for row in rows.iter_mut().filter(|_| open) {
             if matches!(&row[i], Expr::Literal(ScalarValue::Null, _)) {
-                row[i] = Expr::Literal(ScalarValue::try_from(&arrow)?, None);
+                row[i] = Expr::Literal(ScalarValue::try_from(&arrow).or_sql()?, None);
             }
         }
         fields.push(match coerce::to_tell(ty, &told).filter(|_| !open) {
@@ -206,6 +212,6 @@ fn typed(names: Vec<String>, cells: Vec<Vec<Expr>>) -> SqlResult<LogicalPlan> {
             None => Field::new(name, arrow, true),
         });
     }
-    let schema = DFSchema::from_unqualified_fields(fields.into(), Default::default())?;
+    let schema = DFSchema::from_unqualified_fields(fields.into(), Default::default()).or_sql()?;
     Ok(LogicalPlan::Values(Values { schema: Arc::new(schema), values: rows }))
 }

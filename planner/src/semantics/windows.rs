@@ -20,15 +20,17 @@ use datafusion::logical_expr::{
     Volatility, Window, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
     WindowUDF, WindowUDFImpl,
 };
-use datafusion::sql::sqlparser::ast;
+use quorate_batch::aggregates;
+use quorate_batch::error::{OrDf as _, OrSql as _};
+use quorate_functions::resolve;
+use quorate_functions::resolve::common::common_type;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::numeric::Numeric;
+use quorate_types::{PgType, datetime, zone};
+use sqlparser::ast;
 
 use super::coerce::{arg, boolean, convert, labelled, told_type};
-use super::common::common_type;
 use super::compare::sort_key;
-use super::{aggregates, resolve, table};
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::types::numeric::Numeric;
-use crate::types::{PgType, datetime, zone};
 
 fn sorts(sorts: Vec<Sort>, schema: &DFSchema) -> SqlResult<Vec<Sort>> {
     let mut keys: Vec<Sort> = Vec::with_capacity(sorts.len());
@@ -46,7 +48,8 @@ fn sorts(sorts: Vec<Sort>, schema: &DFSchema) -> SqlResult<Vec<Sort>> {
 pub fn aggregate(mut function: AggregateFunction, schema: &DFSchema) -> SqlResult<Expr> {
     let params = &mut function.params;
     let args = std::mem::take(&mut params.args);
-    params.args = aggregates::arguments(function.func.name(), args, params.distinct, schema)?;
+    params.args =
+        super::aggregates::arguments(function.func.name(), args, params.distinct, schema)?;
     params.order_by = sorts(std::mem::take(&mut params.order_by), schema)?;
     if let Some(filter) = params.filter.take() {
         params.filter = Some(Box::new(boolean(*filter, "FILTER", schema)?));
@@ -63,7 +66,7 @@ pub fn window(mut function: WindowFunction, schema: &DFSchema) -> SqlResult<Expr
     let args = std::mem::take(&mut params.args);
     params.args = match &function.fun {
         WindowFunctionDefinition::AggregateUDF(udaf) => {
-            let args = aggregates::arguments(udaf.name(), args, params.distinct, schema)?;
+            let args = super::aggregates::arguments(udaf.name(), args, params.distinct, schema)?;
             if let Some(ours) = aggregates::for_windows(udaf.name()) {
                 function.fun = WindowFunctionDefinition::AggregateUDF(ours);
             }
@@ -71,7 +74,9 @@ pub fn window(mut function: WindowFunction, schema: &DFSchema) -> SqlResult<Expr
         }
         WindowFunctionDefinition::WindowUDF(udwf) => {
             let name = udwf.name();
-            let Some(name) = table::EQUAL_WINDOWS.iter().find(|known| **known == name) else {
+            let Some(name) =
+                quorate_functions::aggregates::EQUAL_WINDOWS.iter().find(|known| **known == name)
+            else {
                 return Err(SqlError::unsupported(format_args!("the window function {name}")));
             };
             let args = arguments(name, args, schema)?;
@@ -91,7 +96,7 @@ pub fn window(mut function: WindowFunction, schema: &DFSchema) -> SqlResult<Expr
         params.filter = Some(Box::new(boolean(*filter, "FILTER", schema)?));
     }
     if let (WindowFrameUnits::Range, Some(by)) = (params.window_frame.units, ordered_by) {
-        let key = params.order_by[0].expr.get_type(schema)?;
+        let key = params.order_by[0].expr.get_type(schema).or_sql()?;
         let frame = std::mem::replace(&mut params.window_frame, WindowFrame::new(None));
         params.window_frame = range_frame(frame, by.ty, &key)?;
     }
@@ -132,7 +137,7 @@ fn arguments(name: &str, mut args: Vec<Expr>, schema: &DFSchema) -> SqlResult<Ve
     }
     let value = convert(std::mem::take(&mut args[0]), types[0].ty, ty, false)?;
     // The result is of the type without its modifier.
-    let modified = told_type(&value, schema)?.is_some_and(|name| name.ends_with(')'));
+    let modified = told_type(&value, schema).or_sql()?.is_some_and(|name| name.ends_with(')'));
     let plain = match ty {
         PgType::Numeric(_) => None,
         ty => Some(ty.without_modifier()),
@@ -202,7 +207,7 @@ pub fn shown(window: Window) -> SqlResult<LogicalPlan> {
             functions.push(expr);
         }
     }
-    let window = Window::try_new(functions, window.input)?;
+    let window = Window::try_new(functions, window.input).or_sql()?;
     let mut exprs = Vec::with_capacity(places.len());
     for (place, (qualifier, field)) in places.into_iter().zip(schema.iter()) {
         let (from, own) = window.schema.qualified_field(place);
@@ -224,7 +229,11 @@ pub fn shown(window: Window) -> SqlResult<LogicalPlan> {
             expr.alias_qualified(qualifier.cloned(), field.name())
         });
     }
-    Ok(LogicalPlanBuilder::from(LogicalPlan::Window(window)).project(exprs)?.build()?)
+    Ok(LogicalPlanBuilder::from(LogicalPlan::Window(window))
+        .project(exprs)
+        .or_sql()?
+        .build()
+        .or_sql()?)
 }
 
 /// A RANGE frame as DataFusion can find its ends.
@@ -303,7 +312,7 @@ fn distance(text: &str, by: PgType) -> SqlResult<ScalarValue> {
             if by == PgType::TimestampTz && days && !zone::current().is_utc() {
                 return Err(refused("an offset of days from a timestamp with time zone"));
             }
-            crate::types::cell::interval_scalar(span)?
+            quorate_batch::scalar::interval_scalar(span)?
         }
         PgType::Numeric(Some((p, s))) => match Numeric::parse(text)? {
             number @ Numeric::Finite { scale, .. } if i64::from(scale) <= i64::from(s) => {
@@ -312,7 +321,7 @@ fn distance(text: &str, by: PgType) -> SqlResult<ScalarValue> {
             _ => return Err(refused("an offset of more digits than the column has")),
         },
         ty if ty.is_integer() || matches!(ty, PgType::Float4 | PgType::Float8) => {
-            crate::types::text::from_text(text, ty)?
+            quorate_batch::scalar::from_text(text, ty)?
         }
         PgType::Numeric(None) => return Err(refused("an offset from a numeric without precision")),
         ty => {
@@ -435,7 +444,7 @@ impl PartitionEvaluator for RowEvaluator {
     fn evaluate_all(&mut self, values: &[ArrayRef], rows: usize) -> DfResult<ArrayRef> {
         if self.name == "ntile" {
             let count = if rows == 0 { None } else { number_at(&values[0], 0) };
-            return Ok(self.tiles(count, rows)?);
+            return Ok(self.tiles(count, rows).or_df()?);
         }
         self.shifted(values, rows)
     }
@@ -445,7 +454,11 @@ impl PartitionEvaluator for RowEvaluator {
         self.row += 1;
         let none = || ScalarValue::try_from(values[0].data_type());
         let Some(n) = number_at(&values[1], row) else { return none() };
-        let n = usize::try_from(n).ok().filter(|n| *n > 0).ok_or_else(|| self.not_positive())?;
+        let n = usize::try_from(n)
+            .ok()
+            .filter(|n| *n > 0)
+            .ok_or_else(|| self.not_positive())
+            .or_df()?;
         match range.start + n - 1 {
             there if there < range.end => ScalarValue::try_from_array(&values[0], there),
             _ => none(),

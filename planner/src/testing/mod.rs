@@ -1,279 +1,273 @@
-//! A store in memory behind [`KvTxn`], so that the whole SQL engine runs without a cluster: in this
-//! crate's tests and in those of crates above it.
-//!
-//! Transactions read a snapshot, buffer their writes and put them into the store at commit. It
-//! checks what a commit must: that keys inserted as absent still are, and that no key written or
-//! locked has changed since the snapshot.
+//! A database in memory with one session: text in, text out.
 
-mod db;
+pub mod slt;
 
-use std::collections::{BTreeMap, BTreeSet};
+pub use quorate_batch::testing::{MemStore, MemTxn};
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use async_trait::async_trait;
-use bytes::Bytes;
+use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
+use futures::StreamExt;
 use parking_lot::Mutex;
+use quorate_batch::error::OrSql as _;
+use quorate_batch::exec::SessionValues;
+use quorate_batch::exec::access::whole_prefix;
+use quorate_batch::infoschema::names_of;
+use quorate_batch::scalar::{from_text, to_text};
+use quorate_batch::statistics::sample::Sample;
+use quorate_bind::{Statement, StatementKind, parse};
+use quorate_catalog::after::finished;
+use quorate_catalog::kv::KvTxn;
+use quorate_catalog::named::public_alone;
+use quorate_catalog::roles::FIRST_NAME;
+use quorate_catalog::{CatalogSnapshot, DdlOp, IndexState, Work, catalog_span, decode_catalog};
 use quorate_proto::Timestamp;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::relations::{self, Names};
 
-use crate::error::{SqlError, SqlResult, SqlState};
-use crate::kv::{
-    KvStats, KvTxn, LockStrength, LockWait, RowLock, ScanPage, ScanRequest, Span, WriteOp,
-};
-use crate::program::ProgramEngine;
+use crate::plan::ddl::{OpenDefault, open_defaults, with_values};
+use crate::plan::{ExecContext, Execution, OutColumn, Planner, PlannerConfig, Prepared, Settings};
 
-pub use db::{Answer, MemDb, text_rows};
+/// Microseconds since 1970 of the test clock's first reading: 2024-01-01.
+const EPOCH_US: i64 = 1_704_067_200_000_000;
 
-/// Rows a page holds: few, so that tests go through several.
-const PAGE_ROWS: usize = 100;
-
-type Rows = BTreeMap<Bytes, Bytes>;
-
-/// The committed rows.
-#[derive(Debug, Default)]
-pub struct MemStore {
-    rows: Mutex<Arc<Rows>>,
-    commits: AtomicU64,
-}
-
-impl MemStore {
-    /// An empty store.
-    pub fn new() -> Arc<Self> {
-        Arc::default()
-    }
-
-    /// Opens a transaction; `explicit`: by `BEGIN`.
-    pub fn begin(self: &Arc<Self>, explicit: bool) -> Arc<MemTxn> {
-        let snapshot = Arc::clone(&self.rows.lock());
-        let read_ts = Timestamp(self.commits.load(Ordering::SeqCst));
-        Arc::new(MemTxn::new(self, snapshot, read_ts, explicit))
-    }
-
-    /// Puts rows in past any transaction (the catalog of a test).
-    pub fn load(&self, ops: impl IntoIterator<Item = WriteOp>) {
-        let mut rows = self.rows.lock();
-        let rows = Arc::make_mut(&mut rows);
-        for op in ops {
-            match op.value {
-                Some(value) => rows.insert(op.key, value),
-                None => rows.remove(&op.key),
-            };
-        }
-    }
-
-    /// The committed rows of a span.
-    pub fn rows(&self, span: &Span) -> Vec<(Bytes, Bytes)> {
-        let rows = self.rows.lock();
-        let within = rows.range(span.start.clone()..span.end.clone());
-        within.map(|(k, v)| (k.clone(), v.clone())).collect()
-    }
-}
-
-/// A transaction on a [`MemStore`].
+/// A database in memory.
 #[derive(Debug)]
-pub struct MemTxn {
-    store: Arc<MemStore>,
-    snapshot: Arc<Rows>,
-    read_ts: Timestamp,
-    explicit: bool,
-    writes: Mutex<BTreeMap<Bytes, WriteOp>>,
-    locks: Mutex<Vec<(Bytes, LockStrength)>>,
-    others: Mutex<BTreeSet<Bytes>>,
-    gets: AtomicU64,
-    keys_got: AtomicU64,
-    scans: AtomicU64,
-    rows_read: AtomicU64,
+pub struct MemDb {
+    /// The rows.
+    pub store: Arc<MemStore>,
+    /// The planner.
+    pub planner: Planner,
+    ids: AtomicU64,
+    clock: AtomicI64,
+    block: Mutex<Option<Arc<MemTxn>>>,
 }
 
-impl MemTxn {
-    fn new(store: &Arc<MemStore>, snapshot: Arc<Rows>, read_ts: Timestamp, explicit: bool) -> Self {
+/// What a statement gave.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Answer {
+    /// The command tag.
+    pub tag: String,
+    /// Names of the result's columns.
+    pub names: Vec<String>,
+    /// Rows as text; `None` is NULL.
+    pub rows: Vec<Vec<Option<String>>>,
+}
+
+impl Default for MemDb {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl MemDb {
+    /// An empty database.
+    pub fn new() -> Self {
         Self {
-            store: Arc::clone(store),
-            snapshot,
-            read_ts,
-            explicit,
-            writes: Mutex::default(),
-            locks: Mutex::default(),
-            others: Mutex::default(),
-            gets: AtomicU64::new(0),
-            keys_got: AtomicU64::new(0),
-            scans: AtomicU64::new(0),
-            rows_read: AtomicU64::new(0),
+            store: MemStore::new(),
+            planner: Planner::new(PlannerConfig::default()),
+            ids: AtomicU64::new(100),
+            clock: AtomicI64::new(EPOCH_US),
+            block: Mutex::default(),
         }
     }
 
-    /// Puts the writes into the store, all or none.
-    pub fn commit(&self) -> SqlResult<()> {
-        let writes = std::mem::take(&mut *self.writes.lock());
-        let locks = std::mem::take(&mut *self.locks.lock());
-        let mut rows = self.store.rows.lock();
-        for op in writes.values() {
-            if op.must_be_absent && rows.contains_key(&op.key) {
-                return Err(SqlError::new(
-                    SqlState::UNIQUE_VIOLATION,
-                    "duplicate key value violates unique constraint",
-                ));
+    /// The catalog of now.
+    pub fn catalog(&self) -> SqlResult<Arc<CatalogSnapshot>> {
+        let rows = self.store.rows(&catalog_span());
+        let pairs = rows.iter().map(|(k, v)| (k.as_ref(), v.as_ref()));
+        decode_catalog(pairs).map(Arc::new)
+    }
+
+    /// Plans a statement or finds its plan.
+    pub fn prepare(&self, sql: &str, params: &[Option<PgType>]) -> SqlResult<Arc<Prepared>> {
+        let statement = parse_one(sql)?;
+        self.planner.prepare(&statement, &self.catalog()?, &Settings::default(), params)
+    }
+
+    /// What an execution in a transaction gets.
+    pub fn context(&self, txn: Arc<MemTxn>, params: Vec<ScalarValue>) -> SqlResult<ExecContext> {
+        let now = self.clock.fetch_add(1_000_000, Ordering::SeqCst);
+        let session = SessionValues {
+            user: "tester".into(),
+            session_user: "tester".into(),
+            role: quorate_catalog::roles::FIRST,
+            database: "quorate".into(),
+            backend_pid: 42,
+            txn_time_us: now,
+            statement_time_us: now,
+            node_started_us: now,
+            style: quorate_types::Style::default(),
+            schema: Some("public".into()),
+            names: Some((self.catalog()?, public_alone())),
+            settings: None,
+            deferred: None,
+            handed: Default::default(),
+            activity: None,
+            advisory: None,
+            sequences: None,
+            notify: None,
+            interrupt: None,
+        };
+        Ok(ExecContext { txn, params, lifted: vec![], session, catalog: self.catalog()? })
+    }
+
+    /// Runs one statement, without parameters.
+    pub async fn run(&self, sql: &str) -> SqlResult<Answer> {
+        self.run_with(sql, vec![]).await
+    }
+
+    /// Runs one statement. After an error an open transaction is gone.
+    pub async fn run_with(&self, sql: &str, params: Vec<ScalarValue>) -> SqlResult<Answer> {
+        let statement = parse_one(sql)?;
+        let answer = match &statement.kind {
+            StatementKind::Begin(_) => {
+                *self.block.lock() = Some(self.store.begin(true));
+                Ok(command("BEGIN"))
             }
-        }
-        let touched = writes.keys().chain(locks.iter().map(|(key, _)| key));
-        for key in touched {
-            if rows.get(key) != self.snapshot.get(key) {
-                return Err(SqlError::new(
-                    SqlState::SERIALIZATION_FAILURE,
-                    "could not serialize access due to concurrent update",
-                ));
+            StatementKind::Commit(_) => {
+                let open = self.block.lock().take();
+                open.map_or(Ok(()), |txn| txn.commit()).map(|()| command("COMMIT"))
             }
+            StatementKind::Rollback(_) => {
+                self.block.lock().take();
+                Ok(command("ROLLBACK"))
+            }
+            StatementKind::Ddl(op) => self.change(op).await,
+            StatementKind::Maintenance(_) => self.analyze().await,
+            _ => self.execute(&statement, params).await,
+        };
+        if answer.is_err() {
+            self.block.lock().take();
         }
-        let rows = Arc::make_mut(&mut rows);
-        for (key, op) in writes {
-            match op.value {
-                Some(value) => rows.insert(key, value),
-                None => rows.remove(&key),
+        answer
+    }
+
+    /// Gathers the statistics of all tables.
+    async fn analyze(&self) -> SqlResult<Answer> {
+        for table in self.catalog()?.tables() {
+            let mut sample = Sample::new(table)?;
+            while sample.read_page(&*self.store.begin(false)).await? {}
+            self.planner.statistics().put(table, sample.finish());
+        }
+        Ok(command("ANALYZE"))
+    }
+
+    async fn execute(&self, statement: &Statement, params: Vec<ScalarValue>) -> SqlResult<Answer> {
+        let settings = Settings::default();
+        let prepared = self.planner.prepare(statement, &self.catalog()?, &settings, &[])?;
+        let open = self.block.lock().clone();
+        let txn = open.clone().unwrap_or_else(|| self.store.begin(false));
+        let columns = prepared.columns.clone().unwrap_or_default();
+        let mut context = self.context(Arc::clone(&txn), params)?;
+        context.lifted.clone_from(&statement.lifted);
+        let names = names_of(&self.catalog()?, &public_alone());
+        let answer = match prepared.execute(context).await? {
+            Execution::Rows(stream) => {
+                let rows = shown_rows(stream, &columns, &names).await?;
+                (format!("SELECT {}", rows.len()), rows)
+            }
+            Execution::Command { tag, returning: Some(stream) } => {
+                (tag, shown_rows(stream, &columns, &names).await?)
+            }
+            Execution::Command { tag, returning: None } => (tag, vec![]),
+        };
+        if open.is_none() {
+            txn.commit()?;
+        }
+        let names = columns.iter().map(|c| c.name.clone()).collect();
+        Ok(Answer { tag: answer.0, names, rows: answer.1 })
+    }
+
+    async fn change(&self, op: &DdlOp) -> SqlResult<Answer> {
+        let catalog = self.catalog()?;
+        let op = self.planner.settle_ddl(op, &catalog, &Settings::default())?;
+        let mut values = Vec::new();
+        for OpenDefault { sql, ty } in open_defaults(&op, &catalog)? {
+            let answer = Box::pin(self.run(&format!("SELECT CAST({sql} AS {ty})"))).await?;
+            let value = match &answer.rows[0][0] {
+                Some(text) => from_text(text, ty)?,
+                None => ScalarValue::Null,
             };
+            values.push((ty, value));
         }
-        self.store.commits.fetch_add(1, Ordering::SeqCst);
+        let mut op = with_values(op, values)?;
+        op.name_current(FIRST_NAME);
+        let mut ids = || self.ids.fetch_add(1, Ordering::SeqCst);
+        let change = op.apply(&catalog, &mut ids, Timestamp::ZERO)?;
+        self.store.load(change.writes);
+        if let Some(work) = change.work {
+            let done = self.do_work(work).await;
+            let catalog = self.catalog()?;
+            let end = if done.is_ok() { DdlOp::Finish(work) } else { DdlOp::TakeBack(work) };
+            self.store.load(end.apply(&catalog, &mut ids, Timestamp::ZERO)?.writes);
+            done?;
+        }
+        Ok(command(op.tag()))
+    }
+
+    async fn do_work(&self, work: Work) -> SqlResult<()> {
+        let catalog = self.catalog()?;
+        let missing = || SqlError::internal("the table to fill is gone");
+        let def = catalog.table_by_id(work.table()).ok_or_else(missing)?;
+        let rows = self.store.rows(&whole_prefix(&def.index_prefix(def.primary().id)));
+        let txn: Arc<dyn KvTxn> = self.store.begin(true);
+        if let Some(before) = def.before.as_ref().filter(|_| def.is_copied()) {
+            let rows = self.store.rows(&whole_prefix(&before.index_prefix(before.primary().id)));
+            let done = Arc::new(finished(&catalog, work, Timestamp::ZERO)?);
+            let table = done.table_by_id(def.id).ok_or_else(missing)?;
+            let copying = self.planner.copying(def, table, &done)?;
+            let session = SessionValues::default();
+            self.store.load(copying.entries(&rows, &txn, &session).await?);
+            return self.planner.look_at_rows(def, &done, txn).await;
+        }
+        self.planner.look_at_rows(def, &catalog, Arc::clone(&txn)).await?;
+        let backfill = self.planner.backfill(def, &catalog)?;
+        for index in def.indexes.iter().filter(|index| index.state == IndexState::Building) {
+            self.store.load(backfill.entries(Some(&catalog), index, &rows, &txn).await?);
+        }
         Ok(())
-    }
-
-    /// Calls of [`KvTxn::get`] so far, and the keys they asked for.
-    pub fn gets(&self) -> (u64, u64) {
-        (self.gets.load(Ordering::SeqCst), self.keys_got.load(Ordering::SeqCst))
-    }
-
-    /// Calls of [`KvTxn::scan`] so far.
-    pub fn scans(&self) -> u64 {
-        self.scans.load(Ordering::SeqCst)
-    }
-
-    /// The keys locked so far.
-    pub fn locked(&self) -> Vec<(Bytes, LockStrength)> {
-        self.locks.lock().clone()
-    }
-
-    /// From now on these rows are locked by somebody else.
-    pub fn others_hold(&self, keys: impl IntoIterator<Item = Bytes>) {
-        self.others.lock().extend(keys);
-    }
-
-    /// The writes buffered so far.
-    pub fn writes(&self) -> Vec<WriteOp> {
-        self.writes.lock().values().cloned().collect()
-    }
-
-    fn value(&self, key: &Bytes) -> Option<Bytes> {
-        match self.writes.lock().get(key) {
-            Some(op) => op.value.clone(),
-            None => self.snapshot.get(key).cloned(),
-        }
-    }
-
-    /// The rows of a span with own writes laid over.
-    fn overlaid(&self, span: &Span) -> Rows {
-        if span.is_empty() {
-            return Rows::new();
-        }
-        let bounds = || span.start.clone()..span.end.clone();
-        let committed = self.snapshot.range(bounds());
-        let mut rows: Rows = committed.map(|(k, v)| (k.clone(), v.clone())).collect();
-        for (key, op) in self.writes.lock().range(bounds()) {
-            match &op.value {
-                Some(value) => rows.insert(key.clone(), value.clone()),
-                None => rows.remove(key),
-            };
-        }
-        rows
     }
 }
 
-#[async_trait]
-impl KvTxn for MemTxn {
-    async fn get(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, SqlError> {
-        self.gets.fetch_add(1, Ordering::SeqCst);
-        self.keys_got.fetch_add(keys.len() as u64, Ordering::SeqCst);
-        self.rows_read.fetch_add(keys.len() as u64, Ordering::SeqCst);
-        Ok(keys.iter().map(|key| self.value(key)).collect())
-    }
+fn command(tag: &str) -> Answer {
+    Answer { tag: tag.into(), names: vec![], rows: vec![] }
+}
 
-    async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError> {
-        self.scans.fetch_add(1, Ordering::SeqCst);
-        let rows = self.overlaid(&req.span);
-        let total = rows.len();
-        let most = PAGE_ROWS.min(req.rows_max.unwrap_or(u64::MAX) as usize);
-        let page: Vec<_> = if req.reverse {
-            rows.into_iter().rev().take(most).collect()
-        } else {
-            rows.into_iter().take(most).collect()
-        };
-        let rows_read = page.len() as u64;
-        self.rows_read.fetch_add(rows_read, Ordering::SeqCst);
-        let mut resume = match page.last() {
-            Some((last, _)) if page.len() < total => Some(if req.reverse {
-                Span { start: req.span.start.clone(), end: last.clone() }
-            } else {
-                Span { start: quorate_txn::keys::next_key(last), end: req.span.end.clone() }
-            }),
-            _ => None,
-        };
-        let Some(program) = req.program else {
-            return Ok(ScanPage { rows: page, output: None, resume, rows_read });
-        };
-        let mut run = ProgramEngine::new().start(program.bytes())?;
-        for (key, value) in &page {
-            if !run.row(key, value)? {
-                resume = None;
-                break;
-            }
-        }
-        Ok(ScanPage { rows: Vec::new(), output: Some(run.output()?), resume, rows_read })
+/// The only statement of a text.
+fn parse_one(sql: &str) -> SqlResult<Statement> {
+    let mut parsed = parse(sql)?;
+    match (parsed.pop(), parsed.is_empty()) {
+        (Some(statement), true) => Ok(statement),
+        _ => Err(SqlError::syntax("one statement is expected")),
     }
+}
 
-    fn write(&self, op: WriteOp) -> Result<(), SqlError> {
-        let mut writes = self.writes.lock();
-        // What was absent before the transaction must still be absent, whatever came between.
-        let before = writes.get(&op.key).is_some_and(|earlier| earlier.must_be_absent);
-        let known = writes.contains_key(&op.key);
-        let must_be_absent = before || (op.must_be_absent && !known);
-        writes.insert(op.key.clone(), WriteOp { must_be_absent, ..op });
-        Ok(())
-    }
+/// All rows of a result as text.
+pub async fn text_rows(
+    stream: SendableRecordBatchStream,
+    columns: &[OutColumn],
+) -> SqlResult<Vec<Vec<Option<String>>>> {
+    shown_rows(stream, columns, &(Arc::new(|oid: u32| oid.to_string()) as Names)).await
+}
 
-    fn write_snapshot(&self) -> Result<Arc<dyn KvTxn>, SqlError> {
-        let snapshot = Arc::clone(&self.snapshot);
-        let frozen = Self::new(&self.store, snapshot, self.read_ts, self.explicit);
-        frozen.writes.lock().clone_from(&self.writes.lock());
-        Ok(Arc::new(frozen))
-    }
-
-    /// Rows that [`MemTxn::others_hold`] are not free.
-    async fn lock(&self, keys: Vec<Bytes>, how: RowLock) -> Result<BTreeSet<Bytes>, SqlError> {
-        let (taken, free): (Vec<Bytes>, Vec<Bytes>) =
-            keys.into_iter().partition(|key| self.others.lock().contains(key));
-        if !taken.is_empty() && how.wait != LockWait::SkipLocked {
-            return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "somebody holds a row"));
-        }
-        self.locks.lock().extend(free.into_iter().map(|key| (key, how.strength)));
-        Ok(taken.into_iter().collect())
-    }
-
-    fn locks_before_writing(&self) -> bool {
-        self.explicit
-    }
-
-    fn read_ts(&self) -> Timestamp {
-        self.read_ts
-    }
-
-    fn checks_at_commit(&self) -> bool {
-        !self.explicit && self.writes.lock().is_empty()
-    }
-
-    fn stats(&self) -> KvStats {
-        let calls = self.gets.load(Ordering::SeqCst) + self.scans.load(Ordering::SeqCst);
-        KvStats {
-            ranges: calls,
-            rpc_rounds: calls,
-            consensus_rounds: 0,
-            rows_read: self.rows_read.load(Ordering::SeqCst),
+/// The same with the names of relations.
+async fn shown_rows(
+    mut stream: SendableRecordBatchStream,
+    columns: &[OutColumn],
+    names: &Names,
+) -> SqlResult<Vec<Vec<Option<String>>>> {
+    let mut rows = Vec::new();
+    while let Some(batch) = stream.next().await.transpose().or_sql()? {
+        for row in 0..batch.num_rows() {
+            let cells = batch.columns().iter().zip(columns).map(|(array, column)| {
+                to_text(&ScalarValue::try_from_array(array, row).or_sql()?, column.ty)
+            });
+            rows.push(relations::with(names.clone(), || cells.collect::<SqlResult<Vec<_>>>())?);
         }
     }
+    Ok(rows)
 }

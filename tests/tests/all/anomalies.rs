@@ -4,13 +4,13 @@
 use quorate_tests::anomalies::{self, Engine, Findings, Script, Server, Table};
 use quorate_tests::cluster::{self, Cluster};
 use quorate_tests::postgres::Postgres;
-use quorate_tests::tidy;
+use quorate_tests::root;
 
 /// Fewer scenarios than this, each level counted, and files were lost.
 const RUNS_MIN: usize = 60;
 
 fn page() -> String {
-    std::fs::read_to_string(tidy::root().join("docs/isolation.md")).expect("the page is there")
+    std::fs::read_to_string(root().join("docs/isolation.md")).expect("the page is there")
 }
 
 fn table() -> Table {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use quorate_tests::cluster::{self, Demo};
-use quorate_tests::tidy::root;
+use quorate_tests::root;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_every_released_format_opens_and_answers_as_before() {

@@ -32,7 +32,6 @@ mod sizes;
 mod slt;
 mod startup;
 mod texts;
-mod tidy;
 mod tls;
 mod tpcc;
 mod verify;

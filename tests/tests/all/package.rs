@@ -3,10 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use quorate_tests::tidy;
-
 fn script(name: &str) -> String {
-    fs::read_to_string(tidy::root().join("scripts").join(name)).expect("the file is there")
+    fs::read_to_string(quorate_tests::root().join("scripts").join(name)).expect("the file is there")
 }
 
 #[test]
@@ -28,7 +26,7 @@ fn only_a_purge_removes_the_link_that_enables_the_service() {
     std::os::unix::fs::symlink("removed-unit", &link).expect("linked");
     for (action, stays) in [("upgrade", true), ("remove", true), ("purge", false)] {
         let mut postrm = Command::new("sh");
-        postrm.arg(tidy::root().join("scripts/debian/postrm")).arg(action);
+        postrm.arg(quorate_tests::root().join("scripts/debian/postrm")).arg(action);
         let ran = postrm.env("DPKG_ROOT", root.path()).output().expect("sh can be run");
         assert!(ran.status.success(), "{ran:?}");
         assert_eq!(link.is_symlink(), stays, "{action}");

@@ -8,7 +8,6 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_proto::tls::{self, Certs};
 use quorate_tests::cluster::{self, Cluster, Options};
-use quorate_tests::tidy;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -198,7 +197,8 @@ async fn a_closed_cluster_lets_in_who_proves_who_it_is() {
         let (administers, health, metrics) = (word(administers), word(health), word(metrics));
         table.push_str(&format!("| {who} | {as_whom} | {administers} | {health} | {metrics} |\n"));
     }
-    let page = fs::read_to_string(tidy::root().join("docs/security.md")).expect("the page");
+    let page =
+        fs::read_to_string(quorate_tests::root().join("docs/security.md")).expect("the page");
     assert!(page.contains(&table), "docs/security.md has to have this table:\n{table}");
 
     let said = sql(&url("ann:pears", &full), query).expect_err("a wrong password");

@@ -1,0 +1,196 @@
+//! The pages of a scan, in its order. A long scan reads several parts of its span at a time.
+//!
+//! Nobody knows where the rows of a span lie. The keys that the last page has covered tell how far
+//! the next ones may reach; a wrong guess costs time and changes no row.
+//!
+//! # Invariants
+//! * What was given, and the parts after it, cover the spans once, without gaps and in order.
+//! * Nothing is read between two calls: a scan that nobody asks does not touch its transaction.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_catalog::kv::{KvTxn, ScanPage, ScanRequest, Span};
+use quorate_types::error::SqlResult;
+
+/// Rows from which on a scan is long.
+const LONG: u64 = if cfg!(test) { 150 } else { 40_000 };
+
+/// Parts that are read at a time,
+const PARTS: usize = 4;
+/// unless so many wait already for one before them.
+const PARTS_MAX: usize = 3 * PARTS;
+
+/// Bytes of a key that count for its distance to another.
+const DIGITS: usize = 64;
+
+enum Part {
+    Unread(Span),
+    /// An error is told when its rows are wanted.
+    Read(SqlResult<ScanPage>),
+}
+
+/// What is left of a scan.
+pub struct Pages {
+    parts: VecDeque<Part>,
+    rows_read: u64,
+    /// How far the last full page has reached, a little less.
+    stride: Option<Distance>,
+}
+
+impl Pages {
+    /// Of these spans, one after the other.
+    pub fn new(spans: Vec<Span>) -> Self {
+        Self { parts: spans.into_iter().map(Part::Unread).collect(), rows_read: 0, stride: None }
+    }
+
+    /// Whether a page may follow.
+    pub fn has_more(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    /// The next page; `None` at the end. `request` says what is asked of a span. With `ahead`, rows
+    /// behind the page may be read too.
+    pub async fn next(
+        &mut self,
+        txn: &Arc<dyn KvTxn>,
+        request: impl Fn(Span) -> ScanRequest,
+        ahead: bool,
+    ) -> SqlResult<Option<ScanPage>> {
+        let span = match self.parts.pop_front() {
+            None => return Ok(None),
+            Some(Part::Read(page)) => return page.map(Some),
+            Some(Part::Unread(span)) => span,
+        };
+        let cuts = ahead && self.rows_read >= LONG && self.parts.len() < PARTS_MAX;
+        if let Some(stride) = self.stride.as_ref().filter(|_| cuts) {
+            let scans = cut(span, stride).into_iter().map(request).collect();
+            return Box::pin(self.side_by_side(txn, scans)).await;
+        }
+        let start = span.start.clone();
+        let mut page = txn.scan(request(span)).await?;
+        self.note(ahead.then_some(&start), &mut page);
+        Ok(Some(page))
+    }
+
+    /// Reads a page of each part, and gives the first.
+    async fn side_by_side(
+        &mut self,
+        txn: &Arc<dyn KvTxn>,
+        scans: Vec<ScanRequest>,
+    ) -> SqlResult<Option<ScanPage>> {
+        let starts: Vec<Bytes> = scans.iter().map(|scan| scan.span.start.clone()).collect();
+        let pages = Arc::clone(txn).scan_each(scans).await;
+        for (start, mut page) in starts.iter().zip(pages).rev() {
+            if let Ok(page) = &mut page {
+                self.note(Some(start), page);
+            }
+            self.parts.push_front(Part::Read(page));
+        }
+        match self.parts.pop_front() {
+            Some(Part::Read(page)) => page.map(Some),
+            Some(Part::Unread(_)) | None => unreachable!("a span has a part at least"),
+        }
+    }
+
+    /// What a page has left comes next. If it began at a known key, it tells how far one reaches.
+    fn note(&mut self, start: Option<&Bytes>, page: &mut ScanPage) {
+        self.rows_read += page.rows_read;
+        let Some(rest) = page.resume.take().filter(|rest| !rest.is_empty()) else { return };
+        if let Some(start) = start.filter(|_| self.rows_read >= LONG) {
+            self.stride = Some(Distance::between(start, &rest.start).shortened());
+        }
+        self.parts.push_front(Part::Unread(rest));
+    }
+}
+
+/// The parts of a span: all but the last reach as far as `stride`.
+fn cut(span: Span, stride: &Distance) -> Vec<Span> {
+    let Span { mut start, end } = span;
+    let mut parts = Vec::with_capacity(PARTS);
+    while parts.len() + 1 < PARTS
+        && let Some(next) = stride.after(&start).filter(|next| start < *next && *next < end)
+    {
+        parts.push(Span { start: std::mem::replace(&mut start, next.clone()), end: next });
+    }
+    parts.push(Span { start, end });
+    parts
+}
+
+/// How far two keys are apart, each taken for a fraction whose digits are its bytes.
+#[derive(Debug)]
+struct Distance(Vec<u8>);
+
+impl Distance {
+    fn between(from: &[u8], to: &[u8]) -> Self {
+        let mut digits = vec![0; from.len().max(to.len()).min(DIGITS)];
+        let mut borrow = 0;
+        for (i, digit) in digits.iter_mut().enumerate().rev() {
+            let difference = digit_of(to, i) - digit_of(from, i) - borrow;
+            (*digit, borrow) = (difference.rem_euclid(256) as u8, i32::from(difference < 0));
+        }
+        Self(digits)
+    }
+
+    /// By a sixteenth, so that a part mostly fits into one page.
+    fn shortened(self) -> Self {
+        let before = std::iter::once(&0).chain(&self.0);
+        let sixteenth: Vec<u8> = before.zip(&self.0).map(|(a, b)| a << 4 | b >> 4).collect();
+        Self::between(&sixteenth, &self.0)
+    }
+
+    /// The key so far behind another; `None` beyond all keys.
+    fn after(&self, key: &[u8]) -> Option<Bytes> {
+        let (mut digits, mut carry) = (self.0.clone(), 0);
+        for (i, digit) in digits.iter_mut().enumerate().rev() {
+            let sum = i32::from(*digit) + digit_of(key, i) + carry;
+            (*digit, carry) = ((sum % 256) as u8, sum / 256);
+        }
+        (carry == 0).then(|| digits.into())
+    }
+}
+
+fn digit_of(key: &[u8], at: usize) -> i32 {
+    key.get(at).copied().map_or(0, i32::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::executor::block_on;
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::testing::MemStore;
+    use quorate_catalog::kv::WriteOp;
+
+    #[test]
+    fn parts_reach_a_little_less_far_than_a_page_did() {
+        let stride = Distance::between(&[1, 0xF0], &[2, 0x90]).shortened();
+        let parts = cut(Span::new(vec![2, 0x90], vec![4]), &stride);
+        let starts: Vec<&[u8]> = parts.iter().map(|part| &part.start[..]).collect();
+        assert_eq!(starts, [[2, 0x90], [3, 0x26], [3, 0xBC]]);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
+        #[test]
+        fn each_row_comes_once_and_in_order_however_keys_lie(
+            keys in btree_set(vec(prop_oneof![0u8..4, any::<u8>()], 1..5), 0..1_200),
+        ) {
+            let txn: Arc<dyn KvTxn> = MemStore::new().begin(true);
+            for key in &keys {
+                txn.write(WriteOp::put(key.clone(), "")).unwrap();
+            }
+            let mut pages = Pages::new(vec![Span::new("", vec![0xFF; 5])]);
+            let mut read = Vec::new();
+            while let Some(page) = block_on(pages.next(&txn, ScanRequest::all, true)).unwrap() {
+                read.extend(page.rows.into_iter().map(|(key, _)| key.to_vec()));
+                prop_assert!(pages.parts.len() < PARTS_MAX + 2 * PARTS);
+            }
+            prop_assert_eq!(read, Vec::from_iter(keys));
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Roles, and whose an object is, in `pg_catalog`. Nobody is shown what proves a password.
+
+use datafusion::common::ScalarValue;
+use quorate_catalog::grants::shown;
+use quorate_catalog::roles::{On, RoleDef, role_oid};
+use quorate_types::PgType::{Bool, Int4, Name, Oid, Text, TimestampTz};
+
+use super::{About, Relation, boolean, int, oid, text, texts};
+
+/// `pg_database_owner`, to whom `public` belongs in every new database.
+pub const DATABASE_OWNER_OID: u32 = 6171;
+/// What is shown for a password.
+const HIDDEN: &str = "********";
+
+pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
+    Some(match name {
+        "pg_roles" | "pg_authid" => pg_roles(about),
+        "pg_user" => pg_user(about),
+        "pg_auth_members" => pg_auth_members(about),
+        _ => return None,
+    })
+}
+
+/// Whose an object is.
+pub(super) fn owner(about: &About<'_>, on: On) -> ScalarValue {
+    let access = about.catalog.access();
+    match (on, access.of(on)) {
+        (On::Public(_), None) => oid(DATABASE_OWNER_OID),
+        _ => oid(role_oid(access.owner(on))),
+    }
+}
+
+/// The same by name.
+pub(super) fn owner_name(about: &About<'_>, on: On) -> ScalarValue {
+    let access = about.catalog.access();
+    text(access.name_of(access.owner(on)))
+}
+
+/// Who may do what with it; NULL while nobody has said so.
+pub(super) fn rights(about: &About<'_>, on: On) -> ScalarValue {
+    shown(about.catalog.access(), on).map_or(ScalarValue::Null, texts)
+}
+
+fn until(role: &RoleDef) -> ScalarValue {
+    match role.valid_until_us {
+        Some(us) => ScalarValue::TimestampMicrosecond(Some(us), Some("UTC".into())),
+        None => ScalarValue::Null,
+    }
+}
+
+fn settings(role: &RoleDef) -> ScalarValue {
+    match role.settings.as_slice() {
+        [] => ScalarValue::Null,
+        own => texts(own.iter().map(|(name, value)| format!("{name}={value}"))),
+    }
+}
+
+fn most(role: &RoleDef) -> ScalarValue {
+    int(role.sessions_max.and_then(|most| i32::try_from(most).ok()).unwrap_or(-1))
+}
+
+fn pg_roles(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("oid", Oid),
+        ("rolname", Name),
+        ("rolsuper", Bool),
+        ("rolinherit", Bool),
+        ("rolcreaterole", Bool),
+        ("rolcreatedb", Bool),
+        ("rolcanlogin", Bool),
+        ("rolreplication", Bool),
+        ("rolbypassrls", Bool),
+        ("rolconnlimit", Int4),
+        ("rolpassword", Text),
+        ("rolvaliduntil", TimestampTz),
+        ("rolconfig", super::TEXTS),
+    ]);
+    for role in about.catalog.access().roles() {
+        let can = &role.can;
+        out.push(vec![
+            oid(role.oid()),
+            text(&role.name),
+            boolean(can.superuser),
+            boolean(can.inherit),
+            boolean(can.create_role),
+            boolean(can.create_db),
+            boolean(can.login),
+            boolean(can.replication),
+            boolean(can.bypass_rls),
+            most(role),
+            text(HIDDEN),
+            until(role),
+            settings(role),
+        ]);
+    }
+    let mut row = vec![oid(DATABASE_OWNER_OID), text("pg_database_owner")];
+    row.extend((0..7).map(|at| boolean(at == 1)));
+    row.extend([int(-1), text(HIDDEN), ScalarValue::Null, ScalarValue::Null]);
+    out.push(row);
+    out
+}
+
+fn pg_user(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("usename", Name),
+        ("usesysid", Oid),
+        ("usecreatedb", Bool),
+        ("usesuper", Bool),
+        ("userepl", Bool),
+        ("usebypassrls", Bool),
+        ("passwd", Text),
+        ("valuntil", TimestampTz),
+        ("useconfig", super::TEXTS),
+    ]);
+    for role in about.catalog.access().roles().filter(|role| role.can.login) {
+        out.push(vec![
+            text(&role.name),
+            oid(role.oid()),
+            boolean(role.can.create_db),
+            boolean(role.can.superuser),
+            boolean(role.can.replication),
+            boolean(role.can.bypass_rls),
+            text(HIDDEN),
+            until(role),
+            settings(role),
+        ]);
+    }
+    out
+}
+
+fn pg_auth_members(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("roleid", Oid),
+        ("member", Oid),
+        ("grantor", Oid),
+        ("admin_option", Bool),
+    ]);
+    for role in about.catalog.access().roles() {
+        for member in &role.member_of {
+            let (of, first) = (oid(role_oid(member.of)), oid(super::layout::OWNER_OID));
+            out.push(vec![of, oid(role.oid()), first, boolean(member.admin)]);
+        }
+    }
+    out
+}

@@ -1,0 +1,249 @@
+//! Scan programs: the part of a scan that runs beside the data (filter, projection, limit,
+//! partial aggregates), as bytes that a gateway sends with a scan and a node runs over its rows.
+//!
+//! A program is the layout of the rows, a filter over the columns decoded, the columns to put out
+//! and a limit. The filter is DataFusion's physical expression in its own protobuf form, with
+//! parameters replaced by their values; functions travel by name and must be ones every node has.
+//! The output is an Arrow IPC stream.
+//!
+//! A node of an older release overlooks a [`Summary`] or a sample and puts out the rows. So the
+//! output says what it is, and the gateway does what was left undone.
+
+mod codec;
+mod summary;
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hasher as _};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::{concat_batches, filter_record_batch};
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::ipc::reader::StreamReader;
+use datafusion::arrow::ipc::writer::StreamWriter;
+use datafusion::physical_expr::PhysicalExpr;
+use quorate_catalog::kv::ScanProgram;
+use quorate_catalog::row::{Decoding, RowLayout, TableDecoder};
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::watchdog::watched;
+use serde::{Deserialize, Serialize};
+
+use crate::exec::fetch::RowReader;
+use crate::exec::filter::evaluate_filter;
+
+pub use summary::{Aggregates, Summary};
+
+/// In the metadata of an output that has states of aggregates.
+const STATES: &str = "quorate.states";
+
+/// Rows that are decoded before the filter looks at them.
+const BATCH_ROWS: usize = 1024;
+
+/// The first byte of every program.
+const VERSION: u8 = 1;
+
+/// Bytes a program may have.
+const PROGRAM_BYTES_MAX: usize = 1 << 20;
+
+/// What a program's bytes hold, after the version.
+#[derive(Serialize, Deserialize)]
+struct Parts {
+    layout: RowLayout,
+    filter: Vec<u8>,
+    projection: Vec<usize>,
+    limit: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    aggregates: Option<Aggregates>,
+    #[serde(default)]
+    halvings: u32,
+}
+
+/// What a program shall do with the columns that it decodes.
+pub struct Task<'a> {
+    /// Which rows it keeps.
+    pub filter: &'a Arc<dyn PhysicalExpr>,
+    /// Which of their columns.
+    pub projection: &'a [usize],
+    /// How many of them at most.
+    pub limit: Option<usize>,
+    /// What it puts out in their place.
+    pub summary: Option<&'a Summary>,
+    /// For a sample: it looks at one row in two to the power of this.
+    pub halvings: u32,
+}
+
+/// A program for a scan; `None` if its filter cannot travel.
+pub fn build(reader: &RowReader, task: &Task<'_>) -> SqlResult<Option<Arc<ScanProgram>>> {
+    let Some(filter) = codec::encode(task.filter)? else { return Ok(None) };
+    let parts = Parts {
+        layout: reader.row_layout().clone(),
+        filter,
+        projection: task.projection.to_vec(),
+        limit: task.limit.map(|n| n as u64),
+        aggregates: task.summary.map(|summary| summary.aggregates().clone()),
+        halvings: task.halvings,
+    };
+    let mut bytes = vec![VERSION];
+    serde_json::to_writer(&mut bytes, &parts)
+        .map_err(|error| SqlError::internal(format!("a scan program: {error}")))?;
+    Ok((bytes.len() <= PROGRAM_BYTES_MAX).then(|| Arc::new(ScanProgram::from_bytes(bytes))))
+}
+
+/// What a program has put out for a page.
+pub enum Output {
+    /// Rows.
+    Rows(RecordBatch),
+    /// What its [`Summary`] has made of them.
+    States(RecordBatch),
+}
+
+impl Output {
+    /// Of a program for rows of this schema, with this summary.
+    pub fn decode(bytes: &[u8], rows: &SchemaRef, summary: Option<&Summary>) -> SqlResult<Self> {
+        if bytes.is_empty() {
+            return Ok(Self::Rows(RecordBatch::new_empty(Arc::clone(rows))));
+        }
+        let reader = StreamReader::try_new(bytes, None)?;
+        let summary = summary.filter(|_| reader.schema().metadata().contains_key(STATES));
+        let schema = summary.map_or(rows, Summary::schema);
+        let batches = reader.map(|batch| with_schema(&batch?, schema));
+        let batch = concat_batches(schema, &batches.collect::<SqlResult<Vec<_>>>()?)?;
+        Ok(if summary.is_some() { Self::States(batch) } else { Self::Rows(batch) })
+    }
+}
+
+/// The same columns under other names.
+fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> SqlResult<RecordBatch> {
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), batch.columns().to_vec(), &options)?)
+}
+
+/// Runs programs. Whatever the bytes, it answers an error and never panics.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ProgramEngine;
+
+impl ProgramEngine {
+    /// An engine.
+    pub fn new() -> Self {
+        Self
+    }
+
+    /// Starts a program over the rows of one page.
+    pub fn start(&self, program: &[u8]) -> SqlResult<ProgramRun> {
+        let bad = |why: String| SqlError::corrupt(format!("a scan program is damaged: {why}"));
+        if program.len() > PROGRAM_BYTES_MAX {
+            return Err(bad("it is too long".into()));
+        }
+        let body = match program.split_first() {
+            Some((&VERSION, body)) => body,
+            _ => return Err(bad("its version is unknown".into())),
+        };
+        let parts: Parts = serde_json::from_slice(body).map_err(|error| bad(error.to_string()))?;
+        let schema = parts.layout.schema();
+        if parts.projection.iter().any(|i| *i >= schema.fields().len()) {
+            return Err(bad("it puts out a column it does not read".into()));
+        }
+        let filter = guarded(|| codec::decode(&parts.filter, &schema))?;
+        let projected = Arc::new(schema.project(&parts.projection)?);
+        let summary = parts.aggregates.map(|own| guarded(|| Summary::new(own, &projected)));
+        Ok(ProgramRun {
+            summary: summary.transpose()?,
+            halvings: parts.halvings,
+            decoder: TableDecoder::new(Arc::new(Decoding::new(parts.layout)), 0)?,
+            filter,
+            projection: parts.projection,
+            left: parts.limit,
+            schema: projected,
+            done: Vec::new(),
+        })
+    }
+}
+
+/// Limits the working memory, and turns a panic of a library into an error.
+fn guarded<T>(work: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
+    catch_unwind(AssertUnwindSafe(|| watched(None, work).flatten()))
+        .unwrap_or_else(|_| Err(SqlError::corrupt("a scan program broke down")))
+}
+
+/// A program at work on the rows of one page.
+pub struct ProgramRun {
+    decoder: TableDecoder,
+    filter: Arc<dyn PhysicalExpr>,
+    projection: Vec<usize>,
+    /// Rows that may still be put out.
+    left: Option<u64>,
+    schema: SchemaRef,
+    done: Vec<RecordBatch>,
+    summary: Option<Summary>,
+    halvings: u32,
+}
+
+/// Whether a row is among those that are left after halving all so often.
+fn is_drawn(key: &[u8], halvings: u32) -> bool {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(key);
+    hasher.finish().trailing_zeros() >= halvings
+}
+
+impl ProgramRun {
+    /// Takes a row; whether more are wanted.
+    pub fn row(&mut self, key: &[u8], value: &[u8]) -> SqlResult<bool> {
+        if self.left == Some(0) {
+            return Ok(false);
+        }
+        if self.halvings > 0 && !is_drawn(key, self.halvings) {
+            return Ok(true);
+        }
+        self.decoder.append(key, value)?;
+        // With a limit, rows beyond the one that fills it should not be read.
+        let wanted = self.left.map_or(BATCH_ROWS, |left| {
+            usize::try_from(left).unwrap_or(BATCH_ROWS).clamp(1, BATCH_ROWS)
+        });
+        if self.decoder.rows() >= wanted {
+            self.flush()?;
+        }
+        Ok(self.left != Some(0))
+    }
+
+    /// Filters and projects what was decoded since the last time.
+    fn flush(&mut self) -> SqlResult<()> {
+        if self.decoder.rows() == 0 {
+            return Ok(());
+        }
+        let batch = self.decoder.finish()?;
+        let mask = guarded(|| evaluate_filter(&self.filter, &batch))?;
+        let mut kept = filter_record_batch(&batch, &mask)?.project(&self.projection)?;
+        if let Some(left) = &mut self.left {
+            let rows = kept.num_rows().min(usize::try_from(*left).unwrap_or(usize::MAX));
+            kept = kept.slice(0, rows);
+            *left -= rows as u64;
+        }
+        if kept.num_rows() > 0 {
+            self.done.push(kept);
+        }
+        Ok(())
+    }
+
+    /// What came out, and an end to the run.
+    pub fn output(&mut self) -> SqlResult<Bytes> {
+        self.flush()?;
+        let mut batches = std::mem::take(&mut self.done);
+        if batches.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let mut schema = self.schema.as_ref().clone();
+        if let Some(summary) = &self.summary {
+            let rows = concat_batches(&self.schema, &batches)?;
+            batches = vec![guarded(|| summary.of(&rows))?];
+            let mark = HashMap::from([(STATES.to_owned(), String::new())]);
+            schema = summary.schema().as_ref().clone().with_metadata(mark);
+        }
+        let mut writer = StreamWriter::try_new(Vec::new(), &schema)?;
+        for batch in &batches {
+            writer.write(batch)?;
+        }
+        Ok(writer.into_inner()?.into())
+    }
+}

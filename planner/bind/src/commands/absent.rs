@@ -1,0 +1,155 @@
+//! Objects of kinds that there are none of: functions, triggers, policies and so on. To make one is
+//! refused by its name; to drop one finds none, as `DROP … IF EXISTS` expects.
+
+use quorate_syntax::reader::Reader;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::Token;
+
+use super::objects::ReadObjects;
+use crate::StatementKind;
+
+/// What a kind is called, and what is said of one that is missing.
+const KINDS: &[(&str, SqlState)] = &[
+    ("function", SqlState::UNDEFINED_FUNCTION),
+    ("procedure", SqlState::UNDEFINED_FUNCTION),
+    ("routine", SqlState::UNDEFINED_FUNCTION),
+    ("aggregate", SqlState::UNDEFINED_FUNCTION),
+    ("operator", SqlState::UNDEFINED_FUNCTION),
+    ("event trigger", SqlState::UNDEFINED_OBJECT),
+    ("trigger", SqlState::UNDEFINED_OBJECT),
+    ("rule", SqlState::UNDEFINED_OBJECT),
+    ("policy", SqlState::UNDEFINED_OBJECT),
+    ("user mapping", SqlState::UNDEFINED_OBJECT),
+    ("database", SqlState::INVALID_CATALOG_NAME),
+    ("collation", SqlState::UNDEFINED_OBJECT),
+    ("cast", SqlState::UNDEFINED_OBJECT),
+    ("conversion", SqlState::UNDEFINED_OBJECT),
+    ("language", SqlState::UNDEFINED_OBJECT),
+    ("publication", SqlState::UNDEFINED_OBJECT),
+    ("subscription", SqlState::UNDEFINED_OBJECT),
+    ("server", SqlState::UNDEFINED_OBJECT),
+    ("foreign table", SqlState::UNDEFINED_TABLE),
+    ("foreign data wrapper", SqlState::UNDEFINED_OBJECT),
+    ("statistics", SqlState::UNDEFINED_OBJECT),
+    ("tablespace", SqlState::UNDEFINED_OBJECT),
+    ("text search configuration", SqlState::UNDEFINED_OBJECT),
+    ("text search dictionary", SqlState::UNDEFINED_OBJECT),
+];
+
+/// Extensions whose types, functions and index methods are built in, as far as there are any.
+const BUILT_IN: &[&str] = &[
+    "btree_gin",
+    "btree_gist",
+    "citext",
+    "pg_stat_statements",
+    "pg_trgm",
+    "pgcrypto",
+    "plpgsql",
+    "uuid-ossp",
+];
+
+/// The statement after `CREATE`, `DROP` or `ALTER`; `None` if it is about something else.
+pub(super) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
+    if r.take("extension") {
+        return extension(first, r).map(Some);
+    }
+    r.take_all(&["or", "replace"]);
+    let _ = r.take("constraint") || r.take("trusted");
+    r.take("procedural");
+    let takes = |(kind, _): &&(&str, SqlState)| r.take_all(&kind.split(' ').collect::<Vec<_>>());
+    let Some((kind, missing)) = KINDS.iter().find(takes) else { return Ok(None) };
+    let command = format!("{} {}", first.to_uppercase(), kind.to_uppercase());
+    r.take_all(&["if", "not", "exists"]);
+    let if_exists = r.take_all(&["if", "exists"]);
+    let name = r.name().unwrap_or_default();
+    match first {
+        "create" if *kind == "statistics" => {
+            let message = "statistics over several columns are not kept";
+            Ok(Some(noted(command, SqlState::SUCCESSFUL_COMPLETION, message, r)))
+        }
+        "drop" if *kind != "database" => {
+            let message = format!("{kind} \"{name}\" does not exist");
+            match if_exists {
+                true => Ok(Some(noted(command, SqlState::SUCCESSFUL_COMPLETION, &message, r))),
+                false => Err(SqlError::new(*missing, message)),
+            }
+        }
+        _ => {
+            let error = SqlError::unsupported(command);
+            Err(match *kind {
+                "function" | "procedure" | "trigger" | "rule" => {
+                    error.with_hint("Quorate runs no code of its users: have the program do it.")
+                }
+                "policy" => error.with_hint("Grant rights on a view of the rows instead."),
+                _ => error,
+            })
+        }
+    }
+}
+
+fn noted(command: String, state: SqlState, message: &str, r: &mut Reader<'_>) -> StatementKind {
+    r.rest();
+    let notice = SqlError::new(state, format!("{message}, skipping"));
+    StatementKind::Noted(command, Box::new(notice))
+}
+
+fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    r.take_all(&["if", "not", "exists"]);
+    let if_exists = r.take_all(&["if", "exists"]);
+    let name = r.name()?;
+    let command = format!("{} EXTENSION", first.to_uppercase());
+    if BUILT_IN.contains(&name.as_str()) {
+        r.rest();
+        return Ok(match first {
+            "create" => StatementKind::Nothing("CREATE EXTENSION"),
+            "drop" => StatementKind::Nothing("DROP EXTENSION"),
+            _ => StatementKind::Nothing("ALTER EXTENSION"),
+        });
+    }
+    if first == "create" {
+        let message = format!("extension \"{name}\" is not available");
+        let hint = format!("These are built in: {}.", BUILT_IN.join(", "));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
+    }
+    let message = format!("extension \"{name}\" does not exist");
+    match if_exists {
+        true => Ok(noted(command, SqlState::SUCCESSFUL_COMPLETION, &message, r)),
+        false => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)),
+    }
+}
+
+/// What `LOCK TABLE` asks for.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct LockTable {
+    /// The tables.
+    pub tables: Vec<String>,
+    /// Nobody else may have the same lock: `SHARE UPDATE EXCLUSIVE`. Weaker ones meet nobody.
+    pub exclusive: bool,
+    /// `NOWAIT`
+    pub nowait: bool,
+}
+
+/// `LOCK TABLE`
+pub(super) fn lock_table(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    r.take("table");
+    let mut tables = Vec::new();
+    loop {
+        r.take("only");
+        tables.push(r.object()?);
+        r.take_token(&Token::Mul);
+        if !r.take_token(&Token::Comma) {
+            break;
+        }
+    }
+    let weak = [["access", "share"], ["row", "share"], ["row", "exclusive"]];
+    let exclusive = match r.take("in") {
+        true if r.take_all(&["share", "update", "exclusive", "mode"]) => true,
+        true if weak.iter().any(|mode| r.take_all(&[mode[0], mode[1], "mode"])) => false,
+        _ => {
+            return Err(SqlError::unsupported("a lock that keeps others from writing a table")
+                .with_hint("Lock rows by SELECT … FOR UPDATE, or agree on an advisory lock."));
+        }
+    };
+    let nowait = r.take("nowait");
+    Ok(StatementKind::LockTable(LockTable { tables, exclusive, nowait }))
+}

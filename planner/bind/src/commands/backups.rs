@@ -1,0 +1,166 @@
+//! `BACKUP`, `RESTORE` and `SHOW BACKUPS`.
+
+use quorate_syntax::asof::AsOf;
+use quorate_syntax::reader::Reader;
+use quorate_types::error::SqlResult;
+use sqlparser::tokenizer::Token;
+
+use super::objects::ReadObjects;
+
+/// A command about backups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupCommand {
+    /// `BACKUP [TABLE a, b] INTO [LATEST IN] 'url' [WITH revision_history]`
+    Backup {
+        /// The tables; without any, all.
+        tables: Vec<String>,
+        /// The folder of backups.
+        url: String,
+        /// `INTO LATEST IN 'url'`: only what was changed since the newest one there.
+        changes: bool,
+        /// `WITH revision_history`: also what was before the moment.
+        history: bool,
+    },
+    /// `RESTORE [TABLE a, b] FROM 'url' [AS OF SYSTEM TIME '…']`
+    Restore {
+        /// The tables; without any, all of the backup.
+        tables: Vec<String>,
+        /// The folder of backups.
+        url: String,
+        /// The moment, or the newest backup before it; without it, the newest.
+        as_of: Option<AsOf>,
+    },
+    /// `SHOW BACKUPS FROM 'url'`
+    Show {
+        /// The folder of backups.
+        url: String,
+    },
+}
+
+/// What comes behind `BACKUP`.
+pub(super) fn backup(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
+    let tables = tables(r)?;
+    if !r.take("into") {
+        return Err(r.error());
+    }
+    let changes = r.take("latest");
+    if changes && !r.take("in") {
+        return Err(r.error());
+    }
+    Ok(BackupCommand::Backup { tables, url: url(r)?, changes, history: history(r)? })
+}
+
+/// `WITH revision_history`, if that is next.
+pub(super) fn history(r: &mut Reader<'_>) -> SqlResult<bool> {
+    match r.take("with") {
+        true if !r.take("revision_history") => Err(r.error()),
+        given => Ok(given),
+    }
+}
+
+/// What comes behind `RESTORE`.
+pub(super) fn restore(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
+    let tables = tables(r)?;
+    if !r.take("from") {
+        return Err(r.error());
+    }
+    let url = url(r)?;
+    Ok(BackupCommand::Restore { tables, url, as_of: r.as_of()? })
+}
+
+/// What comes behind `SHOW BACKUPS FROM`.
+pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
+    Ok(BackupCommand::Show { url: url(r)? })
+}
+
+/// The names after `TABLE`; none if it is not there.
+pub(super) fn tables(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
+    let mut names = Vec::new();
+    if !r.take("table") {
+        return Ok(names);
+    }
+    loop {
+        let name = r.object()?;
+        if !names.contains(&name) {
+            names.push(name);
+        }
+        if !r.take_token(&Token::Comma) {
+            return Ok(names);
+        }
+    }
+}
+
+/// Where backups are.
+pub(super) fn url(r: &mut Reader<'_>) -> SqlResult<String> {
+    let hint = "A url in quotes is expected, for instance 'file:///backups'.";
+    quoted(r).map_err(|error| error.with_hint(hint))
+}
+
+/// A text in quotes.
+pub(super) fn quoted(r: &mut Reader<'_>) -> SqlResult<String> {
+    let error = r.error();
+    match r.next().map(|t| &t.token) {
+        Some(Token::SingleQuotedString(text)) => Ok(text.clone()),
+        _ => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{StatementKind, parse};
+    use quorate_types::error::SqlState;
+
+    fn command(sql: &str) -> SqlResult<BackupCommand> {
+        match parse(sql)?.remove(0).kind {
+            StatementKind::Backup(command) => Ok(command),
+            other => panic!("{sql}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn backups_are_made_restored_and_shown() {
+        let url = || String::from("file:///b");
+        let made = |tables, changes, history| {
+            Ok(BackupCommand::Backup { tables, url: url(), changes, history })
+        };
+        let backup = |tables| made(tables, false, false);
+        assert_eq!(command("BACKUP INTO LATEST IN 'file:///b'"), made(vec![], true, false));
+        let sql = "BACKUP INTO LATEST IN 'file:///b' WITH revision_history";
+        assert_eq!(command(sql), made(vec![], true, true));
+        assert_eq!(command("backup into 'file:///b';"), backup(vec![]));
+        let named = vec![String::from("a"), String::from("B")];
+        let sql = "BACKUP TABLE a, public.\"B\", A INTO 'file:///b'";
+        assert_eq!(command(sql), backup(named.clone()));
+        let restore = |tables, as_of| BackupCommand::Restore { tables, url: url(), as_of };
+        assert_eq!(command("RESTORE FROM 'file:///b'"), Ok(restore(vec![], None)));
+        let as_of = AsOf::Text { text: String::from("-1h"), interval: false };
+        assert_eq!(
+            command("RESTORE TABLE a, \"B\" FROM 'file:///b' AS OF SYSTEM TIME '-1h'"),
+            Ok(restore(named, Some(as_of)))
+        );
+        let shown = Ok(BackupCommand::Show { url: url() });
+        assert_eq!(command("show backups from 'file:///b'"), shown);
+    }
+
+    #[test]
+    fn what_is_not_whole_is_no_command() {
+        for sql in [
+            "BACKUP",
+            "BACKUP INTO",
+            "BACKUP INTO x",
+            "BACKUP INTO LATEST 'x'",
+            "BACKUP TABLE INTO 'x'",
+            "BACKUP TABLE a INTO 'x' y",
+            "BACKUP INTO 'x' WITH",
+            "BACKUP INTO 'x' WITH history",
+            "BACKUP a INTO 'x'",
+            "RESTORE INTO 'x'",
+            "RESTORE FROM 'x' AS OF SYSTEM TIME",
+            "SHOW BACKUPS FROM",
+        ] {
+            let error = parse(sql).expect_err(sql);
+            assert_eq!(error.sqlstate, SqlState::SYNTAX_ERROR, "{sql}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! `LISTEN`, `UNLISTEN` and `NOTIFY`.
+
+use quorate_syntax::reader::Reader;
+use quorate_types::error::SqlResult;
+use sqlparser::tokenizer::Token;
+
+use crate::StatementKind;
+
+/// What a session says of a channel.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum ChannelCommand {
+    /// It hears what others say there.
+    Listen(String),
+    /// Not any more; `None`: anywhere.
+    Unlisten(Option<String>),
+    /// It says something.
+    Notify(String, String),
+}
+
+impl ChannelCommand {
+    /// The command's tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Listen(_) => "LISTEN",
+            Self::Unlisten(_) => "UNLISTEN",
+            Self::Notify(..) => "NOTIFY",
+        }
+    }
+}
+
+/// The command after its first word.
+pub(super) fn command(verb: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    let command = match verb {
+        "listen" => ChannelCommand::Listen(r.name()?),
+        "unlisten" if r.take_token(&Token::Mul) => ChannelCommand::Unlisten(None),
+        "unlisten" => ChannelCommand::Unlisten(Some(r.name()?)),
+        _ => {
+            let channel = r.name()?;
+            let mut payload = String::new();
+            if r.take_token(&Token::Comma) {
+                let error = r.error();
+                payload = match r.next().map(|token| &token.token) {
+                    Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => {
+                        text.clone()
+                    }
+                    _ => return Err(error),
+                };
+            }
+            ChannelCommand::Notify(channel, payload)
+        }
+    };
+    r.end()?;
+    Ok(StatementKind::Channel(command))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parse;
+
+    #[test]
+    fn channels_are_names() {
+        let kind = |text: &str| parse(text).map(|mut all| all.remove(0).kind);
+        let notify = ChannelCommand::Notify("orders".into(), "it's 7".into());
+        assert_eq!(kind("NOTIFY Orders, 'it''s 7'"), Ok(StatementKind::Channel(notify)));
+        let listen = ChannelCommand::Listen("Orders".into());
+        assert_eq!(kind("listen \"Orders\""), Ok(StatementKind::Channel(listen)));
+        assert_eq!(kind("UNLISTEN *"), Ok(StatementKind::Channel(ChannelCommand::Unlisten(None))));
+        assert!(kind("NOTIFY orders, 7").is_err() && kind("LISTEN").is_err());
+    }
+}

@@ -1,0 +1,246 @@
+//! Commands about nodes and ranges: `SHOW NODES`, `ALTER RANGE … RELOCATE TO`, `DECOMMISSION NODE`
+//! and their kind.
+
+use quorate_syntax::reader::Reader;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::Token;
+
+use super::objects::ReadObjects;
+use super::split::SplitTarget;
+
+/// What a job is told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobAction {
+    /// `PAUSE`
+    Pause,
+    /// `RESUME`
+    Resume,
+    /// `CANCEL`
+    Cancel,
+}
+
+/// A command about the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ClusterCommand {
+    /// `SHOW NODES`
+    ShowNodes,
+    /// `SHOW RANGES [FROM TABLE t | FROM INDEX i]`
+    ShowRanges(Option<SplitTarget>),
+    /// `SHOW MOVES`: replicas on their way, and those that arrived.
+    ShowMoves,
+    /// `EXPLAIN REBALANCE`: what would be moved now.
+    ExplainRebalance,
+    /// `REBALANCE [TABLE t]`
+    Rebalance(Option<SplitTarget>),
+    /// `SHOW JOBS`
+    ShowJobs,
+    /// `PAUSE JOB n`, `RESUME JOB n`, `CANCEL JOB n`
+    Job(JobAction, u64),
+    /// `SHOW SYSTEM`: what `ALTER SYSTEM` has set.
+    ShowSystem,
+    /// `PAUSE MOVES`, `RESUME MOVES`: whether replicas move but for those that are lost or leave.
+    PauseMoves(bool),
+    /// `ALTER RANGE n RELOCATE TO (node, …)`
+    Relocate {
+        /// The range.
+        range: u64,
+        /// Where its replicas shall be.
+        nodes: Vec<u64>,
+    },
+    /// `ALTER RANGE n TRANSFER LEADER TO node`
+    TransferLeader {
+        /// The range.
+        range: u64,
+        /// Who shall lead it.
+        node: u64,
+    },
+    /// `DRAIN NODE n`: it leads nothing and gets nothing.
+    Drain(u64),
+    /// `DECOMMISSION NODE n [DRY RUN]`: all it has goes elsewhere, then it is removed.
+    Decommission {
+        /// The node.
+        node: u64,
+        /// Only say what would be moved.
+        dry_run: bool,
+    },
+    /// `RECOMMISSION NODE n`: takes the two before back.
+    Recommission(u64),
+}
+
+/// What comes behind `SHOW`.
+pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
+    if r.take("nodes") {
+        return Ok(Some(ClusterCommand::ShowNodes));
+    }
+    if r.take("moves") {
+        return Ok(Some(ClusterCommand::ShowMoves));
+    }
+    if r.take("jobs") {
+        return Ok(Some(ClusterCommand::ShowJobs));
+    }
+    if r.tokens.len() == r.at + 1 && r.take("system") {
+        return Ok(Some(ClusterCommand::ShowSystem));
+    }
+    if !r.take("ranges") {
+        return Ok(None);
+    }
+    if !r.take("from") {
+        return Ok(Some(ClusterCommand::ShowRanges(None)));
+    }
+    let index = r.take("index");
+    if !index && !r.take("table") {
+        return Err(r.error());
+    }
+    let name = r.object()?;
+    let target = if index { SplitTarget::Index(name) } else { SplitTarget::Table(name) };
+    Ok(Some(ClusterCommand::ShowRanges(Some(target))))
+}
+
+/// What comes behind `ALTER`; `None` if it is another statement.
+pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
+    if !r.take("range") {
+        return Ok(None);
+    }
+    let range = number(r)?;
+    if r.take_all(&["transfer", "leader", "to"]) {
+        return Ok(Some(ClusterCommand::TransferLeader { range, node: number(r)? }));
+    }
+    if !r.take_all(&["relocate", "to"]) {
+        return Err(r.error());
+    }
+    // On a command line they would have to be quoted.
+    let in_brackets = r.take_token(&Token::LParen);
+    let mut nodes = Vec::new();
+    loop {
+        let node = number(r)?;
+        if nodes.contains(&node) {
+            let why = format!("node {node} is named twice");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, why));
+        }
+        nodes.push(node);
+        if !r.take_token(&Token::Comma) {
+            break;
+        }
+    }
+    match in_brackets && !r.take_token(&Token::RParen) {
+        true => Err(r.error()),
+        false => Ok(Some(ClusterCommand::Relocate { range, nodes })),
+    }
+}
+
+/// A command that begins with this word; `None` if it is another statement.
+pub(super) fn command(r: &mut Reader<'_>, verb: &str) -> SqlResult<Option<ClusterCommand>> {
+    match verb {
+        "rebalance" => {
+            let table = r.take("table").then(|| r.object()).transpose()?;
+            return Ok(Some(ClusterCommand::Rebalance(table.map(SplitTarget::Table))));
+        }
+        "pause" | "resume" | "cancel" if r.take("job") => {
+            let action = match verb {
+                "pause" => JobAction::Pause,
+                "resume" => JobAction::Resume,
+                _ => JobAction::Cancel,
+            };
+            return Ok(Some(ClusterCommand::Job(action, number(r)?)));
+        }
+        "pause" | "resume" if r.take("moves") => {
+            return Ok(Some(ClusterCommand::PauseMoves(verb == "pause")));
+        }
+        "explain" if r.take("rebalance") => return Ok(Some(ClusterCommand::ExplainRebalance)),
+        "drain" | "decommission" | "recommission" if r.take("node") => {}
+        "drain" | "decommission" | "recommission" => return Err(r.error()),
+        _ => return Ok(None),
+    }
+    let node = number(r)?;
+    Ok(Some(match verb {
+        "drain" => ClusterCommand::Drain(node),
+        "recommission" => ClusterCommand::Recommission(node),
+        _ => ClusterCommand::Decommission { node, dry_run: r.take_all(&["dry", "run"]) },
+    }))
+}
+
+/// The number of a node or range.
+fn number(r: &mut Reader<'_>) -> SqlResult<u64> {
+    let error = r.error();
+    match r.next().map(|t| &t.token) {
+        Some(Token::Number(digits, _)) => digits.parse().map_err(|_| error),
+        _ => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{StatementKind, parse};
+
+    fn command(sql: &str) -> SqlResult<ClusterCommand> {
+        match parse(sql)?.remove(0).kind {
+            StatementKind::Cluster(command) => Ok(command),
+            other => panic!("{sql}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn nodes_and_ranges_are_shown_and_changed() {
+        let of = |target| ClusterCommand::ShowRanges(target);
+        let table = SplitTarget::Table(String::from("t"));
+        let index = SplitTarget::Index(String::from("I"));
+        for (sql, wanted) in [
+            ("SHOW NODES", ClusterCommand::ShowNodes),
+            ("show ranges;", of(None)),
+            ("SHOW RANGES FROM TABLE public.t", of(Some(table))),
+            ("SHOW RANGES FROM INDEX \"I\"", of(Some(index))),
+            ("SHOW MOVES", ClusterCommand::ShowMoves),
+            ("EXPLAIN REBALANCE", ClusterCommand::ExplainRebalance),
+            ("REBALANCE", ClusterCommand::Rebalance(None)),
+            ("REBALANCE TABLE t", ClusterCommand::Rebalance(Some(SplitTarget::Table("t".into())))),
+            ("SHOW JOBS", ClusterCommand::ShowJobs),
+            ("CANCEL JOB 7", ClusterCommand::Job(JobAction::Cancel, 7)),
+            ("PAUSE MOVES", ClusterCommand::PauseMoves(true)),
+            ("resume moves", ClusterCommand::PauseMoves(false)),
+            (
+                "ALTER RANGE 7 RELOCATE TO (1, 2, 5)",
+                ClusterCommand::Relocate { range: 7, nodes: vec![1, 2, 5] },
+            ),
+            (
+                "alter range 7 relocate to 3,1",
+                ClusterCommand::Relocate { range: 7, nodes: vec![3, 1] },
+            ),
+            (
+                "ALTER RANGE 7 TRANSFER LEADER TO 2",
+                ClusterCommand::TransferLeader { range: 7, node: 2 },
+            ),
+            ("DRAIN NODE 3", ClusterCommand::Drain(3)),
+            ("DECOMMISSION NODE 3", ClusterCommand::Decommission { node: 3, dry_run: false }),
+            (
+                "DECOMMISSION NODE 3 DRY RUN",
+                ClusterCommand::Decommission { node: 3, dry_run: true },
+            ),
+            ("RECOMMISSION NODE 3", ClusterCommand::Recommission(3)),
+        ] {
+            assert_eq!(command(sql), Ok(wanted), "{sql}");
+        }
+    }
+
+    #[test]
+    fn what_is_not_whole_is_refused() {
+        for sql in [
+            "ALTER RANGE x RELOCATE TO (1)",
+            "ALTER RANGE 7 RELOCATE TO ()",
+            "ALTER RANGE 7 RELOCATE TO (1",
+            "ALTER RANGE 7",
+            "DECOMMISSION NODE",
+            "DECOMMISSION 3",
+            "DRAIN NODE -3",
+            "SHOW RANGES FROM t",
+            "SHOW NODES 3",
+            "REBALANCE TABLE",
+            "PAUSE JOB",
+        ] {
+            let error = parse(sql).expect_err(sql);
+            assert_eq!(error.sqlstate, SqlState::SYNTAX_ERROR, "{sql}: {error:?}");
+        }
+        let twice = parse("ALTER RANGE 7 RELOCATE TO (1, 1)").expect_err("node 1 twice");
+        assert_eq!(twice.sqlstate, SqlState::INVALID_PARAMETER_VALUE);
+    }
+}

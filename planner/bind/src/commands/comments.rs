@@ -1,0 +1,71 @@
+//! `COMMENT ON`
+
+use quorate_catalog::schemas::SchemaOp;
+use quorate_catalog::{Commented, DdlOp};
+use quorate_syntax::reader::Reader;
+use quorate_types::error::SqlResult;
+use sqlparser::tokenizer::Token;
+
+use super::objects::ReadObjects;
+
+/// The statement after `COMMENT`.
+pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
+    if !r.take("on") {
+        return Err(r.error());
+    }
+    let kind = r.name()?;
+    let on = match kind.as_str() {
+        "table" | "view" => Commented::Table(r.object()?),
+        "materialized" if r.take("view") => Commented::Table(r.object()?),
+        "index" => Commented::Index(r.object()?),
+        "column" => {
+            let (table, column) = r.column()?;
+            Commented::Column(table, column)
+        }
+        "schema" => {
+            let name = r.name()?;
+            if !r.take("is") {
+                return Err(r.error());
+            }
+            return Ok(DdlOp::Schema(SchemaOp::Comment(name, text(r)?)));
+        }
+        "constraint" => {
+            let name = r.name()?;
+            if !r.take("on") {
+                return Err(r.error());
+            }
+            match r.take("domain") {
+                true => {
+                    r.object()?;
+                    Commented::Other(kind)
+                }
+                false => Commented::Constraint(name, r.object()?),
+            }
+        }
+        _ => {
+            // Whatever it is called, with the types of its arguments perhaps.
+            while !r.take("is") {
+                if r.next().is_none() {
+                    return Err(r.error());
+                }
+            }
+            return Ok(DdlOp::Comment { on: Commented::Other(kind), text: text(r)? });
+        }
+    };
+    if !r.take("is") {
+        return Err(r.error());
+    }
+    Ok(DdlOp::Comment { on, text: text(r)? })
+}
+
+fn text(r: &mut Reader<'_>) -> SqlResult<Option<String>> {
+    let error = r.error();
+    let text = match r.next().map(|t| &t.token) {
+        Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => Some(s.clone()),
+        Some(Token::DollarQuotedString(s)) => Some(s.value.clone()),
+        Some(Token::Word(w)) if w.value.eq_ignore_ascii_case("null") => None,
+        _ => return Err(error),
+    };
+    r.end()?;
+    Ok(text)
+}

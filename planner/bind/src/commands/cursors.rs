@@ -1,0 +1,142 @@
+//! Cursors: `DECLARE`, `FETCH`, `MOVE`, `CLOSE`.
+
+use std::sync::Arc;
+
+use quorate_syntax::reader::Reader;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::tokenizer::Token;
+
+use crate::StatementKind;
+
+/// A `DECLARE … CURSOR`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Declare {
+    /// Its name.
+    pub name: String,
+    /// `SCROLL`
+    pub scrolls: bool,
+    /// `WITH HOLD`
+    pub holds: bool,
+    /// The query.
+    pub query: Arc<str>,
+    /// Characters of the text before it.
+    pub offset: usize,
+}
+
+/// Which rows are wanted, from where a cursor stands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    /// So many ahead, or back if it is below zero; none: the one where it stands.
+    Ahead(i64),
+    /// The rest.
+    All,
+    /// All before it, backwards.
+    AllBack,
+    /// The one with this number, from the end if it is below zero.
+    Absolute(i64),
+    /// The one so far ahead.
+    Relative(i64),
+}
+
+/// A `FETCH` or `MOVE`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fetch {
+    /// The cursor.
+    pub cursor: String,
+    /// Which rows.
+    pub direction: Direction,
+    /// `MOVE`: they are not given out.
+    pub moves: bool,
+}
+
+/// What follows `CLOSE`, `DECLARE`, `FETCH` or `MOVE`.
+pub(super) fn command(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    match first {
+        "close" => close(r),
+        "declare" => declare(r),
+        _ => fetch(r, first == "move"),
+    }
+}
+
+fn declare(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    let name = r.name()?;
+    let mut scrolls = false;
+    loop {
+        if r.take("binary") {
+            return Err(SqlError::unsupported("a binary cursor")
+                .with_hint("Ask for the format when rows are fetched."));
+        } else if r.take_all(&["no", "scroll"]) {
+            scrolls = false;
+        } else if r.take("scroll") {
+            scrolls = true;
+        } else if !r.take("insensitive") && !r.take("asensitive") {
+            break;
+        }
+    }
+    if !r.take("cursor") {
+        return Err(r.error());
+    }
+    let holds = r.take_all(&["with", "hold"]);
+    let _ = r.take_all(&["without", "hold"]);
+    if !r.take("for") || r.peek().is_none() {
+        return Err(r.error());
+    }
+    let offset = r.peek().map_or(0, |first| r.position(first) - 1);
+    let rest = r.rest();
+    let query = r.text_of(rest).into();
+    Ok(StatementKind::Declare(Declare { name, scrolls, holds, query, offset }))
+}
+
+fn number(r: &mut Reader<'_>) -> SqlResult<Option<i64>> {
+    let negative = r.take_token(&Token::Minus);
+    if !negative {
+        r.take_token(&Token::Plus);
+    }
+    match r.peek().map(|token| &token.token) {
+        Some(Token::Number(digits, _)) => {
+            let error = r.error();
+            let number: i64 = digits.parse().map_err(|_| error)?;
+            r.next();
+            Ok(Some(if negative { -number } else { number }))
+        }
+        _ if negative => Err(r.error()),
+        _ => Ok(None),
+    }
+}
+
+fn fetch(r: &mut Reader<'_>, moves: bool) -> SqlResult<StatementKind> {
+    let needed = |r: &mut Reader<'_>| number(r)?.ok_or_else(|| r.error());
+    let direction = if r.take("next") {
+        Direction::Ahead(1)
+    } else if r.take("prior") {
+        Direction::Ahead(-1)
+    } else if r.take("first") {
+        Direction::Absolute(1)
+    } else if r.take("last") {
+        Direction::Absolute(-1)
+    } else if r.take("absolute") {
+        Direction::Absolute(needed(r)?)
+    } else if r.take("relative") {
+        Direction::Relative(needed(r)?)
+    } else if r.take("all") {
+        Direction::All
+    } else if r.take("forward") {
+        match r.take("all") {
+            true => Direction::All,
+            false => Direction::Ahead(number(r)?.unwrap_or(1)),
+        }
+    } else if r.take("backward") {
+        match r.take("all") {
+            true => Direction::AllBack,
+            false => Direction::Ahead(number(r)?.map_or(-1, |count| -count)),
+        }
+    } else {
+        Direction::Ahead(number(r)?.unwrap_or(1))
+    };
+    let _ = r.take("from") || r.take("in");
+    Ok(StatementKind::Fetch(Fetch { cursor: r.name()?, direction, moves }))
+}
+
+fn close(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    Ok(StatementKind::CloseCursor(if r.take("all") { None } else { Some(r.name()?) }))
+}

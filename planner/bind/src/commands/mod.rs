@@ -1,0 +1,334 @@
+//! Commands that need no plan, read from their tokens: transactions, settings, splits.
+
+mod absent;
+pub(crate) mod alterations;
+mod backups;
+mod blocks;
+mod channels;
+mod cluster;
+mod comments;
+mod copying;
+mod cursors;
+mod databases;
+pub(crate) mod likes;
+mod maintenance;
+mod objects;
+mod roles;
+mod schedules;
+mod schemas;
+pub(crate) mod sequences;
+mod sets;
+mod split;
+mod storage;
+mod txn_status;
+mod user_types;
+mod views;
+
+use quorate_syntax::asof::AsOf;
+use quorate_syntax::reader::Reader;
+use quorate_syntax::tokens::{position, text_of, word};
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::StatementKind;
+
+pub use absent::LockTable;
+pub use backups::BackupCommand;
+pub use blocks::{DoBlock, Handler, Step};
+pub use channels::ChannelCommand;
+pub use cluster::{ClusterCommand, JobAction};
+pub use cursors::{Declare, Direction, Fetch};
+pub use maintenance::Maintenance;
+pub use schedules::ScheduleCommand;
+pub use sets::SetValue;
+pub use split::{SplitTarget, key_prefix, split_keys};
+pub use txn_status::{TokenSource, TxnStatusCall, TxnStatusQuery};
+
+/// Isolation levels of the SQL standard. `READ UNCOMMITTED` is `READ COMMITTED`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum IsolationLevel {
+    /// A new snapshot for every statement.
+    ReadCommitted,
+    /// One snapshot.
+    RepeatableRead,
+    /// As if one after another.
+    Serializable,
+}
+
+/// Modes of a transaction; `None` where nothing was said.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub struct TxnModes {
+    /// `ISOLATION LEVEL`
+    pub isolation: Option<IsolationLevel>,
+    /// `READ ONLY` or `READ WRITE`
+    pub read_only: Option<bool>,
+    /// `DEFERRABLE` or `NOT DEFERRABLE`
+    pub deferrable: Option<bool>,
+    /// `AS OF SYSTEM TIME`
+    pub as_of: Option<AsOf>,
+}
+
+/// Whether the statement is DDL, which is parsed at once.
+pub fn is_ddl(tokens: &[TokenWithSpan]) -> bool {
+    let first = tokens.first().and_then(word);
+    matches!(first.as_deref(), Some("create" | "drop" | "truncate" | "alter"))
+}
+
+/// What follows `CREATE DOMAIN`; `None` if it is another statement.
+pub fn after_create_domain(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan>> {
+    let is = |at: usize, wanted: &str| tokens.get(at).and_then(word).as_deref() == Some(wanted);
+    (is(0, "create") && is(1, "domain")).then(|| tokens[2..].to_vec())
+}
+
+/// First words of statements that are refused.
+const REFUSED: &[&str] = &["call", "import", "security"];
+
+/// The command that tokens are; `None` if they are something to be parsed.
+pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<StatementKind>> {
+    let Some(first) = tokens.first() else { return Ok(Some(StatementKind::Empty)) };
+    let Some(first) = word(first) else { return Ok(None) };
+    let mut r = Reader::new(tokens, text);
+    r.at = 1;
+    if let Some(command) = schedules::command(&first, &mut r)? {
+        r.end()?;
+        return Ok(Some(StatementKind::Schedule(command)));
+    }
+    if let Some(found) = of_catalog(&first, &mut r) {
+        return found;
+    }
+    if let Some(found) = without_effect(&first) {
+        return Ok(Some(found));
+    }
+    if let Some(found) = of_transaction(&first, &mut r)? {
+        r.end()?;
+        return Ok(Some(found));
+    }
+    let kind = match first.as_str() {
+        "select" => match txn_status::fate(&mut r)? {
+            Some(fate) => StatementKind::TxnStatus(fate),
+            None => return Ok(views::select_into(tokens, text)?.map(StatementKind::Ddl)),
+        },
+        "with" => return Ok(views::select_into(tokens, text)?.map(StatementKind::Ddl)),
+        "do" => StatementKind::Do(blocks::read(&mut r)?.into()),
+        "copy" => StatementKind::Copy(copying::copy(&mut r)?.into()),
+        "backup" => StatementKind::Backup(backups::backup(&mut r)?),
+        "restore" => StatementKind::Backup(backups::restore(&mut r)?),
+        "set" => sets::set(&mut r)?,
+        "show" => sets::show(&mut r)?,
+        "reset" => sets::reset(&mut r)?,
+        "discard" => sets::discard(&mut r)?,
+        "close" | "declare" | "fetch" | "move" => cursors::command(&first, &mut r)?,
+        "listen" | "unlisten" | "notify" => channels::command(&first, &mut r)?,
+        "deallocate" => deallocate(&mut r)?,
+        "prepare" | "execute" => return named(&mut r, &first).map(Some),
+        "comment" => StatementKind::Ddl(comments::comment(&mut r)?),
+        "vacuum" | "analyze" | "analyse" => {
+            StatementKind::Maintenance(maintenance::read(first == "vacuum", &mut r)?)
+        }
+        "lock" => absent::lock_table(&mut r)?,
+        word if REFUSED.contains(&word) => {
+            return Err(SqlError::unsupported(first.to_uppercase()));
+        }
+        _ => match cluster::command(&mut r, &first)? {
+            Some(command) => StatementKind::Cluster(command),
+            None => return Ok(None),
+        },
+    };
+    r.end()?;
+    Ok(Some(kind))
+}
+
+/// Where transactions begin and end.
+fn of_transaction(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
+    Ok(Some(match first {
+        "begin" => {
+            let _ = r.take("work") || r.take("transaction");
+            StatementKind::Begin(modes(r)?)
+        }
+        "start" => {
+            if !r.take("transaction") {
+                return Err(r.error());
+            }
+            StatementKind::Begin(modes(r)?)
+        }
+        "commit" | "end" => {
+            refuse_prepared(r)?;
+            StatementKind::Commit(chain(r)?)
+        }
+        "rollback" | "abort" => {
+            refuse_prepared(r)?;
+            let _ = r.take("work") || r.take("transaction");
+            if r.take("to") {
+                r.take("savepoint");
+                StatementKind::RollbackTo(r.name()?)
+            } else {
+                StatementKind::Rollback(chain(r)?)
+            }
+        }
+        "savepoint" => StatementKind::Savepoint(r.name()?),
+        "release" => {
+            r.take("savepoint");
+            StatementKind::Release(r.name()?)
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// What other databases need and Quorate takes: indexes keep their shape,
+/// and what is committed is on disk.
+fn without_effect(first: &str) -> Option<StatementKind> {
+    Some(match first {
+        "cluster" => StatementKind::Nothing("CLUSTER"),
+        "reindex" => StatementKind::Nothing("REINDEX"),
+        "checkpoint" => StatementKind::Nothing("CHECKPOINT"),
+        _ => return None,
+    })
+}
+
+/// What changes the catalog and is read from its tokens; the outer `None` if it begins otherwise.
+fn of_catalog(first: &str, r: &mut Reader<'_>) -> Option<SqlResult<Option<StatementKind>>> {
+    match first {
+        "create" | "drop" | "refresh" => {
+            let readers = [
+                views::statement,
+                sequences::statement,
+                schemas::statement,
+                databases::statement,
+                roles::statement,
+                user_types::statement,
+            ];
+            let op = readers.into_iter().find_map(|read| {
+                r.at = 1;
+                read(first, r).transpose()
+            });
+            let op = op.transpose();
+            Some(op.and_then(|op| match op {
+                Some(op) => Ok(Some(StatementKind::Ddl(op))),
+                None => {
+                    r.at = 1;
+                    absent::statement(first, r)
+                }
+            }))
+        }
+        "alter" => Some(alter(r)),
+        "grant" | "revoke" => Some(roles::grant(first == "revoke", r).map(Some)),
+        "reassign" => Some(roles::reassign(r).map(Some)),
+        _ => None,
+    }
+}
+
+/// What comes behind `ALTER`; `None` if it is to be parsed.
+fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
+    if let Some(split) = split::split_at(r)? {
+        return Ok(Some(split));
+    }
+    r.at = 1;
+    if let Some(command) = cluster::alter(r)? {
+        return Ok(Some(StatementKind::Cluster(command)));
+    }
+    r.at = 1;
+
+    if let Some(op) = sequences::statement("alter", r)? {
+        return Ok(Some(StatementKind::Ddl(op)));
+    }
+    r.at = 1;
+    if let Some(op) = schemas::statement("alter", r)? {
+        return Ok(Some(StatementKind::Ddl(op)));
+    }
+    r.at = 1;
+
+    if let Some(alter) = roles::owner(r)? {
+        return Ok(Some(alter));
+    }
+    r.at = 1;
+    if let Some(alter) = roles::default_privileges(r)? {
+        return Ok(Some(alter));
+    }
+    r.at = 1;
+    if let Some(op) = roles::statement("alter", r)? {
+        return Ok(Some(StatementKind::Ddl(op)));
+    }
+    r.at = 1;
+    if let Some(alter) = absent::statement("alter", r)? {
+        return Ok(Some(alter));
+    }
+    r.at = 1;
+    Ok(user_types::statement("alter", r)?.map(StatementKind::Ddl))
+}
+
+/// What comes behind `PREPARE` and `EXECUTE`.
+fn named(r: &mut Reader<'_>, verb: &str) -> SqlResult<StatementKind> {
+    if verb == "prepare" && r.take("transaction") {
+        return Err(SqlError::unsupported("two-phase commit by the client"));
+    }
+    let name = r.name()?;
+    if verb == "execute" {
+        let args = r.list()?;
+        r.end()?;
+        return Ok(StatementKind::Execute { name, args });
+    }
+    let types = r.list()?;
+    if !r.take("as") || r.peek().is_none() {
+        return Err(r.error());
+    }
+    let rest = &r.tokens[r.at..];
+    let offset = rest.first().map_or(0, |first| position(first.span.start) - 1);
+    Ok(StatementKind::Prepare { name, types, body: text_of(r.text, rest).into(), offset })
+}
+
+fn deallocate(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    r.take("prepare");
+    let name = if r.take("all") { None } else { Some(r.name()?) };
+    Ok(StatementKind::Deallocate(name))
+}
+
+fn refuse_prepared(r: &mut Reader<'_>) -> SqlResult<()> {
+    if r.take("prepared") {
+        return Err(SqlError::unsupported("two-phase commit by the client"));
+    }
+    Ok(())
+}
+
+fn chain(r: &mut Reader<'_>) -> SqlResult<bool> {
+    let _ = r.take("work") || r.take("transaction");
+    if !r.take("and") {
+        return Ok(false);
+    }
+    let no = r.take("no");
+    if r.take("chain") { Ok(!no) } else { Err(r.error()) }
+}
+
+pub(super) fn modes(r: &mut Reader<'_>) -> SqlResult<TxnModes> {
+    let mut modes = TxnModes::default();
+    while r.peek().is_some() {
+        if r.take_all(&["isolation", "level"]) {
+            modes.isolation = Some(level(r)?);
+        } else if r.take_all(&["read", "only"]) {
+            modes.read_only = Some(true);
+        } else if r.take_all(&["read", "write"]) {
+            modes.read_only = Some(false);
+        } else if r.take("deferrable") {
+            modes.deferrable = Some(true);
+        } else if r.take_all(&["not", "deferrable"]) {
+            modes.deferrable = Some(false);
+        } else if let Some(as_of) = r.as_of()? {
+            modes.as_of = Some(as_of);
+        } else {
+            return Err(r.error());
+        }
+        r.take_token(&Token::Comma);
+    }
+    Ok(modes)
+}
+
+fn level(r: &mut Reader<'_>) -> SqlResult<IsolationLevel> {
+    if r.take_all(&["read", "committed"]) || r.take_all(&["read", "uncommitted"]) {
+        Ok(IsolationLevel::ReadCommitted)
+    } else if r.take_all(&["repeatable", "read"]) {
+        Ok(IsolationLevel::RepeatableRead)
+    } else if r.take("serializable") {
+        Ok(IsolationLevel::Serializable)
+    } else {
+        Err(r.error())
+    }
+}

@@ -1,0 +1,158 @@
+//! Backups at fixed times: `CREATE SCHEDULE … FOR BACKUP`, `SHOW SCHEDULES` and what ends them.
+
+use quorate_syntax::reader::Reader;
+use quorate_types::error::{SqlError, SqlResult};
+
+use super::backups::{BackupCommand, history, quoted, tables, url};
+
+/// A command about schedules.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ScheduleCommand {
+    /// `CREATE SCHEDULE [IF NOT EXISTS] name FOR BACKUP … RECURRING '…' [FULL BACKUP '…' | ALWAYS]`
+    Create {
+        /// Its name.
+        name: String,
+        /// Nothing is done if there is one of that name.
+        if_not_exists: bool,
+        /// What is made each time; `changes` unless each is to be a full one.
+        backup: BackupCommand,
+        /// When, as in a crontab.
+        recurring: String,
+        /// When it is to be a full one; `None`: when the backups need it.
+        full: Option<String>,
+    },
+    /// `DROP SCHEDULE [IF EXISTS] name`
+    Drop {
+        /// Its name.
+        name: String,
+        /// Nothing is done if there is none.
+        if_exists: bool,
+    },
+    /// `PAUSE SCHEDULE name`, `RESUME SCHEDULE name`
+    Pause {
+        /// Its name.
+        name: String,
+        /// Whether it rests from now on.
+        paused: bool,
+    },
+    /// `SHOW SCHEDULES`
+    Show,
+}
+
+/// The command that begins with this word; `None` if it is about something else.
+pub(super) fn command(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<ScheduleCommand>> {
+    let word = if first == "show" { "schedules" } else { "schedule" };
+    let known = matches!(first, "create" | "drop" | "pause" | "resume" | "show");
+    if !known || !r.take(word) {
+        return Ok(None);
+    }
+    Ok(Some(match first {
+        "create" => create(r)?,
+        "drop" => {
+            let if_exists = r.take_all(&["if", "exists"]);
+            ScheduleCommand::Drop { name: r.name()?, if_exists }
+        }
+        "show" => ScheduleCommand::Show,
+        _ => ScheduleCommand::Pause { name: r.name()?, paused: first == "pause" },
+    }))
+}
+
+fn create(r: &mut Reader<'_>) -> SqlResult<ScheduleCommand> {
+    let if_not_exists = r.take_all(&["if", "not", "exists"]);
+    let name = r.name()?;
+    if !r.take_all(&["for", "backup"]) {
+        return Err(r.error());
+    }
+    let tables = tables(r)?;
+    if !r.take("into") {
+        return Err(r.error());
+    }
+    let (url, history) = (url(r)?, history(r)?);
+    if !r.take("recurring") {
+        return Err(r.error().with_hint("Say when: RECURRING '@daily', or as in a crontab."));
+    }
+    let recurring = time(r)?;
+    let (mut changes, mut full) = (true, None);
+    if r.take_all(&["full", "backup"]) {
+        changes = !r.take("always");
+        full = if changes { Some(time(r)?) } else { None };
+    }
+    let backup = BackupCommand::Backup { tables, url, changes, history };
+    Ok(ScheduleCommand::Create { name, if_not_exists, backup, recurring, full })
+}
+
+fn time(r: &mut Reader<'_>) -> SqlResult<String> {
+    let hint = "A time as in a crontab is expected, for instance '30 3 * * *' or '@hourly'.";
+    quoted(r).map_err(|error: SqlError| error.with_hint(hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{StatementKind, parse};
+    use quorate_types::error::SqlState;
+
+    fn command(sql: &str) -> ScheduleCommand {
+        match parse(sql).expect(sql).remove(0).kind {
+            StatementKind::Schedule(command) => command,
+            other => panic!("{sql}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn schedules_are_made_shown_and_ended() {
+        let backup = |changes, history| {
+            let (tables, url) = (vec![String::from("t")], String::from("file:///b"));
+            BackupCommand::Backup { tables, url, changes, history }
+        };
+        let made = |if_not_exists, backup, full: Option<&str>| ScheduleCommand::Create {
+            name: String::from("Nightly"),
+            if_not_exists,
+            backup,
+            recurring: String::from("@daily"),
+            full: full.map(String::from),
+        };
+        let what = "FOR BACKUP TABLE t INTO 'file:///b'";
+        for (sql, want) in [
+            (
+                format!("CREATE SCHEDULE \"Nightly\" {what} RECURRING '@daily'"),
+                made(false, backup(true, false), None),
+            ),
+            (
+                format!(
+                    "create schedule if not exists \"Nightly\" {what} WITH revision_history
+                     RECURRING '@daily' FULL BACKUP '0 3 * * 0'"
+                ),
+                made(true, backup(true, true), Some("0 3 * * 0")),
+            ),
+            (
+                format!("CREATE SCHEDULE \"Nightly\" {what} RECURRING '@daily' FULL BACKUP ALWAYS"),
+                made(false, backup(false, false), None),
+            ),
+        ] {
+            assert_eq!(command(&sql), want, "{sql}");
+        }
+        let name = || String::from("n");
+        let dropped = ScheduleCommand::Drop { name: name(), if_exists: true };
+        assert_eq!(command("DROP SCHEDULE IF EXISTS n"), dropped);
+        let paused = |paused| ScheduleCommand::Pause { name: name(), paused };
+        assert_eq!(command("PAUSE SCHEDULE n"), paused(true));
+        assert_eq!(command("RESUME SCHEDULE n"), paused(false));
+        assert_eq!(command("SHOW SCHEDULES"), ScheduleCommand::Show);
+    }
+
+    #[test]
+    fn what_is_not_whole_is_no_schedule() {
+        for sql in [
+            "CREATE SCHEDULE n",
+            "CREATE SCHEDULE n FOR BACKUP INTO 'x'",
+            "CREATE SCHEDULE n FOR BACKUP INTO 'x' RECURRING daily",
+            "CREATE SCHEDULE n FOR BACKUP INTO 'x' RECURRING '@daily' FULL BACKUP",
+            "CREATE SCHEDULE n FOR BACKUP INTO 'x' RECURRING '@daily' more",
+            "DROP SCHEDULE",
+        ] {
+            let error = parse(sql).expect_err(sql);
+            assert_eq!(error.sqlstate, SqlState::SYNTAX_ERROR, "{sql}");
+        }
+    }
+}

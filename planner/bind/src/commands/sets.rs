@@ -1,0 +1,259 @@
+//! `SET`, `SHOW` and their kind, in all the spellings PostgreSQL takes.
+
+use quorate_syntax::reader::Reader;
+use quorate_syntax::tokens::word;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::tokenizer::Token;
+
+use super::{backups, cluster, modes};
+use crate::StatementKind;
+
+/// What a setting is set to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SetValue {
+    /// `DEFAULT`
+    Default,
+    /// One value or several.
+    Values(Vec<String>),
+}
+
+impl SetValue {
+    fn one(value: impl Into<String>) -> Self {
+        Self::Values(vec![value.into()])
+    }
+}
+
+/// What comes behind `SET`.
+pub(super) fn set(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    if r.take_all(&["session", "characteristics", "as", "transaction"]) {
+        return Ok(StatementKind::SetCharacteristics(modes(r)?));
+    }
+    if r.take_all(&["transaction", "snapshot"]) {
+        return Err(SqlError::unsupported("SET TRANSACTION SNAPSHOT"));
+    }
+    if r.take("transaction") {
+        return Ok(StatementKind::SetTransaction(modes(r)?));
+    }
+    if r.take("constraints") {
+        return constraints(r);
+    }
+    let local = r.take("local");
+    if !local && r.take_all(&["session", "authorization"]) {
+        return Ok(StatementKind::Set("session_authorization".into(), values(r)?, false));
+    }
+    if !local {
+        r.take("session");
+    }
+    let (name, value) = special(r)?;
+    Ok(StatementKind::Set(name, value, local))
+}
+
+/// A setting with its value; some have a form of their own.
+fn special(r: &mut Reader<'_>) -> SqlResult<(String, SetValue)> {
+    if r.take_all(&["time", "zone"]) {
+        return Ok(("timezone".into(), zone(r)?));
+    }
+    if r.take_all(&["session", "authorization"]) {
+        return Ok(("session_authorization".into(), values(r)?));
+    }
+    if r.take_all(&["xml", "option"]) {
+        return Ok(("xmloption".into(), values(r)?));
+    }
+    if r.take("names") {
+        let value = if r.peek().is_none() { SetValue::Default } else { values(r)? };
+        return Ok(("client_encoding".into(), value));
+    }
+    let name = setting_name(r)?;
+    if r.take_token(&Token::Eq) || r.take("to") {
+        return Ok((name, values(r)?));
+    }
+    match name.as_str() {
+        "role" => Ok((name, values(r)?)),
+        "schema" => Ok(("search_path".into(), values(r)?)),
+        "catalog" => Err(SqlError::unsupported("SET CATALOG")),
+        _ => Err(r.error()),
+    }
+}
+
+/// What comes behind `SET CONSTRAINTS`.
+fn constraints(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    let mut names = Vec::new();
+    if !r.take("all") {
+        names.extend(r.parts()?.pop());
+        while r.take_token(&Token::Comma) {
+            names.extend(r.parts()?.pop());
+        }
+    }
+    let deferred = r.take("deferred");
+    match deferred || r.take("immediate") {
+        true => Ok(StatementKind::SetConstraints { names, deferred }),
+        false => Err(r.error()),
+    }
+}
+
+/// What comes behind `SET TIME ZONE`.
+fn zone(r: &mut Reader<'_>) -> SqlResult<SetValue> {
+    if r.take("local") {
+        return Ok(SetValue::Default);
+    }
+    if !r.take("interval") {
+        return values(r);
+    }
+    if r.take_token(&Token::LParen) {
+        r.until_closed().ok_or_else(|| r.error())?;
+    }
+    let error = r.error();
+    let Some(Token::SingleQuotedString(text)) = r.next().map(|t| &t.token) else {
+        return Err(error);
+    };
+    let mut fields = Vec::new();
+    while let Some(field) = r.peek().and_then(word) {
+        fields.push(field);
+        r.next();
+    }
+    let fields: Vec<&str> = fields.iter().map(String::as_str).collect();
+    let number = text.trim().trim_start_matches(['-', '+']).bytes().all(|b| b.is_ascii_digit());
+    match fields.as_slice() {
+        ["hour"] if number => Ok(SetValue::one(format!("interval '{text} hours'"))),
+        [] | ["hour"] | ["hour", "to", "minute"] => Ok(SetValue::one(format!("interval '{text}'"))),
+        _ => Err(SqlError::syntax("time zone interval must be HOUR or HOUR TO MINUTE")),
+    }
+}
+
+fn values(r: &mut Reader<'_>) -> SqlResult<SetValue> {
+    if r.take("default") {
+        return Ok(SetValue::Default);
+    }
+    let mut out = Vec::new();
+    loop {
+        let error = r.error();
+        let sign = match r.take_token(&Token::Minus) {
+            true => Some("-"),
+            false => r.take_token(&Token::Plus).then_some(""),
+        };
+        let value = match (r.next().map(|t| &t.token), sign) {
+            (Some(Token::Number(n, _)), sign) => format!("{}{n}", sign.unwrap_or("")),
+            (Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)), None) => {
+                s.clone()
+            }
+            (Some(Token::Word(w)), None) => match w.quote_style {
+                Some(_) => w.value.clone(),
+                None => w.value.to_lowercase(),
+            },
+            _ => return Err(error),
+        };
+        out.push(value);
+        if !r.take_token(&Token::Comma) {
+            return Ok(SetValue::Values(out));
+        }
+    }
+}
+
+/// The name of a setting, in lower case: `a`, `a.b`, `TIME ZONE`, ….
+pub(super) fn setting_name(r: &mut Reader<'_>) -> SqlResult<String> {
+    if r.take_all(&["time", "zone"]) {
+        return Ok("timezone".into());
+    }
+    if r.take_all(&["transaction", "isolation", "level"]) {
+        return Ok("transaction_isolation".into());
+    }
+    if r.take_all(&["session", "authorization"]) {
+        return Ok("session_authorization".into());
+    }
+    let mut name = r.name()?.to_lowercase();
+    while r.take_token(&Token::Period) {
+        name.push('.');
+        name.push_str(&r.name()?.to_lowercase());
+    }
+    Ok(name)
+}
+
+/// What comes behind `SHOW`.
+pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    if r.take_all(&["last", "transaction"]) {
+        return Ok(StatementKind::Show(Some("last transaction".into())));
+    }
+    if r.take_all(&["backups", "from"]) {
+        return Ok(StatementKind::Backup(backups::show(r)?));
+    }
+    if let Some(command) = cluster::show(r)? {
+        return Ok(StatementKind::Cluster(command));
+    }
+    Ok(match setting_name(r)? {
+        name if name == "all" => StatementKind::Show(None),
+        name => StatementKind::Show(Some(name)),
+    })
+}
+
+/// What comes behind `RESET`.
+pub(super) fn reset(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    Ok(match setting_name(r)? {
+        name if name == "all" => StatementKind::Reset(None),
+        name => StatementKind::Reset(Some(name)),
+    })
+}
+
+/// What comes behind `DISCARD`. Plans are made anew when they must be.
+pub(super) fn discard(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
+    let kinds: [(&str, StatementKind); 5] = [
+        ("all", StatementKind::DiscardAll),
+        ("plans", StatementKind::Nothing("DISCARD PLANS")),
+        ("sequences", StatementKind::Nothing("DISCARD SEQUENCES")),
+        ("temp", StatementKind::DiscardTemporary),
+        ("temporary", StatementKind::DiscardTemporary),
+    ];
+    let found = kinds.into_iter().find(|(word, _)| r.take(word));
+    found.map(|(_, kind)| kind).ok_or_else(|| r.error())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parse;
+    use quorate_types::error::SqlState;
+
+    fn kind(sql: &str) -> SqlResult<StatementKind> {
+        parse(sql).map(|mut statements| statements.remove(0).kind)
+    }
+
+    #[test]
+    fn settings_have_many_spellings() {
+        for (sql, name, value) in [
+            ("SET TIME ZONE INTERVAL '-08:30' HOUR TO MINUTE", "timezone", "interval '-08:30'"),
+            ("SET LOCAL TIME ZONE INTERVAL '3' HOUR", "timezone", "interval '3 hours'"),
+            ("SET SESSION TIME ZONE -7", "timezone", "-7"),
+            ("SET SCHEMA 'public'", "search_path", "public"),
+            ("SET XML OPTION DOCUMENT", "xmloption", "document"),
+            ("SET ROLE NONE", "role", "none"),
+            ("SET x.y TO +1.5", "x.y", "1.5"),
+            ("SET NAMES 'utf8'", "client_encoding", "utf8"),
+        ] {
+            match kind(sql) {
+                Ok(StatementKind::Set(found, found_value, _)) => {
+                    assert_eq!((found.as_str(), found_value), (name, SetValue::one(value)));
+                }
+                other => panic!("{sql}: {other:?}"),
+            }
+        }
+        let reset = StatementKind::Set("session_authorization".into(), SetValue::Default, false);
+        assert_eq!(kind("SET SESSION AUTHORIZATION DEFAULT"), Ok(reset));
+        for wrong in ["SET x", "SET x =", "SET x = -'a'", "SET TIME ZONE INTERVAL '1' DAY"] {
+            assert_eq!(kind(wrong).map_err(|e| e.sqlstate), Err(SqlState::SYNTAX_ERROR), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn what_there_is_none_of_is_given_up_in_silence() {
+        let done = kind("ALTER FUNCTION f(int) OWNER TO somebody");
+        assert_eq!(done, Ok(StatementKind::Nothing("ALTER FUNCTION")));
+    }
+
+    #[test]
+    fn a_long_name_is_cut_at_a_character() {
+        let name = format!("a{}", "ä".repeat(40));
+        let statement = parse(&format!("SET {name} = 1")).expect("parses").remove(0);
+        let cut = format!("a{}", "ä".repeat(31));
+        assert!(matches!(&statement.kind, StatementKind::Set(found, ..) if *found == cut));
+        assert_eq!(statement.notices.len(), 1);
+    }
+}

@@ -1,0 +1,110 @@
+//! The kinds of statements, with all that a command says.
+
+use std::sync::Arc;
+
+use quorate_catalog::DdlOp;
+use quorate_types::error::SqlError;
+
+use crate::commands::{
+    BackupCommand, ChannelCommand, ClusterCommand, Declare, DoBlock, Fetch, LockTable, Maintenance,
+    ScheduleCommand, SetValue, SplitTarget, TxnModes, TxnStatusCall,
+};
+use crate::copy::Copy;
+
+/// What kind of statement it is, and all that commands say.
+#[derive(Debug, Clone, PartialEq)]
+pub enum StatementKind {
+    /// `LISTEN`, `UNLISTEN`, `NOTIFY`
+    Channel(ChannelCommand),
+    /// Nothing but white space and comments.
+    Empty,
+    /// `SELECT`, `INSERT`, `UPDATE`, `DELETE`, `VALUES`, `EXPLAIN` and whatever else sqlparser
+    /// knows: the planner parses it from its tokens.
+    Plan,
+    /// A change of the catalog.
+    Ddl(DdlOp),
+    /// `BEGIN`, `START TRANSACTION`
+    Begin(TxnModes),
+    /// `COMMIT`, `END`; `true`: `AND CHAIN`.
+    Commit(bool),
+    /// `ROLLBACK`, `ABORT`; `true`: `AND CHAIN`.
+    Rollback(bool),
+    /// `SAVEPOINT`
+    Savepoint(String),
+    /// `ROLLBACK TO SAVEPOINT`
+    RollbackTo(String),
+    /// `RELEASE SAVEPOINT`
+    Release(String),
+    /// `SET TRANSACTION`
+    SetTransaction(TxnModes),
+    /// `SET SESSION CHARACTERISTICS AS TRANSACTION`
+    SetCharacteristics(TxnModes),
+    /// `SET`; `true`: `LOCAL`.
+    Set(String, SetValue, bool),
+    /// `SELECT txn_status('token')` and its kind.
+    TxnStatus(TxnStatusCall),
+    /// `SHOW`; `None`: `ALL`.
+    Show(Option<String>),
+    /// `RESET`; `None`: `ALL`.
+    Reset(Option<String>),
+    /// `DISCARD ALL`
+    DiscardAll,
+    /// `DISCARD TEMP`
+    DiscardTemporary,
+    /// `SET CONSTRAINTS`
+    SetConstraints {
+        /// Which; none: all.
+        names: Vec<String>,
+        /// Whether they are looked at when the transaction commits.
+        deferred: bool,
+    },
+    /// A command about something of which there is none (cursors, listeners, temporary tables): the
+    /// tag to answer.
+    Nothing(&'static str),
+    /// `DEALLOCATE`; `None`: `ALL`.
+    Deallocate(Option<String>),
+    /// `PREPARE name (types) AS body`
+    Prepare {
+        /// Its name.
+        name: String,
+        /// Types of its parameters, as far as they are said.
+        types: Vec<String>,
+        /// The statement.
+        body: Arc<str>,
+        /// Characters of the text before it.
+        offset: usize,
+    },
+    /// `EXECUTE name (arguments)`
+    Execute {
+        /// The prepared statement.
+        name: String,
+        /// The text of each argument.
+        args: Vec<String>,
+    },
+    /// `ALTER TABLE … SPLIT AT VALUES`, `ALTER INDEX … SPLIT AT VALUES`
+    SplitAt(SplitTarget, Vec<Vec<Option<String>>>),
+    /// `ALTER TABLE … UNSPLIT AT VALUES …`, or `ALL`: ranges may be merged there again.
+    UnsplitAt(SplitTarget, Option<Vec<Vec<Option<String>>>>),
+    /// `BACKUP`, `RESTORE`, `SHOW BACKUPS`
+    Backup(BackupCommand),
+    /// `DO`
+    Do(Box<DoBlock>),
+    /// A schedule of backups.
+    Schedule(ScheduleCommand),
+    /// `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and their kind
+    Cluster(ClusterCommand),
+    /// `COPY`
+    Copy(Arc<Copy>),
+    /// `DECLARE`
+    Declare(Declare),
+    /// `FETCH`, `MOVE`
+    Fetch(Fetch),
+    /// `CLOSE`; `None`: `ALL`.
+    CloseCursor(Option<String>),
+    /// `VACUUM`, `ANALYZE`
+    Maintenance(Maintenance),
+    /// There is nothing to do, of which the client is told: the tag to answer, and why.
+    Noted(String, Box<SqlError>),
+    /// `LOCK TABLE`
+    LockTable(LockTable),
+}

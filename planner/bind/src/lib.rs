@@ -1,0 +1,15 @@
+//! Statements from text, with the names in commands resolved against the catalog.
+//!
+//! [`parse`] cuts a text into tokens once. Commands that sqlparser lacks, or that need no plan, are
+//! read from the tokens ([`commands`]), and DDL is parsed at once. Any other statement is parsed
+//! only when it is planned, which a known fingerprint spares.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
+
+pub mod commands;
+pub mod copy;
+mod internal;
+mod kind;
+mod statement;
+
+pub use kind::StatementKind;
+pub use statement::{Statement, parse, parse_generated};

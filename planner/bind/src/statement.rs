@@ -1,0 +1,179 @@
+//! From a text to its statements.
+
+use std::sync::Arc;
+
+use quorate_catalog::named::{Path, public_alone, with_names_of};
+use quorate_catalog::{CatalogSnapshot, DdlOp, create_domain, ddl_op};
+use quorate_syntax::asof::{self, AsOf};
+use quorate_syntax::fingerprint::{self, Literal};
+use quorate_syntax::tree::tree;
+use quorate_syntax::{chains, ddl_spelling, locate, reader, spelling, tokens};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::tokenizer::TokenWithSpan;
+
+use crate::commands::{self, alterations, likes, sequences};
+use crate::{StatementKind, internal};
+
+/// One statement of a text.
+#[derive(Debug, Clone)]
+pub struct Statement {
+    /// Its text, without the semicolon.
+    pub text: Arc<str>,
+    /// What it is the same plan as: its tokens, literals lifted.
+    pub fingerprint: Arc<str>,
+    /// The literals that were lifted: parameters after the client's own.
+    pub lifted: Vec<Literal>,
+    /// The highest `$n` in the text.
+    pub params: usize,
+    /// What it is.
+    pub kind: StatementKind,
+    /// The moment of the past it reads.
+    pub as_of: Option<AsOf>,
+    /// What the client should know of the text up to its end.
+    pub notices: Vec<SqlError>,
+    /// It is the query of a cursor.
+    pub of_cursor: bool,
+    tokens: Arc<[TokenWithSpan]>,
+    whole: Arc<str>,
+}
+
+/// The statements of a text. A text of only white space is one [`StatementKind::Empty`].
+pub fn parse(text: &str) -> SqlResult<Vec<Statement>> {
+    let tokens = tokens::tokenize(text)?;
+    internal::refuse(&tokens)?;
+    statements(tokens, text)
+}
+
+/// The same for a text that the planner has written. It may call internal functions.
+pub fn parse_generated(text: &str) -> SqlResult<Vec<Statement>> {
+    statements(tokens::tokenize(text)?, text)
+}
+
+fn statements(mut all: Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Statement>> {
+    let whole: Arc<str> = text.into();
+    let notices = tokens::cut_names(&mut all);
+    let mut out = Vec::new();
+    for part in tokens::split(all) {
+        out.push(statement(&whole, part)?);
+    }
+    if out.is_empty() {
+        out.push(statement(&whole, Vec::new())?);
+    }
+    out[0].notices = notices;
+    Ok(out)
+}
+
+fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Statement> {
+    chains::check(&tokens)?;
+    let text: Arc<str> = tokens::text_of(whole, &tokens).into();
+    let kind = commands::command(&tokens, whole)?.unwrap_or(StatementKind::Plan);
+    let text = match &kind {
+        // Others see what a session runs.
+        StatementKind::Ddl(DdlOp::Role(op)) if op.has_password() => {
+            Arc::from(fingerprint::without_values(&text))
+        }
+        // A url may have a secret, and a block a password.
+        StatementKind::Backup(_) | StatementKind::Schedule(_) | StatementKind::Do(_) => {
+            Arc::from(fingerprint::without_values(&text))
+        }
+        _ => text,
+    };
+    let mut statement = Statement {
+        text,
+        fingerprint: "".into(),
+        lifted: Vec::new(),
+        params: fingerprint::highest_parameter(&tokens),
+        kind,
+        as_of: None,
+        notices: Vec::new(),
+        of_cursor: false,
+        tokens: Arc::from([]),
+        whole: Arc::clone(whole),
+    };
+    if statement.kind == StatementKind::Plan {
+        if commands::is_ddl(&tokens) {
+            let parse = |tokens: &[TokenWithSpan]| ddl(tokens, whole);
+            let mut r = reader::Reader::new(&tokens, whole);
+            let altered = r.take("alter").then(|| alterations::statement(&mut r, &parse));
+            let op = match altered.transpose()?.flatten() {
+                None => parse(&tokens)?,
+                altered => altered,
+            };
+            statement.kind = op.map_or(StatementKind::Plan, StatementKind::Ddl);
+            statement.tokens = tokens.into();
+            statement.fingerprint = Arc::clone(&statement.text);
+        } else {
+            statement.as_of = asof::take(&mut tokens, whole)?;
+            let (tokens, lifted) = fingerprint::lift(tokens, statement.params);
+            statement.fingerprint = fingerprint::fingerprint(&tokens, &lifted).into();
+            statement.tokens = tokens.into();
+            statement.lifted = lifted;
+        }
+    }
+    Ok(statement)
+}
+
+/// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
+fn ddl(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
+    let mut tokens = ddl_spelling::known(tokens, whole)?;
+    let identities = sequences::take_identities(&mut tokens, whole)?;
+    let likes = likes::take(&mut tokens, whole)?;
+    if let Some(rest) = commands::after_create_domain(&tokens) {
+        return create_domain(spelling::known(rest)?).map(Some);
+    }
+    let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
+    op.identity_options().into_iter().zip(identities).for_each(|(own, given)| *own = given);
+    if let DdlOp::CreateTable { likes: own, .. } = &mut op {
+        own.extend(likes);
+    }
+    Ok(Some(op))
+}
+
+impl Statement {
+    /// The types of the lifted literals, which follow the client's parameters.
+    pub fn lifted_types(&self) -> impl Iterator<Item = Option<PgType>> + '_ {
+        self.lifted.iter().map(|literal| literal.ty)
+    }
+
+    /// The tokens of a statement that becomes a plan, with placeholders for the lifted literals.
+    pub fn tokens(&self) -> &[TokenWithSpan] {
+        &self.tokens
+    }
+
+    /// The text that the statement is a part of, which positions refer to.
+    pub fn whole(&self) -> &str {
+        &self.whole
+    }
+
+    /// The error with the place of the name it is about, if it tells of one.
+    pub fn located(&self, error: SqlError) -> SqlError {
+        locate::located(error, &self.tokens)
+    }
+
+    /// The statement with the names of a command looked up in a catalog; those of a plan are when
+    /// it is planned.
+    ///
+    /// # Errors
+    /// `3F000` for a schema that is not there.
+    pub fn looked_up(self, catalog: &Arc<CatalogSnapshot>, path: &Path) -> SqlResult<Self> {
+        let names = matches!(
+            self.kind,
+            StatementKind::Ddl(_)
+                | StatementKind::Copy(_)
+                | StatementKind::LockTable(_)
+                | StatementKind::Maintenance(_)
+                | StatementKind::Cluster(_)
+                | StatementKind::SplitAt(..)
+                | StatementKind::UnsplitAt(..)
+        );
+        let plain = *path == public_alone() && !self.text.contains('.');
+        // Roles are in no schema, and their passwords not in the text.
+        let of_role = matches!(self.kind, StatementKind::Ddl(DdlOp::Role(_)));
+        if !names || plain || of_role {
+            return Ok(self);
+        }
+        let mut again = with_names_of(catalog, path, || parse(&self.text))?;
+        Ok(Self { notices: self.notices, whole: self.whole, ..again.swap_remove(0) })
+    }
+}

@@ -1,0 +1,255 @@
+//! `ALTER` statements, and those on types, from their syntax trees.
+
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::tokens::parser_error;
+use quorate_types::enums::Side;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{
+    self, AlterColumnOperation, AlterTableOperation, AlterTypeAddValuePosition, AlterTypeOperation,
+    ColumnOption, DataType, Ident, RenameTableNameKind, Statement, TableConstraint,
+    UserDefinedTypeRepresentation,
+};
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::ddl_parse::{
+    Keys, default_of, folded, foreign_key, new_column, new_key, new_object_name, object_name,
+    pg_type, plain_key,
+};
+use crate::defs::DefaultExpr;
+use crate::expressions::columns_in;
+use crate::named::{created, looked_up};
+use crate::operations::{Alteration, DdlOp, NewCheck, NewSequence, NewType};
+use crate::type_ddl::{NewKind, TypeAlteration};
+use crate::use_index::UseIndex;
+
+/// A type as a definition names it.
+pub(super) fn new_type(ty: &DataType) -> SqlResult<NewType> {
+    let name_of = |ty: &DataType| match ty {
+        DataType::Custom(name, modifiers) if modifiers.is_empty() => object_name(name).ok(),
+        _ => None,
+    };
+    let (element, array) = match ty {
+        DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) => (&**element, true),
+        ty => (ty, false),
+    };
+    // A domain, which a cast may not name.
+    let is_own = |name: &String| looked_up(|catalog, _| catalog.user_type(name).is_some());
+    if let Some(name) = name_of(element).filter(|name| is_own(name).unwrap_or(false)) {
+        return Ok(NewType::Named { name, array });
+    }
+    match pg_type(ty) {
+        Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT => match name_of(element) {
+            Some(name) => Ok(NewType::Named { name, array }),
+            None => Err(error),
+        },
+        known => known.map(NewType::Known),
+    }
+}
+
+/// The last part of a name: a new one has no schema.
+fn last_name(name: &ast::ObjectName) -> String {
+    name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
+}
+
+/// A condition from its syntax.
+pub(super) fn new_check(name: Option<&Ident>, expr: &ast::Expr) -> NewCheck {
+    NewCheck { name: name.map(folded), sql: expr.to_sql(), columns: columns_in(expr) }
+}
+
+/// The operation of an `ALTER` or of a statement on types; `None` if it is another one.
+pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
+    Ok(Some(match statement {
+        Statement::AlterTable(alter) => alter_table(alter)?,
+        Statement::CreateType { name, representation } => DdlOp::CreateType {
+            name: new_object_name(name)?,
+            kind: kind_of(representation.as_ref())?,
+        },
+        Statement::AlterType(alter) => {
+            let alteration = match &alter.operation {
+                AlterTypeOperation::Rename(to) => TypeAlteration::Rename(folded(&to.new_name)),
+                AlterTypeOperation::RenameValue(names) => {
+                    TypeAlteration::RenameLabel(names.from.value.clone(), names.to.value.clone())
+                }
+                AlterTypeOperation::AddValue(add) => TypeAlteration::AddLabel {
+                    label: add.value.value.clone(),
+                    if_not_exists: add.if_not_exists,
+                    beside: add.position.as_ref().map(|position| match position {
+                        AlterTypeAddValuePosition::Before(label) => {
+                            (label.value.clone(), Side::Before)
+                        }
+                        AlterTypeAddValuePosition::After(label) => {
+                            (label.value.clone(), Side::After)
+                        }
+                    }),
+                },
+            };
+            DdlOp::AlterType { name: object_name(&alter.name)?, alteration, domain: false }
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// `CREATE DOMAIN`, from the tokens behind these words: what follows the name is what a column has,
+/// with an `AS` between.
+pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
+    let word = |token: &TokenWithSpan| match &token.token {
+        Token::Word(word) if word.quote_style.is_none() => word.value.to_lowercase(),
+        _ => String::new(),
+    };
+    let after = tokens.iter().position(|token| token.token != Token::Period && word(token) == "as");
+    if let Some(after) = after.filter(|after| *after <= 3) {
+        tokens.remove(after);
+    }
+    // A schema before the name, which a column has none of.
+    let mut schema = None;
+    if tokens.get(1).is_some_and(|token| token.token == Token::Period) {
+        schema = match &tokens[0].token {
+            Token::Word(word) if word.quote_style.is_some() => Some(word.value.clone()),
+            _ => Some(word(&tokens[0])),
+        };
+        tokens.drain(..2);
+    }
+    let mut parser = Parser::new(&Postgres).with_tokens_with_locations(tokens);
+    let column = parser.parse_column_def().map_err(parser_error)?;
+    if parser.peek_token().token != Token::EOF {
+        let found = parser.peek_token().token;
+        return Err(SqlError::syntax(format!("syntax error at or near \"{found}\"")));
+    }
+    let (mut nullable, mut default, mut checks) = (true, None, Vec::new());
+    for option in &column.options {
+        match &option.option {
+            ColumnOption::Null => {}
+            ColumnOption::NotNull => nullable = false,
+            ColumnOption::Default(expr) => default = Some(DefaultExpr { sql: expr.to_sql() }),
+            ColumnOption::Check(check) => {
+                checks.push(new_check(option.name.as_ref().or(check.name.as_ref()), &check.expr));
+            }
+            other => return Err(SqlError::unsupported(format_args!("{other} of a domain"))),
+        }
+    }
+    let ty = new_type(&column.data_type)?;
+    let kind = NewKind::Domain { ty, nullable, default, checks };
+    let parts: Vec<String> = schema.into_iter().chain([folded(&column.name)]).collect();
+    Ok(DdlOp::CreateType { name: created(&parts)?, kind })
+}
+
+fn alter_table(alter: &ast::AlterTable) -> SqlResult<DdlOp> {
+    if alter.location.is_some() || alter.on_cluster.is_some() || alter.table_type.is_some() {
+        return Err(SqlError::unsupported("this form of ALTER TABLE"));
+    }
+    let table = object_name(&alter.name)?;
+    let mut alterations: Vec<_> = alter.only.then_some(Alteration::Only).into_iter().collect();
+    for operation in &alter.operations {
+        alteration(&table, operation, &mut alterations)?;
+    }
+    Ok(DdlOp::AlterTable { table, if_exists: alter.if_exists, alterations })
+}
+
+fn alteration(
+    table: &str,
+    operation: &AlterTableOperation,
+    out: &mut Vec<Alteration>,
+) -> SqlResult<()> {
+    use AlterTableOperation as Op;
+    let cascades = |how: &Option<_>| *how == Some(ast::DropBehavior::Cascade);
+    out.push(match operation {
+        Op::AddColumn { if_not_exists, column_def, .. } => {
+            let mut keys = Keys::of(table);
+            let column = new_column(column_def, &mut keys)?;
+            let if_not_exists = *if_not_exists;
+            let (value, computed) = (None, false);
+            let unique = keys.uniques.len() + usize::from(keys.primary.is_some());
+            let constraints = unique + keys.checks.len() + keys.foreign.len();
+            out.push(Alteration::AddColumn { if_not_exists, column, value, computed, constraints });
+            out.extend(keys.primary.map(Alteration::AddPrimaryKey));
+            out.extend(keys.uniques.into_iter().map(Alteration::AddUnique));
+            out.extend(keys.checks.into_iter().map(|check| Alteration::AddCheck(check, false)));
+            let foreign = keys.foreign.into_iter();
+            out.extend(foreign.map(|key| Alteration::AddForeignKey(key, false)));
+            return Ok(());
+        }
+        Op::DropColumn { column_names, if_exists, drop_behavior, .. } => {
+            let (if_exists, cascade) = (*if_exists, || cascades(drop_behavior).then(Vec::new));
+            let drop =
+                |name| Alteration::DropColumn { name: folded(name), if_exists, cascade: cascade() };
+            out.extend(column_names.iter().map(drop));
+            return Ok(());
+        }
+        Op::RenameColumn { old_column_name, new_column_name } => {
+            Alteration::RenameColumn(folded(old_column_name), folded(new_column_name))
+        }
+        Op::RenameTable {
+            table_name: RenameTableNameKind::To(name) | RenameTableNameKind::As(name),
+        } => Alteration::Rename(last_name(name)),
+        Op::RenameConstraint { old_name, new_name } => {
+            Alteration::RenameConstraint(folded(old_name), folded(new_name))
+        }
+        Op::AddConstraint { constraint, not_valid } => match constraint {
+            TableConstraint::Check(check) => {
+                Alteration::AddCheck(new_check(check.name.as_ref(), &check.expr), *not_valid)
+            }
+            TableConstraint::Unique(key) => Alteration::AddUnique(new_key(key)?),
+            TableConstraint::PrimaryKey(key) => {
+                Alteration::AddPrimaryKey(plain_key(key.name.as_ref(), &key.columns)?)
+            }
+            TableConstraint::PrimaryKeyUsingIndex(own) => {
+                Alteration::UseIndex(use_index(own, true))
+            }
+            TableConstraint::UniqueUsingIndex(own) => Alteration::UseIndex(use_index(own, false)),
+            TableConstraint::ForeignKey(key) => {
+                Alteration::AddForeignKey(foreign_key(key, None)?, *not_valid)
+            }
+            other => return Err(SqlError::unsupported(format_args!("the constraint {other}"))),
+        },
+        Op::ValidateConstraint { name } => Alteration::Validate(folded(name)),
+        Op::DropConstraint { name, if_exists, drop_behavior } => {
+            let cascade = cascades(drop_behavior);
+            Alteration::DropConstraint { name: folded(name), if_exists: *if_exists, cascade }
+        }
+        Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op)?,
+        Op::ReplicaIdentity { .. } => Alteration::Nothing,
+        other => return Err(SqlError::unsupported(format_args!("ALTER TABLE … {other}"))),
+    });
+    Ok(())
+}
+
+fn alter_column(column: String, op: &AlterColumnOperation) -> SqlResult<Alteration> {
+    Ok(match op {
+        AlterColumnOperation::SetNotNull => Alteration::SetNullable(column, false),
+        AlterColumnOperation::DropNotNull => Alteration::SetNullable(column, true),
+        AlterColumnOperation::SetDefault { value } => {
+            Alteration::SetDefault(column, Some(default_of(value)))
+        }
+        AlterColumnOperation::DropDefault => Alteration::SetDefault(column, None),
+        AlterColumnOperation::SetDataType { data_type, using, .. } => {
+            let ty = new_type(data_type)?;
+            Alteration::SetType(column, ty, using.as_ref().map(ToSql::to_sql))
+        }
+        AlterColumnOperation::AddGenerated { generated_as, .. } => {
+            let identity = Some(*generated_as == Some(ast::GeneratedAs::Always));
+            let sequence = NewSequence { identity, ..NewSequence::default() };
+            Alteration::AddIdentity(column, sequence)
+        }
+    })
+}
+
+fn use_index(own: &ast::ConstraintUsingIndex, primary: bool) -> UseIndex {
+    UseIndex { name: own.name.as_ref().map(folded), index: folded(&own.index_name), primary }
+}
+
+/// What `CREATE TYPE` makes.
+fn kind_of(representation: Option<&UserDefinedTypeRepresentation>) -> SqlResult<NewKind> {
+    match representation {
+        Some(UserDefinedTypeRepresentation::Enum { labels }) => {
+            Ok(NewKind::Enum(labels.iter().map(|label| label.value.clone()).collect()))
+        }
+        Some(UserDefinedTypeRepresentation::Composite { attributes }) => {
+            let fields =
+                attributes.iter().map(|own| Ok((folded(&own.name), new_type(&own.data_type)?)));
+            fields.collect::<SqlResult<_>>().map(NewKind::Composite)
+        }
+        _ => Err(SqlError::unsupported("a type other than an enum, a domain or a composite type")),
+    }
+}

@@ -1,0 +1,164 @@
+//! Alterations that wait for a table's rows: how they end.
+
+use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use crate::alter_table::{gone_indexes, under_way};
+use crate::change::{CatalogChange, Work};
+use crate::ddl::{changed, table_of};
+use crate::defs::{CheckDef, IndexDef, IndexState, TableDef, TableId};
+use crate::indexes;
+use crate::snapshot::CatalogSnapshot;
+
+fn taken_back() -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, "the index was dropped while it was built")
+}
+
+/// Nobody but one transaction block writes to the table from now on.
+pub(super) fn hold(
+    catalog: &CatalogSnapshot,
+    id: TableId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut table = table_of(catalog, id)?;
+    let building = table.indexes.iter().any(IndexDef::is_being_built);
+    if building || table.before.is_some() || table.held {
+        return Err(under_way(&table.name));
+    }
+    table.held = true;
+    changed(table, change)
+}
+
+/// The table gets new storage, into which its rows are copied and others are added.
+pub(super) fn load(
+    catalog: &CatalogSnapshot,
+    id: TableId,
+    storage: TableId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let before = table_of(catalog, id)?;
+    let building = before.indexes.iter().any(IndexDef::is_being_built);
+    if building || before.before.is_some() || before.held {
+        return Err(under_way(&before.name));
+    }
+    let mut table = TableDef { storage_id: storage, ..before.clone() };
+    table.before = Some(Box::new(before));
+    change.work = Some(Work::Table(id));
+    changed(table, change)
+}
+
+/// Writers add entries to a new index from now on. Whoever still goes by the step before takes away
+/// what they add.
+pub(super) fn advance(
+    catalog: &CatalogSnapshot,
+    work: Work,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut table = table_of(catalog, work.table())?;
+    let Work::Index(_, id) = work else {
+        return Err(SqlError::internal("only an index has this step"));
+    };
+    let found = table.indexes.iter_mut().find(|index| index.id == id);
+    let found = found.ok_or_else(taken_back)?;
+    if found.state != IndexState::DeleteOnly {
+        // Another builder has taken the step.
+        return Ok(());
+    }
+    found.state = IndexState::WriteOnly;
+    changed(table, change)
+}
+
+/// What rows were looked at for holds.
+pub(super) fn finish(
+    catalog: &CatalogSnapshot,
+    work: Work,
+    now: Timestamp,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut table = table_of(catalog, work.table())?;
+    match work {
+        Work::Index(_, index) => {
+            let found = table.indexes.iter_mut().find(|i| i.id == index);
+            let found = found.filter(|index| index.state != IndexState::Withdrawn);
+            let found = found.ok_or_else(taken_back)?;
+            found.state = IndexState::Public;
+        }
+        Work::Table(_) => {
+            let before = table.before.take();
+            let before = before.ok_or_else(|| SqlError::internal("nothing is under way"))?;
+            table.indexes.iter_mut().for_each(|index| index.state = IndexState::Public);
+            let valid = std::mem::take(&mut table.valid_then);
+            let looked_at = |check: &&mut CheckDef| valid.contains(&check.name);
+            table.checks.iter_mut().filter(looked_at).for_each(|check| check.valid = true);
+            let keys = table.foreign_keys.iter_mut().filter(|key| valid.contains(&key.name));
+            keys.for_each(|key| key.valid = true);
+            for id in std::mem::take(&mut table.not_null_then) {
+                if let Some(at) = table.position(id) {
+                    table.columns[at].nullable = false;
+                }
+            }
+            table.fills.clear();
+            if before.storage_id != table.storage_id {
+                // Earlier moments are not found here.
+                table.storage_since = now;
+                table.columns.iter_mut().for_each(|column| column.missing = None);
+            }
+            change.garbage.extend(gone_indexes(&before, &table));
+        }
+        Work::Held(_) => return Err(SqlError::internal("a table that is held is let go")),
+    }
+    changed(table, change)
+}
+
+/// It does not hold: the table is what it was before.
+pub(super) fn take_back(
+    catalog: &CatalogSnapshot,
+    work: Work,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let Some(table) = catalog.table_by_id(work.table()) else { return Ok(()) };
+    match work {
+        Work::Index(_, index) => {
+            let found = table.index(index).filter(|i| i.is_being_built());
+            match found {
+                Some(found) => indexes::drop(catalog, &found.name.clone(), true, change),
+                None => Ok(()),
+            }
+        }
+        Work::Held(_) => match table.held {
+            true => changed(TableDef { held: false, ..TableDef::clone(table) }, change),
+            false => Ok(()),
+        },
+        Work::Table(_) => match &table.before {
+            Some(before) => {
+                let mut before = TableDef::clone(before);
+                before.version = table.version;
+                // An index that is made later must not find entries of this one.
+                before.next_index_id = table.next_index_id;
+                before.next_column_id = table.next_column_id;
+                change.garbage.extend(gone_indexes(table, &before));
+                changed(before, change)
+            }
+            None => Ok(()),
+        },
+    }
+}
+
+/// Readers stop using indexes before writers stop keeping them (rule D1).
+pub(super) fn withdraw(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let goes = |index: &IndexDef| {
+        let is_read = index.state == IndexState::Public && index.noted.is_none();
+        is_read && !index.constraint && names.contains(&index.name)
+    };
+    for table in catalog.tables().filter(|table| table.indexes.iter().any(goes)) {
+        let mut table = TableDef::clone(table);
+        let going = table.indexes.iter_mut().filter(|index| goes(index));
+        going.for_each(|index| index.state = IndexState::Withdrawn);
+        changed(table, change)?;
+    }
+    Ok(())
+}

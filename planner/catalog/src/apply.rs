@@ -1,0 +1,154 @@
+//! DDL as a pure function: a statement and a snapshot give the writes that make the next one.
+
+use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlResult};
+
+use crate::change::CatalogChange;
+use crate::ddl::{create_table, drop_table, restart_sequences, set_options, truncate};
+use crate::defs::TableId;
+use crate::operations::DdlOp;
+use crate::snapshot::CatalogSnapshot;
+use crate::{
+    alter_relation, alter_table, alter_type, alter_work, codec, comments, foreign_keys, indexes,
+    schemas, sequences, type_ddl, views,
+};
+
+impl DdlOp {
+    /// What the statement does to a catalog. `ids` gives ids for tables and their storage that
+    /// were never given before; `now` is a reading of the clock.
+    pub fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut dyn FnMut() -> u64,
+        now: Timestamp,
+    ) -> SqlResult<CatalogChange> {
+        let mut change = CatalogChange { version: catalog.version(), ..CatalogChange::default() };
+        match self {
+            DdlOp::CreateTable { .. } => {
+                create_table(catalog, self, ids, now, &mut change)?;
+            }
+            DdlOp::DropTable { names, if_exists, cascade } => {
+                let ids = names.iter().filter_map(|name| catalog.table(name)).map(|table| table.id);
+                views::before_drop(catalog, &ids.collect::<Vec<_>>(), *cascade, &mut change)?;
+                foreign_keys::before_drop(catalog, names, *cascade, &mut change)?;
+                for name in names {
+                    drop_table(catalog, name, *if_exists, &mut change)?;
+                }
+            }
+            DdlOp::CreateIndex(new) => new.create(catalog, &mut change)?,
+            DdlOp::Advance(work) => alter_work::advance(catalog, *work, &mut change)?,
+            DdlOp::Finish(work) => alter_work::finish(catalog, *work, now, &mut change)?,
+            DdlOp::Hold(table) => alter_work::hold(catalog, *table, &mut change)?,
+            DdlOp::Load(table) => {
+                alter_work::load(catalog, *table, TableId(ids()), &mut change)?;
+            }
+            DdlOp::TakeBack(work) => alter_work::take_back(catalog, *work, &mut change)?,
+            DdlOp::DropIndex { names, if_exists } => {
+                for name in names {
+                    indexes::drop(catalog, name, *if_exists, &mut change)?;
+                }
+            }
+            DdlOp::Truncate { names, restart, cascade } => {
+                let names = foreign_keys::truncated(catalog, names, *cascade, &mut change)?;
+                for name in &names {
+                    if let Some(table) = catalog.table(name).filter(|_| *restart) {
+                        restart_sequences(catalog, table.id, &mut change);
+                    }
+                    truncate(catalog, name, (TableId(ids()), now), &mut change)?;
+                }
+            }
+            DdlOp::SetOptions { table, if_exists, options } => {
+                set_options(catalog, table, *if_exists, options, &mut change)?;
+            }
+            DdlOp::AlterTable { table, if_exists, alterations } => {
+                let how = (*if_exists, alterations.as_slice());
+                alter_relation::alter(catalog, table, how, ids, &mut change)?;
+            }
+            DdlOp::AlterRelation { tag, name, if_exists, alterations } => {
+                alter_relation::check_kind(catalog, name, tag)?;
+                alter_relation::alter(catalog, name, (*if_exists, alterations), ids, &mut change)?;
+            }
+            DdlOp::CreateOf(new) => new.create(catalog, ids, now, &mut change)?,
+            DdlOp::Refresh { name, concurrently, with_data } => {
+                let (how, storage) = ((*concurrently, *with_data), (TableId(ids()), now));
+                views::refresh(catalog, name, how, storage, &mut change)?;
+            }
+            other => other.apply_beside_tables(catalog, ids, &mut change)?,
+        }
+        if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
+            schemas::for_temporary(catalog, name, TableId(ids()), &mut change)?;
+        }
+        self.leave_altered_alone(catalog, &change)?;
+        if !change.writes.is_empty() && self.changes_meaning() {
+            change.version = catalog.version() + 1;
+            change.writes.push(codec::put_version(change.version));
+        }
+        Ok(change)
+    }
+
+    /// An alteration that fails brings the definition from before it back: nothing else may change
+    /// the table meanwhile.
+    fn leave_altered_alone(
+        &self,
+        catalog: &CatalogSnapshot,
+        change: &CatalogChange,
+    ) -> SqlResult<()> {
+        if matches!(self, DdlOp::Finish(_) | DdlOp::TakeBack(_)) {
+            return Ok(());
+        }
+        let mut tables = change.tables.iter().filter_map(|id| catalog.table_by_id(*id));
+        match tables.find(|table| table.before.is_some() || table.held) {
+            Some(table) => Err(alter_table::under_way(&table.name)),
+            None => Ok(()),
+        }
+    }
+
+    /// What concerns types, sequences and comments.
+    fn apply_beside_tables(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut dyn FnMut() -> u64,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        match self {
+            DdlOp::CreateType { name, kind } => {
+                // The second id is that of its arrays.
+                let (id, _) = (TableId(ids()), ids());
+                type_ddl::create(catalog, name, kind, id, change)?;
+            }
+            DdlOp::AlterType { name, alteration, domain } => {
+                alter_type::alter(catalog, (name, *domain), alteration, change)?;
+            }
+            DdlOp::DropType { names, mode } => {
+                for name in names {
+                    type_ddl::drop(catalog, name, *mode, change)?;
+                }
+            }
+            DdlOp::CreateSequence { name, if_not_exists, options } => {
+                let id = TableId(ids());
+                sequences::create(catalog, name, *if_not_exists, options, id, change)?;
+            }
+            DdlOp::AlterSequence { name, if_exists, options } => {
+                sequences::alter(catalog, name, *if_exists, options, change)?;
+            }
+            DdlOp::DropSequence { names, if_exists, cascade } => {
+                for name in names {
+                    sequences::drop(catalog, name, *if_exists, *cascade, change)?;
+                }
+            }
+            DdlOp::DropView { names, if_exists, cascade, materialized } => {
+                views::drop(catalog, names, (*if_exists, *cascade, *materialized), change)?;
+            }
+            DdlOp::Withdraw(names) => alter_work::withdraw(catalog, names, change)?,
+            DdlOp::Schema(op) => op.apply(catalog, TableId(ids()), change)?,
+            DdlOp::Database(op) => op.apply(catalog, TableId(ids()), change)?,
+            DdlOp::Role(op) => op.apply(catalog, TableId(ids()), change)?,
+            DdlOp::Access(op) => op.apply(catalog, change)?,
+            DdlOp::Comment { on, text } => {
+                comments::comment(catalog, on, text.as_deref(), change)?;
+            }
+            _ => return Err(SqlError::internal("a change of tables")),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,46 @@
+//! What a statement does to the catalog.
+
+use quorate_types::error::SqlError;
+use serde::{Deserialize, Serialize};
+
+use crate::defs::{IndexId, TableId};
+use crate::kv::{Span, WriteOp};
+
+/// Rows of a table that have to be looked at before a change is complete. Its writers wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Work {
+    /// `CREATE INDEX`
+    Index(TableId, IndexId),
+    /// `ALTER TABLE`
+    Table(TableId),
+    /// Either of them in a transaction block.
+    Held(TableId),
+}
+
+impl Work {
+    /// The table.
+    pub fn table(self) -> TableId {
+        match self {
+            Self::Index(table, _) | Self::Table(table) | Self::Held(table) => table,
+        }
+    }
+}
+
+/// What a [`DdlOp`](crate::DdlOp) does.
+#[derive(Debug, Clone, Default)]
+pub struct CatalogChange {
+    /// The catalog's version after it; the same as before if nothing changes.
+    pub version: u64,
+    /// Rows of the system keyspace to write. Empty if nothing changes.
+    pub writes: Vec<WriteOp>,
+    /// Keys nobody refers to any more, to be deleted after the commit.
+    pub garbage: Vec<Span>,
+    /// What must be done with the table's rows before [`DdlOp::Finish`](crate::DdlOp::Finish).
+    pub work: Option<Work>,
+    /// Sequences whose values go on from elsewhere.
+    pub sequences: Vec<TableId>,
+    /// Tables that are written, dropped or changed.
+    pub tables: Vec<TableId>,
+    /// `NOTICE`s for the client.
+    pub notices: Vec<SqlError>,
+}

@@ -1,0 +1,288 @@
+//! The rows of the system keyspace that keep the catalog.
+//!
+//! One row per schema, table, view, type of a user, sequence and role, under its id: a format byte
+//! and the definition as JSON. The same for what roles may do with an object. One row for the
+//! version of the whole, which every DDL statement writes, so that two of them conflict.
+
+use bytes::Bytes;
+use quorate_txn::keys::{self, SystemClass};
+use quorate_types::error::{SqlError, SqlResult};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::decoded::Decoded;
+use crate::defs::{SchemaDef, SequenceDef, TableDef, TableId, ViewDef};
+use crate::kv::{Span, WriteOp};
+use crate::roles::{Access, AccessDef, On, RoleDef, SystemSettings};
+use crate::snapshot::CatalogSnapshot;
+use crate::user_types::TypeDef;
+
+/// Under the class: the version.
+const VERSION_TAG: u8 = 0x00;
+/// Under the class: tables.
+const TABLE_TAG: u8 = 0x01;
+/// Under the class: types of users.
+const TYPE_TAG: u8 = 0x02;
+/// Under the class: sequences.
+const SEQUENCE_TAG: u8 = 0x03;
+/// Under the class: views.
+const VIEW_TAG: u8 = 0x04;
+/// Under the class: schemas.
+const SCHEMA_TAG: u8 = 0x05;
+/// Under the class: roles.
+const ROLE_TAG: u8 = 0x06;
+/// Under the class: what roles may do with an object.
+const ACCESS_TAG: u8 = 0x07;
+/// Under the class: the settings of `ALTER SYSTEM`.
+const SYSTEM_TAG: u8 = 0x08;
+/// Under that tag: the object is a relation, type or schema.
+const OF_OBJECT: u8 = 0;
+/// The first byte of every value.
+const FORMAT: u8 = 1;
+
+/// The keys of the whole catalog.
+pub fn catalog_span() -> Span {
+    let start = keys::system_prefix(SystemClass::Catalog);
+    let end = keys::prefix_end(&start);
+    Span::new(start, end)
+}
+
+/// The row every DDL statement reads and writes.
+pub fn version_key() -> Bytes {
+    keys::system_key(SystemClass::Catalog, &[VERSION_TAG])
+}
+
+fn key_of(tag: u8, id: TableId) -> Bytes {
+    let mut rest = vec![tag];
+    rest.extend_from_slice(&id.0.to_be_bytes());
+    keys::system_key(SystemClass::Catalog, &rest)
+}
+
+/// The row of a table.
+pub fn table_key(id: TableId) -> Bytes {
+    key_of(TABLE_TAG, id)
+}
+
+/// The row of a type.
+pub fn type_key(id: TableId) -> Bytes {
+    key_of(TYPE_TAG, id)
+}
+
+/// The row of a view.
+pub fn view_key(id: TableId) -> Bytes {
+    key_of(VIEW_TAG, id)
+}
+
+/// The write that keeps a view's definition.
+pub fn put_view(view: &ViewDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(view_key(view.id), definition(view)?))
+}
+
+/// The row of a schema.
+pub fn schema_key(id: TableId) -> Bytes {
+    key_of(SCHEMA_TAG, id)
+}
+
+/// The write that keeps a schema's definition.
+pub fn put_schema(def: &SchemaDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(schema_key(def.id), definition(def)?))
+}
+
+/// The write that makes `version` the catalog's.
+pub fn put_version(version: u64) -> WriteOp {
+    let mut value = vec![FORMAT];
+    value.extend_from_slice(&version.to_be_bytes());
+    WriteOp::put(version_key(), value)
+}
+
+/// The row of a sequence.
+pub fn sequence_key(id: TableId) -> Bytes {
+    key_of(SEQUENCE_TAG, id)
+}
+
+/// The row of a role.
+pub fn role_key(id: TableId) -> Bytes {
+    key_of(ROLE_TAG, id)
+}
+
+/// The write that keeps a role.
+pub fn put_role(def: &RoleDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(role_key(def.id), definition(def)?))
+}
+
+/// The write that keeps the settings of `ALTER SYSTEM`.
+pub fn put_system(settings: &SystemSettings) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(keys::system_key(SystemClass::Catalog, &[SYSTEM_TAG]), definition(settings)?))
+}
+
+/// The row of what roles may do with an object.
+pub fn access_key(on: On) -> Bytes {
+    let (sort, id) = match on {
+        On::Object(id) => (OF_OBJECT, id),
+        On::Database(id) => (1, id),
+        On::Public(id) => (2, id),
+    };
+    let mut rest = vec![ACCESS_TAG, sort];
+    rest.extend_from_slice(&id.0.to_be_bytes());
+    keys::system_key(SystemClass::Catalog, &rest)
+}
+
+/// The write that keeps what roles may do with an object.
+pub fn put_access(def: &AccessDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(access_key(def.on), definition(def)?))
+}
+
+/// The object whose definition is in a row; `None` if it is another row.
+pub fn object_in(key: &[u8]) -> Option<TableId> {
+    let prefix = keys::system_prefix(SystemClass::Catalog);
+    let (tag, id) = key.strip_prefix(prefix.as_ref())?.split_first()?;
+    let defines = [TABLE_TAG, TYPE_TAG, SEQUENCE_TAG, VIEW_TAG, SCHEMA_TAG].contains(tag);
+    defines.then(|| id.try_into().ok().map(|id| TableId(u64::from_be_bytes(id)))).flatten()
+}
+
+/// The object whose rights are in a row; `None` if it is another row.
+pub fn rights_in(key: &[u8]) -> Option<TableId> {
+    let rest = key.strip_prefix(keys::system_prefix(SystemClass::Catalog).as_ref())?;
+    let id = rest.strip_prefix(&[ACCESS_TAG, OF_OBJECT])?;
+    id.try_into().ok().map(|id| TableId(u64::from_be_bytes(id)))
+}
+
+fn definition(def: &impl Serialize) -> SqlResult<Vec<u8>> {
+    let mut value = vec![FORMAT];
+    serde_json::to_writer(&mut value, def).map_err(|error| match error.to_string() {
+        why if why.contains("Simple::RegProc") => {
+            SqlError::unsupported("a column of type regproc").with_hint("Use text or oid.")
+        }
+        why => SqlError::internal(format!("a definition: {why}")),
+    })?;
+    Ok(value)
+}
+
+/// The write that keeps a table's definition.
+pub fn put_table(table: &TableDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(table_key(table.id), definition(table)?))
+}
+
+/// The write that keeps a type's definition.
+pub fn put_type(def: &TypeDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(type_key(def.id), definition(def)?))
+}
+
+/// The write that keeps a sequence's definition.
+pub fn put_sequence(def: &SequenceDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(sequence_key(def.id), definition(def)?))
+}
+
+/// What a row of the catalog defines.
+#[derive(Debug, Clone)]
+pub enum Definition {
+    /// A table.
+    Table(Box<TableDef>),
+    /// A type.
+    Type(TypeDef),
+    /// A sequence.
+    Sequence(SequenceDef),
+    /// A view.
+    View(ViewDef),
+    /// A schema.
+    Schema(SchemaDef),
+}
+
+impl Definition {
+    /// The write that keeps it.
+    pub fn put(&self) -> SqlResult<WriteOp> {
+        match self {
+            Self::Table(def) => put_table(def),
+            Self::Type(def) => put_type(def),
+            Self::Sequence(def) => put_sequence(def),
+            Self::View(def) => put_view(def),
+            Self::Schema(def) => put_schema(def),
+        }
+    }
+}
+
+/// The definition that a write keeps; `None` if it keeps none.
+pub fn definition_in(write: &WriteOp) -> SqlResult<Option<Definition>> {
+    let prefix = keys::system_prefix(SystemClass::Catalog);
+    let (Some(rest), Some(value)) = (write.key.strip_prefix(prefix.as_ref()), &write.value) else {
+        return Ok(None);
+    };
+    Ok(match rest.first() {
+        Some(&TABLE_TAG) => Some(Definition::Table(Box::new(decode(value)?))),
+        Some(&TYPE_TAG) => Some(Definition::Type(decode(value)?)),
+        Some(&SEQUENCE_TAG) => Some(Definition::Sequence(decode(value)?)),
+        Some(&VIEW_TAG) => Some(Definition::View(decode(value)?)),
+        Some(&SCHEMA_TAG) => Some(Definition::Schema(decode(value)?)),
+        _ => None,
+    })
+}
+
+/// The version in a row of [`version_key`]; 0 if there is none yet.
+pub fn decode_version(value: Option<&[u8]>) -> SqlResult<u64> {
+    let Some(value) = value else { return Ok(0) };
+    match value.split_first() {
+        Some((&FORMAT, rest)) => rest
+            .try_into()
+            .map(u64::from_be_bytes)
+            .map_err(|_| SqlError::corrupt("the catalog's version is damaged")),
+        _ => Err(SqlError::corrupt("the catalog's version has an unknown format")),
+    }
+}
+
+/// The catalog from all rows of [`catalog_span`].
+pub fn decode_catalog<'a>(
+    rows: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
+) -> SqlResult<CatalogSnapshot> {
+    static TABLES: Decoded<TableDef> = Decoded::new();
+    static SEQUENCES: Decoded<SequenceDef> = Decoded::new();
+    let (mut version, mut system) = (0, SystemSettings::default());
+    let (mut tables, mut types) = (Vec::new(), Vec::new());
+    let (mut sequences, mut views, mut schemas) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut roles, mut access) = (Vec::new(), Vec::new());
+    let prefix = keys::system_prefix(SystemClass::Catalog);
+    for (key, value) in rows {
+        let rest = key
+            .strip_prefix(prefix.as_ref())
+            .ok_or_else(|| SqlError::corrupt("a row that is not of the catalog"))?;
+        let id = TableId(rest.last_chunk().map_or(0, |id| u64::from_be_bytes(*id)));
+        match rest.first() {
+            Some(&VERSION_TAG) => version = decode_version(Some(value))?,
+            Some(&TABLE_TAG) => tables.push(TABLES.of(id, value, sound_table)?),
+            Some(&TYPE_TAG) => types.push(decode(value)?),
+            Some(&SEQUENCE_TAG) => sequences.push(SEQUENCES.of(id, value, decode)?),
+            Some(&VIEW_TAG) => views.push(decode(value)?),
+            Some(&SCHEMA_TAG) => schemas.push(decode(value)?),
+            Some(&ROLE_TAG) => roles.push(decode(value)?),
+            Some(&ACCESS_TAG) => access.push(decode(value)?),
+            Some(&SYSTEM_TAG) => system = decode(value)?,
+            _ => return Err(SqlError::corrupt("an unknown row in the catalog")),
+        }
+    }
+    let catalog = CatalogSnapshot::new(version, tables)?.with_types(types)?;
+    let catalog = catalog.with_sequences(sequences)?.with_views(views)?.with_schemas(schemas);
+    let mut access = Access::new(roles, access);
+    access.system = system;
+    Ok(catalog.with_access(access))
+}
+
+/// A table's definition from its row.
+pub fn decode_table(value: &[u8]) -> SqlResult<TableDef> {
+    decode(value)
+}
+
+/// The same, if it keeps the invariants of [`TableDef`].
+fn sound_table(value: &[u8]) -> SqlResult<TableDef> {
+    let table = decode_table(value)?;
+    table.check().map_err(|why| {
+        SqlError::corrupt(format!("the catalog is damaged: table {}: {why}", table.name))
+    })?;
+    Ok(table)
+}
+
+fn decode<T: DeserializeOwned>(value: &[u8]) -> SqlResult<T> {
+    let Some((&FORMAT, json)) = value.split_first() else {
+        return Err(SqlError::corrupt("a definition of an unknown format"));
+    };
+    serde_json::from_slice(json)
+        .map_err(|e| SqlError::corrupt(format!("a definition is damaged: {e}")))
+}

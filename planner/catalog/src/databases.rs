@@ -1,0 +1,235 @@
+//! Databases. The first one is there from the beginning, and its objects have no mark. Those of
+//! another are kept under full names whose schema begins with the name of the database
+//! ([`quorate_types::full_name::in_database`]), so that maintenance sees one catalog with all
+//! tables. A session sees only that of its database,
+//! without these marks ([`CatalogSnapshot::of`]).
+//!
+//! A database exists as long as its schema `public` does.
+
+use std::sync::Arc;
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{
+    self, IN_DATABASE, PUBLIC, database_of, in_database, schema_in_database,
+};
+
+use crate::change::CatalogChange;
+use crate::codec::{self, Definition};
+use crate::defs::{SchemaDef, TableDef, TableId, ViewDef};
+use crate::kv::WriteOp;
+use crate::schemas::SchemaOp;
+use crate::snapshot::CatalogSnapshot;
+use crate::{SequenceDef, TypeDef};
+
+pub use crate::defs::{Home, MAIN};
+
+/// `pg_database.oid` of one's own database,
+pub const DATABASE_OID: u32 = 5;
+/// and where those of the others begin.
+const FIRST_OTHER_OID: u32 = 16_001;
+
+/// A change of databases.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+pub enum DatabaseOp {
+    /// `CREATE DATABASE`
+    Create {
+        /// Its name.
+        name: String,
+        /// The one it is a copy of.
+        template: Option<String>,
+        /// Whose it is.
+        owner: Option<String>,
+    },
+    /// `DROP DATABASE`
+    Drop {
+        /// Its name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+    },
+}
+
+/// `3D000`
+pub fn missing(name: &str) -> SqlError {
+    let message = format!("database \"{name}\" does not exist");
+    SqlError::new(SqlState::INVALID_CATALOG_NAME, message)
+}
+
+impl DatabaseOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Create { .. } => "CREATE DATABASE",
+            Self::Drop { .. } => "DROP DATABASE",
+        }
+    }
+
+    /// What it does to the whole catalog. What a copy begins with is added by whoever reads it.
+    pub(super) fn apply(
+        &self,
+        whole: &CatalogSnapshot,
+        id: TableId,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        match self {
+            Self::Create { name, .. } => {
+                if whole.databases().any(|known| known == name) {
+                    let message = format!("database \"{name}\" already exists");
+                    return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
+                }
+                let name = schema_in_database(name, PUBLIC);
+                change.writes.push(codec::put_schema(&SchemaDef { id, name, comment: None })?);
+                Ok(())
+            }
+            Self::Drop { name, if_exists } => {
+                if whole.databases().all(|known| known != name) {
+                    if !if_exists {
+                        return Err(missing(name));
+                    }
+                    let message = format!("{}, skipping", missing(name).message);
+                    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+                    return Ok(());
+                }
+                let own = whole.kept_schemas().map(|def| def.name.clone());
+                let names = own.filter(|schema| database_of(schema) == Some(name)).collect();
+                SchemaOp::Drop { names, if_exists: false, cascade: true }
+                    .apply(whole, id, change)?;
+                change.notices.clear();
+                Ok(())
+            }
+        }
+    }
+}
+
+/// The definition under another name, with what has a name of its own in it.
+fn renamed(definition: Definition, name: &dyn Fn(&str) -> String) -> Definition {
+    fn table(mut def: TableDef, name: &dyn Fn(&str) -> String) -> TableDef {
+        def.name = name(&def.name);
+        def.indexes.iter_mut().for_each(|index| index.name = name(&index.name));
+        def.before = def.before.map(|before| Box::new(table(*before, name)));
+        def
+    }
+    match definition {
+        Definition::Table(def) => Definition::Table(Box::new(table(*def, name))),
+        Definition::Type(def) => Definition::Type(TypeDef { name: name(&def.name), ..def }),
+        Definition::Sequence(def) => {
+            Definition::Sequence(SequenceDef { name: name(&def.name), ..def })
+        }
+        Definition::View(def) => Definition::View(ViewDef { name: name(&def.name), ..def }),
+        Definition::Schema(def) => {
+            // Its name is that of no object.
+            let named = name(&full_name::in_schema(&def.name, "s"));
+            Definition::Schema(SchemaDef { name: full_name::parts(&named).0.to_owned(), ..def })
+        }
+    }
+}
+
+/// What a session's change of its database writes, as the whole catalog has it.
+///
+/// # Errors
+/// `XX001` for what is no definition.
+pub fn kept_in(home: &Home, writes: Vec<WriteOp>) -> SqlResult<Vec<WriteOp>> {
+    let Some(database) = home else { return Ok(writes) };
+    let kept = |write: WriteOp| match codec::definition_in(&write)? {
+        Some(definition) => renamed(definition, &|name| in_database(database, name)).put(),
+        None => Ok(write),
+    };
+    writes.into_iter().map(kept).collect()
+}
+
+impl CatalogSnapshot {
+    /// The databases beside the first.
+    pub fn databases(&self) -> impl Iterator<Item = &str> {
+        let schemas = self.schemas().filter_map(|def| def.name.split_once(IN_DATABASE));
+        schemas.filter(|(_, schema)| *schema == PUBLIC).map(|(database, _)| database)
+    }
+
+    /// All databases with their oids, beginning with one's own.
+    pub fn numbered_databases<'a>(&'a self, own: &'a str) -> Vec<(u32, &'a str)> {
+        let others = self.other_databases.iter().map(|(name, _)| name.as_str());
+        let first = self.home.is_some().then_some(MAIN);
+        let others = others.chain(first).filter(|name| *name != own);
+        let others = (FIRST_OTHER_OID..).zip(others);
+        std::iter::once((DATABASE_OID, own)).chain(others).collect()
+    }
+
+    /// The database that it is seen from.
+    pub fn home(&self) -> &Home {
+        &self.home
+    }
+
+    /// The catalog of one database, out of the whole. Of one that is not there it is empty.
+    pub fn of(self: &Arc<Self>, home: &Home) -> Arc<Self> {
+        let mixed = self.kept_schemas().any(|def| database_of(&def.name).is_some());
+        if !mixed && home.is_none() {
+            return Arc::clone(self);
+        }
+        if let Some(known) = self.seen_from.lock().get(home) {
+            return Arc::clone(known);
+        }
+        let seen = self.seen(home).unwrap_or_else(|error| {
+            tracing::error!(%error, "the catalog of a database");
+            Self::default()
+        });
+        let mut seen = seen.as_version(self.version());
+        seen.home.clone_from(home);
+        seen.home_id = self.database_id(home.as_deref());
+        let named = |name: &str| (name.to_owned(), self.database_id(Some(name)));
+        seen.other_databases = self.databases().map(named).collect();
+        let seen = Arc::new(seen);
+        self.seen_from.lock().insert(home.clone(), Arc::clone(&seen));
+        seen
+    }
+
+    fn seen(&self, home: &Home) -> SqlResult<Self> {
+        let is_own = |name: &str| database_of(full_name::parts(name).0) == home.as_deref();
+        let own = |name: &str| full_name::without_database(name);
+        let tables = self.tables().filter(|def| is_own(&def.name)).map(|def| match home {
+            None => Arc::clone(def),
+            Some(_) => match renamed(Definition::Table(Box::new(TableDef::clone(def))), &own) {
+                Definition::Table(def) => Arc::new(*def),
+                _ => Arc::clone(def),
+            },
+        });
+        let types = self.types().filter(|def| is_own(&def.name));
+        let types = types.map(|def| TypeDef { name: own(&def.name), ..TypeDef::clone(def) });
+        let sequences = self.sequences().filter(|def| is_own(&def.name));
+        let sequences = sequences.map(|def| SequenceDef { name: own(&def.name), ..def.clone() });
+        let views = self.views().filter(|def| is_own(&def.name));
+        let views = views.map(|def| ViewDef { name: own(&def.name), ..ViewDef::clone(def) });
+        let schemas = self.kept_schemas();
+        let schemas = schemas.filter(|def| database_of(&def.name) == home.as_deref());
+        let schemas = schemas.map(|def| {
+            let name = full_name::schema_without_database(&def.name).to_owned();
+            SchemaDef { name, ..SchemaDef::clone(def) }
+        });
+        let schemas = schemas.filter(|def| def.name != PUBLIC);
+        let seen = Self::new(self.version(), tables)?.with_types(types)?;
+        let seen = seen.with_sequences(sequences)?.with_views(views)?.with_schemas(schemas);
+        Ok(seen.with_access(self.access().clone()))
+    }
+
+    /// The id of a database: that of its schema `public`.
+    pub fn database_id(&self, name: Option<&str>) -> TableId {
+        if let Some((_, id)) = self.other_databases.iter().find(|(own, _)| Some(&**own) == name) {
+            return *id;
+        }
+        let public = name.map(|name| schema_in_database(name, PUBLIC));
+        let found = public.and_then(|public| self.schemas().find(|def| def.name == public));
+        found.map_or(TableId(0), |def| def.id)
+    }
+
+    /// The catalog that an object of the whole one is seen in, and its name there.
+    pub fn beside(self: &Arc<Self>, name: &str) -> (Arc<Self>, String) {
+        let home = database_of(full_name::parts(name).0).map(Arc::from);
+        (self.of(&home), full_name::without_database(name))
+    }
+
+    /// The same for a table.
+    pub fn around(self: &Arc<Self>, table: TableId) -> Arc<Self> {
+        match self.table_by_id(table) {
+            Some(def) => self.beside(&def.name).0,
+            None => Arc::clone(self),
+        }
+    }
+}

@@ -1,0 +1,442 @@
+//! What DDL does to tables.
+
+use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::text::{NAME_BYTES_MAX, cut_name};
+use quorate_types::{PgType, full_name};
+
+use crate::change::CatalogChange;
+use crate::defs::{
+    ColumnDef, ColumnId, DefaultExpr, IndexColumn, IndexDef, IndexId, TableDef, TableId,
+};
+use crate::indexes::add_constraint;
+use crate::kv::{Span, WriteOp};
+use crate::operations::{DdlOp, NewColumn, NewKey, NewSequence};
+use crate::options::TableOptions;
+use crate::sequences::{self, SequenceOptions};
+use crate::snapshot::CatalogSnapshot;
+use crate::user_types::TypeKind;
+use crate::{alter_table, codec, like};
+
+/// Columns a table may have (PostgreSQL's own limit).
+const COLUMNS_MAX: usize = 1600;
+/// Name of the row id of tables without a primary key.
+const HIDDEN_KEY: &str = "_rowid";
+
+/// `CREATE TABLE`, from a time on.
+pub(super) fn create_table(
+    catalog: &CatalogSnapshot,
+    op: &DdlOp,
+    ids: &mut dyn FnMut() -> u64,
+    now: Timestamp,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let DdlOp::CreateTable {
+        name,
+        if_not_exists,
+        columns,
+        primary_key,
+        uniques,
+        checks,
+        foreign_keys,
+        options,
+        likes,
+        partitioning,
+        partition_of,
+    } = op
+    else {
+        return Err(SqlError::internal("no CREATE TABLE"));
+    };
+    let name = short_name(name);
+    if catalog.is_taken(&name) {
+        exists(&name, *if_not_exists, change)?;
+    } else if catalog.user_type(&name).is_some() {
+        let message = format!("type \"{name}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).with_hint(
+            "A relation has an associated type of the same name, so you must use a \
+             name that doesn't conflict with any existing type.",
+        ));
+    } else {
+        let own = (columns.as_slice(), primary_key.as_ref(), uniques.as_slice());
+        let (columns, primary_key, uniques) = like::parts(catalog, likes, own)?;
+        let keys = (primary_key.as_ref(), uniques.as_slice());
+        let mut table = new_table(catalog, &name, &columns, keys, TableId(ids()))?;
+        for like in likes {
+            like.complete(catalog, &mut table)?;
+        }
+        for column in &columns {
+            if let Some(sequence) = &column.sequence {
+                count_by(catalog, &mut table, &column.name, sequence, TableId(ids()), change)?;
+            }
+        }
+        for check in checks {
+            alter_table::add_check(&mut table, check, true)?;
+        }
+        for key in foreign_keys {
+            let key = key.resolve(catalog, &table)?;
+            table.foreign_keys.push(key);
+        }
+        if let Some((parent, bound)) = partition_of.as_deref() {
+            table.foreign_keys.extend(catalog.foreign_keys_like(parent, &table));
+            catalog.make_partition(&mut table, parent, bound)?;
+        }
+        if let Some(by) = partitioning {
+            by.check(&table)?;
+            table.partitioning = Some((**by).clone());
+        }
+        options.apply(&mut table);
+        table.storage_since = now;
+        change.tables.push(table.id);
+        change.writes.push(codec::put_table(&table)?);
+    }
+    Ok(())
+}
+
+/// A name cut to the length names may have.
+pub(super) fn short_name(name: &str) -> String {
+    full_name::map_local(name, |name| cut_name(name).to_owned())
+}
+
+pub(super) fn exists(name: &str, allowed: bool, change: &mut CatalogChange) -> SqlResult<()> {
+    let error = |message| SqlError::new(SqlState::DUPLICATE_TABLE, message);
+    if !allowed {
+        return Err(error(format!("relation \"{name}\" already exists")));
+    }
+    change.notices.push(error(format!("relation \"{name}\" already exists, skipping")));
+    Ok(())
+}
+
+pub(super) fn table_of(catalog: &CatalogSnapshot, id: TableId) -> SqlResult<TableDef> {
+    let table = catalog.table_by_id(id);
+    table
+        .map(|t| TableDef::clone(t))
+        .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped"))
+}
+
+pub(super) fn changed(mut table: TableDef, change: &mut CatalogChange) -> SqlResult<()> {
+    table.version += 1;
+    change.tables.push(table.id);
+    change.writes.push(codec::put_table(&table)?);
+    Ok(())
+}
+
+pub(super) fn set_options(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    if_exists: bool,
+    options: &TableOptions,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let table = match catalog.expect_table(name) {
+        Ok(table) => table,
+        Err(missing) if if_exists => {
+            let skipped = format!("{}, skipping", missing.message);
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, skipped));
+            return Ok(());
+        }
+        Err(missing) => return Err(missing),
+    };
+    let mut table = TableDef::clone(table);
+    if options.apply(&mut table) {
+        change.tables.push(table.id);
+        change.writes.push(codec::put_table(&table)?);
+    }
+    Ok(())
+}
+
+pub(super) fn new_table(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    columns: &[NewColumn],
+    (primary_key, uniques): (Option<&NewKey>, &[NewKey]),
+    id: TableId,
+) -> SqlResult<TableDef> {
+    if columns.len() > COLUMNS_MAX {
+        return Err(SqlError::new(
+            SqlState::TOO_MANY_COLUMNS,
+            format!("tables can have at most {COLUMNS_MAX} columns"),
+        ));
+    }
+    let mut defs: Vec<ColumnDef> = Vec::with_capacity(columns.len() + 1);
+    for column in columns {
+        let column_name = short_name(&column.name);
+        if defs.iter().any(|c| c.name == column_name) {
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{column_name}\" specified more than once"),
+            ));
+        }
+        defs.push(column_def(catalog, column, ColumnId(defs.len() as u32 + 1))?);
+    }
+    let mut table = TableDef {
+        id,
+        name: name.to_owned(),
+        version: 1,
+        storage_id: id,
+        next_column_id: defs.len() as u32 + 1,
+        columns: defs,
+        indexes: Vec::new(),
+        next_index_id: IndexId::PRIMARY.0,
+        comment: None,
+        gc_window_s: None,
+        replicas: None,
+        constraints: None,
+        storage_since: Timestamp::ZERO,
+        checks: Vec::new(),
+        foreign_keys: Vec::new(),
+        computed: Vec::new(),
+        before: None,
+        not_null_then: Vec::new(),
+        valid_then: Vec::new(),
+        held: false,
+        partitioning: None,
+        partition_of: None,
+        materialized: None,
+        fills: Vec::new(),
+    };
+    match primary_key {
+        Some(key) => {
+            add_constraint(catalog, &mut table, key, ("", "pkey"))?;
+            for part in table.indexes[0].columns.clone() {
+                if let Some(at) = table.position(part.column) {
+                    table.columns[at].nullable = false;
+                }
+            }
+        }
+        None => add_hidden_key(catalog, &mut table),
+    }
+    for key in uniques {
+        let columns = [&key.columns[..], &key.include].concat().join("_");
+        add_constraint(catalog, &mut table, key, (&columns, "key"))?;
+    }
+    Ok(table)
+}
+
+/// The definition of a column with its type looked up.
+pub(super) fn column_def(
+    catalog: &CatalogSnapshot,
+    column: &NewColumn,
+    id: ColumnId,
+) -> SqlResult<ColumnDef> {
+    let (ty, of) = column.ty.resolve(catalog)?;
+    if matches!(ty, PgType::Unknown | PgType::Void) {
+        let message = format!("column \"{}\" has pseudo-type {ty}", column.name);
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    let inherited = of.as_ref().and_then(|def| match &def.kind {
+        TypeKind::Domain(domain) => domain.default.clone(),
+        TypeKind::Enum(_) | TypeKind::Composite(_) => None,
+    });
+    Ok(ColumnDef {
+        nullable: column.nullable,
+        default: column.default.clone().or(inherited),
+        domain: of.and_then(|def| def.domain()),
+        generated: column.generated.clone(),
+        ..ColumnDef::of(id, short_name(&column.name), ty)
+    })
+}
+
+/// Rows of a table without a primary key are told apart by an id that is made when they come.
+pub(super) fn add_hidden_key(catalog: &CatalogSnapshot, table: &mut TableDef) {
+    let id = ColumnId(table.next_column_id);
+    table.next_column_id += 1;
+    let mut name = HIDDEN_KEY.to_owned();
+    while table.columns.iter().any(|c| c.name == name) {
+        name.insert(0, '_');
+    }
+    let column = ColumnDef::of(id, name, PgType::Uuid);
+    table.columns.push(ColumnDef { nullable: false, hidden: true, ..column });
+    let name = free_name(catalog, table, "", "rowid");
+    let index = IndexDef::of(IndexId::PRIMARY, name, vec![IndexColumn::of(id)]);
+    table.indexes.insert(0, IndexDef { unique: true, ..index });
+    table.next_index_id = table.next_index_id.max(IndexId::PRIMARY.0 + 1);
+}
+
+pub(super) fn taken(catalog: &CatalogSnapshot, table: &TableDef, name: &str) -> bool {
+    // An index of the table may have been dropped by the same statement.
+    let was_own = catalog.index(name).is_some_and(|(of, _)| of.id == table.id);
+    (catalog.is_taken(name) && !was_own) || table.name == name || table.index_named(name).is_some()
+}
+
+/// Gives a column a sequence of its own, which its default asks.
+pub(super) fn count_by(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    column: &str,
+    new: &NewSequence,
+    id: TableId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let column = short_name(column);
+    let Some(at) = table.columns.iter().position(|known| known.name == column) else {
+        return Err(SqlError::internal("the column of a sequence is gone"));
+    };
+    let name = match &new.options.name {
+        Some(name) if taken(catalog, table, name) => {
+            return exists(name, false, change);
+        }
+        Some(name) => name.clone(),
+        None => free_name(catalog, table, &column, "seq"),
+    };
+    let options = SequenceOptions { ty: Some(table.columns[at].ty), ..new.options.clone() };
+    let mut def = options.create(id, name)?;
+    let column = &mut table.columns[at];
+    def.owner = Some((table.id, column.id));
+    column.default = Some(DefaultExpr { sql: sequences::next_value_of(&def.name) });
+    (column.nullable, column.identity) = (false, new.identity);
+    change.writes.push(codec::put_sequence(&def)?);
+    Ok(())
+}
+
+/// `TRUNCATE … RESTART IDENTITY`
+pub(super) fn restart_sequences(
+    catalog: &CatalogSnapshot,
+    table: TableId,
+    change: &mut CatalogChange,
+) {
+    for def in sequences::owned(catalog, table, None) {
+        change.writes.push(WriteOp::put(def.key(), def.beginning().encode()));
+        change.sequences.push(def.id);
+    }
+}
+
+/// A name of an index that nobody gave one: `t_a_b_idx`, `t_a_b_idx1`, ….
+pub(super) fn free_name(
+    catalog: &CatalogSnapshot,
+    table: &TableDef,
+    columns: &str,
+    label: &str,
+) -> String {
+    let made =
+        |label: &str| full_name::map_local(&table.name, |table| made_name(table, columns, label));
+    let mut name = made(label);
+    let mut n = 0;
+    while taken(catalog, table, &name) {
+        n += 1;
+        name = made(&format!("{label}{n}"));
+    }
+    name
+}
+
+/// The first name of a constraint that is not taken: `t_a_check`, `t_a_check1`, ….
+pub(super) fn constraint_name(
+    of: &str,
+    columns: &str,
+    label: &str,
+    taken: impl Fn(&str) -> bool,
+) -> String {
+    let labels = std::iter::once(label.to_owned()).chain((1..).map(|n| format!("{label}{n}")));
+    labels.map(|label| made_name(of, columns, &label)).find(|name| !taken(name)).unwrap_or_default()
+}
+
+/// Names and a label in one name. If there is no room for all, the longer name is cut, as in
+/// PostgreSQL (`makeObjectName`).
+fn made_name(table: &str, columns: &str, label: &str) -> String {
+    let signs = label.len() + 1 + usize::from(!columns.is_empty());
+    let room = NAME_BYTES_MAX.saturating_sub(signs);
+    let (mut first, mut second) = (table.len(), columns.len());
+    while first + second > room {
+        match first > second {
+            true => first -= 1,
+            false => second -= 1,
+        }
+    }
+    let first = &table[..table.floor_char_boundary(first)];
+    match &columns[..columns.floor_char_boundary(second)] {
+        "" => format!("{first}_{label}"),
+        second => format!("{first}_{second}_{label}"),
+    }
+}
+
+pub(super) fn drop_table(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    if_exists: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let wrong = |hint: Option<&str>| {
+        let message = format!("\"{name}\" is not a table");
+        let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
+        Err(hint.into_iter().fold(error, SqlError::with_hint))
+    };
+    let Some(table) = catalog.table(name) else {
+        if catalog.view(name).is_some() {
+            return wrong(Some("Use DROP VIEW to remove a view."));
+        }
+        if catalog.is_taken(name) {
+            return wrong(None);
+        }
+        return missing("table", name, if_exists, change);
+    };
+    if table.materialized.is_some() {
+        return wrong(Some("Use DROP MATERIALIZED VIEW to remove a materialized view."));
+    }
+    if !change.tables.contains(&table.id) {
+        remove(catalog, table, change);
+    }
+    Ok(())
+}
+
+/// A table goes, with the sequences of its columns.
+pub(super) fn remove(catalog: &CatalogSnapshot, table: &TableDef, change: &mut CatalogChange) {
+    change.tables.push(table.id);
+    let prefix = table.prefix();
+    let end = quorate_txn::keys::prefix_end(&prefix);
+    change.garbage.push(Span::new(prefix, end));
+    change.writes.push(WriteOp::delete(codec::table_key(table.id)));
+    for def in sequences::owned(catalog, table.id, None) {
+        sequences::forget(def, change);
+    }
+}
+
+/// New storage from a time on, for a table that keeps its definition.
+pub(super) fn empty(
+    table: &mut TableDef,
+    (storage, since): (TableId, Timestamp),
+    change: &mut CatalogChange,
+) {
+    let prefix = table.prefix();
+    let end = quorate_txn::keys::prefix_end(&prefix);
+    change.garbage.push(Span::new(prefix, end));
+    (table.storage_id, table.storage_since) = (storage, since);
+}
+
+/// The table gets new storage from a time on.
+pub(super) fn truncate(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    (storage, since): (TableId, Timestamp),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut table = TableDef::clone(catalog.expect_table(name)?);
+    if table.materialized.is_some() {
+        let message = format!("\"{name}\" is not a table");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    empty(&mut table, (storage, since), change);
+    changed(table, change)
+}
+
+pub(super) fn missing(
+    kind: &str,
+    name: &str,
+    allowed: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let relations = ["table", "relation", "view", "materialized view"];
+    let state = if relations.contains(&kind) {
+        SqlState::UNDEFINED_TABLE
+    } else {
+        SqlState::UNDEFINED_OBJECT
+    };
+    let message = format!("{kind} \"{name}\" does not exist");
+    if !allowed {
+        return Err(SqlError::new(state, message));
+    }
+    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping"));
+    Ok(())
+}
+
+#[cfg(test)]
+#[path = "ddl_tests.rs"]
+mod tests;

@@ -1,0 +1,626 @@
+//! DDL statements and type names from their syntax trees.
+
+use std::ops::ControlFlow;
+
+use quorate_syntax::ddl_spelling::{INCLUDED, NULLS_EQUAL};
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::print::ToSql;
+use quorate_syntax::tokens::parser_error;
+use quorate_syntax::walk;
+use quorate_types::array::array_of;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, full_name};
+use sqlparser::ast::IntervalFields::{DayToSecond, HourToSecond, Second};
+use sqlparser::ast::{
+    self, ArrayElemTypeDef, CharacterLength, ColumnOption, DataType, ExactNumberInfo, GeneratedAs,
+    Ident, IndexColumn, ObjectName, ObjectType, Statement, TableConstraint, TimezoneInfo,
+};
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::alter_parse::{self, new_check, new_type};
+use crate::bounds::{Bound, Edge, Partitioning, Strategy, key_sql};
+use crate::defs::{Action, DefaultExpr};
+use crate::expressions::rename_sequences;
+use crate::foreign_keys::NewForeignKey;
+use crate::index_parse;
+use crate::like::{Including, Like};
+use crate::named::{self, looked_up};
+use crate::operations::{DdlOp, NewCheck, NewColumn, NewKey, NewSequence};
+use crate::options::{OnCommit, TableOptions};
+use crate::user_types::{cast_target, undefined_type};
+
+/// An identifier as it is looked up: in lower case unless quoted.
+pub(super) fn folded(ident: &Ident) -> String {
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
+}
+
+/// The parts of a name, the last one that of the object.
+fn parts(name: &ObjectName) -> SqlResult<Vec<String>> {
+    let ident = |part: &ast::ObjectNamePart| part.as_ident().map(folded);
+    let parts = name.0.iter().map(|part| ident(part).ok_or_else(|| SqlError::syntax("a name")));
+    parts.collect()
+}
+
+/// The full name of an object that is there.
+///
+/// # Errors
+/// `3F000` for a schema that is not.
+pub fn object_name(name: &ObjectName) -> SqlResult<String> {
+    named::existing(&parts(name)?)
+}
+
+/// The full name of an object that is to be made.
+///
+/// # Errors
+/// As [`named::created`].
+pub(super) fn new_object_name(name: &ObjectName) -> SqlResult<String> {
+    named::created(&parts(name)?)
+}
+
+/// The names of objects to drop; with `IF EXISTS` in whatever schema: there none is found.
+fn dropped(names: &[ObjectName], if_exists: bool) -> SqlResult<Vec<String>> {
+    let name = |name: &ObjectName| match object_name(name) {
+        Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => {
+            Ok(name.to_sql())
+        }
+        other => other,
+    };
+    names.iter().map(name).collect()
+}
+
+/// The full name of an object that a text says.
+pub fn object_named(text: &str) -> SqlResult<String> {
+    object_name(
+        &Parser::new(&Postgres)
+            .try_with_sql(text)
+            .map_err(parser_error)?
+            .parse_object_name(false)
+            .map_err(parser_error)?,
+    )
+}
+
+/// A type from its syntax; `42704` for types Quorate does not know, `0A000` for known ones it
+/// does not have.
+pub fn pg_type(ty: &DataType) -> SqlResult<PgType> {
+    let (name, modifiers): (&str, Vec<i64>) = match ty {
+        DataType::Boolean | DataType::Bool => ("bool", vec![]),
+        DataType::SmallInt(None) | DataType::Int2(None) => ("int2", vec![]),
+        DataType::Int(None) | DataType::Integer(None) | DataType::Int4(None) => ("int4", vec![]),
+        DataType::BigInt(None) | DataType::Int8(None) => ("int8", vec![]),
+        DataType::Real | DataType::Float4 => ("float4", vec![]),
+        DataType::DoublePrecision | DataType::Float8 => ("float8", vec![]),
+        DataType::Float(ExactNumberInfo::None) => ("float8", vec![]),
+        DataType::Float(ExactNumberInfo::Precision(1..=24)) => ("float4", vec![]),
+        DataType::Float(ExactNumberInfo::Precision(25..=53)) => ("float8", vec![]),
+        DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) => {
+            ("numeric", exact(info))
+        }
+        DataType::Text => ("text", vec![]),
+        DataType::Varchar(n) | DataType::CharacterVarying(n) | DataType::CharVarying(n) => {
+            ("varchar", length(n)?)
+        }
+        DataType::Char(n) | DataType::Character(n) => ("char", length(n)?),
+        DataType::Bytea => ("bytea", vec![]),
+        DataType::Date => ("date", vec![]),
+        DataType::Timestamp(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            ("timestamp", p.iter().map(|p| *p as i64).collect())
+        }
+        DataType::Timestamp(p, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
+            ("timestamptz", p.iter().map(|p| *p as i64).collect())
+        }
+        DataType::Uuid => ("uuid", vec![]),
+        // Fields before the last one limit no value.
+        DataType::Interval {
+            fields: None | Some(Second | HourToSecond | DayToSecond),
+            precision,
+        } => ("interval", precision.iter().map(|p| *p as i64).collect()),
+        DataType::JSON => ("json", vec![]),
+        DataType::JSONB => ("jsonb", vec![]),
+        DataType::Time(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            ("time", p.iter().map(|p| *p as i64).collect())
+        }
+        DataType::Time(p, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
+            ("timetz", p.iter().map(|p| *p as i64).collect())
+        }
+        DataType::Bit(n) => ("bit", vec![n.unwrap_or(1) as i64]),
+        DataType::BitVarying(n) | DataType::VarBit(n) => {
+            ("varbit", n.iter().map(|n| *n as i64).collect())
+        }
+        DataType::Regclass => ("regclass", vec![]),
+        DataType::TsVector => ("tsvector", vec![]),
+        DataType::TsQuery => ("tsquery", vec![]),
+        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
+            // However many brackets there are, it is the same type.
+            if let DataType::Custom(name, _) = &**element
+                && object_name(name).is_ok_and(|name| crate::user_types::has_constraints(&name))
+            {
+                return Err(SqlError::unsupported("an array of a domain"));
+            }
+            return match pg_type(element)? {
+                array @ PgType::Array(_) => Ok(array),
+                element => array_of(element),
+            };
+        }
+        DataType::Custom(name, modifiers) => return custom(name, modifiers),
+        other => return Err(SqlError::unsupported(format_args!("the type {other}"))),
+    };
+    PgType::with_modifiers(name, &modifiers)?
+        .ok_or_else(|| SqlError::internal("a type without a name"))
+}
+
+/// A type by its name in SQL.
+pub fn type_named(text: &str) -> SqlResult<PgType> {
+    let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
+    let ty = parser.parse_data_type().map_err(parser_error)?;
+    if parser.peek_token().token != Token::EOF {
+        return Err(SqlError::syntax(format!("syntax error at or near \"{text}\"")));
+    }
+    pg_type(&ty)
+}
+
+/// The oid of a type by its name in SQL, that of a domain included.
+///
+/// # Errors
+/// `42704` if there is none.
+pub fn type_oid(text: &str) -> SqlResult<u32> {
+    let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
+    if let DataType::Custom(name, modifiers) = parser.parse_data_type().map_err(parser_error)?
+        && modifiers.is_empty()
+        && parser.peek_token().token == Token::EOF
+        && (name.0.len() > 1 || PgType::by_name(&name.to_string().to_lowercase()).is_none())
+    {
+        let full = object_name(&name)?;
+        let own = looked_up(|catalog, _| catalog.user_type(&full).map(|def| def.id.oid()));
+        if let Some(Some(oid)) = own {
+            return Ok(oid);
+        }
+    }
+    type_named(text).map(|ty| ty.oid())
+}
+
+fn custom(name: &ObjectName, modifiers: &[String]) -> SqlResult<PgType> {
+    let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
+    // Users may make types of these names.
+    const LACKING: &str = "box circle line lseg path polygon cid tid xid xid8 pg_lsn pg_snapshot";
+    let undefined = || match LACKING.split(' ').any(|own| own == last) {
+        true => SqlError::unsupported(format_args!("the type {last}")),
+        false => undefined_type(&last),
+    };
+    let schema = name.0.len().checked_sub(2).and_then(|at| name.0[at].as_ident()).map(folded);
+    let of_system = schema.as_ref().is_none_or(|schema| schema == "pg_catalog");
+    // Quoted, `char` is another type than without.
+    let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
+    if quoted && last == "char" && modifiers.is_empty() {
+        return Ok(PgType::Byte);
+    }
+    let numbers: Result<Vec<i64>, _> = modifiers.iter().map(|m| m.parse()).collect();
+    let found = PgType::with_modifiers(&last, &numbers.map_err(|_| undefined())?)?;
+    let found = found.filter(|ty| of_system && !matches!(ty, PgType::Unknown | PgType::Void));
+    if let Some(found) = found {
+        return Ok(found);
+    }
+    const KNOWN: [&str; 7] =
+        ["serial", "bigserial", "smallserial", "serial4", "serial8", "xml", "point"];
+    if KNOWN.contains(&last.as_str()) {
+        return Err(SqlError::unsupported(format_args!("the type {last}")));
+    }
+    let name = object_name(name)?;
+    let is_row = looked_up(|catalog, _| catalog.row_type(&name).is_some());
+    match cast_target(&name) {
+        Some(found) if modifiers.is_empty() => Ok(found),
+        _ if is_row == Some(true) => Err(SqlError::unsupported("the type of a table's rows")),
+        _ => Err(undefined()),
+    }
+}
+
+fn exact(info: &ExactNumberInfo) -> Vec<i64> {
+    match info {
+        ExactNumberInfo::None => vec![],
+        ExactNumberInfo::Precision(p) => vec![*p as i64],
+        ExactNumberInfo::PrecisionAndScale(p, s) => vec![*p as i64, *s],
+    }
+}
+
+fn length(length: &Option<CharacterLength>) -> SqlResult<Vec<i64>> {
+    match length {
+        None => Ok(vec![]),
+        Some(CharacterLength::IntegerLength { length, .. }) => Ok(vec![*length as i64]),
+        Some(CharacterLength::Max) => Err(SqlError::syntax("syntax error at or near \"max\"")),
+    }
+}
+
+/// The DDL operation of a statement; `None` if it is no DDL of ours.
+pub fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
+    Ok(Some(match statement {
+        Statement::CreateTable(create) => create_table(create)?,
+        Statement::CreateIndex(create) => DdlOp::CreateIndex(index_parse::new_index(create)?),
+        Statement::Drop { object_type: ObjectType::Table, if_exists, names, cascade, .. } => {
+            let names = dropped(names, *if_exists)?;
+            DdlOp::DropTable { names, if_exists: *if_exists, cascade: *cascade }
+        }
+        Statement::Drop { object_type: ObjectType::Index, if_exists, names, .. } => {
+            let names = dropped(names, *if_exists)?;
+            DdlOp::DropIndex { names, if_exists: *if_exists }
+        }
+        Statement::Truncate(truncate) => {
+            if truncate.partitions.is_some() || truncate.on_cluster.is_some() {
+                return Err(SqlError::syntax("TRUNCATE takes only tables"));
+            }
+            let names = truncate.table_names.iter().map(|t| object_name(&t.name));
+            let restart = truncate.identity == Some(ast::TruncateIdentityOption::Restart);
+            let cascade = truncate.cascade == Some(ast::CascadeOption::Cascade);
+            DdlOp::Truncate { names: names.collect::<SqlResult<_>>()?, restart, cascade }
+        }
+        statement => {
+            if let Some(op) = alter_parse::ddl_op(statement)? {
+                return Ok(Some(op));
+            }
+            if let Statement::Drop { object_type, .. } = statement {
+                return Err(SqlError::unsupported(format_args!("DROP {object_type}")));
+            }
+            return Ok(None);
+        }
+    }))
+}
+
+fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
+    let refused = [
+        (create.query.is_some(), "CREATE TABLE AS"),
+        (create.like.is_some(), "this form of LIKE"),
+        (create.inherits.is_some(), "INHERITS"),
+        (create.external, "CREATE EXTERNAL TABLE"),
+        (create.or_replace, "CREATE OR REPLACE TABLE"),
+    ];
+    if let Some((_, what)) = refused.iter().find(|(found, _)| *found) {
+        return Err(SqlError::unsupported(what));
+    }
+    let name = match create.temporary {
+        true => named::created_temporary(&parts(&create.name)?)?,
+        false => new_object_name(&create.name)?,
+    };
+    let on_commit = match create.on_commit {
+        None | Some(ast::OnCommit::PreserveRows) => None,
+        Some(ast::OnCommit::DeleteRows) => Some(OnCommit::DeleteRows),
+        Some(ast::OnCommit::Drop) => Some(OnCommit::Drop),
+    };
+    if create.on_commit.is_some() && !create.temporary {
+        let message = "ON COMMIT can only be used on temporary tables";
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    let mut columns = Vec::new();
+    let mut keys = Keys::of(&name);
+    for column in &create.columns {
+        columns.push(new_column(column, &mut keys)?);
+    }
+    for constraint in &create.constraints {
+        match constraint {
+            TableConstraint::PrimaryKey(key) => {
+                keys.primary(plain_key(key.name.as_ref(), &key.columns)?)?;
+            }
+            TableConstraint::Unique(key) => {
+                keys.uniques.push(new_key(key)?);
+            }
+            TableConstraint::ForeignKey(key) => keys.foreign.push(foreign_key(key, None)?),
+            TableConstraint::Check(check) => {
+                keys.checks.push(new_check(check.name.as_ref(), &check.expr));
+            }
+            other => return Err(SqlError::unsupported(format_args!("the constraint {other}"))),
+        }
+    }
+    let partitioning = create.partition_by.as_deref().map(partitioning).transpose()?.map(Box::new);
+    let mut likes = Vec::new();
+    let partition_of = match (&create.partition_of, &create.for_values) {
+        (Some(parent), Some(bound)) => {
+            let source = object_name(parent)?;
+            // Rows get identities from the table.
+            let including = Including { identity: false, comments: false, ..Including::ALL };
+            likes.push(Like { source: source.clone(), at: 0, including });
+            Some(Box::new((source, bound_of(bound)?.into())))
+        }
+        _ => None,
+    };
+    Ok(DdlOp::CreateTable {
+        name,
+        if_not_exists: create.if_not_exists,
+        columns,
+        primary_key: keys.primary,
+        uniques: keys.uniques,
+        checks: keys.checks,
+        foreign_keys: keys.foreign,
+        likes,
+        partitioning,
+        partition_of,
+        options: TableOptions { on_commit, ..table_options(&create.table_options)? },
+    })
+}
+
+/// `PARTITION BY`, which the parser takes for a call.
+fn partitioning(by: &ast::Expr) -> SqlResult<Partitioning> {
+    let ast::Expr::Function(call) = by else {
+        return Err(SqlError::syntax(format!("syntax error at or near \"{by}\"")));
+    };
+    let strategy = match call.name.to_string().to_lowercase().as_str() {
+        "range" => Strategy::Range,
+        "list" => Strategy::List,
+        "hash" => Strategy::Hash,
+        other => {
+            let message = format!("unrecognized partitioning strategy \"{other}\"");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+    };
+    let ast::FunctionArguments::List(list) = &call.args else {
+        return Err(SqlError::syntax("a partition key is expected"));
+    };
+    let key = |arg: &ast::FunctionArg| match arg {
+        _ if walk::queries(arg) > 0 => {
+            let message = "cannot use subquery in partition key expression";
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+        }
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Ok(key_sql(expr)),
+        other => Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
+    };
+    let keys = list.args.iter().map(key).collect::<SqlResult<Vec<_>>>()?;
+    if strategy == Strategy::List && keys.len() != 1 {
+        let message = "cannot use \"list\" partition strategy with more than one column";
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    Ok(Partitioning { strategy, keys })
+}
+
+/// The rows of a partition.
+fn bound_of(bound: &ast::ForValues) -> SqlResult<Bound> {
+    let edge = |value: &ast::PartitionBoundValue| match value {
+        ast::PartitionBoundValue::MinValue => Edge::Min,
+        ast::PartitionBoundValue::MaxValue => Edge::Max,
+        ast::PartitionBoundValue::Expr(expr) => Edge::Value(expr.to_sql()),
+    };
+    Ok(match bound {
+        ast::ForValues::Default => Bound::Default,
+        ast::ForValues::In(values) => Bound::List(values.iter().map(ToSql::to_sql).collect()),
+        ast::ForValues::From { from, to } => {
+            Bound::Range(from.iter().map(edge).collect(), to.iter().map(edge).collect())
+        }
+        ast::ForValues::With { modulus, remainder } => Bound::Hash(*modulus, *remainder),
+    })
+}
+
+/// The same from its tokens.
+pub fn partition_bound(tokens: &[TokenWithSpan]) -> SqlResult<Bound> {
+    let words = ["create", "table", "p", "partition", "of", "t"]
+        .map(|word| TokenWithSpan::wrap(Token::make_word(word, None)));
+    let tokens = words.into_iter().chain(tokens.iter().cloned()).collect();
+    let mut parser = Parser::new(&Postgres).with_tokens_with_locations(tokens);
+    match parser.parse_statement().map_err(parser_error)? {
+        Statement::CreateTable(ast::CreateTable { for_values: Some(bound), .. }) => {
+            bound_of(&bound)
+        }
+        _ => Err(SqlError::syntax("the bound of a partition is expected")),
+    }
+}
+
+fn table_options(with: &ast::CreateTableOptions) -> SqlResult<TableOptions> {
+    let mut options = TableOptions::default();
+    let given = match with {
+        ast::CreateTableOptions::None => return Ok(options),
+        ast::CreateTableOptions::With(given) => given,
+        other => return Err(SqlError::unsupported(other)),
+    };
+    for option in given {
+        let ast::SqlOption::KeyValue { key, value } = option else {
+            return Err(SqlError::unsupported(option));
+        };
+        let value = match value {
+            ast::Expr::Value(value) => match &value.value {
+                ast::Value::SingleQuotedString(text) | ast::Value::EscapedStringLiteral(text) => {
+                    text.clone()
+                }
+                other => other.to_sql(),
+            },
+            other => other.to_sql(),
+        };
+        options.take(&key.value, Some(&value))?;
+    }
+    Ok(options)
+}
+
+/// A foreign key; `column`: the one that it stands behind.
+pub(super) fn foreign_key(
+    key: &ast::ForeignKeyConstraint,
+    column: Option<&str>,
+) -> SqlResult<NewForeignKey> {
+    let action = |action: &Option<ast::ReferentialAction>| match action {
+        None | Some(ast::ReferentialAction::NoAction) => Action::NoAction,
+        Some(ast::ReferentialAction::Restrict) => Action::Restrict,
+        Some(ast::ReferentialAction::Cascade) => Action::Cascade,
+        Some(ast::ReferentialAction::SetNull) => Action::SetNull,
+        Some(ast::ReferentialAction::SetDefault) => Action::SetDefault,
+    };
+    if key.match_kind == Some(ast::ConstraintReferenceMatchKind::Partial) {
+        return Err(SqlError::unsupported("MATCH PARTIAL"));
+    }
+    let own = key.columns.iter().map(folded);
+    let deferred = deferral(key.characteristics.as_ref());
+    Ok(NewForeignKey {
+        name: key.name.as_ref().map(folded),
+        columns: column.map_or_else(|| own.collect(), |column| vec![column.to_owned()]),
+        parent: object_name(&key.foreign_table)?,
+        parent_columns: key.referred_columns.iter().map(folded).collect(),
+        on_delete: action(&key.on_delete),
+        on_update: action(&key.on_update),
+        full: key.match_kind == Some(ast::ConstraintReferenceMatchKind::Full),
+        deferrable: deferred.is_some(),
+        deferred: deferred == Some(true),
+    })
+}
+
+/// Of a constraint that can be deferred, whether it is unless a transaction says otherwise.
+fn deferral(how: Option<&ast::ConstraintCharacteristics>) -> Option<bool> {
+    let deferred = how?.initially == Some(ast::DeferrableInitial::Deferred);
+    (deferred || how?.deferrable == Some(true)).then_some(deferred)
+}
+
+/// A UNIQUE constraint.
+pub(super) fn new_key(key: &ast::UniqueConstraint) -> SqlResult<NewKey> {
+    let nulls_equal = key.nulls_distinct == ast::NullsDistinctOption::NotDistinct;
+    let deferred = deferral(key.characteristics.as_ref());
+    Ok(NewKey { nulls_equal, deferred, ..plain_key(key.name.as_ref(), &key.columns)? })
+}
+
+/// The constraints that stand among the columns of a table.
+pub(super) struct Keys {
+    table: String,
+    pub(super) primary: Option<NewKey>,
+    pub(super) uniques: Vec<NewKey>,
+    pub(super) checks: Vec<NewCheck>,
+    pub(super) foreign: Vec<NewForeignKey>,
+}
+
+impl Keys {
+    pub(super) fn of(table: &str) -> Self {
+        Self {
+            table: table.to_owned(),
+            primary: None,
+            uniques: vec![],
+            checks: vec![],
+            foreign: vec![],
+        }
+    }
+
+    fn primary(&mut self, key: NewKey) -> SqlResult<()> {
+        if self.primary.is_some() {
+            return Err(SqlError::new(
+                SqlState::INVALID_TABLE_DEFINITION,
+                format!("multiple primary keys for table \"{}\" are not allowed", self.table),
+            ));
+        }
+        self.primary = Some(key);
+        Ok(())
+    }
+}
+
+/// A default, which says of a sequence in which schema it is.
+pub(super) fn default_of(expr: &ast::Expr) -> DefaultExpr {
+    let mut expr = expr.clone();
+    rename_sequences(&mut expr, |text| {
+        let name = object_named(text).ok()?;
+        let is_there = named::looked_up(|catalog, _| catalog.sequence(&name).is_some());
+        let elsewhere = full_name::parts(&name).0 != full_name::PUBLIC && is_there == Some(true);
+        elsewhere.then(|| full_name::sql(&name))
+    });
+    let _: ControlFlow<()> = walk::expressions_mut(&mut expr, |part| {
+        if let ast::Expr::Function(call) = part
+            && let [ast::ObjectNamePart::Identifier(name)] = call.name.0.as_mut_slice()
+            && CLOCKS_AND_NAMES.iter().any(|word| name.value.eq_ignore_ascii_case(word))
+        {
+            name.value.make_ascii_uppercase();
+        }
+        ControlFlow::Continue(())
+    });
+    DefaultExpr { sql: expr.to_sql() }
+}
+
+/// Words of SQL that are values, which PostgreSQL shows in capitals.
+const CLOCKS_AND_NAMES: [&str; 10] = [
+    "CURRENT_CATALOG",
+    "CURRENT_DATE",
+    "CURRENT_ROLE",
+    "CURRENT_SCHEMA",
+    "CURRENT_TIME",
+    "CURRENT_TIMESTAMP",
+    "CURRENT_USER",
+    "LOCALTIME",
+    "LOCALTIMESTAMP",
+    "SESSION_USER",
+];
+
+/// The type of a column that is called `serial` and the like.
+fn serial(ty: &DataType) -> Option<PgType> {
+    let DataType::Custom(name, modifiers) = ty else { return None };
+    let name = name.0.last().and_then(|part| part.as_ident()).map(folded);
+    match name.filter(|_| modifiers.is_empty())?.as_str() {
+        "smallserial" | "serial2" => Some(PgType::Int2),
+        "serial" | "serial4" => Some(PgType::Int4),
+        "bigserial" | "serial8" => Some(PgType::Int8),
+        _ => None,
+    }
+}
+
+pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<NewColumn> {
+    let name = folded(&column.name);
+    let serial = serial(&column.data_type);
+    let mut new = NewColumn {
+        ty: match serial {
+            Some(ty) => ty.into(),
+            None => new_type(&column.data_type)?,
+        },
+        nullable: true,
+        default: None,
+        name: name.clone(),
+        sequence: serial.map(|_| NewSequence::default()),
+        generated: None,
+    };
+    for option in &column.options {
+        let constraint = option.name.as_ref().map(folded);
+        match &option.option {
+            ColumnOption::Null => {}
+            ColumnOption::NotNull => new.nullable = false,
+            ColumnOption::Default(expr) => {
+                new.default = Some(default_of(expr));
+            }
+            ColumnOption::PrimaryKey(_) => {
+                let columns = vec![name.clone()];
+                keys.primary(NewKey { columns, ..plain_key(option.name.as_ref(), &[])? })?;
+            }
+            ColumnOption::Comment(mark) if mark == NULLS_EQUAL => {
+                keys.uniques.last_mut().into_iter().for_each(|key| key.nulls_equal = true);
+            }
+            ColumnOption::Unique(key) => {
+                let columns = vec![name.clone()];
+                keys.uniques.push(NewKey { name: constraint, columns, ..new_key(key)? });
+            }
+            ColumnOption::Generated {
+                generation_expr: Some(expr), generation_expr_mode, ..
+            } => {
+                if *generation_expr_mode == Some(ast::GeneratedExpressionMode::Virtual) {
+                    return Err(SqlError::unsupported("a virtual generated column"));
+                }
+                new.generated = Some(expr.to_sql());
+            }
+            ColumnOption::Generated {
+                generated_as: generated_as @ (GeneratedAs::Always | GeneratedAs::ByDefault),
+                generation_expr: None,
+                ..
+            } => {
+                let identity = Some(*generated_as == GeneratedAs::Always);
+                new.sequence = Some(NewSequence { identity, ..NewSequence::default() });
+            }
+            ColumnOption::ForeignKey(key) => {
+                let mut key = foreign_key(key, Some(&name))?;
+                key.name = constraint.or(key.name);
+                keys.foreign.push(key);
+            }
+            ColumnOption::Check(check) => {
+                let given = option.name.as_ref().or(check.name.as_ref());
+                keys.checks.push(new_check(given, &check.expr));
+            }
+            other => return Err(SqlError::unsupported(format_args!("the column option {other}"))),
+        }
+    }
+    Ok(new)
+}
+
+/// A key over these columns, of which nothing else is said.
+pub(super) fn plain_key(name: Option<&Ident>, parts: &[IndexColumn]) -> SqlResult<NewKey> {
+    let (mut columns, mut include) = (Vec::new(), Vec::new());
+    for part in parts {
+        match (&part.column.expr, &part.operator_class) {
+            (ast::Expr::Identifier(name), None) => columns.push(folded(name)),
+            (ast::Expr::Identifier(name), Some(mark)) if mark.to_string() == INCLUDED => {
+                include.push(folded(name));
+            }
+            _ => return Err(SqlError::syntax(format!("syntax error at or near \"{part}\""))),
+        }
+    }
+    Ok(NewKey { name: name.map(folded), columns, include, nulls_equal: false, deferred: None })
+}

@@ -1,0 +1,362 @@
+//! DDL against snapshots, from syntax to the next snapshot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::*;
+use crate::{codec, ddl_parse};
+use bytes::Bytes;
+use quorate_txn::keys::prefix_end;
+use quorate_types::keyenc::Datum;
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::parser::Parser;
+
+use crate::IndexState;
+use crate::Work;
+use crate::describe_key;
+use crate::named::{public_alone, with_names_of};
+use crate::row;
+use crate::*;
+
+const NOW: Timestamp = Timestamp(7);
+
+/// A catalog as it is stored.
+#[derive(Default)]
+struct Store {
+    rows: BTreeMap<Bytes, Bytes>,
+    next_id: u64,
+}
+
+impl Store {
+    fn catalog(&self) -> CatalogSnapshot {
+        codec::decode_catalog(self.rows.iter().map(|(k, v)| (k.as_ref(), v.as_ref())))
+            .expect("own rows")
+    }
+
+    fn run(&mut self, sql: &str) -> Result<CatalogChange, String> {
+        let statement =
+            Parser::parse_sql(&PostgreSqlDialect {}, sql).expect("valid syntax").remove(0);
+        let code = |e: SqlError| e.sqlstate.to_string();
+        let catalog = Arc::new(self.catalog());
+        let op = with_names_of(&catalog, &public_alone(), || ddl_parse::ddl_op(&statement));
+        self.apply(&op.map_err(code)?.expect("DDL"))
+    }
+
+    fn apply(&mut self, op: &DdlOp) -> Result<CatalogChange, String> {
+        let catalog = self.catalog();
+        let now = Timestamp(self.next_id);
+        let next_id = &mut self.next_id;
+        let mut ids = || {
+            *next_id += 1;
+            100 + *next_id
+        };
+        let change = op.apply(&catalog, &mut ids, now).map_err(|e| e.sqlstate.to_string())?;
+        for write in &change.writes {
+            match &write.value {
+                Some(value) => self.rows.insert(write.key.clone(), value.clone()),
+                None => self.rows.remove(&write.key),
+            };
+        }
+        Ok(change)
+    }
+
+    fn state(&mut self, sql: &str) -> String {
+        self.run(sql).err().unwrap_or_else(|| "00000".into())
+    }
+}
+
+#[test]
+fn a_table_comes_back_as_it_was_made() {
+    let mut store = Store::default();
+    let sql = "create table t (a int, b varchar(9) not null default 'x', c numeric(12,2) unique, \
+               primary key (b, a))";
+    assert_eq!(store.state(sql), "00000");
+    let catalog = store.catalog();
+    assert_eq!(catalog.version(), 1);
+    let table = catalog.table("t").expect("the table");
+    assert!(table.columns[..2].iter().all(|c| !c.nullable));
+    assert_eq!(table.columns[1].ty, PgType::Varchar(Some(9)));
+    assert_eq!(table.columns[1].default.as_ref().map(|d| d.sql.as_str()), Some("'x'"));
+    let names: Vec<&str> = table.indexes.iter().map(|i| i.name.as_str()).collect();
+    assert_eq!(names, ["t_pkey", "t_c_key"]);
+    assert_eq!(table.primary().columns[0].column, ColumnId(2));
+}
+
+#[test]
+fn errors_have_the_sqlstate_of_postgres() {
+    let mut store = Store::default();
+    assert_eq!(store.state("create table t (a int)"), "00000");
+    let cases = [
+        ("create table t (a int)", "42P07"),
+        ("create table if not exists t (a int)", "00000"),
+        ("create table u (a int, a text)", "42701"),
+        ("create table u (a int primary key, b int primary key)", "42P16"),
+        ("create table u (a int, primary key (b))", "42703"),
+        ("create table u (a int, unique (a, a))", "42701"),
+        ("create table u (a nosuchtype)", "42704"),
+        ("create table u (a xml)", "0A000"),
+        ("create table u (a int references t)", "42704"),
+        ("create table other.u (a int)", "3F000"),
+        ("drop table u", "42P01"),
+        ("drop table if exists u", "00000"),
+        ("create index on u (a)", "42P01"),
+        ("create index on t (b)", "42703"),
+        ("create index i on t (a)", "00000"),
+        ("create index i on t (a)", "42P07"),
+        ("drop table i", "42809"),
+        ("drop index t", "42809"),
+        ("drop index i", "00000"),
+        ("drop index i", "42704"),
+        ("truncate nothing", "42P01"),
+    ];
+    for (sql, state) in cases {
+        assert_eq!(store.state(sql), state, "{sql}");
+    }
+}
+
+#[test]
+fn a_constraint_index_is_not_dropped_alone() {
+    let mut store = Store::default();
+    assert_eq!(store.state("create table t (a int primary key, b int unique)"), "00000");
+    assert_eq!(store.state("drop index t_b_key"), "2BP01");
+    assert_eq!(store.state("drop index t_pkey"), "2BP01");
+}
+
+#[test]
+fn a_table_without_primary_key_gets_a_hidden_one() {
+    let mut store = Store::default();
+    store.run("create table t (a int)").expect("created");
+    let catalog = store.catalog();
+    let table = catalog.table("t").expect("the table");
+    assert!(table.has_hidden_key());
+    assert_eq!(table.visible_columns().count(), 1);
+    assert_eq!(table.column_named(HIDDEN_KEY), None);
+}
+
+#[test]
+fn truncate_gives_new_storage_and_drops_the_old() {
+    let mut store = Store::default();
+    store.run("create table t (a int)").expect("created");
+    let catalog = store.catalog();
+    let table = catalog.table("t").expect("the table");
+    let (before, since) = (table.storage_id, table.storage_since);
+    let change = store.run("truncate t").expect("truncated");
+    let catalog = store.catalog();
+    let table = catalog.table("t").expect("the table");
+    assert_ne!(table.storage_id, before);
+    assert!(table.storage_since > since);
+    assert_eq!(change.garbage[0].start, quorate_txn::keys::table_prefix(before.0));
+    assert!(catalog.table_of_storage(before).is_none());
+}
+
+#[test]
+fn an_index_is_building_until_it_is_finished() {
+    let mut store = Store::default();
+    store.run("create table t (a int)").expect("created");
+    let change = store.run("create index on t (a)").expect("created");
+    let work = change.work.expect("to fill in");
+    let catalog = store.catalog();
+    let (_, def) = catalog.index("t_a_idx").expect("the index");
+    assert_eq!(def.state, IndexState::Building);
+    let change = DdlOp::Finish(work).apply(&catalog, &mut || 0, NOW).expect("finished");
+    let def = codec::decode_table(change.writes[0].value.as_ref().expect("a table"));
+    assert_eq!(def.expect("own row").indexes[1].state, IndexState::Public);
+}
+
+#[test]
+fn only_an_index_that_is_building_is_taken_back() {
+    let mut store = Store::default();
+    store.run("create table t (a int)").expect("created");
+    let work = store.run("create index on t (a)").expect("created").work.expect("new");
+    let take_back = DdlOp::TakeBack(work);
+    let change = take_back.apply(&store.catalog(), &mut || 0, NOW).expect("taken back");
+    let def = codec::decode_table(change.writes[0].value.as_ref().expect("a table"));
+    assert_eq!(def.expect("own row").indexes.len(), 1);
+    assert_eq!(change.garbage.len(), 1);
+    let finish = DdlOp::Finish(work).apply(&store.catalog(), &mut || 0, NOW);
+    for write in finish.expect("finished").writes {
+        store.rows.insert(write.key, write.value.expect("a put"));
+    }
+    let change = take_back.apply(&store.catalog(), &mut || 0, NOW).expect("nothing to do");
+    assert!(change.writes.is_empty(), "it is complete");
+    let gone = DdlOp::TakeBack(Work::Index(work.table(), IndexId(99)));
+    assert!(gone.apply(&store.catalog(), &mut || 0, NOW).expect("nothing").writes.is_empty());
+}
+
+/// The table as it stands after an operation.
+fn applied(store: &mut Store, op: &DdlOp) -> TableDef {
+    let change = op.apply(&store.catalog(), &mut || 0, NOW).expect("applied");
+    for write in change.writes {
+        store.rows.insert(write.key, write.value.expect("a put"));
+    }
+    TableDef::clone(store.catalog().table("t").expect("the table"))
+}
+
+#[test]
+fn an_alteration_that_fails_leaves_the_table_as_it_was() {
+    let mut store = Store::default();
+    store.run("create table t (a int, b int, constraint u unique (b))").expect("created");
+    let before = TableDef::clone(store.catalog().table("t").expect("the table"));
+    let sql = "alter table t add c int, alter a set not null, drop constraint u, add unique (a), \
+               rename b to d, add check (d > 0)";
+    let change = store.run(sql).expect("begun");
+    let work = change.work.expect("rows must be looked at");
+    assert!(change.garbage.is_empty(), "the index may be needed again");
+    for other in ["alter table t add d int", "create index on t (a)", "truncate t", "drop table t"]
+    {
+        assert_eq!(store.state(other), "55006", "{other}");
+    }
+    let mut after = applied(&mut store, &DdlOp::TakeBack(work));
+    assert!(after.next_column_id > before.next_column_id, "its entries may still be there");
+    after.version = before.version;
+    after.next_column_id = before.next_column_id;
+    after.next_index_id = before.next_index_id;
+    assert_eq!(after, before);
+    let none = DdlOp::TakeBack(work).apply(&store.catalog(), &mut || 0, NOW).expect("nothing");
+    assert!(none.writes.is_empty());
+}
+
+#[test]
+fn an_alteration_holds_when_its_rows_were_looked_at() {
+    let mut store = Store::default();
+    store.run("create table t (a int, b int, constraint u unique (b))").expect("created");
+    let sql = "alter table t alter a set not null, drop constraint u";
+    let work = store.run(sql).expect("begun").work.expect("rows must be looked at");
+    let catalog = store.catalog();
+    let table = catalog.table("t").expect("the table");
+    assert!(table.column_named("a").expect("it is there").nullable, "rows may still have NULL");
+    let change = DdlOp::Finish(work).apply(&catalog, &mut || 0, NOW).expect("finished");
+    assert_eq!(change.garbage.len(), 1, "the index that was dropped");
+    let table = applied(&mut store, &DdlOp::Finish(work));
+    assert!(!table.column_named("a").expect("it is there").nullable);
+    assert!(table.before.is_none());
+}
+
+#[test]
+fn readers_go_by_the_definition_before_until_the_rows_are_copied() {
+    let mut store = Store::default();
+    store.run("create table t (a int, b int)").expect("created");
+    let before = store.catalog().table("t").expect("the table").clone();
+    let sql = "alter table t add primary key (a), alter b type text using b::text";
+    let work = store.run(sql).expect("begun").work.expect("rows must be copied");
+    let catalog = store.catalog();
+    let table = catalog.table("t").expect("the table");
+    assert!(table.is_copied() && table.storage_id != before.storage_id);
+    assert_eq!(TableDef::readable(table), before);
+    let change = DdlOp::Finish(work).apply(&catalog, &mut || 0, NOW).expect("finished");
+    assert_eq!(change.garbage, [Span::new(before.prefix(), prefix_end(&before.prefix()))]);
+    let table = applied(&mut store, &DdlOp::Finish(work));
+    assert!(table.before.is_none() && !table.has_hidden_key() && table.fills.is_empty());
+    assert_eq!(table.storage_since, NOW, "earlier moments are not found there");
+    assert_eq!(table.primary().name, "t_pkey");
+    assert_eq!(store.state("alter table t alter a drop not null"), "42P16");
+    // The other way round, and back.
+    let work = store.run("alter table t drop constraint t_pkey").expect("begun").work;
+    let back = applied(&mut store, &DdlOp::TakeBack(work.expect("rows must be copied")));
+    assert_eq!((back.storage_id, back.primary().name.as_str()), (table.storage_id, "t_pkey"));
+}
+
+#[test]
+fn a_table_that_is_held_is_altered_by_nobody_else() {
+    let mut store = Store::default();
+    store.run("create table t (a int)").expect("created");
+    let id = store.catalog().table("t").expect("the table").id;
+    assert_eq!(DdlOp::Hold(id).format(), 7, "older nodes would write on");
+    let held = applied(&mut store, &DdlOp::Hold(id));
+    assert!(held.held);
+    for other in ["alter table t add b int", "create index on t (a)", "drop table t"] {
+        assert_eq!(store.state(other), "55006", "{other}");
+    }
+    let again = DdlOp::Hold(id).apply(&store.catalog(), &mut || 0, NOW).expect_err("held");
+    assert_eq!(again.sqlstate.code(), "55006");
+    let free = DdlOp::TakeBack(Work::Held(id));
+    assert!(!applied(&mut store, &free).held);
+    let none = free.apply(&store.catalog(), &mut || 0, NOW).expect("nothing");
+    assert!(none.writes.is_empty(), "after a commit there is nothing to take back");
+}
+
+#[test]
+fn conditions_follow_their_columns() {
+    let mut store = Store::default();
+    store
+        .run("create table t (a int check (a > 0), \"B\" int, check (a < \"B\"))")
+        .expect("created");
+    store.run("alter table t rename a to \"x y\"").expect("renamed");
+    let checks = |store: &Store| {
+        let catalog = store.catalog();
+        let checks = &catalog.table("t").expect("the table").checks;
+        checks.iter().map(|c| (c.name.clone(), c.sql.clone())).collect::<Vec<_>>()
+    };
+    let (one, two) = (("t_a_check", "\"x y\" > 0"), ("t_check", "\"x y\" < \"B\""));
+    let own = |(name, sql): (&str, &str)| (name.to_owned(), sql.to_owned());
+    assert_eq!(checks(&store), [own(one), own(two)]);
+    store.run("alter table t drop column \"B\"").expect("dropped");
+    assert_eq!(checks(&store), [own(one)]);
+}
+
+#[test]
+fn types_of_users_are_part_of_the_tables_that_have_them() {
+    let mut store = Store::default();
+    assert_eq!(store.state("create table t (m mood)"), "42704");
+    store.run("create type mood as enum ('sad', 'happy')").expect("created");
+    assert_eq!(store.state("create type mood as enum ()"), "42710");
+    assert_eq!(store.state("create table mood (a int)"), "42710");
+    store.run("create table t (m mood, l mood[])").expect("created");
+    store.run("alter type mood add value 'ok' before 'happy'").expect("altered");
+    let catalog = store.catalog();
+    for column in catalog.table("t").expect("the table").visible_columns() {
+        let PgType::Enum(own) = quorate_types::array::element_of(column.ty).unwrap_or(column.ty)
+        else {
+            panic!("{column:?}")
+        };
+        let labels: Vec<&str> = own.def().labels.iter().map(|(_, label)| &**label).collect();
+        assert_eq!(labels, ["sad", "ok", "happy"]);
+    }
+    let drop = |cascade| DdlOp::DropType {
+        names: vec!["mood".into()],
+        mode: crate::type_ddl::DropMode { if_exists: false, domain: false, cascade },
+    };
+    assert_eq!(store.apply(&drop(false)).err().as_deref(), Some("2BP01"));
+    store.apply(&drop(true)).expect("dropped");
+    assert_eq!(store.catalog().table("t").expect("it stays").visible_columns().count(), 0);
+}
+
+#[test]
+fn a_key_is_described_in_words() {
+    let mut store = Store::default();
+    store.run("create table t (a int, b text, primary key (a, b))").expect("created");
+    let catalog = store.catalog();
+    let table = catalog.table("t").expect("the table");
+    let key = row::primary_key(table, &|id| {
+        Ok(match id.0 {
+            1 => Datum::Int(7),
+            _ => Datum::Bytes(b"x".as_slice().into()),
+        })
+    })
+    .expect("a key");
+    let description = describe_key(&catalog, &key).expect("a known table");
+    let error = description.unique_violation();
+    assert_eq!(error.detail.as_deref(), Some("Key (a, b)=(7, x) already exists."));
+    assert_eq!(error.constraint.as_deref(), Some("t_pkey"));
+    assert_eq!(describe_key(&catalog, &key[..3]), None);
+}
+
+#[test]
+fn notices_have_the_states_that_postgres_gives_them() {
+    let mut store = Store::default();
+    store.run("create table t (a int)").expect("created");
+    for (sql, state) in [
+        ("create table if not exists t (a int)", "42P07"),
+        ("create index if not exists t on t (a)", "42P07"),
+        ("drop table if exists u", "00000"),
+        ("drop index if exists u", "00000"),
+    ] {
+        let notices = store.run(sql).expect(sql).notices;
+        let states: Vec<_> = notices.iter().map(|notice| notice.sqlstate.code()).collect();
+        assert_eq!(states, [state], "{sql}");
+    }
+    let options = TableOptions::default();
+    let alter = DdlOp::SetOptions { table: "u".into(), if_exists: true, options };
+    let change = alter.apply(&store.catalog(), &mut || 0, NOW).expect("skipped");
+    assert_eq!(change.notices[0].sqlstate, SqlState::SUCCESSFUL_COMPLETION);
+}

@@ -1,0 +1,625 @@
+//! Definitions of tables, columns and indexes.
+
+use std::fmt;
+use std::sync::Arc;
+
+use quorate_proto::Timestamp;
+use quorate_types::PgType;
+use quorate_types::full_name::local;
+use serde::{Deserialize, Serialize};
+
+use crate::bounds::{Bound, KeySpan, Partitioning};
+
+/// A table. Never reused; `TRUNCATE` gives the same table new storage.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
+)]
+pub struct TableId(pub u64);
+
+/// An index of a table; the primary key is index [`IndexId::PRIMARY`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct IndexId(pub u32);
+
+/// A column of a table; never reused, so that old rows stay readable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ColumnId(pub u32);
+
+impl IndexId {
+    /// The index that holds the rows themselves.
+    pub const PRIMARY: Self = Self(1);
+}
+
+impl TableId {
+    /// `pg_class.oid` of a table, and the oid of whatever else has such an id: above PostgreSQL's.
+    pub fn oid(self) -> u32 {
+        const FIRST_USER_OID: u32 = 16_384;
+        FIRST_USER_OID.saturating_add(u32::try_from(self.0).unwrap_or(u32::MAX))
+    }
+}
+
+impl fmt::Display for TableId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)
+    }
+}
+
+/// How far an index has come; only a public one is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum IndexState {
+    /// Its rows are being filled in, and nobody writes to the table.
+    Building,
+    /// Writers take its entries away and add none (rule D1).
+    DeleteOnly,
+    /// Writers keep it, readers do not use it: it is being filled beside them.
+    WriteOnly,
+    /// Complete.
+    Public,
+    /// Complete for all but the transaction that makes it, whose snapshot may be older. Not stored.
+    Unread,
+    /// Writers still keep it, readers do not use it any more: it is being dropped.
+    Withdrawn,
+}
+
+/// A column's DEFAULT, as SQL text: it is parsed when an INSERT is planned.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DefaultExpr {
+    /// An expression without columns.
+    pub sql: String,
+}
+
+/// A CHECK constraint.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CheckDef {
+    /// Its name, unique among the constraints of the table or domain.
+    pub name: String,
+    /// The condition as SQL text, with the names of columns; of a domain, with `VALUE`.
+    pub sql: String,
+    /// All rows fulfil it, not only those written since it was added.
+    pub valid: bool,
+    /// `COMMENT ON CONSTRAINT`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+}
+
+/// What becomes of rows that refer to one that goes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Action {
+    /// The statement fails, unless the key is there again at its end.
+    #[default]
+    NoAction,
+    /// The same.
+    Restrict,
+    /// They go, or change, too.
+    Cascade,
+    /// They refer to nothing.
+    SetNull,
+    /// They refer to what their default says.
+    SetDefault,
+}
+
+/// A foreign key.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ForeignKeyDef {
+    /// Its name.
+    pub name: String,
+    /// The columns that refer.
+    pub columns: Vec<ColumnId>,
+    /// The table that is referred to.
+    pub parent: TableId,
+    /// Its columns, in the order of `columns`.
+    pub parent_columns: Vec<ColumnId>,
+    /// `ON DELETE`
+    pub on_delete: Action,
+    /// `ON UPDATE`
+    pub on_update: Action,
+    /// `MATCH FULL`: all columns are NULL or none.
+    pub full: bool,
+    /// All rows fulfil it, not only those written since it was added.
+    pub valid: bool,
+    /// `DEFERRABLE`
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deferrable: bool,
+    /// `INITIALLY DEFERRED`
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deferred: bool,
+    /// `COMMENT ON CONSTRAINT`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+}
+
+/// The domain that a column is of, as far as the column's rows have to keep to it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DomainUse {
+    /// Its oid.
+    pub oid: u32,
+    /// Its name.
+    pub name: String,
+    /// Whether it may be NULL.
+    pub nullable: bool,
+    /// What its values have to fulfil.
+    pub checks: Vec<CheckDef>,
+}
+
+/// A column.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ColumnDef {
+    /// Its id, from 1, in the order the columns were added.
+    pub id: ColumnId,
+    /// Its name.
+    pub name: String,
+    /// Its type.
+    pub ty: PgType,
+    /// Whether it may hold NULL.
+    pub nullable: bool,
+    /// What an INSERT that does not name it puts there; without it, NULL.
+    pub default: Option<DefaultExpr>,
+    /// A row id of a table without a primary key: not shown, not named, filled by the system.
+    pub hidden: bool,
+    /// The domain it is of; `ty` is what that is made of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<DomainUse>,
+    /// The stored value of rows that were written before the column was added; without it, NULL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<Vec<u8>>,
+    /// `GENERATED … AS IDENTITY`; `true`: `ALWAYS`. Its default asks the sequence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<bool>,
+    /// `COMMENT ON COLUMN`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+    /// `GENERATED ALWAYS AS`: the expression that its values are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generated: Option<String>,
+}
+
+impl ColumnDef {
+    /// A column that may be NULL.
+    pub fn of(id: ColumnId, name: String, ty: PgType) -> Self {
+        Self {
+            id,
+            name,
+            ty,
+            nullable: true,
+            default: None,
+            hidden: false,
+            domain: None,
+            missing: None,
+            identity: None,
+            comment: None,
+            generated: None,
+        }
+    }
+}
+
+/// A column of an index, in the index's order.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct IndexColumn {
+    /// The column, or one of [`TableDef::computed`].
+    pub column: ColumnId,
+    /// `DESC`. Kept for the catalog's sake: keys are stored ascending and read backwards.
+    pub descending: bool,
+    /// `NULLS FIRST`, `NULLS LAST`. Kept for the catalog's sake.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nulls_first: Option<bool>,
+    /// An operator class. Kept for the catalog's sake: all text is ordered by its bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<String>,
+}
+
+impl IndexColumn {
+    /// A column in ascending order.
+    pub fn of(column: ColumnId) -> Self {
+        Self { column, descending: false, nulls_first: None, class: None }
+    }
+}
+
+/// An index of a kind that Quorate does not have: it is shown, and has no entries.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Noted {
+    /// What follows the table's name where it was made.
+    pub sql: String,
+    /// The columns that it names.
+    pub columns: Vec<ColumnId>,
+}
+
+/// An index. Its keys are its columns followed, unless it is unique and none is NULL, by those
+/// primary key columns that are not among them.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct IndexDef {
+    /// Its id within the table.
+    pub id: IndexId,
+    /// Its name, unique among the tables and indexes of the schema.
+    pub name: String,
+    /// The columns.
+    pub columns: Vec<IndexColumn>,
+    /// Whether two rows may share the columns' values (NULLs never count as equal).
+    pub unique: bool,
+    /// Whether it stands for a PRIMARY KEY or UNIQUE constraint of the same name.
+    pub constraint: bool,
+    /// Whether it is complete.
+    pub state: IndexState,
+    /// It is the primary key of a table whose rows are kept under hidden ids.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub primary: bool,
+    /// `COMMENT ON INDEX`, `COMMENT ON CONSTRAINT`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+    /// `WHERE`: the one of [`TableDef::computed`] that is true for rows that have an entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub predicate: Option<ColumnId>,
+    /// `INCLUDE`: columns that are shown with it, and read from the rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub include: Vec<ColumnId>,
+    /// `NULLS NOT DISTINCT`: two rows may not share NULLs either.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub nulls_equal: bool,
+    /// Of a `UNIQUE … DEFERRABLE`: whether it is `INITIALLY DEFERRED`. Its entries are those of an
+    /// index that is not unique (rule K3).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deferred: Option<bool>,
+    /// `USING hash`. Kept for the catalog's sake.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hash: bool,
+    /// It has no entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub noted: Option<Noted>,
+}
+
+impl IndexDef {
+    /// Whether somebody is about to complete it, or its drop.
+    pub fn is_being_built(&self) -> bool {
+        !matches!(self.state, IndexState::Public | IndexState::Unread)
+    }
+
+    /// Whether no two rows have the same values in it once a transaction has committed.
+    pub fn is_declared_unique(&self) -> bool {
+        self.unique || self.deferred.is_some()
+    }
+
+    /// A complete index that rows may share values in.
+    pub fn of(id: IndexId, name: String, columns: Vec<IndexColumn>) -> Self {
+        Self {
+            id,
+            name,
+            columns,
+            unique: false,
+            constraint: false,
+            state: IndexState::Public,
+            primary: false,
+            comment: None,
+            predicate: None,
+            include: Vec::new(),
+            nulls_equal: false,
+            deferred: None,
+            hash: false,
+            noted: None,
+        }
+    }
+
+    /// Whether it has an entry for every row, by which rows are found.
+    pub fn is_complete(&self) -> bool {
+        self.state == IndexState::Public && self.predicate.is_none() && self.noted.is_none()
+    }
+}
+
+/// The tables and views that a query reads; a table with the id its next column would have had, a
+/// view with the number of its columns.
+pub type Reads = Vec<(TableId, u32)>;
+
+/// A view.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ViewDef {
+    /// Its id.
+    pub id: TableId,
+    /// Its name.
+    pub name: String,
+    /// Its columns.
+    pub columns: Vec<ColumnDef>,
+    /// Its query.
+    pub sql: String,
+    /// What that reads.
+    pub reads: Reads,
+    /// `COMMENT ON VIEW`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+    /// Its query reads with the rights of the statement's role, not with those of its owner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub security_invoker: bool,
+}
+
+impl ViewDef {
+    /// A view without a comment or options.
+    pub fn of(
+        id: TableId,
+        name: String,
+        columns: Vec<ColumnDef>,
+        sql: String,
+        reads: Reads,
+    ) -> Self {
+        Self { id, name, columns, sql, reads, comment: None, security_invoker: false }
+    }
+}
+
+/// Which rows of which table a partition has.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PartitionOf {
+    /// The table.
+    pub parent: TableId,
+    /// The rows.
+    pub bound: Bound,
+    /// Their keys, in the encoding of indexes; none for the default partition.
+    pub spans: Vec<KeySpan>,
+    /// The columns of the partition that the keys are made of; none if expressions are among them.
+    pub columns: Vec<ColumnId>,
+}
+
+/// What the first database is called.
+pub const MAIN: &str = "quorate";
+
+/// The database of a session; `None`: the first.
+pub type Home = Option<std::sync::Arc<str>>;
+
+/// What a materialized view is made of.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Materialized {
+    /// Its query.
+    pub sql: String,
+    /// What that reads.
+    pub reads: Reads,
+    /// Whether it was ever run.
+    pub populated: bool,
+}
+
+/// A table.
+///
+/// # Invariants
+///
+/// * Column ids and names are unique; index ids and names are unique.
+/// * `indexes[0]` is the primary key: its columns are NOT NULL.
+/// * Every index column is a column of the table.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TableDef {
+    /// Its id: what `pg_class.oid` is derived from.
+    pub id: TableId,
+    /// Its name.
+    pub name: String,
+    /// Raised by every change of the definition.
+    pub version: u64,
+    /// The id its keys carry; a new one with each `TRUNCATE`.
+    pub storage_id: TableId,
+    /// The columns, hidden ones last.
+    pub columns: Vec<ColumnDef>,
+    /// The primary key, then the others in the order they were made.
+    pub indexes: Vec<IndexDef>,
+    /// The id the next column gets.
+    pub next_column_id: u32,
+    /// The id the next index gets.
+    pub next_index_id: u32,
+    /// Comments on CHECK and the like are not kept: the description PostgreSQL shows for it.
+    pub comment: Option<String>,
+    /// How many seconds old versions of its rows stay readable; `None`: as long as the cluster's.
+    #[serde(default)]
+    pub gc_window_s: Option<u64>,
+    /// How many replicas its ranges have; `None`: as many as the cluster's.
+    #[serde(default)]
+    pub replicas: Option<u32>,
+    /// Where they are; `None`: anywhere.
+    #[serde(default)]
+    pub constraints: Option<String>,
+    /// The clock when it got its storage: what it held before is not found under its keys. Zero in
+    /// definitions that do not say it.
+    #[serde(default)]
+    pub storage_since: Timestamp,
+    /// CHECK constraints, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<CheckDef>,
+    /// Foreign keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub foreign_keys: Vec<ForeignKeyDef>,
+    /// What indexes are on beside columns: their `generated` says what it is.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub computed: Vec<ColumnDef>,
+    /// It is a materialized view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub materialized: Option<Materialized>,
+    /// What it was before an alteration that looks at its rows; it comes back if that fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<Box<TableDef>>,
+    /// Columns that may not be NULL once that alteration is complete: until then rows may have it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_null_then: Vec<ColumnId>,
+    /// Conditions that all rows fulfil once it is complete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub valid_then: Vec<String>,
+    /// Columns whose values the alteration computes from the rows before, with the expression.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fills: Vec<(ColumnId, String)>,
+    /// A transaction block alters it: nobody else writes to it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
+    /// Its rows are in its partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitioning: Option<Partitioning>,
+    /// It is a partition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition_of: Option<PartitionOf>,
+}
+
+impl TableDef {
+    /// A column, or a computed part of an index.
+    pub fn part(&self, id: ColumnId) -> Option<&ColumnDef> {
+        self.column(id).or_else(|| self.computed.iter().find(|part| part.id == id))
+    }
+
+    /// The place of a part in a row that has the computed ones behind its columns.
+    pub fn part_place(&self, id: ColumnId) -> Option<usize> {
+        let computed = || self.computed.iter().position(|part| part.id == id);
+        self.position(id).or_else(|| computed().map(|at| self.columns.len() + at))
+    }
+
+    /// The definition by which its rows are read: while an alteration copies them, the one before.
+    pub fn readable(table: &Arc<Self>) -> Arc<Self> {
+        match &table.before {
+            Some(before) if before.storage_id != table.storage_id => Arc::new(Self::clone(before)),
+            _ => Arc::clone(table),
+        }
+    }
+
+    /// Whether an alteration is copying its rows.
+    pub fn is_copied(&self) -> bool {
+        self.before.as_ref().is_some_and(|before| before.storage_id != self.storage_id)
+    }
+
+    /// Forgets what no index is on any more.
+    pub fn forget_unused_parts(&mut self) {
+        let used = |id: ColumnId| {
+            let of = |index: &IndexDef| {
+                index.predicate == Some(id) || index.columns.iter().any(|part| part.column == id)
+            };
+            self.indexes.iter().any(of)
+        };
+        let used: Vec<ColumnId> =
+            self.computed.iter().map(|part| part.id).filter(|id| used(*id)).collect();
+        self.computed.retain(|part| used.contains(&part.id));
+    }
+
+    /// The primary key.
+    pub fn primary(&self) -> &IndexDef {
+        &self.indexes[0]
+    }
+
+    /// A column by id.
+    pub fn column(&self, id: ColumnId) -> Option<&ColumnDef> {
+        self.columns.iter().find(|c| c.id == id)
+    }
+
+    /// A visible column by name.
+    pub fn column_named(&self, name: &str) -> Option<&ColumnDef> {
+        self.columns.iter().find(|c| !c.hidden && c.name == name)
+    }
+
+    /// The place of a column in [`TableDef::columns`].
+    pub fn position(&self, id: ColumnId) -> Option<usize> {
+        self.columns.iter().position(|c| c.id == id)
+    }
+
+    /// The columns a client sees.
+    pub fn visible_columns(&self) -> impl Iterator<Item = &ColumnDef> {
+        self.columns.iter().filter(|c| !c.hidden)
+    }
+
+    /// An index by id.
+    pub fn index(&self, id: IndexId) -> Option<&IndexDef> {
+        self.indexes.iter().find(|i| i.id == id)
+    }
+
+    /// An index by name, with its schema or without.
+    pub fn index_named(&self, name: &str) -> Option<&IndexDef> {
+        self.indexes.iter().find(|i| i.name == name || local(&i.name) == name)
+    }
+
+    /// Whether an index is the primary key that clients see.
+    pub fn is_primary_key(&self, index: &IndexDef) -> bool {
+        index.primary || (index.id == IndexId::PRIMARY && !self.has_hidden_key())
+    }
+
+    /// Whether the table has a hidden row id instead of a primary key.
+    pub fn has_hidden_key(&self) -> bool {
+        self.columns.iter().any(|c| c.hidden)
+    }
+
+    /// The columns of an index's key after the index's own: the primary key columns that are not
+    /// among them. Empty for the primary key.
+    pub fn key_suffix(&self, index: &IndexDef) -> Vec<ColumnId> {
+        if index.id == IndexId::PRIMARY {
+            return Vec::new();
+        }
+        let own = |id: ColumnId| index.columns.iter().any(|c| c.column == id);
+        self.primary().columns.iter().map(|c| c.column).filter(|id| !own(*id)).collect()
+    }
+
+    /// Every key of the table's rows and indexes starts with this.
+    pub fn prefix(&self) -> bytes::Bytes {
+        quorate_txn::keys::table_prefix(self.storage_id.0)
+    }
+
+    /// Every key of an index starts with this.
+    pub fn index_prefix(&self, index: IndexId) -> bytes::Bytes {
+        quorate_txn::keys::index_prefix(self.storage_id.0, index.0)
+    }
+
+    /// Checks the invariants; a definition that breaks them is not taken into a snapshot.
+    pub fn check(&self) -> Result<(), String> {
+        let unique = |what: &str, mut names: Vec<&str>| {
+            let count = names.len();
+            names.sort_unstable();
+            names.dedup();
+            if names.len() == count { Ok(()) } else { Err(format!("{what} are not unique")) }
+        };
+        unique("column names", self.columns.iter().map(|c| c.name.as_str()).collect())?;
+        unique("index names", self.indexes.iter().map(|i| i.name.as_str()).collect())?;
+        let mut ids: Vec<_> = self.columns.iter().map(|c| c.id).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        if ids.len() != self.columns.len() {
+            return Err("column ids are not unique".into());
+        }
+        let Some(primary) = self.indexes.first() else {
+            return Err("there is no primary key".into());
+        };
+        if primary.id != IndexId::PRIMARY {
+            return Err("the first index is not the primary key".into());
+        }
+        for index in &self.indexes {
+            for column in &index.columns {
+                let Some(def) = self.part(column.column) else {
+                    return Err(format!("index {} has an unknown column", index.name));
+                };
+                if index.id == IndexId::PRIMARY && def.nullable {
+                    return Err(format!("primary key column {} may be NULL", def.name));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A schema that a user made.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SchemaDef {
+    /// Its id.
+    pub id: TableId,
+    /// Its name.
+    pub name: String,
+    /// `COMMENT ON SCHEMA`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+}
+
+/// Schemas of the system.
+pub const SYSTEM_SCHEMAS: [&str; 2] = ["pg_catalog", "information_schema"];
+
+/// A sequence.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SequenceDef {
+    /// Its id, as tables have one.
+    pub id: TableId,
+    /// Its name, unlike those of tables and indexes.
+    pub name: String,
+    /// The type of its values.
+    pub ty: PgType,
+    /// The first value.
+    pub start: i64,
+    /// From one value to the next.
+    pub increment: i64,
+    /// The least value.
+    pub min: i64,
+    /// The greatest.
+    pub max: i64,
+    /// Whether it begins again behind the last one.
+    pub cycle: bool,
+    /// How many values a gateway takes at once; 1: as many as it sees fit.
+    pub cache: i64,
+    /// The column it goes with.
+    pub owner: Option<(TableId, ColumnId)>,
+}

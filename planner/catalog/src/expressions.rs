@@ -1,0 +1,133 @@
+//! Expressions that the catalog keeps as SQL text, and the columns they name.
+
+use std::ops::ControlFlow;
+
+use quorate_syntax::dialect::Postgres;
+use quorate_syntax::names::folded;
+use quorate_syntax::print::ToSql;
+pub use quorate_syntax::print::quoted;
+use quorate_syntax::tokens::parser_error;
+use quorate_syntax::walk;
+use quorate_types::error::SqlResult;
+use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value};
+use sqlparser::parser::Parser;
+
+/// Parses a stored expression.
+pub fn parse(sql: &str) -> SqlResult<Expr> {
+    Ok(Parser::new(&Postgres)
+        .try_with_sql(sql)
+        .map_err(parser_error)?
+        .parse_expr()
+        .map_err(parser_error)?)
+}
+
+/// SQL text without the brackets that are around all of it.
+pub fn without_brackets(sql: &str) -> &str {
+    let mut sql = sql.trim();
+    let mut parsed = parse(sql).ok();
+    while let Some(Expr::Nested(inner)) = parsed {
+        let Some(rest) = sql.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) else {
+            break;
+        };
+        (sql, parsed) = (rest.trim(), Some(*inner));
+    }
+    sql
+}
+
+/// The column that an expression is.
+pub(super) fn column(expr: &Expr) -> Option<String> {
+    match expr {
+        Expr::Identifier(name) => Some(folded(name)),
+        Expr::CompoundIdentifier(parts) => parts.last().map(folded),
+        _ => None,
+    }
+}
+
+/// The columns that an expression names, each once.
+pub fn columns_in(expr: &Expr) -> Vec<String> {
+    let mut found: Vec<String> = Vec::new();
+    let _ = walk::expressions(expr, |part| {
+        if let Some(name) = column(part).filter(|name| !found.contains(name)) {
+            found.push(name);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    found
+}
+
+/// The same of SQL text.
+pub fn columns_of(sql: &str) -> Vec<String> {
+    parse(sql).map(|expr| columns_in(&expr)).unwrap_or_default()
+}
+
+/// The literals in SQL text, strings without their quotes.
+pub fn literals_of(sql: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    let _ = parse(sql).map(|expr| {
+        walk::expressions(&expr, |part| {
+            if let Expr::Value(value) = part {
+                match &value.value {
+                    Value::SingleQuotedString(text) => found.push(text.clone()),
+                    other => found.push(other.to_string()),
+                }
+            }
+            ControlFlow::<()>::Continue(())
+        })
+    });
+    found
+}
+
+/// The expression with another name for a column.
+pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String> {
+    let mut expr = parse(sql)?;
+    let _ = walk::expressions_mut(&mut expr, |part| {
+        if column(part).as_deref() == Some(from) {
+            *part = Expr::Identifier(Ident::with_quote('"', to));
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(expr.to_sql())
+}
+
+/// Gives the sequences that an expression asks, as `nextval('s')` does, other names.
+pub fn rename_sequences(expr: &mut Expr, rename: impl Fn(&str) -> Option<String>) {
+    let _ = walk::expressions_mut(expr, |part| {
+        let Expr::Function(call) = part else { return ControlFlow::<()>::Continue(()) };
+        let name = call.name.to_string().to_lowercase();
+        if ["nextval", "currval", "setval"].contains(&name.trim_start_matches("pg_catalog."))
+            && let FunctionArguments::List(list) = &mut call.args
+            && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(of))) = list.args.first_mut()
+        {
+            let of = match of {
+                Expr::Cast { expr, .. } => expr.as_mut(),
+                of => of,
+            };
+            if let Expr::Value(value) = of
+                && let Value::SingleQuotedString(text) = &mut value.value
+                && let Some(name) = rename(text)
+            {
+                *text = name;
+            }
+        }
+        ControlFlow::Continue(())
+    });
+}
+
+/// A quick test before parsing: `false` if SQL text cannot contain this name or literal.
+pub(super) fn may_contain(sql: &str, value: &str) -> bool {
+    let sql = sql.to_lowercase();
+    value.to_lowercase().split(['\'', '"']).all(|piece| sql.contains(piece))
+}
+
+/// The parts of the name that SQL text has.
+///
+/// # Errors
+/// `42601`
+pub fn parts_of_name(text: &str) -> SqlResult<Vec<String>> {
+    let name = Parser::new(&Postgres)
+        .try_with_sql(text)
+        .map_err(parser_error)?
+        .parse_object_name(false)
+        .map_err(parser_error)?;
+    Ok(name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect())
+}

@@ -1,0 +1,292 @@
+//! Foreign keys: what the catalog keeps of them, and which definitions go together.
+
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+use serde::{Deserialize, Serialize};
+
+use crate::change::CatalogChange;
+use crate::ddl::{changed, constraint_name, short_name};
+use crate::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, TableDef, TableId};
+use crate::snapshot::CatalogSnapshot;
+
+/// A foreign key of a `CREATE` or `ALTER TABLE`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewForeignKey {
+    /// Its name, if it was given one.
+    pub name: Option<String>,
+    /// The columns that refer.
+    pub columns: Vec<String>,
+    /// The table that is referred to.
+    pub parent: String,
+    /// Its columns; none: its primary key.
+    pub parent_columns: Vec<String>,
+    /// `ON DELETE`
+    pub on_delete: Action,
+    /// `ON UPDATE`
+    pub on_update: Action,
+    /// `MATCH FULL`
+    pub full: bool,
+    /// `DEFERRABLE`
+    #[serde(default)]
+    pub deferrable: bool,
+    /// `INITIALLY DEFERRED`
+    pub deferred: bool,
+}
+
+fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_FOREIGN_KEY, message)
+}
+
+/// The unique index over exactly these columns.
+pub fn key_index<'a>(parent: &'a TableDef, columns: &[ColumnId]) -> Option<&'a IndexDef> {
+    let fits = |index: &&IndexDef| {
+        (index.unique || parent.is_primary_key(index))
+            && index.is_complete()
+            && index.columns.len() == columns.len()
+            && index.columns.iter().all(|part| columns.contains(&part.column))
+    };
+    parent.indexes.iter().find(fits)
+}
+
+/// Whether a value of one type can be looked for among those of another.
+fn fit(a: PgType, b: PgType) -> bool {
+    a.without_modifier() == b.without_modifier()
+        || (a.is_integer() && b.is_integer())
+        || (matches!(a, PgType::Text | PgType::Varchar(_))
+            && matches!(b, PgType::Text | PgType::Varchar(_)))
+}
+
+/// Each column must be of a type like that of what it refers to.
+fn check_types(
+    name: &str,
+    (table, columns): (&TableDef, &[ColumnId]),
+    (parent, parent_columns): (&TableDef, &[ColumnId]),
+) -> SqlResult<()> {
+    for (own, other) in columns.iter().zip(parent_columns) {
+        let (Some(own), Some(other)) = (table.column(*own), parent.column(*other)) else {
+            continue;
+        };
+        if !fit(own.ty, other.ty) {
+            let message = format!("foreign key constraint \"{name}\" cannot be implemented");
+            let detail = format!(
+                "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
+                own.name, other.name, own.ty, other.ty
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail));
+        }
+    }
+    Ok(())
+}
+
+impl NewForeignKey {
+    /// The constraint of a table, its names looked up.
+    ///
+    /// # Errors
+    /// What does not fit: `42P01`, `42703`, `42830`, `42804`.
+    pub(super) fn resolve(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &TableDef,
+    ) -> SqlResult<ForeignKeyDef> {
+        let is_there = catalog.table(&self.parent).is_some();
+        let itself =
+            self.parent == table.name || (!is_there && local(&self.parent) == local(&table.name));
+        let parent = match itself {
+            true => table,
+            false => catalog.expect_table(&self.parent)?.as_ref(),
+        };
+        if parent.partitioning.is_some() {
+            return Err(SqlError::unsupported("a foreign key that refers to a partitioned table"));
+        }
+        let find = |table: &TableDef, name: &String| {
+            table.column_named(name).map(|column| column.id).ok_or_else(|| {
+                let message = format!(
+                    "column \"{name}\" referenced in foreign key constraint does not exist"
+                );
+                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+            })
+        };
+        let columns = self.columns.iter().map(|name| find(table, name));
+        let columns: Vec<ColumnId> = columns.collect::<SqlResult<_>>()?;
+        let parent_columns: Vec<ColumnId> = match self.parent_columns.is_empty() {
+            true => {
+                let primary = parent.indexes.iter().find(|index| parent.is_primary_key(index));
+                let primary = primary.ok_or_else(|| {
+                    let name = &parent.name;
+                    let message =
+                        format!("there is no primary key for referenced table \"{name}\"");
+                    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                })?;
+                primary.columns.iter().map(|part| part.column).collect()
+            }
+            false => {
+                let found = self.parent_columns.iter().map(|name| find(parent, name));
+                found.collect::<SqlResult<_>>()?
+            }
+        };
+        if columns.len() != parent_columns.len() {
+            let message = "number of referencing and referenced columns for foreign key disagree";
+            return Err(invalid(message.into()));
+        }
+        if key_index(parent, &parent_columns).is_none() {
+            return Err(invalid(format!(
+                "there is no unique constraint matching given keys for referenced table \"{}\"",
+                parent.name
+            )));
+        }
+        let name = self.named(table);
+        check_types(&name, (table, &columns), (parent, &parent_columns))?;
+        let Self { on_delete, on_update, full, deferrable, deferred, .. } = *self;
+        let (parent, valid, comment) = (parent.id, true, None);
+        Ok(ForeignKeyDef {
+            name,
+            columns,
+            parent,
+            parent_columns,
+            on_delete,
+            on_update,
+            full,
+            valid,
+            deferrable,
+            deferred,
+            comment,
+        })
+    }
+
+    fn named(&self, table: &TableDef) -> String {
+        let taken = |name: &str| {
+            table.checks.iter().any(|check| check.name == name)
+                || table.foreign_keys.iter().any(|key| key.name == name)
+                || table.index_named(name).is_some()
+        };
+        let made = || constraint_name(local(&table.name), &self.columns.join("_"), "fkey", taken);
+        self.name.as_deref().map_or_else(made, short_name)
+    }
+}
+
+/// `42804` if columns of a table have types now that do not go with what refers to what.
+pub(super) fn still_fit(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
+    for key in &table.foreign_keys {
+        let parent = match key.parent == table.id {
+            true => Some(table),
+            false => catalog.table_by_id(key.parent).map(AsRef::as_ref),
+        };
+        let Some(parent) = parent else { continue };
+        check_types(&key.name, (table, &key.columns), (parent, &key.parent_columns))?;
+    }
+    for (child, key) in referring(catalog, table.id).filter(|(child, _)| child.id != table.id) {
+        check_types(&key.name, (child, &key.columns), (table, &key.parent_columns))?;
+    }
+    Ok(())
+}
+
+/// The foreign keys that refer to a table.
+pub fn referring(
+    catalog: &CatalogSnapshot,
+    parent: TableId,
+) -> impl Iterator<Item = (&std::sync::Arc<TableDef>, &ForeignKeyDef)> {
+    let keys =
+        catalog.tables().flat_map(|table| table.foreign_keys.iter().map(move |k| (table, k)));
+    keys.filter(move |(_, key)| key.parent == parent)
+}
+
+/// Takes foreign keys away that refer to tables that are dropped, or refuses because of them.
+pub(super) fn before_drop(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    cascade: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for name in names {
+        let Some(table) = catalog.table(name) else { continue };
+        let others = referring(catalog, table.id).filter(|(child, _)| !names.contains(&child.name));
+        let uses: Vec<String> = others
+            .map(|(child, key)| format!("constraint {} on table {}", key.name, child.name))
+            .collect();
+        if uses.is_empty() {
+            continue;
+        }
+        if !cascade {
+            let message = format!("cannot drop table {name} because other objects depend on it");
+            let detail = uses.iter().map(|one| format!("{one} depends on table {name}"));
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(detail.collect::<Vec<_>>().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        for one in uses {
+            let message = format!("drop cascades to {one}");
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        }
+    }
+    if !cascade {
+        return Ok(());
+    }
+    let gone: Vec<TableId> = names.iter().filter_map(|n| catalog.table(n)).map(|t| t.id).collect();
+    for table in catalog.tables().filter(|table| !gone.contains(&table.id)) {
+        let mut left = TableDef::clone(table);
+        left.foreign_keys.retain(|key| !gone.contains(&key.parent));
+        if left.foreign_keys.len() < table.foreign_keys.len() {
+            changed(left, change)?;
+        }
+    }
+    Ok(())
+}
+
+/// The tables that are truncated with these.
+pub(super) fn truncated(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    cascade: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<Vec<String>> {
+    let mut all = names.to_vec();
+    let mut at = 0;
+    while let Some(name) = all.get(at).cloned() {
+        at += 1;
+        let Some(table) = catalog.table(&name) else { continue };
+        for (child, _) in referring(catalog, table.id) {
+            if all.contains(&child.name) {
+                continue;
+            }
+            if !cascade {
+                let message = "cannot truncate a table referenced in a foreign key constraint";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_detail(format!("Table \"{}\" references \"{name}\".", child.name))
+                    .with_hint(format!(
+                        "Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.",
+                        child.name
+                    )));
+            }
+            let message = format!("truncate cascades to table \"{}\"", child.name);
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            all.push(child.name.clone());
+        }
+    }
+    Ok(all)
+}
+
+/// `2BP01` if others refer to a key of these columns.
+pub(super) fn refuse_if_referred(
+    catalog: &CatalogSnapshot,
+    table: &TableDef,
+    what: &str,
+    uses: impl Fn(&ForeignKeyDef) -> bool,
+) -> SqlResult<()> {
+    let found = referring(catalog, table.id).find(|(_, key)| uses(key));
+    let Some((child, key)) = found else { return Ok(()) };
+    let message = format!("cannot drop {what} because other objects depend on it");
+    let detail = format!("constraint {} on table {} depends on {what}", key.name, child.name);
+    Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .with_detail(detail)
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."))
+}
+
+/// In PostgreSQL foreign keys are triggers, which can be switched off.
+pub(super) fn refuse_to_disable(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
+    if table.foreign_keys.is_empty() && referring(catalog, table.id).next().is_none() {
+        return Ok(());
+    }
+    Err(SqlError::unsupported("switching off foreign keys")
+        .with_hint("Defer them, or drop them and add them again."))
+}

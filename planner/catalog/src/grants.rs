@@ -1,0 +1,659 @@
+//! `GRANT`, `REVOKE`, and whose an object is.
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{IN_DATABASE, PUBLIC, parts, sql};
+use serde::{Deserialize, Serialize};
+
+use crate::change::CatalogChange;
+use crate::codec::{self, Definition};
+use crate::defs::{ColumnId, MAIN, TableDef, TableId};
+use crate::kv::WriteOp;
+use crate::roles::{
+    Access, AccessDef, DefaultGrant, FIRST, Grant, On, RIGHTS, Rights, RoleDef, Sort, denied,
+};
+use crate::snapshot::CatalogSnapshot;
+
+/// Who carries a statement out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Issuer {
+    /// The role.
+    pub role: Option<TableId>,
+    /// Roles that do not exist are left out, as in every cluster that is open: dumps of others
+    /// name theirs.
+    pub skips_missing: bool,
+}
+
+/// Rights as a statement has them.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Named {
+    /// `None`: `ALL`.
+    pub rights: Option<Rights>,
+    /// On these columns alone.
+    pub columns: Vec<String>,
+}
+
+/// Objects as a statement has them.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Objects {
+    /// By their names.
+    Named(Sort, Vec<String>),
+    /// `ALL TABLES IN SCHEMA`
+    AllIn(Sort, Vec<String>),
+    /// `ALTER DEFAULT PRIVILEGES`: those that roles, by default the one who says it, make later.
+    Later {
+        /// Which sort.
+        sort: Sort,
+        /// `FOR ROLE`
+        makers: Vec<String>,
+        /// `IN SCHEMA`
+        schemas: Vec<String>,
+    },
+}
+
+/// A change of rights.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum AccessOp {
+    /// `GRANT`, `REVOKE`
+    Grant {
+        /// What.
+        what: Vec<Named>,
+        /// On what.
+        on: Objects,
+        /// To or from whom; `None`: everybody.
+        roles: Vec<Option<String>>,
+        /// It is taken,
+        revoke: bool,
+        /// and so is what was granted on by it.
+        cascade: bool,
+        /// `WITH GRANT OPTION`, `GRANT OPTION FOR`
+        option: bool,
+        /// Who says so.
+        issuer: Issuer,
+    },
+    /// `ALTER … OWNER TO`
+    Owner {
+        /// The sort of the object.
+        sort: Sort,
+        /// Its name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// The role.
+        to: String,
+        /// The command's tag.
+        tag: String,
+        /// Who says so.
+        issuer: Issuer,
+    },
+    /// `REASSIGN OWNED`
+    Reassign {
+        /// Whose objects.
+        from: Vec<String>,
+        /// Whose they are then.
+        to: String,
+    },
+}
+
+impl AccessOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &str {
+        match self {
+            Self::Grant { on: Objects::Later { .. }, .. } => "ALTER DEFAULT PRIVILEGES",
+            Self::Grant { revoke: true, .. } => "REVOKE",
+            Self::Grant { .. } => "GRANT",
+            Self::Owner { tag, .. } => tag,
+            Self::Reassign { .. } => "REASSIGN OWNED",
+        }
+    }
+
+    /// The roles that it names.
+    pub(super) fn roles(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Grant { roles, on: Objects::Later { makers, .. }, .. } => {
+                roles.iter_mut().flatten().chain(makers).collect()
+            }
+            Self::Grant { roles, .. } => roles.iter_mut().flatten().collect(),
+            Self::Owner { to, .. } => vec![to],
+            Self::Reassign { from, to } => from.iter_mut().chain([to]).collect(),
+        }
+    }
+
+    /// Who says so.
+    pub fn issued_by(&mut self, by: Issuer) {
+        if let Self::Grant { issuer, .. } | Self::Owner { issuer, .. } = self {
+            *issuer = by;
+        }
+    }
+
+    pub(super) fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let access = catalog.access();
+        match self {
+            Self::Grant { roles, issuer, .. } => {
+                let mut to = Vec::with_capacity(roles.len());
+                for role in roles {
+                    match role.as_ref().map(|name| access.expect_role(name)).transpose() {
+                        Ok(role) => to.push(role.map(|role| role.id)),
+                        Err(missing) if issuer.skips_missing => skipped(&missing, change),
+                        Err(missing) => return Err(missing),
+                    }
+                }
+                if to.is_empty() { Ok(()) } else { self.grant(catalog, &to, change) }
+            }
+            Self::Owner { sort, name, if_exists, to, issuer, .. } => {
+                let on = match catalog.object(*sort, name) {
+                    Ok(on) => on,
+                    Err(missing) if *if_exists => {
+                        skipped(&missing, change);
+                        return Ok(());
+                    }
+                    Err(missing) => return Err(missing),
+                };
+                let owner = match access.expect_role(to) {
+                    Ok(role) => role.id,
+                    Err(missing) if issuer.skips_missing => {
+                        skipped(&missing, change);
+                        return Ok(());
+                    }
+                    Err(missing) => return Err(missing),
+                };
+                let own = |def: &&crate::SequenceDef| {
+                    def.owner.is_some_and(|(table, _)| On::Object(table) == on)
+                };
+                let sequences = catalog.sequences().filter(own).map(|def| On::Object(def.id));
+                let all = std::iter::once(on).chain(sequences);
+                all.into_iter().try_for_each(|on| give(access, on, owner, change))
+            }
+            Self::Reassign { from, to } => {
+                let to = access.expect_role(to)?.id;
+                for from in from {
+                    let from = access.expect_role(from)?.id;
+                    for def in access.objects().filter(|def| def.owner == from) {
+                        give(access, def.on, to, change)?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn grant(
+        &self,
+        catalog: &CatalogSnapshot,
+        to: &[Option<TableId>],
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let Self::Grant { what, on, revoke, cascade, option, issuer, .. } = self else {
+            return Ok(());
+        };
+        let by = issuer.role.unwrap_or(FIRST);
+        let how = |by: TableId, to: &Option<TableId>, rights| {
+            let options = if *option { rights } else { Rights::default() };
+            Grant { to: *to, by, rights, options }
+        };
+        if let Objects::Later { sort, makers, schemas } = on {
+            let grants = what.iter().flat_map(|named| {
+                let rights = named.rights.unwrap_or(sort.all());
+                to.iter().map(move |to| how(by, to, rights))
+            });
+            let grants: Vec<Grant> = grants.collect();
+            return later(catalog, (*sort, by), (makers, schemas), (&grants, *revoke), change);
+        }
+        for (on, sort, name) in catalog.objects_of(on)? {
+            let mut def = catalog.access_or_new(on, sort);
+            for named in what {
+                let rights = named.rights.unwrap_or(sort.all());
+                if !sort.all().has(rights) {
+                    let (_, _, right) = RIGHTS
+                        .iter()
+                        .find(|(r, ..)| !sort.all().has(*r) && rights.has(*r))
+                        .copied()
+                        .unwrap_or(RIGHTS[0]);
+                    let message = format!("invalid privilege type {right} for {}", sort.word());
+                    return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+                }
+                let by = grantor(catalog.access(), &def, by, rights);
+                let options = catalog.access().options(by, on, sort);
+                let granted = Rights(rights.0 & options.0);
+                if !options.any() {
+                    return Err(denied(sort.word(), &name));
+                } else if !granted.any() || named.rights.is_some() && granted != rights {
+                    let what = if granted.any() { "not all" } else { "no" };
+                    let done = if *revoke { "could be revoked" } else { "were granted" };
+                    let message = format!("{what} privileges {done} for \"{name}\"");
+                    change.notices.push(SqlError::new(SqlState::WARNING, message));
+                }
+                let rights = granted;
+                let columns = catalog.columns_named(on, &named.columns)?;
+                for to in to {
+                    let grant = how(by, to, rights);
+                    match revoke {
+                        true => revoke_from(&mut def, &columns, &grant, *cascade)?,
+                        false => grant_to(&mut def, &columns, &grant),
+                    }
+                }
+            }
+            change.writes.push(codec::put_access(&def)?);
+        }
+        Ok(())
+    }
+}
+
+fn skipped(missing: &SqlError, change: &mut CatalogChange) {
+    let message = format!("{}, skipping", missing.message);
+    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+}
+
+/// In whose name a role grants: the owner's if it has the owner's rights, else that of the role it
+/// has the grant option by.
+fn grantor(access: &Access, def: &AccessDef, by: TableId, rights: Rights) -> TableId {
+    if access.has_rights_of(by, def.owner) {
+        return def.owner;
+    }
+    let own = |grant: &&Grant| grant.to.is_some_and(|to| access.has_rights_of(by, to));
+    let options = |grant: &&Grant| {
+        ((grant.options.0 & rights.0).count_ones(), u32::from(grant.to == Some(by)))
+    };
+    let best = def.grants.iter().flatten().filter(own).max_by_key(options);
+    best.and_then(|grant| grant.to).unwrap_or(by)
+}
+
+fn add_grant(grants: &mut Vec<Grant>, new: &Grant) {
+    match grants.iter_mut().find(|grant| (grant.to, grant.by) == (new.to, new.by)) {
+        Some(grant) => {
+            grant.rights = grant.rights.and(new.rights);
+            grant.options = grant.options.and(new.options);
+        }
+        None => grants.push(new.clone()),
+    }
+}
+
+/// Takes what a role was granted by another. What it has granted on by that goes too with
+/// `cascade`, and stands in the way without.
+fn take_grant(
+    grants: &mut Vec<Grant>,
+    owner: TableId,
+    old: &Grant,
+    cascade: bool,
+) -> SqlResult<()> {
+    for grant in grants.iter_mut().filter(|grant| (grant.to, grant.by) == (old.to, old.by)) {
+        if !old.options.any() {
+            grant.rights = grant.rights.without(old.rights);
+        }
+        grant.options = grant.options.without(old.rights);
+    }
+    grants.retain(|grant| grant.rights.any());
+    let Some(to) = old.to.filter(|to| *to != owner) else { return Ok(()) };
+    let kept = grants.iter().filter(|grant| grant.to == Some(to));
+    let kept = kept.fold(Rights::default(), |all, grant| all.and(grant.options));
+    let lost = old.rights.without(kept);
+    let on = grants.iter().filter(|grant| grant.by == to);
+    let on = on.map(|grant| Grant {
+        rights: Rights(grant.rights.0 & lost.0),
+        options: Rights::default(),
+        ..grant.clone()
+    });
+    let on: Vec<Grant> = on.filter(|grant| grant.rights.any()).collect();
+    if !on.is_empty() && !cascade {
+        return Err(SqlError::new(
+            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+            "dependent privileges exist",
+        )
+        .with_hint("Use CASCADE to revoke them too."));
+    }
+    on.iter().try_for_each(|grant| take_grant(grants, owner, grant, true))
+}
+
+fn grant_to(def: &mut AccessDef, columns: &[ColumnId], grant: &Grant) {
+    if columns.is_empty() {
+        add_grant(def.grants.get_or_insert_default(), grant);
+    }
+    for column in columns {
+        let at = def.columns.iter().position(|(id, _)| id == column).unwrap_or_else(|| {
+            def.columns.push((*column, Vec::new()));
+            def.columns.len() - 1
+        });
+        add_grant(&mut def.columns[at].1, grant);
+    }
+}
+
+/// Without columns, those that were granted alone are meant as well.
+fn revoke_from(
+    def: &mut AccessDef,
+    columns: &[ColumnId],
+    grant: &Grant,
+    cascade: bool,
+) -> SqlResult<()> {
+    let owner = def.owner;
+    if columns.is_empty() {
+        take_grant(def.grants.get_or_insert_default(), owner, grant, cascade)?;
+    }
+    for (id, grants) in &mut def.columns {
+        if columns.is_empty() || columns.contains(id) {
+            take_grant(grants, owner, grant, cascade)?;
+        }
+    }
+    def.columns.retain(|(_, grants)| !grants.is_empty());
+    Ok(())
+}
+
+/// `ALTER DEFAULT PRIVILEGES`
+fn later(
+    catalog: &CatalogSnapshot,
+    (sort, by): (Sort, TableId),
+    (makers, schemas): (&[String], &[String]),
+    (grants, revoke): (&[Grant], bool),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let access = catalog.access();
+    let within = schemas.iter().map(|name| match catalog.object(Sort::Schema, name)? {
+        On::Object(id) | On::Public(id) | On::Database(id) => Ok(Some(id)),
+    });
+    let within = within.collect::<SqlResult<Vec<_>>>()?;
+    let within = if within.is_empty() { vec![None] } else { within };
+    let makers = match makers {
+        [] => vec![by],
+        names => {
+            let ids = names.iter().map(|name| access.expect_role(name).map(|role| role.id));
+            ids.collect::<SqlResult<Vec<_>>>()?
+        }
+    };
+    for maker in makers {
+        let Some(role) = access.role(maker) else { continue };
+        let mut role = RoleDef::clone(role);
+        for schema in &within {
+            for grant in grants {
+                let same = |own: &DefaultGrant| own.schema == *schema && own.sort == sort;
+                let grant = Grant { by: maker, ..grant.clone() };
+                let own = role.defaults.iter().filter(|own| same(own));
+                let own = own.map(|own| Grant { by: maker, ..own.grant.clone() });
+                let mut own: Vec<Grant> = own.collect();
+                match revoke {
+                    true => take_grant(&mut own, maker, &grant, true)?,
+                    false => add_grant(&mut own, &grant),
+                }
+                role.defaults.retain(|own| !same(own));
+                let new = |grant| DefaultGrant { schema: *schema, sort, grant };
+                role.defaults.extend(own.into_iter().map(new));
+            }
+        }
+        change.writes.push(codec::put_role(&role)?);
+    }
+    Ok(())
+}
+
+/// An object is another's from now on. What the old owner has granted holds, in the new one's name.
+fn give(access: &Access, on: On, owner: TableId, change: &mut CatalogChange) -> SqlResult<()> {
+    let mut def = match access.of(on) {
+        Some(def) => AccessDef::clone(def),
+        None => AccessDef { on, owner: access.owner(on), grants: None, columns: Vec::new() },
+    };
+    let before = std::mem::replace(&mut def.owner, owner);
+    let columns = def.columns.iter_mut().flat_map(|(_, grants)| grants);
+    for grant in def.grants.iter_mut().flatten().chain(columns) {
+        if grant.by == before {
+            grant.by = owner;
+        }
+        if grant.to == Some(before) {
+            grant.to = Some(owner);
+        }
+    }
+    change.writes.push(codec::put_access(&def)?);
+    Ok(())
+}
+
+impl CatalogSnapshot {
+    /// The object of a name.
+    ///
+    /// # Errors
+    /// There is none; `0A000` for another database.
+    pub fn object(&self, sort: Sort, name: &str) -> SqlResult<On> {
+        let missing = |state, what: &str| {
+            let message = format!("{what} \"{name}\" does not exist");
+            Err(SqlError::new(state, message))
+        };
+        let database = match self.database() {
+            On::Object(id) | On::Database(id) | On::Public(id) => id,
+        };
+        match sort {
+            Sort::Table | Sort::Sequence => {
+                let table = self.table(name).map(|table| table.id);
+                let view = || self.view(name).map(|view| view.id);
+                let sequence = || self.sequence(name).map(|def| def.id);
+                let found = match sort {
+                    Sort::Table => table.or_else(view).or_else(sequence),
+                    _ => sequence(),
+                };
+                found.map_or_else(
+                    || missing(SqlState::UNDEFINED_TABLE, "relation"),
+                    |id| Ok(On::Object(id)),
+                )
+            }
+            Sort::Type => match self.user_type(name) {
+                Some(def) => Ok(On::Object(def.id)),
+                None => missing(SqlState::UNDEFINED_OBJECT, "type"),
+            },
+            Sort::Schema if name == PUBLIC => Ok(On::Public(database)),
+            Sort::Schema => match self.schema(name) {
+                Some(def) => Ok(On::Object(def.id)),
+                None => missing(SqlState::INVALID_SCHEMA_NAME, "schema"),
+            },
+            Sort::Database if name == self.home().as_deref().unwrap_or(MAIN) => {
+                Ok(On::Database(database))
+            }
+            Sort::Database if self.home().is_none() && name == "postgres" => {
+                Ok(On::Database(database))
+            }
+            Sort::Database => {
+                Err(SqlError::unsupported("rights on another database").with_hint("Connect to it."))
+            }
+        }
+    }
+
+    fn objects_of(&self, on: &Objects) -> SqlResult<Vec<(On, Sort, String)>> {
+        let shown = |sort, name: &str| match sort {
+            Sort::Schema | Sort::Database => name.to_owned(),
+            _ => sql(name),
+        };
+        match on {
+            Objects::Named(sort, names) => {
+                let found = names.iter().map(|name| {
+                    let sort = match self.sequence(name) {
+                        Some(_) if *sort == Sort::Table => Sort::Sequence,
+                        _ => *sort,
+                    };
+                    Ok((self.object(sort, name)?, sort, shown(sort, name)))
+                });
+                found.collect()
+            }
+            Objects::AllIn(sort, schemas) => {
+                for schema in schemas {
+                    self.object(Sort::Schema, schema)?;
+                }
+                let own = |name: &&String| schemas.iter().any(|schema| parts(name).0 == schema);
+                let names: Vec<&String> = match sort {
+                    Sort::Sequence => self.sequences().map(|def| &def.name).filter(own).collect(),
+                    _ => {
+                        let views = self.views().map(|view| &view.name);
+                        self.tables().map(|table| &table.name).chain(views).filter(own).collect()
+                    }
+                };
+                let found = names.into_iter();
+                found.map(|name| Ok((self.object(*sort, name)?, *sort, sql(name)))).collect()
+            }
+            Objects::Later { .. } => Ok(Vec::new()),
+        }
+    }
+
+    fn columns_named(&self, on: On, names: &[String]) -> SqlResult<Vec<ColumnId>> {
+        let On::Object(id) = on else { return Ok(Vec::new()) };
+        let columns = match (self.table_by_id(id), self.view_by_id(id)) {
+            (Some(table), _) => table.columns.as_slice(),
+            (_, Some(view)) => view.columns.as_slice(),
+            _ => &[],
+        };
+        let found = names.iter().map(|name| {
+            let column = columns.iter().find(|column| !column.hidden && column.name == *name);
+            column.map(|column| column.id).ok_or_else(|| {
+                let message = format!("column \"{name}\" does not exist");
+                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+            })
+        });
+        found.collect()
+    }
+
+    /// What roles may do with an object, with the rights written out that nobody has changed yet.
+    pub fn access_or_new(&self, on: On, sort: Sort) -> AccessDef {
+        let access = self.access();
+        let known = access.of(on).map(|def| AccessDef::clone(def));
+        let mut def = known.unwrap_or_else(|| AccessDef {
+            on,
+            owner: access.owner(on),
+            grants: None,
+            columns: Vec::new(),
+        });
+        if def.grants.is_none() {
+            def.grants = Some(first_grants(def.owner, on, sort));
+        }
+        def
+    }
+
+    /// An object for a message.
+    pub fn object_in_words(&self, on: On) -> String {
+        let id = match on {
+            On::Object(id) => id,
+            On::Database(_) => return String::from("a database"),
+            On::Public(_) => return String::from("schema public"),
+        };
+        if let Some(table) = self.table_by_id(id) {
+            return format!("table {}", sql(&table.name));
+        }
+        let view = self.view_by_id(id).map(|view| ("view", &view.name));
+        let sequence = self.sequences().find(|def| def.id == id).map(|d| ("sequence", &d.name));
+        let ty = self.types().find(|def| def.id == id).map(|def| ("type", &def.name));
+        match view.or(sequence).or(ty) {
+            Some((kind, name)) => format!("{kind} {}", sql(name)),
+            None => match self.schemas().find(|def| def.id == id) {
+                Some(schema) => format!("schema {}", schema.name),
+                None => String::from("an object of another database"),
+            },
+        }
+    }
+}
+
+fn first_grants(owner: TableId, on: On, sort: Sort) -> Vec<Grant> {
+    let grant = |to, rights| Grant { to, by: owner, rights, options: Rights::default() };
+    let everybody = match on {
+        On::Public(_) => Rights::USAGE,
+        _ => sort.of_everybody(),
+    };
+    let everybody = everybody.any().then(|| grant(None, everybody));
+    everybody.into_iter().chain([grant(Some(owner), sort.all())]).collect()
+}
+
+/// The rights on an object as `pg_class.relacl` and its like show them.
+pub fn shown(access: &Access, on: On) -> Option<Vec<String>> {
+    let def = access.of(on)?;
+    Some(def.grants.as_ref()?.iter().map(|grant| grant_shown(access, grant)).collect())
+}
+
+fn grant_shown(access: &Access, grant: &Grant) -> String {
+    let name = |id: TableId| {
+        let name = access.name_of(id);
+        let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        if plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+    };
+    let letters = RIGHTS.iter().filter(|(right, ..)| grant.rights.has(*right));
+    let letters = letters.map(|(right, letter, _)| {
+        if grant.options.has(*right) { format!("{letter}*") } else { letter.to_string() }
+    });
+    let to = grant.to.map_or_else(String::new, name);
+    format!("{to}={}/{}", letters.collect::<String>(), name(grant.by))
+}
+
+/// What a change makes is its maker's, with what that role grants on new objects; of what it drops
+/// nothing is left.
+///
+/// # Errors
+/// A definition that cannot be read.
+pub fn settle(
+    catalog: &CatalogSnapshot,
+    maker: TableId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let access = catalog.access();
+    let mut more = Vec::new();
+    for write in &change.writes {
+        let Some(id) = codec::object_in(&write.key) else { continue };
+        if write.value.is_none() {
+            let ons = [On::Object(id), On::Database(id), On::Public(id)];
+            let gone = ons.into_iter().filter(|on| access.of(*on).is_some());
+            more.extend(gone.map(|on| WriteOp::delete(codec::access_key(on))));
+            continue;
+        }
+        let Some(definition) = codec::definition_in(write)? else { continue };
+        let is_known = catalog.table_by_id(id).is_some()
+            || catalog.view_by_id(id).is_some()
+            || catalog.sequences().any(|def| def.id == id)
+            || catalog.types().any(|def| def.id == id)
+            || catalog.schemas().any(|def| def.id == id);
+        if !is_known && let Some(def) = new_access(catalog, maker, &definition)? {
+            more.push(codec::put_access(&def)?);
+        }
+    }
+    change.writes.extend(more);
+    Ok(())
+}
+
+fn new_access(
+    catalog: &CatalogSnapshot,
+    maker: TableId,
+    definition: &Definition,
+) -> SqlResult<Option<AccessDef>> {
+    let (id, sort, name) = match definition {
+        Definition::Table(def) => (def.id, Sort::Table, table_name(def)),
+        Definition::View(def) => (def.id, Sort::Table, def.name.as_str()),
+        Definition::Sequence(def) => (def.id, Sort::Sequence, def.name.as_str()),
+        Definition::Type(def) => (def.id, Sort::Type, def.name.as_str()),
+        Definition::Schema(def) => (def.id, Sort::Schema, def.name.as_str()),
+    };
+    let schema = match sort {
+        Sort::Schema => None,
+        _ => catalog.object(Sort::Schema, parts(name).0).ok(),
+    };
+    let schema = schema.map(|on| match on {
+        On::Object(id) | On::Public(id) | On::Database(id) => id,
+    });
+    let role = catalog.access().role(maker);
+    let defaults = role.into_iter().flat_map(|role| &role.defaults);
+    let defaults = defaults.filter(|own| own.sort == sort);
+    let mut defaults =
+        defaults.filter(|own| own.schema.is_none() || own.schema == schema).peekable();
+    if maker == FIRST && defaults.peek().is_none() {
+        return Ok(None);
+    }
+    // A new database is known by its schema `public`.
+    let is_database = sort == Sort::Schema && name.ends_with(&in_other_database());
+    let on = if is_database { On::Database(id) } else { On::Object(id) };
+    let mut def = AccessDef { on, owner: maker, grants: None, columns: Vec::new() };
+    if defaults.peek().is_some() {
+        let mut grants = first_grants(maker, on, sort);
+        defaults.for_each(|own| {
+            add_grant(&mut grants, &Grant { by: maker, ..own.grant.clone() });
+        });
+        def.grants = Some(grants);
+    }
+    Ok(Some(def))
+}
+
+fn table_name(def: &TableDef) -> &str {
+    &def.name
+}
+
+/// How the name of a schema `public` ends that is not the first database's.
+fn in_other_database() -> String {
+    format!("{IN_DATABASE}{PUBLIC}")
+}

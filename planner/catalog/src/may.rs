@@ -1,0 +1,459 @@
+//! Who may carry out which statement. A statement goes by the rights of the role that its session
+//! acts as; a query of a view by those of the view's owner, unless the view is `security_invoker`.
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{in_schema, local, parts, sql};
+
+use crate::NewType;
+use crate::change::CatalogChange;
+use crate::databases::DatabaseOp;
+use crate::defs::{ColumnId, TableId};
+use crate::foreign_keys::truncated;
+use crate::grants::{AccessOp, Objects};
+use crate::named::is_temporary;
+use crate::operations::{Alteration, Commented, DdlOp};
+use crate::role_ops::{RoleOp, RoleOptions};
+use crate::roles::{Access, On, Rights, Sort, denied, not_owner};
+use crate::schemas::SchemaOp;
+use crate::snapshot::CatalogSnapshot;
+use crate::type_ddl::TypeAlteration;
+
+/// What a statement does with a relation.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Need {
+    /// Which.
+    pub relation: TableId,
+    /// What.
+    pub rights: Rights,
+    /// With which columns. `None`: with all; an empty list: with any of them.
+    pub columns: Option<Vec<ColumnId>>,
+}
+
+fn lacks(message: &str) -> SqlResult<()> {
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+}
+
+/// `42501` for everybody but superusers.
+///
+/// # Errors
+/// The role is none.
+pub fn check_superuser(catalog: &CatalogSnapshot, who: TableId, what: &str) -> SqlResult<()> {
+    match catalog.access().is_superuser(who) {
+        true => Ok(()),
+        false => lacks(&format!("permission denied: must be superuser to {what}")),
+    }
+}
+
+/// Refuses what a role has no right to.
+///
+/// # Errors
+/// `42501`
+pub fn check_needs(catalog: &CatalogSnapshot, who: TableId, needs: &[Need]) -> SqlResult<()> {
+    check_as(catalog, (who, who), needs, &mut Vec::new())
+}
+
+/// Checks the needs of `reader`, which is the statement's role `invoker` or the owner of a view.
+/// `seen` holds the views whose own needs were checked.
+fn check_as(
+    catalog: &CatalogSnapshot,
+    (invoker, reader): (TableId, TableId),
+    needs: &[Need],
+    seen: &mut Vec<TableId>,
+) -> SqlResult<()> {
+    let access = catalog.access();
+    if !access.is_superuser(reader) {
+        check_all(catalog, reader, needs)?;
+    }
+    let views = needs.iter().filter_map(|need| catalog.view_by_id(need.relation));
+    for view in views {
+        if seen.contains(&view.id) {
+            continue;
+        }
+        seen.push(view.id);
+        let owner = access.owner(On::Object(view.id));
+        let reader = if view.security_invoker { invoker } else { owner };
+        let reads = view.reads.iter().map(|(relation, _)| Need {
+            relation: *relation,
+            rights: Rights::SELECT,
+            columns: None,
+        });
+        check_as(catalog, (invoker, reader), &reads.collect::<Vec<_>>(), seen)?;
+    }
+    Ok(())
+}
+
+fn check_all(catalog: &CatalogSnapshot, who: TableId, needs: &[Need]) -> SqlResult<()> {
+    let access = catalog.access();
+    for need in needs {
+        let Some((sort, word, name)) = relation(catalog, need.relation) else { continue };
+        check_schema(catalog, who, name)?;
+        let own = access.rights(who, On::Object(need.relation), sort);
+        let missing = need.rights.without(own);
+        if !missing.any() {
+            continue;
+        }
+        let of = |column: &ColumnId| access.column_rights(who, need.relation, *column).has(missing);
+        let allowed = match &need.columns {
+            Some(columns) if !columns.is_empty() => columns.iter().all(of),
+            Some(_) => all_columns(catalog, need.relation).iter().any(of),
+            None => false,
+        };
+        if !allowed {
+            return Err(denied(word, local(name)));
+        }
+    }
+    Ok(())
+}
+
+fn all_columns(catalog: &CatalogSnapshot, relation: TableId) -> Vec<ColumnId> {
+    let table = catalog.table_by_id(relation).map(|table| &table.columns);
+    let view = || catalog.view_by_id(relation).map(|view| &view.columns);
+    table.or_else(view).into_iter().flatten().map(|column| column.id).collect()
+}
+
+fn relation(catalog: &CatalogSnapshot, id: TableId) -> Option<(Sort, &'static str, &str)> {
+    if let Some(table) = catalog.table_by_id(id) {
+        let word = if table.materialized.is_some() { "materialized view" } else { "table" };
+        return Some((Sort::Table, word, &table.name));
+    }
+    if let Some(view) = catalog.view_by_id(id) {
+        return Some((Sort::Table, "view", &view.name));
+    }
+    let found = catalog.sequences().find(|def| def.id == id)?;
+    Some((Sort::Sequence, "sequence", &found.name))
+}
+
+/// Names in a schema are for those who may use it.
+fn check_schema(catalog: &CatalogSnapshot, who: TableId, name: &str) -> SqlResult<()> {
+    let schema = parts(name).0;
+    if is_temporary(schema) {
+        return Ok(());
+    }
+    let on = catalog.object(Sort::Schema, schema)?;
+    match catalog.access().rights(who, on, Sort::Schema).has(Rights::USAGE) {
+        true => Ok(()),
+        false => Err(denied("schema", schema)),
+    }
+}
+
+/// A role that wants to change the catalog.
+struct Checked<'a> {
+    catalog: &'a CatalogSnapshot,
+    access: &'a Access,
+    who: TableId,
+}
+
+impl Checked<'_> {
+    /// Something new of this name.
+    fn creates(&self, name: &str) -> SqlResult<()> {
+        let schema = parts(name).0;
+        if is_temporary(schema) {
+            let rights = self.access.rights(self.who, self.catalog.database(), Sort::Database);
+            return match rights.has(Rights::TEMPORARY) {
+                true => Ok(()),
+                false => lacks("permission denied to create temporary tables in this database"),
+            };
+        }
+        // What is missing is said when it is made.
+        let Ok(on) = self.catalog.object(Sort::Schema, schema) else { return Ok(()) };
+        match self.access.rights(self.who, on, Sort::Schema).has(Rights::CREATE) {
+            true => Ok(()),
+            false => Err(denied("schema", schema)),
+        }
+    }
+
+    /// It is the role's, or a partition of something that is.
+    fn owns(&self, sort: Sort, name: &str) -> SqlResult<()> {
+        let Ok(on) = self.catalog.object(sort, name) else { return Ok(()) };
+        let own = |on: &On| self.access.has_rights_of(self.who, self.access.owner(*on));
+        if self.with_parents(on).iter().any(own) {
+            return Ok(());
+        }
+        let word = match on {
+            On::Object(id) => relation(self.catalog, id).map_or(sort.word(), |(_, word, _)| word),
+            _ => sort.word(),
+        };
+        Err(not_owner(word, local(name)))
+    }
+
+    /// An object, and the tables that it is a partition of.
+    fn with_parents(&self, on: On) -> Vec<On> {
+        let parent = |on: &On| {
+            let On::Object(id) = on else { return None };
+            let of = self.catalog.table_by_id(*id)?.partition_of.as_ref()?;
+            Some(On::Object(of.parent))
+        };
+        std::iter::successors(Some(on), parent).collect()
+    }
+
+    /// It may be dropped: it is the role's, or its schema is.
+    fn drops(&self, sort: Sort, names: &[String]) -> SqlResult<()> {
+        let drops = |name: &String| {
+            let schema = self.catalog.object(Sort::Schema, parts(name).0).ok();
+            let owner = schema.map(|on| self.access.owner(on));
+            match owner.is_some_and(|owner| self.access.has_rights_of(self.who, owner)) {
+                true => Ok(()),
+                false => self.owns(sort, name),
+            }
+        };
+        names.iter().try_for_each(drops)
+    }
+
+    fn own_all(&self, sort: Sort, names: &[String]) -> SqlResult<()> {
+        names.iter().try_for_each(|name| self.owns(sort, name))
+    }
+
+    fn owns_index(&self, name: &str) -> SqlResult<()> {
+        match self.catalog.index(name) {
+            Some((table, _)) => {
+                let table = table.name.clone();
+                self.owns(Sort::Table, &table).map_err(|_| not_owner("index", local(name)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn may(&self, name: &str, rights: Rights) -> SqlResult<()> {
+        let Ok(on) = self.catalog.object(Sort::Table, name) else { return Ok(()) };
+        let allowed = |on: &On| self.access.rights(self.who, *on, Sort::Table).has(rights);
+        match self.with_parents(on).iter().any(allowed) {
+            true => Ok(()),
+            false => Err(denied("table", local(name))),
+        }
+    }
+
+    fn alters(&self, table: &str, alteration: &Alteration) -> SqlResult<()> {
+        match alteration {
+            Alteration::Attach(parent, _) => self.owns(Sort::Table, parent),
+            Alteration::AddForeignKey(key, _) => self.may(&key.parent, Rights::REFERENCES),
+            Alteration::AddColumn { column, .. } => self.uses(&column.ty),
+            Alteration::SetType(_, ty, _) => self.uses(ty),
+            Alteration::SetSchema(schema) => self.creates(&in_schema(schema, local(table))),
+            Alteration::Rename(_) => self.creates(table),
+            _ => Ok(()),
+        }
+    }
+
+    fn uses(&self, ty: &NewType) -> SqlResult<()> {
+        let NewType::Named { name, .. } = ty else { return Ok(()) };
+        let Ok(on) = self.catalog.object(Sort::Type, name) else { return Ok(()) };
+        match self.access.rights(self.who, on, Sort::Type).has(Rights::USAGE) {
+            true => Ok(()),
+            false => Err(denied("type", &sql(name))),
+        }
+    }
+
+    fn schema(&self, op: &SchemaOp) -> SqlResult<()> {
+        match op {
+            SchemaOp::Create { owner, .. } => {
+                owner.iter().try_for_each(|name| self.gives_to(name))?;
+                let on = self.catalog.database();
+                let rights = self.access.rights(self.who, on, Sort::Database);
+                let name = self.catalog.home().as_deref().unwrap_or(crate::defs::MAIN);
+                match rights.has(Rights::CREATE) {
+                    true => Ok(()),
+                    false => Err(denied("database", name)),
+                }
+            }
+            SchemaOp::Drop { names, .. } => self.own_all(Sort::Schema, names),
+            SchemaOp::Rename(name, _) | SchemaOp::Comment(name, _) => self.owns(Sort::Schema, name),
+        }
+    }
+
+    fn can_make_roles(&self) -> bool {
+        self.access.role(self.who).is_some_and(|role| role.can.create_role)
+    }
+
+    /// Who makes roles makes and changes no superusers.
+    fn changes_role(&self, name: &str, options: &RoleOptions) -> SqlResult<()> {
+        let role = self.access.role_named(name);
+        if role.is_some_and(|role| role.can.superuser) || options.superuser.is_some() {
+            return lacks(
+                "must be superuser to alter superuser roles or change superuser attribute",
+            );
+        }
+        let own_password = RoleOptions { password: options.password.clone(), ..Default::default() };
+        let is_own = role.is_some_and(|role| role.id == self.who) && *options == own_password;
+        match is_own || self.can_make_roles() {
+            true => Ok(()),
+            false => lacks("permission denied to alter role"),
+        }
+    }
+
+    fn role(&self, op: &RoleOp) -> SqlResult<()> {
+        match op {
+            RoleOp::Create { options, .. } if options.superuser == Some(true) => {
+                lacks("must be superuser to create superusers")
+            }
+            RoleOp::Create { member_of, .. } => {
+                if !self.can_make_roles() {
+                    return lacks("permission denied to create role");
+                }
+                member_of.iter().try_for_each(|of| self.grants_role(of))
+            }
+            RoleOp::Alter { name, options } => self.changes_role(name, options),
+            RoleOp::Rename(name, _) => self
+                .changes_role(name, &RoleOptions { create_db: Some(false), ..Default::default() }),
+            RoleOp::SetForAll { .. } => lacks("must be superuser to alter settings globally"),
+            RoleOp::Set { name, .. } => self.changes_role(name, &RoleOptions::default()),
+            RoleOp::Drop { names, .. } => {
+                let superuser = |name: &String| {
+                    self.access.role_named(name).is_some_and(|role| role.can.superuser)
+                };
+                if names.iter().any(superuser) {
+                    return lacks("must be superuser to drop superusers");
+                }
+                match self.can_make_roles() {
+                    true => Ok(()),
+                    false => lacks("permission denied to drop role"),
+                }
+            }
+            RoleOp::Members { roles, .. } => roles.iter().try_for_each(|of| self.grants_role(of)),
+        }
+    }
+
+    fn grants_role(&self, name: &str) -> SqlResult<()> {
+        let Some(role) = self.access.role_named(name) else { return Ok(()) };
+        if role.can.superuser {
+            return lacks("must be superuser to alter superusers");
+        }
+        match self.can_make_roles() || self.access.administers(self.who, role.id) {
+            true => Ok(()),
+            false => lacks(&format!("must have admin option on role \"{name}\"")),
+        }
+    }
+
+    /// Who gives something away must be able to become its new owner.
+    fn gives_to(&self, name: &str) -> SqlResult<()> {
+        match self.access.role_named(name) {
+            Some(role) if !self.access.may_become(self.who, role.id) => {
+                lacks(&format!("must be able to SET ROLE \"{name}\""))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn database(&self, op: &DatabaseOp) -> SqlResult<()> {
+        let owns = |name: &str| {
+            let on = On::Database(self.catalog.database_id(Some(name)));
+            self.access.has_rights_of(self.who, self.access.owner(on))
+        };
+        match op {
+            DatabaseOp::Create { template, owner, .. } => {
+                if !self.access.role(self.who).is_some_and(|role| role.can.create_db) {
+                    return lacks("permission denied to create database");
+                }
+                owner.iter().try_for_each(|name| self.gives_to(name))?;
+                match template {
+                    Some(from) if !owns(from) => {
+                        lacks(&format!("permission denied to copy database \"{from}\""))
+                    }
+                    _ => Ok(()),
+                }
+            }
+            DatabaseOp::Drop { name, .. } if !owns(name) => Err(not_owner("database", name)),
+            DatabaseOp::Drop { .. } => Ok(()),
+        }
+    }
+
+    fn rights(&self, op: &AccessOp) -> SqlResult<()> {
+        let may_become = |name: &String| self.gives_to(name);
+        match op {
+            // Whoever grants is looked at for each object.
+            AccessOp::Grant { on: Objects::Later { makers, .. }, .. } => {
+                makers.iter().try_for_each(may_become)
+            }
+            AccessOp::Grant { .. } => Ok(()),
+            AccessOp::Owner { sort, name, to, .. } => {
+                self.owns(*sort, name)?;
+                may_become(to)
+            }
+            AccessOp::Reassign { from, to } => from.iter().chain([to]).try_for_each(may_become),
+        }
+    }
+
+    fn comment(&self, on: &Commented) -> SqlResult<()> {
+        match on {
+            Commented::Table(name)
+            | Commented::Column(name, _)
+            | Commented::Constraint(_, name) => self.owns(Sort::Table, name),
+            Commented::Index(name) => self.owns_index(name),
+            Commented::Other(_) => Ok(()),
+        }
+    }
+}
+
+impl DdlOp {
+    /// Refuses what a role has no right to.
+    ///
+    /// # Errors
+    /// `42501`
+    pub fn check_rights(&self, catalog: &CatalogSnapshot, who: TableId) -> SqlResult<()> {
+        let access = catalog.access();
+        if access.is_superuser(who) {
+            return Ok(());
+        }
+        let checked = Checked { catalog, access, who };
+        match self {
+            Self::CreateTable { name, columns, foreign_keys, likes, partition_of, .. } => {
+                checked.creates(name)?;
+                columns.iter().try_for_each(|column| checked.uses(&column.ty))?;
+                for key in foreign_keys {
+                    checked.may(&key.parent, Rights::REFERENCES)?;
+                }
+                for like in likes {
+                    checked.may(&like.source, Rights::SELECT)?;
+                }
+                partition_of.iter().try_for_each(|of| checked.owns(Sort::Table, &of.0))
+            }
+            Self::CreateOf(new) => {
+                if new.replace && catalog.view(&new.name).is_some() {
+                    checked.owns(Sort::Table, &new.name)?;
+                }
+                checked.creates(&new.name)
+            }
+            Self::CreateSequence { name, .. } | Self::CreateType { name, .. } => {
+                checked.creates(name)
+            }
+            Self::DropTable { names, .. } | Self::DropView { names, .. } => {
+                checked.drops(Sort::Table, names)
+            }
+            Self::Truncate { names, cascade, .. } => {
+                // Why it cannot be emptied is said when it is.
+                let all = truncated(catalog, names, *cascade, &mut CatalogChange::default());
+                let all = all.unwrap_or_else(|_| names.clone());
+                all.iter().try_for_each(|name| checked.may(name, Rights::TRUNCATE))
+            }
+            Self::CreateIndex(new) => checked.owns(Sort::Table, &new.table),
+            Self::SetOptions { table, .. } => checked.owns(Sort::Table, table),
+            Self::AlterTable { table, alterations, .. }
+            | Self::AlterRelation { name: table, alterations, .. } => {
+                checked.owns_index(table)?;
+                // A default partition is looked at for rows that another takes.
+                if !alterations.contains(&Alteration::LookAtBound) {
+                    checked.owns(Sort::Table, table)?;
+                }
+                alterations.iter().try_for_each(|own| checked.alters(table, own))
+            }
+            Self::Refresh { name, .. } => checked.owns(Sort::Table, name),
+            Self::DropIndex { names, .. } | Self::Withdraw(names) => {
+                names.iter().try_for_each(|name| checked.owns_index(name))
+            }
+            Self::AlterType { name, alteration: TypeAlteration::SetSchema(to), .. } => {
+                checked.owns(Sort::Type, name).and(checked.creates(&in_schema(to, local(name))))
+            }
+            Self::AlterType { name, .. } => checked.owns(Sort::Type, name),
+            Self::DropType { names, .. } => checked.drops(Sort::Type, names),
+            Self::AlterSequence { name, .. } => checked.owns(Sort::Sequence, name),
+            Self::DropSequence { names, .. } => checked.drops(Sort::Sequence, names),
+            Self::Schema(op) => checked.schema(op),
+            Self::Database(op) => checked.database(op),
+            Self::Comment { on, .. } => checked.comment(on),
+            Self::Role(op) => checked.role(op),
+            Self::Access(op) => checked.rights(op),
+            // Steps of a change whose statement was looked at.
+            Self::Advance(_) | Self::Finish(_) | Self::TakeBack(_) => Ok(()),
+            Self::Hold(_) | Self::Load(_) => Ok(()),
+        }
+    }
+}

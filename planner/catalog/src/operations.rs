@@ -1,0 +1,755 @@
+//! Statements that change the catalog, as data.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::bounds::{NewBound, Partitioning, Strategy};
+pub use crate::change::{CatalogChange, Work};
+use crate::codec::{Definition, definition_in};
+use crate::databases::DatabaseOp;
+use crate::ddl::{constraint_name, short_name};
+use crate::defs::{CheckDef, ColumnId, DefaultExpr, TableId};
+use crate::foreign_keys::NewForeignKey;
+use crate::grants::AccessOp;
+use crate::indexes::NewIndex;
+use crate::like::Like;
+use crate::named::is_temporary;
+use crate::options::{OnCommit, TableOptions};
+use crate::role_ops::{CURRENT, RoleOp};
+use crate::schemas::SchemaOp;
+use crate::sequences::SequenceOptions;
+use crate::snapshot::CatalogSnapshot;
+use crate::type_ddl::{DropMode, NewKind, TypeAlteration};
+use crate::use_index::UseIndex;
+use crate::user_types::{TypeDef, undefined_type};
+use crate::view_options::ViewOptions;
+use crate::views::{NewRelation, RelationKind};
+use quorate_types::array::array_of;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::parts;
+use quorate_types::keyenc::has_sort_bytes;
+use quorate_types::{Element, PgType, Simple};
+
+/// A type as a statement names it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum NewType {
+    /// One of Quorate's own.
+    Known(PgType),
+    /// One that a user made, or its arrays.
+    Named {
+        /// Its name.
+        name: String,
+        /// `[]`
+        array: bool,
+    },
+}
+
+impl From<PgType> for NewType {
+    fn from(ty: PgType) -> Self {
+        Self::Known(ty)
+    }
+}
+
+impl NewType {
+    /// The type, and the user's type that it is if it is one.
+    ///
+    /// # Errors
+    /// `42704` if there is none of this name.
+    pub fn resolve(&self, catalog: &CatalogSnapshot) -> SqlResult<(PgType, Option<Arc<TypeDef>>)> {
+        match self {
+            Self::Known(ty) => Ok((*ty, None)),
+            Self::Named { name, array } => {
+                let def = catalog.user_type(name).ok_or_else(|| undefined_type(name))?;
+                match array {
+                    true if def.domain().is_some() => {
+                        Err(SqlError::unsupported("an array of a domain"))
+                    }
+                    true => Ok((array_of(def.ty())?, Some(Arc::clone(def)))),
+                    false => Ok((def.ty(), Some(Arc::clone(def)))),
+                }
+            }
+        }
+    }
+}
+
+/// A condition of a `CREATE` or `ALTER`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewCheck {
+    /// The constraint's name, if it was given one.
+    pub name: Option<String>,
+    /// The condition.
+    pub sql: String,
+    /// The columns it names.
+    pub columns: Vec<String>,
+}
+
+impl NewCheck {
+    /// The constraint under its name, or one made of `base`.
+    ///
+    /// # Errors
+    /// `42710` if the name it was given is taken.
+    pub(super) fn named(
+        &self,
+        of: &str,
+        column: &str,
+        taken: impl Fn(&str) -> bool,
+    ) -> SqlResult<CheckDef> {
+        let name = match &self.name {
+            Some(name) if taken(name) => {
+                let message = format!("constraint \"{name}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
+            Some(name) => short_name(name),
+            None => constraint_name(of, column, "check", taken),
+        };
+        Ok(CheckDef { name, sql: self.sql.clone(), valid: true, comment: None })
+    }
+}
+
+/// A column of a `CREATE TABLE`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewColumn {
+    /// Its name.
+    pub name: String,
+    /// Its type.
+    pub ty: NewType,
+    /// Whether it may hold NULL.
+    pub nullable: bool,
+    /// Its DEFAULT.
+    pub default: Option<DefaultExpr>,
+    /// It counts: `serial`, or an identity.
+    pub sequence: Option<NewSequence>,
+    /// `GENERATED ALWAYS AS`
+    pub generated: Option<String>,
+}
+
+impl NewColumn {
+    /// A column that may be NULL.
+    pub fn of(name: String, ty: PgType) -> Self {
+        let ty = ty.into();
+        Self { name, ty, nullable: true, default: None, sequence: None, generated: None }
+    }
+}
+
+/// The sequence of a new column.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewSequence {
+    /// An identity; `true`: `GENERATED ALWAYS`. Without it, `serial`.
+    pub identity: Option<bool>,
+    /// How it counts.
+    pub options: SequenceOptions,
+}
+
+/// A PRIMARY KEY or UNIQUE constraint of a `CREATE TABLE`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewKey {
+    /// The constraint's name, if it was given one.
+    pub name: Option<String>,
+    /// Its columns.
+    pub columns: Vec<String>,
+    /// `NULLS NOT DISTINCT`
+    pub nulls_equal: bool,
+    /// If it is `DEFERRABLE`: whether `INITIALLY DEFERRED`.
+    pub deferred: Option<bool>,
+    /// `INCLUDE`
+    pub include: Vec<String>,
+}
+
+/// One part of an `ALTER TABLE`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Alteration {
+    /// `ADD COLUMN`
+    AddColumn {
+        /// `IF NOT EXISTS`
+        if_not_exists: bool,
+        /// The column.
+        column: NewColumn,
+        /// What it has in rows that are there already: a stored value, found out when the
+        /// statement is planned.
+        value: Option<Vec<u8>>,
+        /// Its default is another value for each row.
+        computed: bool,
+        /// How many of the next alterations are its constraints.
+        constraints: usize,
+    },
+    /// `DROP COLUMN`
+    DropColumn {
+        /// Its name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`, with the views that need the column, found out when the statement is planned.
+        cascade: Option<Vec<String>>,
+    },
+    /// `RENAME COLUMN`
+    RenameColumn(String, String),
+    /// `RENAME TO`
+    Rename(String),
+    /// `RENAME CONSTRAINT`
+    RenameConstraint(String, String),
+    /// `ALTER COLUMN … SET DEFAULT`, `DROP DEFAULT`
+    SetDefault(String, Option<DefaultExpr>),
+    /// `ALTER COLUMN … SET NOT NULL`, `DROP NOT NULL`: whether it may be NULL.
+    SetNullable(String, bool),
+    /// `ALTER COLUMN … TYPE`, and what follows `USING`.
+    SetType(String, NewType, Option<String>),
+    /// `ALTER COLUMN … DROP EXPRESSION`
+    DropExpression(String),
+    /// `ADD CONSTRAINT … CHECK`; `true`: `NOT VALID`.
+    AddCheck(NewCheck, bool),
+    /// `ADD CONSTRAINT … FOREIGN KEY`; `true`: `NOT VALID`.
+    AddForeignKey(NewForeignKey, bool),
+    /// `VALIDATE CONSTRAINT`
+    Validate(String),
+    /// `ALTER TABLE ONLY`: its partitions stay as they are.
+    Only,
+    /// `ATTACH PARTITION`, said of the partition: the table, and which of its rows.
+    Attach(String, NewBound),
+    /// `DETACH PARTITION`, said of the partition.
+    Detach,
+    /// Its rows must be within its bound, which has changed.
+    LookAtBound,
+    /// `ADD CONSTRAINT … UNIQUE`
+    AddUnique(NewKey),
+    /// `ADD CONSTRAINT … PRIMARY KEY`
+    AddPrimaryKey(NewKey),
+    /// `ADD CONSTRAINT … USING INDEX`
+    UseIndex(UseIndex),
+    /// `DROP CONSTRAINT`
+    DropConstraint {
+        /// Its name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+    /// `ALTER CONSTRAINT`: if it is `DEFERRABLE`, whether `INITIALLY DEFERRED`.
+    SetDeferral(String, Option<bool>),
+    /// `ALTER COLUMN … SET GENERATED`, `RESTART` and their kind.
+    SetIdentity(String, NewSequence),
+    /// An expression of an index has this type, since one of its columns has another.
+    RetypeExpression(ColumnId, PgType),
+    /// `DISABLE TRIGGER ALL`
+    DisableTriggers,
+    /// What is a statement of its own, among other alterations: it is done after them.
+    Then(Box<DdlOp>),
+    /// `ALTER COLUMN … ADD GENERATED … AS IDENTITY`
+    AddIdentity(String, NewSequence),
+    /// `ALTER COLUMN … DROP IDENTITY`; `true`: `IF EXISTS`.
+    DropIdentity(String, bool),
+    /// `SET SCHEMA`
+    SetSchema(String),
+    /// `SET (…)` and `RESET (…)` of a view.
+    SetViewOptions(ViewOptions),
+    /// What means nothing here: `SET STATISTICS`, `REPLICA IDENTITY` and their kind.
+    Nothing,
+}
+
+/// A statement that changes the catalog.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum DdlOp {
+    /// `CREATE TABLE`
+    CreateTable {
+        /// Name of the table.
+        name: String,
+        /// `IF NOT EXISTS`
+        if_not_exists: bool,
+        /// The columns.
+        columns: Vec<NewColumn>,
+        /// `PRIMARY KEY`
+        primary_key: Option<NewKey>,
+        /// `UNIQUE`
+        uniques: Vec<NewKey>,
+        /// `CHECK`
+        checks: Vec<NewCheck>,
+        /// `FOREIGN KEY`
+        foreign_keys: Vec<NewForeignKey>,
+        /// `WITH`
+        options: TableOptions,
+        /// `LIKE`
+        #[serde(default)]
+        likes: Vec<Like>,
+        /// `PARTITION BY`
+        #[serde(default)]
+        partitioning: Option<Box<Partitioning>>,
+        /// `PARTITION OF`: the table, and which of its rows.
+        #[serde(default)]
+        partition_of: Option<Box<(String, NewBound)>>,
+    },
+    /// `DROP TABLE`
+    DropTable {
+        /// Names of the tables.
+        names: Vec<String>,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+    /// `CREATE INDEX`
+    CreateIndex(NewIndex),
+    /// `CREATE VIEW`, `CREATE TABLE AS` and their kind
+    CreateOf(NewRelation),
+    /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
+    DropView {
+        /// Names of the views.
+        names: Vec<String>,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+        /// `MATERIALIZED`
+        materialized: bool,
+    },
+    /// `REFRESH MATERIALIZED VIEW`
+    Refresh {
+        /// Its name.
+        name: String,
+        /// `CONCURRENTLY`
+        concurrently: bool,
+        /// Unless `WITH NO DATA`.
+        with_data: bool,
+    },
+    /// Writers, who took entries of a new index away, add them from now on (rule D1).
+    Advance(Work),
+    /// The first step of `DROP INDEX`: nobody reads by these any more.
+    Withdraw(Vec<String>),
+    /// What rows had to be looked at for is complete.
+    Finish(Work),
+    /// It will not be completed; if it is complete already, that stays.
+    TakeBack(Work),
+    /// A transaction block alters the table: until that ends nobody else writes to it.
+    Hold(TableId),
+    /// More rows than a transaction can have are added to a table: it gets new storage, which
+    /// readers see when all are there.
+    Load(TableId),
+    /// `DROP INDEX`
+    DropIndex {
+        /// Names of the indexes.
+        names: Vec<String>,
+        /// `IF EXISTS`
+        if_exists: bool,
+    },
+    /// `TRUNCATE`
+    Truncate {
+        /// Names of the tables.
+        names: Vec<String>,
+        /// `RESTART IDENTITY`
+        restart: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+    /// `ALTER TABLE … SET (…)`, `RESET (…)`
+    SetOptions {
+        /// Name of the table.
+        table: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// What is set.
+        options: TableOptions,
+    },
+    /// `ALTER TABLE`
+    AlterTable {
+        /// Name of the table.
+        table: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// What is done.
+        alterations: Vec<Alteration>,
+    },
+    /// `ALTER VIEW`, `ALTER INDEX`, and another name for a sequence.
+    AlterRelation {
+        /// The command tag.
+        tag: String,
+        /// Its name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// What is done.
+        alterations: Vec<Alteration>,
+    },
+    /// `CREATE TYPE`, `CREATE DOMAIN`
+    CreateType {
+        /// Its name.
+        name: String,
+        /// What it is.
+        kind: NewKind,
+    },
+    /// `ALTER TYPE`
+    AlterType {
+        /// Its name.
+        name: String,
+        /// What is done.
+        alteration: TypeAlteration,
+        /// `ALTER DOMAIN`
+        domain: bool,
+    },
+    /// `DROP TYPE`, `DROP DOMAIN`
+    DropType {
+        /// Names of the types.
+        names: Vec<String>,
+        /// How.
+        mode: DropMode,
+    },
+    /// `CREATE SEQUENCE`
+    CreateSequence {
+        /// Its name.
+        name: String,
+        /// `IF NOT EXISTS`
+        if_not_exists: bool,
+        /// How it counts.
+        options: SequenceOptions,
+    },
+    /// `ALTER SEQUENCE`
+    AlterSequence {
+        /// Its name.
+        name: String,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// How it counts from now on.
+        options: SequenceOptions,
+    },
+    /// `DROP SEQUENCE`
+    DropSequence {
+        /// Names of the sequences.
+        names: Vec<String>,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+    /// `CREATE SCHEMA` and its kin
+    Schema(SchemaOp),
+    /// `CREATE DATABASE`, `DROP DATABASE`
+    Database(DatabaseOp),
+    /// `CREATE ROLE` and its kin
+    Role(RoleOp),
+    /// `GRANT`, `REVOKE` and `OWNER TO`
+    Access(AccessOp),
+    /// `COMMENT ON`
+    Comment {
+        /// What is commented.
+        on: Commented,
+        /// The comment; without it, none.
+        text: Option<String>,
+    },
+}
+
+/// What a `COMMENT` is on.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Commented {
+    /// A table.
+    Table(String),
+    /// A column of a table.
+    Column(String, String),
+    /// An index.
+    Index(String),
+    /// A constraint of a table.
+    Constraint(String, String),
+    /// Something whose comments are not kept.
+    Other(String),
+}
+
+/// The format of the cluster from which on a type can be stored.
+fn format_of(ty: PgType) -> u32 {
+    match ty {
+        PgType::Simple(own) | PgType::Array(Element::Simple(own)) if own > Simple::RegConfig => {
+            RANGE_FORMAT
+        }
+        PgType::RegClass => PARTITION_FORMAT,
+        PgType::Rounded(..) | PgType::Array(Element::Rounded(..)) => ROUNDED_FORMAT,
+        PgType::Simple(_) | PgType::Array(Element::Simple(_)) => SCHEMA_FORMAT,
+        PgType::Enum(_) | PgType::Array(Element::Enum(_)) => NEW_FORMAT,
+        PgType::Json | PgType::Jsonb | PgType::Time | PgType::Array(_) => 5,
+        _ => 1,
+    }
+}
+
+/// The format that knows types of users, alterations of tables and CHECK constraints.
+const NEW_FORMAT: u32 = 6;
+/// The format that knows indexes of expressions and of some rows, generated columns, and tables
+/// that are copied.
+const COPY_FORMAT: u32 = 7;
+/// The format that knows schemas, and the types of [`quorate_types::simple`].
+const SCHEMA_FORMAT: u32 = 8;
+/// The format that knows partitioned tables, and columns of type `regclass`.
+pub const PARTITION_FORMAT: u32 = 10;
+
+/// The format that knows roles and their rights.
+pub const ROLE_FORMAT: u32 = 11;
+
+/// The first with ranges, bit strings, composite types and the settings of `ALTER SYSTEM`.
+const RANGE_FORMAT: u32 = 12;
+
+/// The format that knows views with `security_invoker`.
+const INVOKER_FORMAT: u32 = 13;
+
+/// The format that knows types with fewer digits of a second, databases, and indexes
+/// that are built beside writers.
+pub const ROUNDED_FORMAT: u32 = 9;
+
+impl DdlOp {
+    /// The temporary relation that it makes, and what happens to that at a commit.
+    pub fn temporary(&self) -> Option<(&str, Option<OnCommit>)> {
+        let (name, on_commit) = match self {
+            Self::CreateTable { name, options, .. } => (name, options.on_commit),
+            Self::CreateOf(new) => (&new.name, new.on_commit),
+            Self::CreateSequence { name, .. } => (name, None),
+            _ => return None,
+        };
+        is_temporary(parts(name).0).then_some((name, on_commit))
+    }
+
+    /// The types of the columns that it makes or changes.
+    fn types(&self) -> Vec<PgType> {
+        let known = |ty: &NewType| match ty {
+            NewType::Known(ty) => Some(*ty),
+            NewType::Named { .. } => None,
+        };
+        match self {
+            Self::CreateTable { columns, .. } => {
+                columns.iter().filter_map(|column| known(&column.ty)).collect()
+            }
+            Self::CreateOf(new) => new.query.columns.iter().map(|(_, ty)| *ty).collect(),
+            Self::AlterTable { alterations, .. } => {
+                let changed = alterations.iter().filter_map(|alteration| match alteration {
+                    Alteration::AddColumn { column, .. } => known(&column.ty),
+                    Alteration::SetType(_, ty, _) => known(ty),
+                    _ => None,
+                });
+                changed.collect()
+            }
+            Self::CreateType { kind: NewKind::Domain { ty, .. }, .. } => {
+                known(ty).into_iter().collect()
+            }
+            _ => vec![],
+        }
+    }
+
+    /// The format a cluster must have: nodes of older releases cannot read the definition.
+    pub fn format(&self) -> u32 {
+        self.types().into_iter().map(format_of).max().unwrap_or(1).max(self.own_format())
+    }
+
+    fn is_about_partitions(&self) -> bool {
+        match self {
+            Self::CreateTable { partitioning, partition_of, .. } => {
+                partitioning.is_some() || partition_of.is_some()
+            }
+            Self::AlterTable { alterations, .. } => {
+                alterations.iter().any(|a| matches!(a, Alteration::Attach(..) | Alteration::Detach))
+            }
+            _ => false,
+        }
+    }
+
+    fn sets_security_invoker(&self) -> bool {
+        let options = match self {
+            Self::CreateOf(new) => &new.options,
+            Self::AlterRelation { alterations, .. } => match alterations.as_slice() {
+                [Alteration::SetViewOptions(options)] => options,
+                _ => return false,
+            },
+            _ => return false,
+        };
+        options.security_invoker == Some(true)
+    }
+
+    fn own_format(&self) -> u32 {
+        if self.sets_security_invoker() {
+            return INVOKER_FORMAT;
+        }
+        if self.temporary().is_some() {
+            // Its schema may come with it.
+            return SCHEMA_FORMAT;
+        }
+        if self.is_about_partitions() {
+            return PARTITION_FORMAT;
+        }
+        match self {
+            Self::CreateTable { columns, uniques, .. }
+                if columns.iter().any(|column| column.generated.is_some())
+                    || uniques.iter().any(|key| key.nulls_equal || !key.include.is_empty()) =>
+            {
+                COPY_FORMAT
+            }
+            Self::Schema(_) => SCHEMA_FORMAT,
+            Self::Database(_) => ROUNDED_FORMAT,
+            Self::Withdraw(_)
+            | Self::CreateType { kind: NewKind::Composite(_), .. }
+            | Self::Role(RoleOp::SetForAll { .. }) => RANGE_FORMAT,
+            Self::Role(_) | Self::Access(_) => ROLE_FORMAT,
+            Self::CreateIndex(new) if new.online => ROUNDED_FORMAT,
+            Self::CreateIndex(new) if new.is_new() => COPY_FORMAT,
+            Self::CreateOf(new) if new.kind == RelationKind::Table => 1,
+            Self::CreateOf(_) | Self::DropView { .. } => COPY_FORMAT,
+            Self::Hold(_) | Self::Load(_) => COPY_FORMAT,
+            Self::AlterTable { alterations, .. } if alterations.iter().any(Alteration::is_new) => {
+                COPY_FORMAT
+            }
+            Self::CreateTable { checks, foreign_keys, .. }
+                if !checks.is_empty() || !foreign_keys.is_empty() =>
+            {
+                NEW_FORMAT
+            }
+            Self::CreateTable { columns, .. } => {
+                let is_new = |column: &NewColumn| {
+                    column.sequence.is_some() || matches!(column.ty, NewType::Named { .. })
+                };
+                if columns.iter().any(is_new) { NEW_FORMAT } else { 1 }
+            }
+            Self::AlterTable { .. }
+            | Self::CreateType { .. }
+            | Self::AlterType { .. }
+            | Self::DropType { .. }
+            | Self::CreateSequence { .. }
+            | Self::AlterSequence { .. }
+            | Self::DropSequence { .. }
+            | Self::Comment { .. } => NEW_FORMAT,
+            _ => 1,
+        }
+    }
+
+    /// The command tag: `CREATE TABLE`, ….
+    pub fn tag(&self) -> &str {
+        match self {
+            DdlOp::CreateTable { .. } => "CREATE TABLE",
+            DdlOp::DropTable { .. } => "DROP TABLE",
+            DdlOp::CreateOf(new) => match new.kind {
+                RelationKind::Table => "CREATE TABLE AS",
+                RelationKind::View => "CREATE VIEW",
+                RelationKind::Materialized => "CREATE MATERIALIZED VIEW",
+            },
+            DdlOp::DropView { materialized: true, .. } => "DROP MATERIALIZED VIEW",
+            DdlOp::DropView { .. } => "DROP VIEW",
+
+            DdlOp::Refresh { .. } => "REFRESH MATERIALIZED VIEW",
+            DdlOp::CreateIndex(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => "CREATE INDEX",
+            DdlOp::DropIndex { .. } | DdlOp::Withdraw(_) | DdlOp::TakeBack(_) => "DROP INDEX",
+            DdlOp::Truncate { .. } => "TRUNCATE TABLE",
+            DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
+            DdlOp::Hold(_) | DdlOp::Load(_) => "ALTER TABLE",
+            DdlOp::AlterRelation { tag, .. } => tag,
+            DdlOp::AlterType { domain: true, .. } => "ALTER DOMAIN",
+            DdlOp::CreateType { kind: NewKind::Domain { .. }, .. } => "CREATE DOMAIN",
+            DdlOp::CreateType { .. } => "CREATE TYPE",
+            DdlOp::AlterType { .. } => "ALTER TYPE",
+            DdlOp::DropType { mode: DropMode { domain: true, .. }, .. } => "DROP DOMAIN",
+            DdlOp::DropType { .. } => "DROP TYPE",
+            DdlOp::CreateSequence { .. } => "CREATE SEQUENCE",
+            DdlOp::AlterSequence { .. } => "ALTER SEQUENCE",
+            DdlOp::DropSequence { .. } => "DROP SEQUENCE",
+            DdlOp::Schema(op) => op.tag(),
+            DdlOp::Database(op) => op.tag(),
+            DdlOp::Role(op) => op.tag(),
+            DdlOp::Access(op) => op.tag(),
+            DdlOp::Comment { .. } => "COMMENT",
+        }
+    }
+
+    /// Whether it is about an object of the whole catalog, wherever that is.
+    pub fn is_of_all(&self) -> bool {
+        matches!(
+            self,
+            Self::Advance(_)
+                | Self::Finish(_)
+                | Self::TakeBack(_)
+                | Self::Hold(_)
+                | Self::Load(_)
+                | Self::Database(_)
+        )
+    }
+
+    /// Whether transactions that go by an older catalog would do something wrong: they are fenced
+    /// off. Storage parameters are read when they are needed.
+    pub fn changes_meaning(&self) -> bool {
+        !matches!(self, DdlOp::SetOptions { .. } | DdlOp::Comment { .. })
+    }
+}
+
+impl DdlOp {
+    /// `CURRENT_USER` where a role is named is this one.
+    pub fn name_current(&mut self, role: &str) {
+        let named = match self {
+            Self::Role(op) => op.roles(),
+            Self::Access(op) => op.roles(),
+            Self::Schema(SchemaOp::Create { name, owner, .. }) => {
+                std::iter::once(name).chain(owner).collect()
+            }
+            Self::Database(DatabaseOp::Create { owner, .. }) => owner.iter_mut().collect(),
+            _ => Vec::new(),
+        };
+        named.into_iter().filter(|name| *name == CURRENT).for_each(|name| *name = role.to_owned());
+    }
+
+    /// Whose it says that the schema or database is that it makes.
+    pub fn owner(&mut self) -> Option<&mut Option<String>> {
+        match self {
+            Self::Schema(SchemaOp::Create { owner, .. })
+            | Self::Database(DatabaseOp::Create { owner, .. }) => Some(owner),
+            _ => None,
+        }
+    }
+
+    /// Whose what it makes is, if a role says it.
+    ///
+    /// # Errors
+    /// `42704` if it names another role, which is not there.
+    pub fn maker(&self, catalog: &CatalogSnapshot, by: TableId) -> SqlResult<TableId> {
+        match self {
+            Self::Schema(SchemaOp::Create { owner: Some(owner), .. })
+            | Self::Database(DatabaseOp::Create { owner: Some(owner), .. }) => {
+                Ok(catalog.access().expect_role(owner)?.id)
+            }
+            _ => Ok(by),
+        }
+    }
+
+    /// The relation that it makes anew, to be filled by its query, and whether that is one.
+    pub fn fills(&self) -> Option<&str> {
+        match self {
+            Self::CreateOf(new) if new.kind != RelationKind::View && new.with_data => {
+                Some(&new.name)
+            }
+            Self::Refresh { name, with_data: true, .. } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// How the identities of its columns count, in the order of the text.
+    pub fn identity_options(&mut self) -> Vec<&mut SequenceOptions> {
+        match self {
+            Self::CreateTable { columns, .. } => columns.iter_mut().filter_map(of_column).collect(),
+            Self::AlterTable { alterations, .. } => {
+                let own = alterations.iter_mut().filter_map(|alteration| match alteration {
+                    Alteration::AddColumn { column, .. } => of_column(column),
+                    Alteration::AddIdentity(_, sequence) => Some(&mut sequence.options),
+                    _ => None,
+                });
+                own.collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+fn of_column(column: &mut NewColumn) -> Option<&mut SequenceOptions> {
+    let sequence = column.sequence.as_mut().filter(|own| own.identity.is_some());
+    sequence.map(|sequence| &mut sequence.options)
+}
+
+impl CatalogChange {
+    /// The format that its keys need, if they are of a type or kind that older releases lack.
+    pub fn format_of_keys(&self) -> Option<u32> {
+        let is_new = |ty: PgType| has_sort_bytes(ty) && ty != PgType::Simple(Simple::Citext);
+        let needs = |write| {
+            let Ok(Some(Definition::Table(table))) = definition_in(write) else { return false };
+            let made = table.indexes.iter().flat_map(|index| &index.columns);
+            made.filter_map(|part| table.part(part.column)).any(|column| is_new(column.ty))
+                || table.indexes.iter().any(|index| index.deferred.is_some())
+                || table.partitioning.as_ref().is_some_and(|by| by.strategy == Strategy::Hash)
+        };
+        self.writes.iter().any(needs).then_some(RANGE_FORMAT)
+    }
+}

@@ -1,0 +1,196 @@
+//! Storage parameters of tables: `WITH (…)` and `ALTER TABLE … SET (…)`. `gc_window`, `replicas`
+//! and `constraints` mean something here; those of PostgreSQL that tell its storage what to do are
+//! taken and do nothing.
+
+use quorate_proto::{Locality, NoLocality};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::text::from_text;
+use serde::{Deserialize, Serialize};
+
+use crate::defs::TableDef;
+
+/// How long old versions of a table's rows stay readable.
+pub const GC_WINDOW: &str = "gc_window";
+/// How many replicas its ranges have.
+pub const REPLICAS: &str = "replicas";
+/// Where they are, for instance `region=eu`.
+pub const CONSTRAINTS: &str = "constraints";
+/// The most replicas: beyond that more cost more than they give.
+const REPLICAS_MAX: u32 = 9;
+/// The least window, in seconds: what a transaction may have to be compared with stays that long.
+const GC_WINDOW_MIN_S: u64 = quorate_txn::config::TXN_FLOOR_LAG.as_secs();
+/// The greatest: ten years.
+const GC_WINDOW_MAX_S: u64 = 10 * 365 * DAY_S;
+const DAY_S: u64 = 86_400;
+/// As PostgreSQL takes a month where it must be a span of time.
+const DAYS_PER_MONTH: i64 = 30;
+/// Parameters of PostgreSQL that say nothing here (chapter "CREATE TABLE" of its manual).
+const WITHOUT_EFFECT: [&str; 6] = [
+    "fillfactor",
+    "parallel_workers",
+    "toast_tuple_target",
+    "user_catalog_table",
+    "log_autovacuum_min_duration",
+    "vacuum_index_cleanup",
+];
+/// And those that begin so.
+const WITHOUT_EFFECT_PREFIXES: [&str; 3] = ["autovacuum_", "vacuum_", "toast."];
+
+/// What a statement sets.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TableOptions {
+    /// The window in seconds; `Some(None)`: the cluster's again.
+    pub gc_window_s: Option<Option<u64>>,
+    /// How many replicas; `Some(None)`: the cluster's number again.
+    #[serde(default)]
+    pub replicas: Option<Option<u32>>,
+    /// Where; `Some(None)`: anywhere again.
+    #[serde(default)]
+    pub constraints: Option<Option<String>>,
+    /// What happens to a temporary table when a transaction commits.
+    #[serde(default)]
+    pub on_commit: Option<OnCommit>,
+}
+
+/// What happens to a temporary table at each commit, unless its rows stay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum OnCommit {
+    /// `ON COMMIT DELETE ROWS`
+    DeleteRows,
+    /// `ON COMMIT DROP`
+    Drop,
+}
+
+impl TableOptions {
+    /// Takes one parameter; no value resets it.
+    ///
+    /// # Errors
+    /// `22023` for one that does not exist or a value it cannot have.
+    pub fn take(&mut self, name: &str, value: Option<&str>) -> SqlResult<()> {
+        let name = name.to_lowercase();
+        let twice = match name.as_str() {
+            GC_WINDOW => self.gc_window_s.replace(value.map(seconds).transpose()?).is_some(),
+            REPLICAS => self.replicas.replace(value.map(replicas).transpose()?).is_some(),
+            CONSTRAINTS => self.constraints.replace(value.map(places).transpose()?).is_some(),
+            _ => return without_effect(&name, value),
+        };
+        match twice {
+            true => Err(invalid(format!("parameter \"{name}\" specified more than once"))),
+            false => Ok(()),
+        }
+    }
+
+    /// Changes the definition; whether anything is another now.
+    pub fn apply(&self, table: &mut TableDef) -> bool {
+        let before = (table.gc_window_s, table.replicas, table.constraints.clone());
+        table.gc_window_s = self.gc_window_s.unwrap_or(table.gc_window_s);
+        table.replicas = self.replicas.unwrap_or(table.replicas);
+        table.constraints = self.constraints.clone().unwrap_or_else(|| table.constraints.clone());
+        before != (table.gc_window_s, table.replicas, table.constraints.clone())
+    }
+}
+
+/// What a definition says of its parameters, as `pg_class.reloptions` has it.
+pub fn shown(table: &TableDef) -> Vec<String> {
+    let window = table.gc_window_s.map(|seconds| format!("{GC_WINDOW}={seconds}"));
+    let replicas = table.replicas.map(|count| format!("{REPLICAS}={count}"));
+    let constraints = table.constraints.as_ref().map(|places| format!("{CONSTRAINTS}={places}"));
+    window.into_iter().chain(replicas).chain(constraints).collect()
+}
+
+fn without_effect(name: &str, value: Option<&str>) -> SqlResult<()> {
+    if name == "oids" && matches!(value, Some("false" | "off" | "no" | "0") | None) {
+        return Ok(());
+    }
+    let known = WITHOUT_EFFECT.contains(&name)
+        || WITHOUT_EFFECT_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    match known {
+        true => Ok(()),
+        false => Err(invalid(format!("unrecognized parameter \"{name}\""))),
+    }
+}
+
+fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
+fn replicas(text: &str) -> SqlResult<u32> {
+    let count = text.trim().parse().ok().filter(|count| (1..=REPLICAS_MAX).contains(count));
+    count.ok_or_else(|| {
+        invalid(format!("invalid value for parameter \"{REPLICAS}\": \"{text}\""))
+            .with_detail(format!("Valid values are between 1 and {REPLICAS_MAX}."))
+    })
+}
+
+fn places(text: &str) -> SqlResult<String> {
+    let places: Result<Locality, NoLocality> = text.parse();
+    places.map(|places| places.to_string()).map_err(|error| {
+        invalid(format!("invalid value for parameter \"{CONSTRAINTS}\": \"{text}\""))
+            .with_detail(format!("{error}."))
+    })
+}
+
+/// A window: a number of seconds, or an interval.
+fn seconds(text: &str) -> SqlResult<u64> {
+    let wrong = || {
+        invalid(format!("invalid value for parameter \"{GC_WINDOW}\": \"{text}\""))
+            .with_hint("It is a number of seconds or an interval, for instance '1 hour'.")
+    };
+    let seconds = match (text.trim().parse::<u64>(), from_text(text, PgType::Interval)) {
+        (Ok(seconds), _) => seconds,
+        (_, Ok(Datum::Interval(span))) => {
+            let days = i64::from(span.months) * DAYS_PER_MONTH + i64::from(span.days);
+            let parts = i128::from(days) * i128::from(DAY_S) * 1_000_000 + i128::from(span.micros);
+            u64::try_from(parts / 1_000_000).map_err(|_| wrong())?
+        }
+        _ => return Err(wrong()),
+    };
+    if (GC_WINDOW_MIN_S..=GC_WINDOW_MAX_S).contains(&seconds) {
+        return Ok(seconds);
+    }
+    Err(wrong().with_detail(format!(
+        "Valid values are between {GC_WINDOW_MIN_S} and {GC_WINDOW_MAX_S} seconds."
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_is_a_number_of_seconds_or_an_interval() {
+        for (text, expected) in
+            [("90", 90), ("1 hour", 3_600), ("00:10:00", 600), ("2 days 1 minute", 172_860)]
+        {
+            assert_eq!(seconds(text).expect(text), expected);
+        }
+        for text in ["29", "29 seconds", "-1 hour", "soon", "", "11 years", "9999999999999999999"] {
+            assert_eq!(seconds(text).expect_err(text).sqlstate.code(), "22023");
+        }
+    }
+
+    #[test]
+    fn parameters_of_postgres_do_nothing_and_others_do_not_exist() {
+        let mut options = TableOptions::default();
+        for name in ["fillfactor", "AUTOVACUUM_enabled", "toast.autovacuum_enabled"] {
+            options.take(name, Some("70")).expect(name);
+        }
+        assert_eq!(options, TableOptions::default());
+        assert!(options.take("ttl", Some("1")).is_err());
+        assert!(options.take("oids", Some("true")).is_err());
+        options.take("oids", Some("false")).expect("as it was long ago");
+        options.take("GC_Window", None).expect("reset");
+        assert_eq!(options.gc_window_s, Some(None));
+        assert!(options.take("gc_window", Some("60")).is_err(), "it was said already");
+        options.take("replicas", Some("5")).expect("five");
+        options.take("constraints", Some("region=eu, zone=a")).expect("places");
+        assert_eq!(options.replicas, Some(Some(5)));
+        assert_eq!(options.constraints, Some(Some(String::from("region=eu,zone=a"))));
+        for (name, value) in [("replicas", "0"), ("replicas", "many"), ("constraints", "eu")] {
+            let error = TableOptions::default().take(name, Some(value)).expect_err(value);
+            assert_eq!(error.sqlstate.code(), "22023", "{error:?}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The keys of a partitioned table. Each partition enforces them with an index of its own, so it
+//! must get one when it is attached and keep it while it is a partition.
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+
+use crate::defs::{ColumnId, IndexDef, IndexId, TableDef};
+use crate::snapshot::CatalogSnapshot;
+
+/// The primary key, unique constraints and unique indexes of a table.
+pub(super) fn keys(table: &TableDef) -> impl Iterator<Item = &IndexDef> {
+    table.indexes.iter().filter(|index| match index.id {
+        IndexId::PRIMARY => table.is_primary_key(index),
+        _ => index.is_declared_unique() && index.noted.is_none(),
+    })
+}
+
+/// The name of a column, or the text of a computed part.
+pub(super) fn name(table: &TableDef, id: ColumnId) -> String {
+    table.part(id).map(|part| part.name.clone()).unwrap_or_default()
+}
+
+/// What an index is on, and for which rows, in terms that are the same in all partitions.
+fn shape(table: &TableDef, index: &IndexDef) -> (Vec<String>, Option<String>) {
+    let computed = |id| table.computed.iter().find(|part| part.id == id)?.generated.clone();
+    let text = |id| computed(id).unwrap_or_else(|| name(table, id));
+    let mut parts: Vec<String> = index.columns.iter().map(|part| text(part.column)).collect();
+    parts.sort();
+    (parts, index.predicate.map(text))
+}
+
+/// Whether an index of a partition refuses all rows that a key of its parent refuses.
+pub(super) fn enforces(
+    (table, own): (&TableDef, &IndexDef),
+    (parent, key): (&TableDef, &IndexDef),
+) -> bool {
+    shape(table, own) == shape(parent, key)
+        && (own.nulls_equal || !key.nulls_equal)
+        && (own.deferred.is_none() || key.deferred.is_some())
+}
+
+/// Refuses to drop the only index with which a partition enforces a key of its parent.
+pub(super) fn refuse_drop(
+    catalog: &CatalogSnapshot,
+    table: &TableDef,
+    index: &IndexDef,
+) -> SqlResult<()> {
+    let parent = table.partition_of.as_ref().and_then(|of| catalog.table_by_id(of.parent));
+    let Some(parent) = parent else { return Ok(()) };
+    let needs_it = |key: &IndexDef| {
+        let enforcing = keys(table).filter(|own| enforces((table, own), (parent, key)));
+        enforcing.map(|own| own.id).eq([index.id])
+    };
+    let Some(key) = keys(parent).find(|key| needs_it(key)) else { return Ok(()) };
+    let (name, of, key) = (local(&index.name), local(&table.name), local(&key.name));
+    Err(match index.constraint {
+        true => SqlError::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            format!("cannot drop inherited constraint \"{name}\" of relation \"{of}\""),
+        ),
+        false => SqlError::new(
+            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+            format!("cannot drop index {name} because index {key} requires it"),
+        ),
+    })
+}

@@ -1,0 +1,255 @@
+//! Partitioned tables: the table itself has no rows, and each of its partitions is a table like any
+//! other that has those within its bound.
+
+use std::sync::Arc;
+
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+
+use crate::bounds::{BOUND, Bound, NewBound, Partitioning, overlap};
+use crate::defs::{ColumnId, ForeignKeyDef, PartitionOf, TableDef, TableId};
+use crate::expressions::quoted;
+use crate::snapshot::CatalogSnapshot;
+
+impl Partitioning {
+    /// Refuses what a table cannot be divided by, and keys that do not tell partitions apart.
+    pub(super) fn check(&self, table: &TableDef) -> SqlResult<()> {
+        for name in self.columns() {
+            if table.column_named(&name).is_none() {
+                let message = format!("column \"{name}\" named in partition key does not exist");
+                return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+            }
+        }
+        let hidden = |id| table.column(id).is_some_and(|column| column.hidden);
+        let keys = table.indexes.iter().filter(|index| {
+            // The row numbers of a table without a primary key are its storage's, not a promise.
+            let numbers = index.columns.iter().any(|part| hidden(part.column));
+            !numbers && (index.is_declared_unique() || table.is_primary_key(index))
+        });
+        for index in keys {
+            let has = |name: &String| {
+                let id = table.column_named(name).map(|column| column.id);
+                index.columns.iter().any(|part| Some(part.column) == id)
+            };
+            if let Some(name) = self.columns().iter().find(|name| !has(name)) {
+                let kind = if table.is_primary_key(index) { "PRIMARY KEY" } else { "UNIQUE" };
+                let message = "unique constraint on partitioned table must include all \
+                               partitioning columns";
+                let detail = format!(
+                    "{kind} constraint on table \"{}\" lacks column \"{name}\" which is part of \
+                     the partition key.",
+                    table.name
+                );
+                return Err(
+                    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail)
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl CatalogSnapshot {
+    /// The partitions of a table, in the order they were made.
+    pub fn partitions(&self, parent: TableId) -> impl Iterator<Item = &Arc<TableDef>> {
+        self.tables()
+            .filter(move |table| table.partition_of.as_ref().is_some_and(|of| of.parent == parent))
+    }
+
+    /// The same with their own partitions, the table itself first.
+    pub fn with_partitions(&self, table: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
+        let mut all = vec![Arc::clone(table)];
+        let mut at = 0;
+        while at < all.len() {
+            let inner: Vec<Arc<TableDef>> = self.partitions(all[at].id).cloned().collect();
+            all.extend(inner);
+            at += 1;
+        }
+        all
+    }
+
+    /// What all rows of a partition fulfil, never NULL.
+    pub fn partition_condition(&self, table: &TableDef) -> Option<String> {
+        let of = table.partition_of.as_ref()?;
+        let parent = self.table_by_id(of.parent)?;
+        let keys = &parent.partitioning.as_ref()?.keys;
+        let own = of.bound.condition(keys).unwrap_or_else(|| {
+            let others = self.partitions(parent.id).filter_map(|other| other.partition_of.as_ref());
+            let others: Vec<String> =
+                others.filter_map(|of| Some(format!("({})", of.bound.condition(keys)?))).collect();
+            match others.is_empty() {
+                true => String::from("true"),
+                false => format!("NOT ({})", others.join(" OR ")),
+            }
+        });
+        Some(match self.partition_condition(parent) {
+            Some(outer) => format!("({outer}) AND ({own})"),
+            None => own,
+        })
+    }
+
+    /// Makes a table a partition of another.
+    ///
+    /// # Errors
+    /// `42P17` for a bound that does not fit or has keys of other partitions, `42809` if the other
+    /// is not partitioned.
+    pub(super) fn make_partition(
+        &self,
+        table: &mut TableDef,
+        parent: &str,
+        NewBound { bound, spans }: &NewBound,
+    ) -> SqlResult<()> {
+        let parent = self.expect_table(parent)?;
+        let Some(by) = &parent.partitioning else {
+            let message = format!("\"{}\" is not partitioned", parent.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        };
+        bound.check(by)?;
+        let wrong =
+            |message: String| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        for other in self.partitions(parent.id).filter(|other| other.id != table.id) {
+            let Some(of) = &other.partition_of else { continue };
+            if *bound == Bound::Default && of.bound == Bound::Default {
+                return wrong(format!(
+                    "partition \"{}\" conflicts with existing default partition \"{}\"",
+                    local(&table.name),
+                    local(&other.name)
+                ));
+            }
+            let mut shares_hashes = false;
+            if let (Bound::Hash(a, of_a), Bound::Hash(b, of_b)) = (bound, &of.bound) {
+                if a.max(b) % a.min(b) != 0 {
+                    let rule = "must be a factor of the next larger modulus";
+                    return wrong(format!("every hash partition modulus {rule}"));
+                }
+                shares_hashes = of_a.abs_diff(*of_b) % a.min(b) == 0;
+            }
+            if shares_hashes
+                || spans.iter().any(|own| of.spans.iter().any(|theirs| overlap(own, theirs)))
+            {
+                return wrong(format!(
+                    "partition \"{}\" would overlap partition \"{}\"",
+                    local(&table.name),
+                    local(&other.name)
+                ));
+            }
+        }
+        let column = |key: &String| table.columns.iter().find(|own| quoted(&own.name) == *key);
+        let columns: Option<Vec<ColumnId>> =
+            by.keys.iter().map(|key| column(key).map(|own| own.id)).collect();
+        table.partition_of = Some(PartitionOf {
+            parent: parent.id,
+            bound: bound.clone(),
+            spans: spans.clone(),
+            columns: columns.unwrap_or_default(),
+        });
+        Ok(())
+    }
+
+    /// The foreign keys of a table as a partition of it has them.
+    pub(super) fn foreign_keys_like(&self, parent: &str, table: &TableDef) -> Vec<ForeignKeyDef> {
+        let Some(parent) = self.table(parent) else { return vec![] };
+        let column = |id: &ColumnId| {
+            let name = parent.column(*id).map(|column| column.name.as_str()).unwrap_or_default();
+            table.column_named(name).map_or(*id, |column| column.id)
+        };
+        let keys = parent.foreign_keys.iter().cloned();
+        keys.map(|mut key| {
+            key.columns = key.columns.iter().map(column).collect();
+            key
+        })
+        .collect()
+    }
+}
+
+/// Refuses a change of a column that says to which partition rows go.
+pub(super) fn refuse_key_change(table: &TableDef, column: &str, what: &str) -> SqlResult<()> {
+    let by = table.partitioning.as_ref();
+    if by.is_some_and(|by| by.columns().iter().any(|own| own == column)) {
+        let message = format!(
+            "cannot {what} column \"{column}\" because it is part of the partition key of relation \
+             \"{}\"",
+            local(&table.name)
+        );
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    Ok(())
+}
+
+/// The table becomes a partition, if its columns are those of the other.
+pub(super) fn attach(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    parent: &str,
+    bound: &NewBound,
+) -> SqlResult<()> {
+    if table.partition_of.is_some() {
+        let message = format!("\"{}\" is already a partition", table.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    let other = catalog.expect_table(parent)?;
+    let above = |own: &&Arc<TableDef>| catalog.table_by_id(own.partition_of.as_ref()?.parent);
+    if std::iter::successors(Some(other), above).any(|own| own.id == table.id) {
+        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed"));
+    }
+    let shown = |table: &TableDef| -> Vec<(String, PgType)> {
+        table.visible_columns().map(|column| (column.name.clone(), column.ty)).collect()
+    };
+    if shown(table) != shown(other) {
+        let wrong = |message: String| Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        for (name, ty) in shown(other) {
+            match table.column_named(&name) {
+                None => return wrong(format!("child table is missing column \"{name}\"")),
+                Some(own) if own.ty != ty => {
+                    let of = &table.name;
+                    return wrong(format!(
+                        "child table \"{of}\" has different type for column \"{name}\""
+                    ));
+                }
+                Some(_) => {}
+            }
+        }
+        return Err(SqlError::unsupported("a partition with more columns, or in another order"));
+    }
+    catalog.make_partition(table, parent, bound)?;
+    take_constraints(catalog, table, other)?;
+    table.valid_then.push(BOUND.to_owned());
+    Ok(())
+}
+
+/// Gives a new partition the conditions and foreign keys of its table that it lacks.
+fn take_constraints(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    of: &TableDef,
+) -> SqlResult<()> {
+    let mut checks = of.checks.clone();
+    checks.retain(|new| table.checks.iter().all(|own| own.name != new.name && own.sql != new.sql));
+    let mut keys = catalog.foreign_keys_like(&of.name, table);
+    keys.retain(|new| {
+        let is_like = |own: &ForeignKeyDef| own.columns == new.columns && own.parent == new.parent;
+        !table.foreign_keys.iter().any(|own| own.name == new.name || is_like(own))
+    });
+    if checks.len() + keys.len() > 0 && catalog.partitions(table.id).next().is_some() {
+        let what = "a partition that has partitions and lacks constraints of its table";
+        return Err(SqlError::unsupported(what).with_hint("Add them to it first."));
+    }
+    for mut check in checks {
+        table.valid_then.extend(std::mem::take(&mut check.valid).then(|| check.name.clone()));
+        table.checks.push(check);
+    }
+    for mut key in keys {
+        table.valid_then.extend(std::mem::take(&mut key.valid).then(|| key.name.clone()));
+        table.foreign_keys.push(key);
+    }
+    Ok(())
+}
+
+/// The table is no partition any more, or its bound has changed and its rows must be within it.
+pub(super) fn change_bound(table: &mut TableDef, detached: bool) {
+    match detached {
+        true => table.partition_of = None,
+        false => table.valid_then.push(BOUND.to_owned()),
+    }
+}

@@ -1,0 +1,503 @@
+//! Roles, and what each may do with which object.
+//!
+//! The first role is there from the beginning, a superuser; it has a row only once it was changed.
+//! An object without a row belongs to it, and others may do with it what PostgreSQL lets them do
+//! with a new one.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, LazyLock};
+
+use quorate_types::error::{SqlError, SqlState};
+use serde::{Deserialize, Serialize};
+
+use crate::defs::{ColumnId, TableId};
+
+/// The first role,
+pub const FIRST: TableId = TableId(0);
+/// and what it is called.
+pub const FIRST_NAME: &str = "quorate";
+
+/// Things that can be done with an object, as PostgreSQL numbers them.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
+)]
+pub struct Rights(pub u16);
+
+/// Each right with its letter and its name.
+pub const RIGHTS: [(Rights, char, &str); 12] = [
+    (Rights::INSERT, 'a', "INSERT"),
+    (Rights::SELECT, 'r', "SELECT"),
+    (Rights::UPDATE, 'w', "UPDATE"),
+    (Rights::DELETE, 'd', "DELETE"),
+    (Rights::TRUNCATE, 'D', "TRUNCATE"),
+    (Rights::REFERENCES, 'x', "REFERENCES"),
+    (Rights::TRIGGER, 't', "TRIGGER"),
+    (Rights(1 << 7), 'X', "EXECUTE"),
+    (Rights::USAGE, 'U', "USAGE"),
+    (Rights::CREATE, 'C', "CREATE"),
+    (Rights::TEMPORARY, 'T', "TEMPORARY"),
+    (Rights::CONNECT, 'c', "CONNECT"),
+];
+
+impl Rights {
+    /// Add rows.
+    pub const INSERT: Self = Self(1);
+    /// Read them.
+    pub const SELECT: Self = Self(1 << 1);
+    /// Change them.
+    pub const UPDATE: Self = Self(1 << 2);
+    /// Remove them.
+    pub const DELETE: Self = Self(1 << 3);
+    /// Remove them all.
+    pub const TRUNCATE: Self = Self(1 << 4);
+    /// Refer to them by a foreign key.
+    pub const REFERENCES: Self = Self(1 << 5);
+    /// There are no triggers.
+    pub const TRIGGER: Self = Self(1 << 6);
+    /// Use a schema, a sequence or a type.
+    pub const USAGE: Self = Self(1 << 8);
+    /// Make something in it.
+    pub const CREATE: Self = Self(1 << 9);
+    /// Make temporary tables in it.
+    pub const TEMPORARY: Self = Self(1 << 10);
+    /// Connect to it.
+    pub const CONNECT: Self = Self(1 << 11);
+
+    /// Both.
+    #[must_use]
+    pub const fn and(self, more: Self) -> Self {
+        Self(self.0 | more.0)
+    }
+
+    /// These but for those.
+    #[must_use]
+    pub const fn without(self, less: Self) -> Self {
+        Self(self.0 & !less.0)
+    }
+
+    /// Whether all of these are among them.
+    pub const fn has(self, wanted: Self) -> bool {
+        self.0 & wanted.0 == wanted.0
+    }
+
+    /// Whether there are any.
+    pub const fn any(self) -> bool {
+        self.0 != 0
+    }
+}
+
+/// Sorts of objects, each with rights of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Sort {
+    /// Tables and views.
+    Table,
+    /// Sequences.
+    Sequence,
+    /// Types and domains.
+    Type,
+    /// Schemas.
+    Schema,
+    /// Databases.
+    Database,
+}
+
+impl Sort {
+    /// All that can be done with one.
+    pub const fn all(self) -> Rights {
+        match self {
+            Self::Table => Rights(0x7f),
+            Self::Sequence => Rights::SELECT.and(Rights::UPDATE).and(Rights::USAGE),
+            Self::Type => Rights::USAGE,
+            Self::Schema => Rights::USAGE.and(Rights::CREATE),
+            Self::Database => Rights::CREATE.and(Rights::TEMPORARY).and(Rights::CONNECT),
+        }
+    }
+
+    /// What everybody may do with one that nobody has granted anything on.
+    pub const fn of_everybody(self) -> Rights {
+        match self {
+            Self::Table | Self::Sequence | Self::Schema => Rights(0),
+            Self::Type => Rights::USAGE,
+            Self::Database => Rights::TEMPORARY.and(Rights::CONNECT),
+        }
+    }
+
+    /// What one is called in messages.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Table => "table",
+            Self::Sequence => "sequence",
+            Self::Type => "type",
+            Self::Schema => "schema",
+            Self::Database => "database",
+        }
+    }
+}
+
+/// What rights are on. A database has the id of its schema `public`, the first one 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum On {
+    /// A table, view, sequence, type or schema.
+    Object(TableId),
+    /// A database.
+    Database(TableId),
+    /// Its schema `public`.
+    Public(TableId),
+}
+
+/// Rights that were given.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Grant {
+    /// To this role; `None`: to everybody.
+    pub to: Option<TableId>,
+    /// By this one.
+    pub by: TableId,
+    /// What.
+    pub rights: Rights,
+    /// What may be given on.
+    #[serde(default)]
+    pub options: Rights,
+}
+
+/// Whose an object is, and who may do what with it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AccessDef {
+    /// Which object.
+    pub on: On,
+    /// Whose it is.
+    pub owner: TableId,
+    /// `None`: the owner may do everything, and others what they may with any new one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grants: Option<Vec<Grant>>,
+    /// Rights on single columns.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<(ColumnId, Vec<Grant>)>,
+}
+
+/// What a role is and can do anywhere.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are the words of CREATE ROLE")]
+pub struct Attributes {
+    /// Everything.
+    pub superuser: bool,
+    /// It has the rights of roles that it is a member of.
+    pub inherit: bool,
+    /// It makes and changes roles.
+    pub create_role: bool,
+    /// It makes databases.
+    pub create_db: bool,
+    /// Sessions can begin as it.
+    pub login: bool,
+    /// Kept for the catalog's sake, like the next.
+    pub replication: bool,
+    /// There are no policies.
+    pub bypass_rls: bool,
+}
+
+/// A role is a member of another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Membership {
+    /// Which.
+    pub of: TableId,
+    /// It may make others members.
+    pub admin: bool,
+}
+
+/// What new objects of a role are to be granted (`ALTER DEFAULT PRIVILEGES`).
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DefaultGrant {
+    /// In this schema alone.
+    pub schema: Option<TableId>,
+    /// Objects of this sort.
+    pub sort: Sort,
+    /// What.
+    pub grant: Grant,
+}
+
+/// A role.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoleDef {
+    /// Its id.
+    pub id: TableId,
+    /// Its name.
+    pub name: String,
+    /// What it can do.
+    pub can: Attributes,
+    /// `CONNECTION LIMIT`; `None`: any number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sessions_max: Option<u32>,
+    /// What proves its password, as `pg_authid.rolpassword` has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+    /// Until when that is good, in microseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid_until_us: Option<i64>,
+    /// The roles that it is a member of.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub member_of: Vec<Membership>,
+    /// What its new objects are granted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub defaults: Vec<DefaultGrant>,
+    /// Settings that its sessions begin with.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<(String, String)>,
+}
+
+impl RoleDef {
+    /// `pg_roles.oid`
+    pub fn oid(&self) -> u32 {
+        role_oid(self.id)
+    }
+}
+
+/// `pg_roles.oid` of a role.
+pub fn role_oid(role: TableId) -> u32 {
+    const FIRST_OID: u32 = 10;
+    if role == FIRST { FIRST_OID } else { role.oid() }
+}
+
+static BEGINNING: LazyLock<Arc<RoleDef>> = LazyLock::new(|| {
+    let can = Attributes {
+        superuser: true,
+        inherit: true,
+        create_role: true,
+        create_db: true,
+        login: true,
+        replication: true,
+        bypass_rls: true,
+    };
+    Arc::new(RoleDef {
+        id: FIRST,
+        name: FIRST_NAME.to_owned(),
+        can,
+        sessions_max: None,
+        password: None,
+        valid_until_us: None,
+        member_of: Vec::new(),
+        defaults: Vec::new(),
+        settings: Vec::new(),
+    })
+});
+
+/// What `ALTER SYSTEM` has set, by name: the rules for logins, and what sessions begin with.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SystemSettings(pub BTreeMap<String, String>);
+
+impl SystemSettings {
+    /// Whether nothing is set.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// All roles, and all that was said of objects.
+///
+/// # Invariants
+/// * The first role is among them.
+#[derive(Debug, Clone)]
+pub struct Access {
+    roles: BTreeMap<TableId, Arc<RoleDef>>,
+    names: HashMap<String, TableId>,
+    objects: BTreeMap<On, Arc<AccessDef>>,
+    /// What holds for all roles.
+    pub system: SystemSettings,
+}
+
+impl Default for Access {
+    fn default() -> Self {
+        Self::new(Vec::new(), Vec::new())
+    }
+}
+
+impl Access {
+    /// Of these rows.
+    pub fn new(roles: Vec<RoleDef>, objects: Vec<AccessDef>) -> Self {
+        let mut known = BTreeMap::from([(FIRST, BEGINNING.clone())]);
+        known.extend(roles.into_iter().map(|role| (role.id, Arc::new(role))));
+        let objects = objects.into_iter().map(|def| (def.on, Arc::new(def))).collect();
+        let names = known.values().map(|role| (role.name.clone(), role.id)).collect();
+        Self { roles: known, names, objects, system: SystemSettings::default() }
+    }
+
+    /// All roles, by id.
+    pub fn roles(&self) -> impl Iterator<Item = &Arc<RoleDef>> {
+        self.roles.values()
+    }
+
+    /// All that was said of objects.
+    pub fn objects(&self) -> impl Iterator<Item = &Arc<AccessDef>> {
+        self.objects.values()
+    }
+
+    /// A role.
+    pub fn role(&self, id: TableId) -> Option<&Arc<RoleDef>> {
+        self.roles.get(&id)
+    }
+
+    /// A role by name.
+    pub fn role_named(&self, name: &str) -> Option<&Arc<RoleDef>> {
+        self.role(*self.names.get(name)?)
+    }
+
+    /// A role by name, or `42704`.
+    ///
+    /// # Errors
+    /// There is none.
+    pub fn expect_role(&self, name: &str) -> Result<&Arc<RoleDef>, SqlError> {
+        self.role_named(name).ok_or_else(|| {
+            let message = format!("role \"{name}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+        })
+    }
+
+    /// What a role is called.
+    pub fn name_of(&self, id: TableId) -> &str {
+        self.role(id).map_or("?", |role| &role.name)
+    }
+
+    /// What was said of an object.
+    pub fn of(&self, on: On) -> Option<&Arc<AccessDef>> {
+        self.objects.get(&on)
+    }
+
+    /// Whose an object is.
+    pub fn owner(&self, on: On) -> TableId {
+        match (self.of(on), on) {
+            (Some(def), _) => def.owner,
+            (None, On::Public(database)) => self.owner(On::Database(database)),
+            (None, _) => FIRST,
+        }
+    }
+
+    /// Whether nothing is denied to a role.
+    pub fn is_superuser(&self, who: TableId) -> bool {
+        self.role(who).is_some_and(|role| role.can.superuser)
+    }
+
+    /// The role and those it is a member of, by way of others too; `inherited`: whose rights it
+    /// has without asking for them.
+    fn with_memberships(&self, who: TableId, inherited: bool) -> BTreeSet<TableId> {
+        let (mut found, mut left) = (BTreeSet::new(), vec![who]);
+        while let Some(id) = left.pop() {
+            if !found.insert(id) {
+                continue;
+            }
+            let role = self.role(id).filter(|role| !inherited || role.can.inherit);
+            left.extend(role.into_iter().flat_map(|role| &role.member_of).map(|member| member.of));
+        }
+        found
+    }
+
+    /// Whether a role may become another.
+    pub fn may_become(&self, who: TableId, other: TableId) -> bool {
+        self.is_superuser(who) || self.is_member(who, other)
+    }
+
+    /// Whether a role is another, or a member of it.
+    pub fn is_member(&self, who: TableId, other: TableId) -> bool {
+        self.with_memberships(who, false).contains(&other)
+    }
+
+    /// Whether a role has all rights of another.
+    pub fn has_rights_of(&self, who: TableId, other: TableId) -> bool {
+        self.is_superuser(who) || self.with_memberships(who, true).contains(&other)
+    }
+
+    /// Whether a role may make others members of another.
+    pub fn administers(&self, who: TableId, other: TableId) -> bool {
+        let admin = |id: &TableId| {
+            let role = self.role(*id);
+            role.is_some_and(|role| role.member_of.iter().any(|m| m.of == other && m.admin))
+        };
+        self.is_superuser(who) || self.with_memberships(who, true).iter().any(admin)
+    }
+
+    /// What a role may do with an object.
+    pub fn rights(&self, who: TableId, on: On, sort: Sort) -> Rights {
+        if self.is_superuser(who) {
+            return sort.all();
+        }
+        let (def, roles) = (self.of(on), self.with_memberships(who, true));
+        match def.and_then(|def| def.grants.as_ref()) {
+            Some(grants) => granted(grants, &roles, |grant| grant.rights),
+            None if roles.contains(&self.owner(on)) => sort.all(),
+            None if matches!(on, On::Public(_)) => Rights::USAGE,
+            None => sort.of_everybody(),
+        }
+    }
+
+    /// What a role may grant on an object.
+    pub fn options(&self, who: TableId, on: On, sort: Sort) -> Rights {
+        let roles = self.with_memberships(who, true);
+        if self.is_superuser(who) || roles.contains(&self.owner(on)) {
+            return sort.all();
+        }
+        let grants = self.of(on).and_then(|def| def.grants.as_ref());
+        grants.map_or(Rights::default(), |grants| granted(grants, &roles, |grant| grant.options))
+    }
+
+    /// What a role may do with a column, beside what it may with the whole table.
+    pub fn column_rights(&self, who: TableId, table: TableId, column: ColumnId) -> Rights {
+        let def = self.of(On::Object(table));
+        let own = def.and_then(|def| def.columns.iter().find(|(id, _)| *id == column));
+        let roles = self.with_memberships(who, true);
+        own.map_or(Rights::default(), |(_, grants)| granted(grants, &roles, |grant| grant.rights))
+    }
+}
+
+fn granted(
+    grants: &[Grant],
+    roles: &BTreeSet<TableId>,
+    which: impl Fn(&Grant) -> Rights,
+) -> Rights {
+    let own = grants.iter().filter(|grant| grant.to.is_none_or(|to| roles.contains(&to)));
+    own.fold(Rights::default(), |all, grant| all.and(which(grant)))
+}
+
+/// `42501`: a right is missing.
+pub fn denied(sort: &str, name: &str) -> SqlError {
+    let message = format!("permission denied for {sort} {name}");
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+}
+
+/// `42501`: it is somebody else's.
+pub fn not_owner(sort: &str, name: &str) -> SqlError {
+    let message = format!("must be owner of {sort} {name}");
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn role(id: u64, member_of: &[u64], inherit: bool) -> RoleDef {
+        let can = Attributes { superuser: false, inherit, ..BEGINNING.can };
+        let member = |of: &u64| Membership { of: TableId(*of), admin: false };
+        let member_of = member_of.iter().map(member).collect();
+        RoleDef { id: TableId(id), name: format!("r{id}"), can, member_of, ..(**BEGINNING).clone() }
+    }
+
+    #[test]
+    fn rights_come_with_memberships_unless_they_are_not_inherited() {
+        let on = On::Object(TableId(100));
+        let grant = |to: Option<u64>, rights| Grant {
+            to: to.map(TableId),
+            by: FIRST,
+            rights,
+            options: Rights::default(),
+        };
+        let grants = vec![grant(Some(1), Rights::SELECT), grant(None, Rights::DELETE)];
+        let def = AccessDef { on, owner: TableId(4), grants: Some(grants), columns: vec![] };
+        let roles = vec![role(1, &[], true), role(2, &[1], true), role(3, &[1], false)];
+        let access = Access::new(roles, vec![def]);
+        let rights = |id| access.rights(TableId(id), on, Sort::Table);
+        assert_eq!(rights(2), Rights::SELECT.and(Rights::DELETE));
+        assert_eq!(rights(3), Rights::DELETE);
+        assert_eq!(rights(0), Sort::Table.all());
+        assert!(access.may_become(TableId(3), TableId(1)));
+        assert!(!access.has_rights_of(TableId(3), TableId(1)));
+        assert_eq!(access.rights(TableId(2), On::Object(TableId(7)), Sort::Table), Rights(0));
+        let public = access.rights(TableId(2), On::Public(TableId(0)), Sort::Schema);
+        assert_eq!(public, Rights::USAGE);
+    }
+}

@@ -1,0 +1,216 @@
+//! Stored rows into record batches.
+
+use std::sync::Arc;
+
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Schema, SchemaRef};
+use quorate_types::PgType;
+use quorate_types::column::ColumnBuilder;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::{self, Datum};
+use quorate_types::value::value_from;
+
+use super::{column_type, corrupt, read_columns};
+use crate::{ColumnId, IndexId, TableDef};
+
+/// Where a decoded column comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// The n-th column of the key.
+    Key(usize),
+    /// The value.
+    Value,
+}
+
+/// What a [`TableDecoder`] needs of a table: small, and sent along with scan programs.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct RowLayout {
+    prefix: Vec<u8>,
+    key: Vec<(ColumnId, PgType)>,
+    /// The key columns of which the value knows more.
+    in_both: Vec<ColumnId>,
+    columns: Vec<(ColumnId, PgType, String, bool)>,
+    /// What rows have that were written before a column was added, unless it is NULL.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    missing: Vec<(ColumnId, Vec<u8>)>,
+}
+
+impl RowLayout {
+    /// How the rows of a table lie, and which of their columns shall be decoded, in which order.
+    pub fn new(table: &TableDef, projection: &[ColumnId]) -> SqlResult<Self> {
+        let mut key = Vec::new();
+        for part in &table.primary().columns {
+            key.push((part.column, column_type(table, part.column)?));
+        }
+        let in_both =
+            key.iter().filter(|(_, ty)| keyenc::is_lossy(*ty)).map(|(id, _)| *id).collect();
+        let (mut columns, mut missing) = (Vec::new(), Vec::new());
+        for id in projection {
+            let column = table
+                .column(*id)
+                .ok_or_else(|| SqlError::internal("a projection of an unknown column"))?;
+            columns.push((*id, column.ty, column.name.clone(), column.nullable));
+            missing.extend(column.missing.clone().map(|value| (*id, value)));
+        }
+        let prefix = table.index_prefix(IndexId::PRIMARY).to_vec();
+        Ok(Self { prefix, key, in_both, columns, missing })
+    }
+
+    /// The Arrow schema of what is decoded; its fields remember their types.
+    pub fn schema(&self) -> SchemaRef {
+        let fields: Vec<_> =
+            self.columns.iter().map(|(_, ty, name, nullable)| ty.field(name, *nullable)).collect();
+        Arc::new(Schema::new(fields))
+    }
+}
+
+/// What decoding rows takes, worked out once for a layout.
+#[derive(Debug)]
+pub struct Decoding {
+    layout: RowLayout,
+    schema: SchemaRef,
+    sources: Vec<Source>,
+    /// Columns that come from the value, by id, and their places among all.
+    in_value: Vec<(ColumnId, usize)>,
+    /// Whether any column comes from the key.
+    reads_key: bool,
+}
+
+impl Decoding {
+    /// Of rows that lie as `layout` says.
+    pub fn new(layout: RowLayout) -> Self {
+        let source = |id: &ColumnId| {
+            let at = layout.key.iter().position(|(key, _)| key == id);
+            match at.filter(|_| !layout.in_both.contains(id)) {
+                Some(i) => Source::Key(i),
+                None => Source::Value,
+            }
+        };
+        let sources: Vec<Source> = layout.columns.iter().map(|(id, ..)| source(id)).collect();
+        let places = layout.columns.iter().zip(&sources).enumerate();
+        let mut in_value: Vec<_> = places
+            .filter(|(_, (_, source))| **source == Source::Value)
+            .map(|(at, ((id, ..), _))| (*id, at))
+            .collect();
+        in_value.sort_unstable();
+        let reads_key = in_value.len() < sources.len();
+        Self { schema: layout.schema(), sources, in_value, reads_key, layout }
+    }
+
+    /// The schema of the batches.
+    pub fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    /// How the rows lie.
+    pub fn layout(&self) -> &RowLayout {
+        &self.layout
+    }
+
+    fn ty(&self, at: usize) -> PgType {
+        self.layout.columns[at].1
+    }
+
+    /// What a row has that was written before the column was there.
+    fn missing(&self, id: ColumnId, at: usize) -> SqlResult<Datum<'_>> {
+        match self.layout.missing.iter().find(|(missing, _)| *missing == id) {
+            Some((_, value)) => value_from(value, self.ty(at)),
+            None => Ok(Datum::Null),
+        }
+    }
+}
+
+/// Decodes rows of a table into a record batch.
+pub struct TableDecoder {
+    decoding: Arc<Decoding>,
+    builders: Vec<ColumnBuilder>,
+    rows: usize,
+}
+
+impl TableDecoder {
+    /// A decoder for about so many rows.
+    pub fn new(decoding: Arc<Decoding>, rows: usize) -> SqlResult<Self> {
+        let columns = decoding.layout.columns.iter();
+        let builders =
+            columns.map(|(_, ty, ..)| ColumnBuilder::new(*ty, rows)).collect::<SqlResult<_>>()?;
+        Ok(Self { decoding, builders, rows: 0 })
+    }
+
+    /// The schema of the batches.
+    pub fn schema(&self) -> &SchemaRef {
+        &self.decoding.schema
+    }
+
+    /// Rows since the last batch.
+    pub fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// Decodes one row. After an error the decoder must not be used again.
+    pub fn append(&mut self, key: &[u8], value: &[u8]) -> SqlResult<()> {
+        if self.decoding.reads_key {
+            self.append_key(key, value)?;
+        }
+        if !self.decoding.in_value.is_empty() {
+            self.append_value(value)?;
+        }
+        self.rows += 1;
+        Ok(())
+    }
+
+    fn append_key(&mut self, key: &[u8], stored: &[u8]) -> SqlResult<()> {
+        let Decoding { layout, sources, .. } = &*self.decoding;
+        let mut rest = key
+            .strip_prefix(layout.prefix.as_slice())
+            .ok_or_else(|| corrupt("the key of another table"))?;
+        for (i, (id, ty)) in layout.key.iter().enumerate() {
+            let (mut value, after) = keyenc::decode(rest, *ty)?;
+            rest = after;
+            if keyenc::drops_blanks(*ty) {
+                value = column_of(stored, *id, *ty)?.unwrap_or(value);
+            }
+            for (at, source) in sources.iter().enumerate() {
+                if *source == Source::Key(i) {
+                    self.builders[at].append(&value)?;
+                }
+            }
+        }
+        if rest.is_empty() { Ok(()) } else { Err(corrupt("a key with bytes left over")) }
+    }
+
+    /// The columns of a value come by id, and so do those that are wanted of it.
+    fn append_value(&mut self, value: &[u8]) -> SqlResult<()> {
+        let Self { decoding, builders, .. } = self;
+        let mut wanted = decoding.in_value.iter().copied().peekable();
+        read_columns(value, |id, bytes| {
+            while let Some((own, at)) = wanted.next_if(|(own, _)| *own <= id) {
+                let value = match bytes {
+                    _ if own != id => decoding.missing(own, at)?,
+                    Some(bytes) => value_from(bytes, decoding.ty(at))?,
+                    None => Datum::Null,
+                };
+                builders[at].append(&value)?;
+            }
+            Ok(())
+        })?;
+        wanted.try_for_each(|(own, at)| builders[at].append(&decoding.missing(own, at)?))
+    }
+
+    /// The rows so far as a batch; the decoder starts again.
+    pub fn finish(&mut self) -> SqlResult<RecordBatch> {
+        let arrays = self.builders.iter_mut().map(ColumnBuilder::finish).collect();
+        let options = RecordBatchOptions::new().with_row_count(Some(self.rows));
+        self.rows = 0;
+        Ok(RecordBatch::try_new_with_options(Arc::clone(self.schema()), arrays, &options)?)
+    }
+}
+
+/// One column of a value, if it is there and not NULL.
+fn column_of(value: &[u8], wanted: ColumnId, ty: PgType) -> SqlResult<Option<Datum<'_>>> {
+    let mut found = None;
+    read_columns(value, |id, bytes| {
+        found = found.or(bytes.filter(|_| id == wanted));
+        Ok(())
+    })?;
+    found.map(|bytes| value_from(bytes, ty)).transpose()
+}

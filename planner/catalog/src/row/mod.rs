@@ -1,0 +1,292 @@
+//! Rows as keys and values, and back into Arrow arrays.
+//!
+//! A row of a table is its primary key, and as value the other columns: a version byte, how many
+//! columns follow, a bitmap of those that are NULL, and for each its id (as the difference to the
+//! one before) and, unless it is NULL, the length and bytes of its value. Columns that are not
+//! there were added later. Numbers are variable-length (seven bits a byte, the lowest first).
+//!
+//! Columns of the primary key whose key bytes do not tell everything (the digits a `numeric`
+//! shows, the sign of a float's zero) are in the value too. So are those of `bpchar`, for their
+//! blanks at the end; not every release writes or reads these, so the key stands in for them.
+
+mod decoder;
+
+use arrow::array::RecordBatch;
+use bytes::Bytes;
+use quorate_types::value::{corrupt, value_bytes, value_from};
+
+pub use self::decoder::{Decoding, RowLayout, TableDecoder};
+use crate::{ColumnDef, ColumnId, IndexDef, IndexId, TableDef};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::{self, Datum};
+
+/// The first byte of every value.
+const VERSION: u8 = 1;
+
+/// The columns kept in the value of a table's rows, by ascending id.
+pub fn value_columns(table: &TableDef) -> Vec<ColumnId> {
+    let in_key = |id| table.primary().columns.iter().any(|c| c.column == id);
+    let kept =
+        |c: &&ColumnDef| !in_key(c.id) || keyenc::is_lossy(c.ty) || keyenc::drops_blanks(c.ty);
+    let mut ids: Vec<ColumnId> = table.columns.iter().filter(kept).map(|c| c.id).collect();
+    ids.sort_unstable();
+    ids
+}
+
+/// The key of the row whose columns `value_of` gives.
+pub fn primary_key<'a>(
+    table: &TableDef,
+    value_of: &dyn Fn(ColumnId) -> SqlResult<Datum<'a>>,
+) -> SqlResult<Bytes> {
+    let mut key = table.index_prefix(IndexId::PRIMARY).to_vec();
+    for part in &table.primary().columns {
+        keyenc::encode(&value_of(part.column)?, column_type(table, part.column)?, &mut key)?;
+    }
+    Ok(key.into())
+}
+
+/// Key and value of a row's entry in a secondary index.
+pub fn index_entry<'a>(
+    table: &TableDef,
+    index: &IndexDef,
+    value_of: &dyn Fn(ColumnId) -> SqlResult<Datum<'a>>,
+) -> SqlResult<(Bytes, Bytes)> {
+    let mut key = table.index_prefix(index.id).to_vec();
+    let mut any_null = false;
+    for part in &index.columns {
+        let value = value_of(part.column)?;
+        any_null |= matches!(value, Datum::Null);
+        keyenc::encode(&value, column_type(table, part.column)?, &mut key)?;
+    }
+    let mut suffix = table.key_suffix(index);
+    if !index.unique || (any_null && !index.nulls_equal) {
+        for id in &suffix {
+            keyenc::encode(&value_of(*id)?, column_type(table, *id)?, &mut key)?;
+        }
+        suffix.clear();
+    }
+    suffix.sort_unstable();
+    let held = suffix.into_iter().map(|id| Ok((id, column_type(table, id)?, value_of(id)?)));
+    Ok((key.into(), encode_columns(held)?))
+}
+
+/// The key of the row that an entry of a secondary index stands for.
+pub fn primary_key_of_entry(
+    table: &TableDef,
+    index: &IndexDef,
+    key: &[u8],
+    value: &[u8],
+) -> SqlResult<Bytes> {
+    let values = index_columns(table, index, key, value)?;
+    let own = index.columns.len();
+    let any_null = values[..own].iter().any(|(_, value)| matches!(value, Datum::Null));
+    let all_in_key = !index.unique || (any_null && !index.nulls_equal);
+    let mut primary = table.index_prefix(IndexId::PRIMARY).to_vec();
+    for part in &table.primary().columns {
+        let at = values.iter().position(|(known, _)| *known == part.column);
+        let at = at.ok_or_else(|| corrupt("an index entry without a part of the key"))?;
+        let ty = column_type(table, part.column)?;
+        // Of some types a key has only what the value is sorted by.
+        let sorted = (all_in_key || at < own) && keyenc::has_sort_bytes(ty);
+        keyenc::encode(&values[at].1, if sorted { PgType::Bytea } else { ty }, &mut primary)?;
+    }
+    Ok(primary.into())
+}
+
+/// All columns an index entry holds: the index's own and the primary key's.
+pub fn index_columns<'a>(
+    table: &TableDef,
+    index: &IndexDef,
+    key: &[u8],
+    value: &'a [u8],
+) -> SqlResult<Vec<(ColumnId, Datum<'a>)>> {
+    let prefix = table.index_prefix(index.id);
+    let mut rest = key.strip_prefix(prefix.as_ref()).ok_or_else(|| corrupt("another index"))?;
+    let mut out = Vec::new();
+    for part in &index.columns {
+        let (value, after) = keyenc::decode(rest, column_type(table, part.column)?)?;
+        out.push((part.column, value));
+        rest = after;
+    }
+    let suffix = table.key_suffix(index);
+    let in_key = !rest.is_empty();
+    if in_key {
+        for id in &suffix {
+            let (value, after) = keyenc::decode(rest, column_type(table, *id)?)?;
+            out.push((*id, value));
+            rest = after;
+        }
+        if !rest.is_empty() {
+            return Err(corrupt("a key with bytes left over"));
+        }
+        return Ok(out);
+    }
+    let mut found = Vec::new();
+    read_columns(value, |id, bytes| {
+        found.push((id, bytes));
+        Ok(())
+    })?;
+    for id in suffix {
+        let bytes = found.iter().find(|(known, _)| *known == id).and_then(|(_, bytes)| *bytes);
+        let bytes = bytes.ok_or_else(|| corrupt("an index entry without a primary key"))?;
+        out.push((id, value_from(bytes, column_type(table, id)?)?));
+    }
+    Ok(out)
+}
+
+fn column_type(table: &TableDef, id: ColumnId) -> SqlResult<PgType> {
+    table
+        .part(id)
+        .map(|c| c.ty)
+        .ok_or_else(|| SqlError::internal(format!("table {} has no column {id:?}", table.name)))
+}
+
+fn put_varint(mut n: u64, out: &mut Vec<u8>) {
+    while n >= 0x80 {
+        out.push(n as u8 | 0x80);
+        n >>= 7;
+    }
+    out.push(n as u8);
+}
+
+fn take_varint(bytes: &mut &[u8]) -> SqlResult<u64> {
+    let mut n = 0u64;
+    for shift in (0..64).step_by(7) {
+        let (byte, rest) = bytes.split_first().ok_or_else(|| corrupt("it ends early"))?;
+        *bytes = rest;
+        n |= u64::from(byte & 0x7F) << shift;
+        if byte & 0x80 == 0 {
+            return Ok(n);
+        }
+    }
+    Err(corrupt("a number is too long"))
+}
+
+/// The value that holds these columns, which come by ascending id.
+fn encode_columns<'a>(
+    columns: impl ExactSizeIterator<Item = SqlResult<(ColumnId, PgType, Datum<'a>)>>,
+) -> SqlResult<Bytes> {
+    let count = columns.len();
+    let mut out = Vec::with_capacity(16 + 12 * count);
+    out.push(VERSION);
+    put_varint(count as u64, &mut out);
+    let bitmap = out.len();
+    out.resize(bitmap + count.div_ceil(8), 0);
+    let mut last = 0;
+    for (i, column) in columns.enumerate() {
+        let (id, ty, value) = column?;
+        put_varint(u64::from(id.0 - last), &mut out);
+        last = id.0;
+        match value {
+            Datum::Null => out[bitmap + i / 8] |= 1 << (i % 8),
+            value => put_value(&value, ty, &mut out)?,
+        }
+    }
+    Ok(out.into())
+}
+
+/// A value with its length before it.
+fn put_value(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
+    let at = out.len();
+    out.push(0);
+    value_bytes(value, ty, out)?;
+    let length = out.len() - at - 1;
+    if length < 0x80 {
+        out[at] = length as u8;
+        return Ok(());
+    }
+    let mut long = Vec::new();
+    put_varint(length as u64, &mut long);
+    out.splice(at..=at, long);
+    Ok(())
+}
+
+/// How rows of a table become keys and values, worked out once. The rows are of batches that have
+/// the table's columns in its order.
+#[derive(Debug)]
+pub struct Encoding {
+    prefix: Bytes,
+    /// Places and types of the parts of the key.
+    key: Vec<(usize, PgType)>,
+    /// The columns in the value, by id.
+    value: Vec<(ColumnId, usize, PgType)>,
+}
+
+impl Encoding {
+    /// Of the rows of a table.
+    pub fn of(table: &TableDef) -> SqlResult<Self> {
+        let known = |id: ColumnId| {
+            let place = table.position(id);
+            let place = place.ok_or_else(|| SqlError::internal("a key without its column"))?;
+            Ok::<_, SqlError>((place, table.columns[place].ty))
+        };
+        let key = table.primary().columns.iter().map(|part| known(part.column));
+        let value = value_columns(table).into_iter().map(|id| {
+            let (place, ty) = known(id)?;
+            Ok((id, place, ty))
+        });
+        let prefix = table.index_prefix(IndexId::PRIMARY);
+        Ok(Self {
+            prefix,
+            key: key.collect::<SqlResult<_>>()?,
+            value: value.collect::<SqlResult<_>>()?,
+        })
+    }
+
+    /// The key of a row.
+    pub fn key(&self, batch: &RecordBatch, row: usize) -> SqlResult<Bytes> {
+        let mut key = Vec::with_capacity(self.prefix.len() + 12 * self.key.len());
+        key.extend_from_slice(&self.prefix);
+        for (place, ty) in &self.key {
+            keyenc::encode(&Datum::of_cell(batch.column(*place), row)?, *ty, &mut key)?;
+        }
+        Ok(key.into())
+    }
+
+    /// Its value.
+    pub fn value(&self, batch: &RecordBatch, row: usize) -> SqlResult<Bytes> {
+        encode_columns(
+            self.value
+                .iter()
+                .map(|(id, place, ty)| Ok((*id, *ty, Datum::of_cell(batch.column(*place), row)?))),
+        )
+    }
+}
+
+/// Calls `each` for every column of a value: its id and bytes, `None` for NULL.
+fn read_columns<'a>(
+    value: &'a [u8],
+    mut each: impl FnMut(ColumnId, Option<&'a [u8]>) -> SqlResult<()>,
+) -> SqlResult<()> {
+    let mut rest = match value.split_first() {
+        Some((&VERSION, rest)) => rest,
+        Some((version, _)) => return Err(corrupt(&format!("version {version} is unknown"))),
+        None => return Err(corrupt("it is empty")),
+    };
+    let count =
+        usize::try_from(take_varint(&mut rest)?).map_err(|_| corrupt("too many columns"))?;
+    let (nulls, mut rest) =
+        rest.split_at_checked(count.div_ceil(8)).ok_or_else(|| corrupt("it ends early"))?;
+    let mut id = 0u32;
+    for i in 0..count {
+        let step = u32::try_from(take_varint(&mut rest)?).map_err(|_| corrupt("a column id"))?;
+        if step == 0 && i > 0 {
+            return Err(corrupt("a column twice"));
+        }
+        id = id.checked_add(step).ok_or_else(|| corrupt("a column id"))?;
+        if nulls[i / 8] >> (i % 8) & 1 == 1 {
+            each(ColumnId(id), None)?;
+            continue;
+        }
+        let length = usize::try_from(take_varint(&mut rest)?).map_err(|_| corrupt("a length"))?;
+        let (bytes, after) =
+            rest.split_at_checked(length).ok_or_else(|| corrupt("it ends early"))?;
+        rest = after;
+        each(ColumnId(id), Some(bytes))?;
+    }
+    if rest.is_empty() { Ok(()) } else { Err(corrupt("bytes are left over")) }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,370 @@
+//! Schemas, and the statements that make, rename and drop them.
+
+use std::sync::Arc;
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{
+    PUBLIC, in_schema, local, parts, schema_without_database as local_schema,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::change::CatalogChange;
+use crate::ddl::{changed, drop_table, short_name};
+use crate::defs::{SYSTEM_SCHEMAS, SchemaDef, SequenceDef, TableDef, TableId};
+use crate::kv::WriteOp;
+use crate::named::is_temporary;
+use crate::snapshot::CatalogSnapshot;
+use crate::{codec, foreign_keys, sequences, views};
+
+/// The mark of a catalog whose schema `public` was dropped: a schema that nobody sees.
+const NO_PUBLIC: &str = "pg_no_public";
+
+/// A change of schemas.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum SchemaOp {
+    /// `CREATE SCHEMA`
+    Create {
+        /// Its name.
+        name: String,
+        /// `IF NOT EXISTS`
+        if_not_exists: bool,
+        /// `AUTHORIZATION`
+        owner: Option<String>,
+    },
+    /// `DROP SCHEMA`
+    Drop {
+        /// Their names.
+        names: Vec<String>,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+    /// `ALTER SCHEMA … RENAME TO`
+    Rename(String, String),
+    /// `COMMENT ON SCHEMA`
+    Comment(String, Option<String>),
+}
+
+fn missing(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
+}
+
+fn check_new(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
+    if catalog.has_schema(name) {
+        let message = format!("schema \"{name}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
+    }
+    if name.starts_with("pg_") {
+        let message = format!("unacceptable schema name \"{name}\"");
+        return Err(SqlError::new(SqlState::RESERVED_NAME, message)
+            .with_detail("The prefix \"pg_\" is reserved for system schemas."));
+    }
+    Ok(())
+}
+
+fn put(def: &SchemaDef, change: &mut CatalogChange) -> SqlResult<()> {
+    change.writes.push(codec::put_schema(def)?);
+    Ok(())
+}
+
+impl SchemaOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Create { .. } => "CREATE SCHEMA",
+            Self::Drop { .. } => "DROP SCHEMA",
+            Self::Rename(..) => "ALTER SCHEMA",
+            Self::Comment(..) => "COMMENT",
+        }
+    }
+
+    pub(super) fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        id: TableId,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        match self {
+            Self::Create { name, if_not_exists, .. } => {
+                let name = short_name(name);
+                if *if_not_exists && catalog.has_schema(&name) {
+                    let message = format!("schema \"{name}\" already exists, skipping");
+                    change.notices.push(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
+                    return Ok(());
+                }
+                check_new(catalog, &name)?;
+                if name == PUBLIC {
+                    let dropped = catalog.schema(NO_PUBLIC).map(|def| codec::schema_key(def.id));
+                    change.writes.extend(dropped.map(WriteOp::delete));
+                    return Ok(());
+                }
+                put(&SchemaDef { id, name, comment: None }, change)
+            }
+            Self::Drop { names, if_exists, cascade } => {
+                drop(catalog, id, names, (*if_exists, *cascade), change)
+            }
+            Self::Rename(name, to) => rename(catalog, name, &short_name(to), change),
+            Self::Comment(name, text) => {
+                if name == PUBLIC || SYSTEM_SCHEMAS.contains(&name.as_str()) {
+                    return Ok(());
+                }
+                let def = catalog.schema(name).ok_or_else(|| missing(name))?;
+                put(&SchemaDef { comment: text.clone(), ..SchemaDef::clone(def) }, change)
+            }
+        }
+    }
+}
+
+/// The schema of a session's temporary objects comes with the first of them.
+pub(super) fn for_temporary(
+    catalog: &CatalogSnapshot,
+    object: &str,
+    id: TableId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let schema = parts(object).0;
+    match catalog.schema(schema) {
+        Some(_) => Ok(()),
+        None => put(&SchemaDef { id, name: schema.to_owned(), comment: None }, change),
+    }
+}
+
+/// What is in a schema, for messages.
+fn contents(catalog: &CatalogSnapshot, schema: &str) -> Vec<String> {
+    let own = |name: &str| parts(name).0 == schema;
+    let tables = catalog.tables().filter(|table| own(&table.name)).map(|table| {
+        let kind = if table.materialized.is_some() { "materialized view" } else { "table" };
+        format!("{kind} {}", quorate_types::full_name::sql(&table.name))
+    });
+    let views = catalog.views().map(|view| ("view", &view.name));
+    let free = catalog.sequences().filter(|def| def.owner.is_none());
+    let free = free.map(|def| ("sequence", &def.name));
+    let types = catalog.types().map(|def| ("type", &def.name));
+    let others = views.chain(free).chain(types).filter(|(_, name)| own(name));
+    let others =
+        others.map(|(kind, name)| format!("{kind} {}", quorate_types::full_name::sql(name)));
+    tables.chain(others).collect()
+}
+
+fn drop(
+    catalog: &CatalogSnapshot,
+    id: TableId,
+    schemas: &[String],
+    (if_exists, cascade): (bool, bool),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut all: Vec<String> = Vec::new();
+    for name in schemas {
+        if SYSTEM_SCHEMAS.contains(&name.as_str()) {
+            let message = format!("cannot drop schema {name} because it is required by the system");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        }
+        if !catalog.has_schema(name) {
+            if !if_exists {
+                return Err(missing(name));
+            }
+            let message = format!("schema \"{name}\" does not exist, skipping");
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            continue;
+        }
+        let inside = contents(catalog, name);
+        if !inside.is_empty() && !cascade {
+            let message = format!("cannot drop schema {name} because other objects depend on it");
+            let detail = inside.iter().map(|one| format!("{one} depends on schema {name}"));
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(detail.collect::<Vec<_>>().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        all.extend(inside);
+        match catalog.schema(name) {
+            Some(def) => change.writes.push(WriteOp::delete(codec::schema_key(def.id))),
+            None => put(&SchemaDef { id, name: NO_PUBLIC.to_owned(), comment: None }, change)?,
+        }
+    }
+    if all.is_empty() {
+        return Ok(());
+    }
+    let told = change.notices.len();
+    drop_contents(catalog, schemas, change)?;
+    change.notices.truncate(told);
+    let notice = match all.as_slice() {
+        [one] => format!("drop cascades to {one}"),
+        several => format!("drop cascades to {} other objects", several.len()),
+    };
+    let detail = all.iter().map(|one| format!("drop cascades to {one}")).collect::<Vec<_>>();
+    let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+    change.notices.push(match detail.len() {
+        1 => notice,
+        _ => notice.with_detail(detail.join("\n")),
+    });
+    Ok(())
+}
+
+fn drop_contents(
+    catalog: &CatalogSnapshot,
+    schemas: &[String],
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let own = |name: &str| schemas.iter().any(|schema| parts(name).0 == schema);
+    let tables: Vec<&Arc<TableDef>> = catalog.tables().filter(|table| own(&table.name)).collect();
+    for def in catalog.types().filter(|def| own(&def.name)) {
+        let mut others = catalog.tables().filter(|table| !own(&table.name));
+        if let Some(table) = others.find(|table| table.columns.iter().any(|c| def.is_of(c))) {
+            let what = format!("table {} has a column of type {}", table.name, def.sql_name());
+            return Err(
+                SqlError::unsupported("dropping a type that other schemas use").with_detail(what)
+            );
+        }
+        change.writes.push(WriteOp::delete(codec::type_key(def.id)));
+    }
+    let views = catalog.views().filter(|view| own(&view.name)).map(|view| view.id);
+    let views: Vec<TableId> = views.collect();
+    let gone: Vec<TableId> = tables.iter().map(|t| t.id).chain(views.iter().copied()).collect();
+    views::before_drop(catalog, &gone, true, change)?;
+    change.writes.extend(views.iter().map(|id| WriteOp::delete(codec::view_key(*id))));
+    let names: Vec<String> = tables.iter().map(|table| table.name.clone()).collect();
+    foreign_keys::before_drop(catalog, &names, true, change)?;
+    for table in tables {
+        match table.materialized {
+            Some(_) => crate::ddl::remove(catalog, table, change),
+            None => drop_table(catalog, &table.name, false, change)?,
+        }
+    }
+    let free = catalog.sequences().filter(|def| own(&def.name) && def.owner.is_none());
+    free.for_each(|def| sequences::forget(def, change));
+    Ok(())
+}
+
+fn rename(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    to: &str,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let Some(def) = catalog.schema(name) else {
+        return Err(match catalog.has_schema(name) {
+            true => SqlError::unsupported(format_args!("renaming schema {name}")),
+            false => missing(name),
+        });
+    };
+    check_new(catalog, to)?;
+    let own = |full: &str| parts(full).0 == name;
+    let relations = catalog.tables().map(|table| (table.id, &table.name));
+    let relations = relations.chain(catalog.views().map(|view| (view.id, &view.name)));
+    let inside: Vec<TableId> = relations.filter(|(_, name)| own(name)).map(|(id, _)| id).collect();
+    let bound = catalog.views().any(|view| own(&view.name))
+        || catalog.types().any(|def| own(&def.name))
+        || !views::reading(catalog, &inside).is_empty();
+    if bound {
+        return Err(SqlError::unsupported("renaming a schema that views or types are bound to"));
+    }
+    let moved: Vec<&SequenceDef> = catalog.sequences().filter(|def| own(&def.name)).collect();
+    for table in catalog.tables() {
+        let mut new = TableDef::clone(table);
+        if own(&table.name) {
+            move_table(&mut new, to);
+        }
+        move_sequences(&mut new, &moved, to);
+        if new != **table {
+            changed(new, change)?;
+        }
+    }
+    put_moved(&moved, to, change)?;
+    put(&SchemaDef { name: to.to_owned(), ..SchemaDef::clone(def) }, change)
+}
+
+/// The table and its indexes are in another schema from now on.
+fn move_table(table: &mut TableDef, schema: &str) {
+    table.name = in_schema(schema, local(&table.name));
+    for index in &mut table.indexes {
+        index.name = in_schema(schema, local(&index.name));
+    }
+}
+
+/// Defaults of a table name the schema that these sequences will be in.
+fn move_sequences(table: &mut TableDef, sequences: &[&SequenceDef], schema: &str) {
+    for def in sequences {
+        sequences::rename_in(table, &def.name, &in_schema(schema, local(&def.name)));
+    }
+}
+
+fn put_moved(
+    sequences: &[&SequenceDef],
+    schema: &str,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for def in sequences {
+        let name = in_schema(schema, local(&def.name));
+        change.writes.push(codec::put_sequence(&SequenceDef { name, ..SequenceDef::clone(def) })?);
+    }
+    Ok(())
+}
+
+/// The name that an object has in another schema, if it may move there.
+pub(super) fn moved_name(catalog: &CatalogSnapshot, name: &str, schema: &str) -> SqlResult<String> {
+    if !catalog.has_schema(schema) {
+        return Err(missing(schema));
+    }
+    if is_temporary(schema) || is_temporary(parts(name).0) {
+        let message = "cannot move objects into or out of temporary schemas";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(in_schema(schema, local(name)))
+}
+
+/// `ALTER TABLE … SET SCHEMA`: sequences of its columns go with it.
+pub(super) fn set_schema(
+    catalog: &CatalogSnapshot,
+    table: &mut TableDef,
+    schema: &str,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    if moved_name(catalog, &table.name, schema)? == table.name {
+        return Ok(());
+    }
+    let owned: Vec<&SequenceDef> = sequences::owned(catalog, table.id, None).collect();
+    let indexes = table.indexes.iter().map(|index| &index.name);
+    let names = [&table.name].into_iter().chain(indexes).chain(owned.iter().map(|def| &def.name));
+    let taken = |name: &&str| catalog.is_taken(&in_schema(schema, name));
+    if let Some(name) = names.map(|name| local(name)).find(taken) {
+        let message = format!("relation \"{name}\" already exists in schema \"{schema}\"");
+        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+    }
+    move_table(table, schema);
+    move_sequences(table, &owned, schema);
+    put_moved(&owned, schema, change)
+}
+
+impl CatalogSnapshot {
+    /// The schemas that users made, by id.
+    pub fn schemas(&self) -> impl Iterator<Item = &Arc<SchemaDef>> {
+        self.kept_schemas().filter(|def| local_schema(&def.name) != NO_PUBLIC)
+    }
+
+    /// Those that are kept: with the mark of databases whose schema `public` was dropped.
+    pub fn kept_schemas(&self) -> impl Iterator<Item = &Arc<SchemaDef>> {
+        self.schemas.values()
+    }
+
+    /// A schema that a user made, by name.
+    pub fn schema(&self, name: &str) -> Option<&Arc<SchemaDef>> {
+        self.kept_schemas().find(|def| def.name == name)
+    }
+
+    /// Whether there is a schema of this name.
+    pub fn has_schema(&self, name: &str) -> bool {
+        match name {
+            PUBLIC => self.schema(NO_PUBLIC).is_none(),
+            NO_PUBLIC => false,
+            name => SYSTEM_SCHEMAS.contains(&name) || self.schema(name).is_some(),
+        }
+    }
+
+    /// The same with these schemas.
+    #[must_use]
+    pub fn with_schemas(mut self, schemas: impl IntoIterator<Item = SchemaDef>) -> Self {
+        self.schemas.extend(schemas.into_iter().map(|def| (def.id, Arc::new(def))));
+        self
+    }
+}

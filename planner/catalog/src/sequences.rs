@@ -1,0 +1,437 @@
+//! Sequences: what the catalog keeps of them, and how they count. Their value is a row of its own,
+//! which transactions do not take back.
+
+use std::cell::Cell;
+
+use bytes::Bytes;
+use quorate_syntax::print::{ToSql, literal};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, full_name};
+use serde::{Deserialize, Serialize};
+
+use crate::change::CatalogChange;
+use crate::codec;
+use crate::ddl::{exists, missing, short_name};
+use crate::defs::{ColumnId, SequenceDef, TableDef, TableId};
+use crate::expressions::{self, may_contain, parts_of_name, rename_sequences};
+use crate::kv::{Span, WriteOp};
+use crate::snapshot::CatalogSnapshot;
+
+/// Where a sequence is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SequenceState {
+    /// The last value,
+    pub last: i64,
+    /// unless it was not given yet.
+    pub called: bool,
+}
+
+impl SequenceState {
+    /// From its row.
+    ///
+    /// # Errors
+    /// `XX001`
+    pub fn decode(bytes: &[u8]) -> SqlResult<Self> {
+        match bytes.split_first_chunk::<8>() {
+            Some((last, [called @ 0..=1])) => {
+                Ok(Self { last: i64::from_be_bytes(*last), called: *called == 1 })
+            }
+            _ => Err(SqlError::corrupt("the value of a sequence is damaged")),
+        }
+    }
+
+    /// As its row.
+    pub fn encode(self) -> Vec<u8> {
+        let mut bytes = self.last.to_be_bytes().to_vec();
+        bytes.push(u8::from(self.called));
+        bytes
+    }
+}
+
+/// Values that follow one another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Run {
+    /// The first one.
+    pub first: i64,
+    /// How many.
+    pub count: i64,
+}
+
+impl SequenceDef {
+    /// The row of its value.
+    pub fn key(&self) -> Bytes {
+        [&quorate_txn::keys::table_prefix(self.id.0)[..], b"value"].concat().into()
+    }
+
+    /// Where it is before anybody has asked.
+    pub fn beginning(&self) -> SequenceState {
+        SequenceState { last: self.start, called: false }
+    }
+
+    /// The next values, at most `wanted`, and where the sequence is then.
+    ///
+    /// # Errors
+    /// `2200H` behind the last value.
+    pub fn take(&self, state: SequenceState, wanted: i64) -> SqlResult<(Run, SequenceState)> {
+        let rises = self.increment > 0;
+        let next = state.last.checked_add(if state.called { self.increment } else { 0 });
+        let first = match next.filter(|next| (self.min..=self.max).contains(next)) {
+            Some(next) => next,
+            None if self.cycle && rises => self.min,
+            None if self.cycle => self.max,
+            None => {
+                let (end, value) =
+                    if rises { ("maximum", self.max) } else { ("minimum", self.min) };
+                let message =
+                    format!("nextval: reached {end} value of sequence \"{}\" ({value})", self.name);
+                return Err(SqlError::new(SqlState::SEQUENCE_LIMIT_EXCEEDED, message));
+            }
+        };
+        let room = if rises { self.max.abs_diff(first) } else { first.abs_diff(self.min) };
+        let more = i64::try_from(room / self.increment.unsigned_abs()).unwrap_or(i64::MAX);
+        let count = wanted.clamp(1, more.saturating_add(1));
+        let last = first + (count - 1) * self.increment;
+        Ok((Run { first, count }, SequenceState { last, called: true }))
+    }
+
+    /// Whether a value can be its last one.
+    ///
+    /// # Errors
+    /// `22003`
+    pub fn check(&self, value: i64) -> SqlResult<()> {
+        if (self.min..=self.max).contains(&value) {
+            return Ok(());
+        }
+        let Self { name, min, max, .. } = self;
+        let message = format!(
+            "setval: value {value} is out of bounds for sequence \"{name}\" ({min}..{max})"
+        );
+        Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
+    }
+}
+
+/// What a statement says of a sequence.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SequenceOptions {
+    /// `AS`
+    pub ty: Option<PgType>,
+    /// `INCREMENT BY`
+    pub increment: Option<i64>,
+    /// `MINVALUE`, `NO MINVALUE`
+    pub min: Option<Option<i64>>,
+    /// `MAXVALUE`, `NO MAXVALUE`
+    pub max: Option<Option<i64>>,
+    /// `START WITH`
+    pub start: Option<i64>,
+    /// `RESTART`, `RESTART WITH`
+    pub restart: Option<Option<i64>>,
+    /// `CACHE`
+    pub cache: Option<i64>,
+    /// `CYCLE`, `NO CYCLE`
+    pub cycle: Option<bool>,
+    /// `OWNED BY`: table and column, or `NONE`.
+    pub owner: Option<Option<(String, String)>>,
+    /// `SEQUENCE NAME`
+    pub name: Option<String>,
+}
+
+fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
+fn bounds(ty: PgType) -> (i64, i64) {
+    match ty {
+        PgType::Int2 => (i64::from(i16::MIN), i64::from(i16::MAX)),
+        PgType::Int4 => (i64::from(i32::MIN), i64::from(i32::MAX)),
+        _ => (i64::MIN, i64::MAX),
+    }
+}
+
+impl SequenceOptions {
+    /// The sequence with what the options say of it.
+    ///
+    /// # Errors
+    /// `22023` for values that do not go together.
+    pub fn apply(&self, mut def: SequenceDef, is_new: bool) -> SqlResult<SequenceDef> {
+        if let Some(ty) = self.ty {
+            if !ty.is_integer() {
+                let message = "sequence type must be smallint, integer, or bigint";
+                return Err(invalid(message.into()));
+            }
+            let before = bounds(def.ty);
+            let (least, greatest) = bounds(ty);
+            def.max = if def.max == before.1 { greatest } else { def.max };
+            def.min = if def.min == before.0 { least } else { def.min };
+            def.ty = ty;
+        }
+        def.increment = self.increment.unwrap_or(def.increment);
+        if def.increment == 0 {
+            return Err(invalid("INCREMENT must not be zero".into()));
+        }
+        let (least, greatest) = bounds(def.ty);
+        let (min, max) = if def.increment > 0 { (1, greatest) } else { (least, -1) };
+        let again = is_new || self.ty.is_some();
+        def.min = self.min.map_or(if is_new { min } else { def.min }, |own| own.unwrap_or(min));
+        def.max = self.max.map_or(if is_new { max } else { def.max }, |own| own.unwrap_or(max));
+        if again && (def.max > greatest || def.min < least) {
+            let (end, value) =
+                if def.max > greatest { ("MAXVALUE", def.max) } else { ("MINVALUE", def.min) };
+            let ty = def.ty.sql_name();
+            return Err(invalid(format!(
+                "{end} ({value}) is out of range for sequence data type {ty}"
+            )));
+        }
+        if def.min >= def.max {
+            let (min, max) = (def.min, def.max);
+            return Err(invalid(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
+        }
+        let first = if def.increment > 0 { def.min } else { def.max };
+        def.start = self.start.unwrap_or(if is_new { first } else { def.start });
+        if !(def.min..=def.max).contains(&def.start) {
+            let (word, end, value) = match def.start < def.min {
+                true => ("less", "MINVALUE", def.min),
+                false => ("greater", "MAXVALUE", def.max),
+            };
+            let start = def.start;
+            return Err(invalid(format!(
+                "START value ({start}) cannot be {word} than {end} ({value})"
+            )));
+        }
+        def.cycle = self.cycle.unwrap_or(def.cycle);
+        def.cache = self.cache.unwrap_or(def.cache);
+        if def.cache < 1 {
+            return Err(invalid(format!("CACHE ({}) must be greater than zero", def.cache)));
+        }
+        Ok(def)
+    }
+
+    /// A new sequence.
+    ///
+    /// # Errors
+    /// As [`SequenceOptions::apply`].
+    pub fn create(&self, id: TableId, name: String) -> SqlResult<SequenceDef> {
+        let ty = self.ty.unwrap_or(PgType::Int8);
+        let (start, increment, min, max) = (1, 1, 1, bounds(ty).1);
+        let (cycle, cache, owner) = (false, 1, None);
+        let new = SequenceDef { id, name, ty, start, increment, min, max, cycle, cache, owner };
+        self.apply(new, true)
+    }
+
+    fn owner(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<Option<(TableId, ColumnId)>>> {
+        let Some(owner) = &self.owner else { return Ok(None) };
+        let Some((table, column)) = owner else { return Ok(Some(None)) };
+        let table = catalog.expect_table(table)?;
+        let found = table.column_named(column).ok_or_else(|| {
+            let message =
+                format!("column \"{column}\" of relation \"{}\" does not exist", table.name);
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })?;
+        Ok(Some(Some((table.id, found.id))))
+    }
+}
+
+/// `CREATE SEQUENCE`
+pub(super) fn create(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    if_not_exists: bool,
+    options: &SequenceOptions,
+    id: TableId,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let name = short_name(name);
+    if catalog.is_taken(&name) {
+        return exists(&name, if_not_exists, change);
+    }
+    let mut def = options.create(id, name)?;
+    def.owner = options.owner(catalog)?.flatten();
+    change.writes.push(codec::put_sequence(&def)?);
+    Ok(())
+}
+
+/// `ALTER SEQUENCE`
+pub(super) fn alter(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    if_exists: bool,
+    options: &SequenceOptions,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let Some(before) = catalog.sequence(name) else {
+        return missing("relation", name, if_exists, change);
+    };
+    let mut def = options.apply(before.clone(), false)?;
+    if let Some(owner) = options.owner(catalog)? {
+        def.owner = owner;
+    }
+    if let Some(restart) = options.restart {
+        let last = restart.unwrap_or(def.start);
+        if !(def.min..=def.max).contains(&last) {
+            let (min, max) = (def.min, def.max);
+            let message = format!("RESTART value ({last}) must be between {min} and {max}");
+            return Err(invalid(message));
+        }
+        let state = SequenceState { last, called: false };
+        change.writes.push(WriteOp::put(def.key(), state.encode()));
+    }
+    if *options != SequenceOptions::default() {
+        change.sequences.push(def.id);
+    }
+    change.writes.push(codec::put_sequence(&def)?);
+    Ok(())
+}
+
+/// Defaults name the sequence that they ask.
+pub(super) fn renamed_in_defaults(
+    catalog: &CatalogSnapshot,
+    from: &str,
+    to: &str,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for table in catalog.tables() {
+        let mut table = TableDef::clone(table);
+        if rename_in(&mut table, from, to) {
+            crate::ddl::changed(table, change)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives a sequence another name in the defaults of a table; whether it is in one.
+pub(super) fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
+    let mut names = false;
+    for default in table.columns.iter_mut().filter_map(|column| column.default.as_mut()) {
+        if let Some(sql) = renamed(&default.sql, from, to) {
+            default.sql = sql;
+            names = true;
+        }
+    }
+    names
+}
+
+/// The default of a column that counts.
+pub fn next_value_of(sequence: &str) -> String {
+    format!("nextval({}::regclass)", literal(&full_name::sql(sequence)))
+}
+
+/// Whether a default asks a sequence.
+pub fn asks(default: &str, sequence: &str) -> bool {
+    renamed(default, sequence, sequence).is_some()
+}
+
+/// A default with another name for a sequence; `None` if it does not name that.
+fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
+    if !may_contain(default, full_name::local(from)) {
+        return None;
+    }
+    let (mut expr, found) = (expressions::parse(default).ok()?, Cell::new(false));
+    rename_sequences(&mut expr, |text| {
+        let name = match parts_of_name(text).ok()?.as_slice() {
+            [.., schema, name] => full_name::in_schema(schema, name),
+            alone => alone.concat(),
+        };
+        (name == from).then(|| full_name::sql(to)).inspect(|_| found.set(true))
+    });
+    let (sql, usual) = (expr.to_sql(), next_value_of(to));
+    // Tools recognise a column that counts by the exact text of its default.
+    let is_usual =
+        [&usual, &usual.replace("::regclass", "")].map(|own| own.eq_ignore_ascii_case(&sql));
+    found.get().then(|| if is_usual.contains(&true) { usual } else { sql })
+}
+
+/// `DROP SEQUENCE`
+pub(super) fn drop(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    if_exists: bool,
+    cascade: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let Some(def) = catalog.sequence(name) else {
+        return missing("sequence", name, if_exists, change);
+    };
+    let mut uses = Vec::new();
+    for table in catalog.tables() {
+        let mut left = TableDef::clone(table);
+        for column in &mut left.columns {
+            if column.default.as_ref().is_some_and(|default| asks(&default.sql, name)) {
+                uses.push(format!(
+                    "default value for column {} of table {}",
+                    column.name, table.name
+                ));
+                column.default = None;
+            }
+        }
+        if cascade && left != **table {
+            crate::ddl::changed(left, change)?;
+        }
+    }
+    if !uses.is_empty() && !cascade {
+        let message = format!("cannot drop sequence {name} because other objects depend on it");
+        let detail = uses.iter().map(|one| format!("{one} depends on sequence {name}"));
+        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_detail(detail.collect::<Vec<_>>().join("\n"))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+    }
+    for one in &uses {
+        let message = format!("drop cascades to {one}");
+        change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    }
+    forget(def, change);
+    Ok(())
+}
+
+/// Takes a sequence out of the catalog, and its value out of the store.
+pub(super) fn forget(def: &SequenceDef, change: &mut CatalogChange) {
+    let prefix = quorate_txn::keys::table_prefix(def.id.0);
+    let end = quorate_txn::keys::prefix_end(&prefix);
+    change.garbage.push(Span::new(prefix, end));
+    change.sequences.push(def.id);
+    change.writes.push(WriteOp::delete(codec::sequence_key(def.id)));
+}
+
+/// The sequences of a table, or of one of its columns.
+pub(super) fn owned(
+    catalog: &CatalogSnapshot,
+    table: TableId,
+    column: Option<ColumnId>,
+) -> impl Iterator<Item = &SequenceDef> {
+    catalog.sequences().filter(move |def| {
+        def.owner.is_some_and(|(of, part)| of == table && column.is_none_or(|id| id == part))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn def(options: &SequenceOptions) -> SequenceDef {
+        options.create(TableId(1), "s".into()).expect("a sequence")
+    }
+
+    #[test]
+    fn values_follow_one_another_to_the_end() {
+        let options = SequenceOptions { max: Some(Some(5)), ..SequenceOptions::default() };
+        let def = def(&options);
+        let (run, state) = def.take(def.beginning(), 3).expect("values");
+        assert_eq!((run, state.last), (Run { first: 1, count: 3 }, 3));
+        let (run, state) = def.take(state, 9).expect("values");
+        assert_eq!((run, state.last), (Run { first: 4, count: 2 }, 5));
+        let over = def.take(state, 1).map_err(|error| error.sqlstate.to_string());
+        assert_eq!(over, Err("2200H".into()));
+        let again = SequenceDef { cycle: true, ..def };
+        assert_eq!(again.take(state, 1).expect("from the start").0.first, 1);
+        assert_eq!(SequenceState::decode(&state.encode()).expect("its own bytes"), state);
+    }
+
+    #[test]
+    fn a_sequence_may_fall_and_end_at_the_least_number() {
+        let options = SequenceOptions { increment: Some(-3), ..SequenceOptions::default() };
+        let def = def(&options);
+        assert_eq!((def.start, def.max, def.min), (-1, -1, i64::MIN));
+        let state = SequenceState { last: i64::MIN + 4, called: true };
+        let (run, state) = def.take(state, 10).expect("one more");
+        assert_eq!(run, Run { first: i64::MIN + 1, count: 1 });
+        assert!(def.take(state, 1).is_err());
+    }
+}

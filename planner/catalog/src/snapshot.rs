@@ -1,0 +1,244 @@
+//! All definitions at one version.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorate_types::RowType;
+use quorate_types::enums::name_domain;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::without_database;
+
+use crate::defs::{
+    Home, IndexDef, IndexId, IndexState, SchemaDef, SequenceDef, TableDef, TableId, ViewDef,
+};
+use crate::expressions::literals_of;
+use crate::roles::{Access, On};
+use crate::user_types::TypeDef;
+
+/// The catalog at one version. Cheap to clone, never changed.
+///
+/// # Invariants
+///
+/// * No two tables or indexes share a name.
+/// * Every table keeps the invariants of [`TableDef`].
+#[derive(Debug, Clone, Default)]
+pub struct CatalogSnapshot {
+    version: u64,
+    /// Of what changes without raising the version: storage parameters.
+    parameters: u64,
+    tables: BTreeMap<TableId, Arc<TableDef>>,
+    /// Of tables, views and sequences.
+    pub(super) names: HashMap<String, TableId>,
+    index_names: HashMap<String, TableId>,
+    storage: HashMap<TableId, TableId>,
+    types: BTreeMap<TableId, Arc<TypeDef>>,
+    sequences: BTreeMap<TableId, Arc<SequenceDef>>,
+    pub(super) views: BTreeMap<TableId, Arc<ViewDef>>,
+    pub(super) schemas: BTreeMap<TableId, Arc<SchemaDef>>,
+    /// Literals in the conditions of indexes.
+    in_conditions: HashSet<String>,
+    /// Roles, and what they may do; the same from every database.
+    access: Arc<Access>,
+    /// The database it is seen from,
+    pub(super) home: Home,
+    /// and its id; 0 for the first.
+    pub(super) home_id: TableId,
+    /// The databases beside the first with their ids, where this is the catalog of one.
+    pub other_databases: Vec<(String, TableId)>,
+    /// The catalogs of databases that were asked for.
+    pub(super) seen_from: Arc<Mutex<BTreeMap<Home, Arc<CatalogSnapshot>>>>,
+}
+
+impl CatalogSnapshot {
+    /// The catalog of these tables; `XX001` if two have one name.
+    pub fn new(version: u64, tables: impl IntoIterator<Item = Arc<TableDef>>) -> SqlResult<Self> {
+        let mut snapshot = Self { version, ..Self::default() };
+        let tables = tables.into_iter();
+        let (count, _) = tables.size_hint();
+        snapshot.names.reserve(2 * count);
+        snapshot.index_names.reserve(count);
+        snapshot.storage.reserve(count);
+        let mut parameters = DefaultHasher::new();
+        for table in tables {
+            let taken = |name: &str| {
+                SqlError::corrupt(format!("the catalog is damaged: the name {name} twice"))
+            };
+            if snapshot.names.insert(table.name.clone(), table.id).is_some() {
+                return Err(taken(&table.name));
+            }
+            for index in &table.indexes {
+                if snapshot.index_names.insert(index.name.clone(), table.id).is_some() {
+                    return Err(taken(&index.name));
+                }
+            }
+            (table.id, table.gc_window_s).hash(&mut parameters);
+            snapshot.storage.insert(table.storage_id, table.id);
+            if let Some(before) = &table.before {
+                snapshot.storage.insert(before.storage_id, table.id);
+            }
+            for index in &table.indexes {
+                let condition = index.predicate.and_then(|id| table.part(id));
+                let condition = condition.and_then(|part| part.generated.as_ref());
+                snapshot.in_conditions.extend(condition.into_iter().flat_map(|c| literals_of(c)));
+            }
+            snapshot.tables.insert(table.id, table);
+        }
+        snapshot.parameters = parameters.finish();
+        Ok(snapshot)
+    }
+
+    /// The same with these types of users; `XX001` if two have one name.
+    pub fn with_types(mut self, types: impl IntoIterator<Item = TypeDef>) -> SqlResult<Self> {
+        for def in types {
+            if self.user_type(&def.name).is_some() {
+                let message = format!("the catalog is damaged: the type {} twice", def.name);
+                return Err(SqlError::corrupt(message));
+            }
+            if def.domain().is_some() {
+                name_domain(def.id.oid(), &without_database(&def.name));
+            }
+            self.types.insert(def.id, Arc::new(def));
+        }
+        Ok(self)
+    }
+
+    /// The same with these sequences; `XX001` if two have one name.
+    pub fn with_sequences(
+        mut self,
+        sequences: impl IntoIterator<Item = impl Into<Arc<SequenceDef>>>,
+    ) -> SqlResult<Self> {
+        for def in sequences.into_iter().map(Into::into) {
+            if self.is_taken(&def.name) {
+                let message = format!("the catalog is damaged: the name {} twice", def.name);
+                return Err(SqlError::corrupt(message));
+            }
+            self.names.insert(def.name.clone(), def.id);
+            self.sequences.insert(def.id, def);
+        }
+        Ok(self)
+    }
+
+    /// The same with these roles and rights.
+    #[must_use]
+    pub fn with_access(self, access: impl Into<Arc<Access>>) -> Self {
+        Self { access: access.into(), ..self }
+    }
+
+    /// Roles, and what they may do.
+    pub fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+
+    /// The database that it is seen from, as something to have rights on.
+    pub fn database(&self) -> On {
+        On::Database(self.home_id)
+    }
+
+    /// All sequences, by id.
+    pub fn sequences(&self) -> impl Iterator<Item = &SequenceDef> {
+        self.sequences.values().map(AsRef::as_ref)
+    }
+
+    /// A sequence by name.
+    pub fn sequence(&self, name: &str) -> Option<&SequenceDef> {
+        self.sequences.get(self.names.get(name)?).map(AsRef::as_ref)
+    }
+
+    /// The same catalog for somebody who does not find rows by these indexes.
+    #[must_use]
+    pub fn without_reading_by(mut self, indexes: &[(TableId, IndexId)]) -> Self {
+        for (table, index) in indexes {
+            if let Some(def) = self.tables.get_mut(table) {
+                let own = Arc::make_mut(def).indexes.iter_mut();
+                let own = own.filter(|own| own.id == *index && own.id != IndexId::PRIMARY);
+                own.for_each(|own| own.state = IndexState::Unread);
+            }
+        }
+        self
+    }
+
+    /// The same catalog under another version.
+    #[must_use]
+    pub fn as_version(&self, version: u64) -> Self {
+        Self { version, seen_from: Arc::default(), ..self.clone() }
+    }
+
+    /// Whether the condition of an index has this literal: a query with it may be answered by that
+    /// index, with another one not.
+    pub fn is_in_condition(&self, text: impl FnOnce() -> String) -> bool {
+        !self.in_conditions.is_empty() && self.in_conditions.contains(&text())
+    }
+
+    /// All types that users made, by id.
+    pub fn types(&self) -> impl Iterator<Item = &Arc<TypeDef>> {
+        self.types.values()
+    }
+
+    /// A type that a user made, by name.
+    pub fn user_type(&self, name: &str) -> Option<&Arc<TypeDef>> {
+        self.types.values().find(|def| def.name == name)
+    }
+
+    /// A composite type by name, or that of the rows of a table or view.
+    pub fn row_type(&self, name: &str) -> Option<RowType> {
+        let columns: Vec<_> = match (self.table(name), self.view(name)) {
+            (Some(table), _) => table.visible_columns().collect(),
+            (_, Some(view)) => view.columns.iter().collect(),
+            _ => return RowType::in_type(self.user_type(name)?.ty()),
+        };
+        Some(RowType::anonymous(columns.iter().map(|own| (own.name.clone(), own.ty)).collect()))
+    }
+
+    /// Another one for each catalog that a plan can tell apart: a plan may show what it was made
+    /// with.
+    pub fn stamp(&self) -> (u64, u64) {
+        let mut parameters = DefaultHasher::new();
+        (self.parameters, &self.home).hash(&mut parameters);
+        (self.version, parameters.finish())
+    }
+
+    /// Raised by every DDL statement that changes what a transaction does.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// All tables, by id.
+    pub fn tables(&self) -> impl Iterator<Item = &Arc<TableDef>> {
+        self.tables.values()
+    }
+
+    /// A table by name.
+    pub fn table(&self, name: &str) -> Option<&Arc<TableDef>> {
+        self.names.get(name).and_then(|id| self.tables.get(id))
+    }
+
+    /// A table by name, or `42P01`.
+    pub fn expect_table(&self, name: &str) -> SqlResult<&Arc<TableDef>> {
+        self.table(name).ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+        })
+    }
+
+    /// A table by id.
+    pub fn table_by_id(&self, id: TableId) -> Option<&Arc<TableDef>> {
+        self.tables.get(&id)
+    }
+
+    /// The table whose keys carry this id.
+    pub fn table_of_storage(&self, storage: TableId) -> Option<&Arc<TableDef>> {
+        self.storage.get(&storage).and_then(|id| self.tables.get(id))
+    }
+
+    /// An index by name, with its table.
+    pub fn index(&self, name: &str) -> Option<(&Arc<TableDef>, &IndexDef)> {
+        let table = self.index_names.get(name).and_then(|id| self.tables.get(id))?;
+        table.index_named(name).map(|index| (table, index))
+    }
+
+    /// Whether a table, a view, an index or a sequence has this name.
+    pub fn is_taken(&self, name: &str) -> bool {
+        self.names.contains_key(name) || self.index_names.contains_key(name)
+    }
+}

@@ -1,0 +1,202 @@
+//! Statements that are several changes of the catalog, made in one transaction: what `CASCADE`
+//! drops, the tables that a domain's new condition is checked on, the partitions of a table.
+
+use std::sync::Arc;
+
+use quorate_types::error::SqlResult;
+use quorate_types::full_name::local;
+
+use crate::attach;
+use crate::bounds::Bound;
+use crate::defs::TableDef;
+use crate::expressions::with_column_renamed;
+use crate::foreign_keys::{key_index, referring};
+use crate::operations::{Alteration, DdlOp, NewCheck, NewKey};
+use crate::snapshot::CatalogSnapshot;
+use crate::type_ddl::TypeAlteration;
+use crate::user_types::TypeDef;
+
+fn alter_only(table: &TableDef, alteration: Alteration) -> DdlOp {
+    let alterations = vec![Alteration::Only, alteration];
+    DdlOp::AlterTable { table: table.name.clone(), if_exists: false, alterations }
+}
+
+fn drop_constraint(table: &TableDef, name: String) -> DdlOp {
+    alter_only(table, Alteration::DropConstraint { name, if_exists: true, cascade: false })
+}
+
+/// A domain's new condition is put on each of its columns, and taken off again. That looks at their
+/// rows, and keeps writers away until the transaction ends.
+fn trials(
+    catalog: &CatalogSnapshot,
+    domain: &TypeDef,
+    alteration: &TypeAlteration,
+) -> SqlResult<Vec<DdlOp>> {
+    let mut ops = Vec::new();
+    for table in catalog.tables() {
+        for column in table.columns.iter().filter(|own| own.domain.is_some() && domain.is_of(own)) {
+            match alteration {
+                TypeAlteration::SetNullable(false) if column.nullable => {
+                    let set = |to| Alteration::SetNullable(column.name.clone(), to);
+                    ops.extend([false, true].map(|to| alter_only(table, set(to))));
+                }
+                TypeAlteration::AddCheck(check) => {
+                    let name = crate::ddl::short_name(&format!("domain {}", local(&domain.name)));
+                    let sql = with_column_renamed(&check.sql, "value", &column.name)?;
+                    let check = NewCheck { name: Some(name.clone()), sql, columns: vec![] };
+                    ops.push(alter_only(table, Alteration::AddCheck(check, false)));
+                    ops.push(drop_constraint(table, name));
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(ops)
+}
+
+impl Alteration {
+    /// The same for a partition; `None` if it does not concern those.
+    fn of_partition(&self) -> Option<Self> {
+        let unnamed = |key: &NewKey| NewKey { name: None, ..key.clone() };
+        Some(match self {
+            Self::AddUnique(key) => Self::AddUnique(unnamed(key)),
+            Self::AddPrimaryKey(key) => Self::AddPrimaryKey(unnamed(key)),
+            Self::DropConstraint { name, .. } => {
+                Self::DropConstraint { name: name.clone(), if_exists: true, cascade: false }
+            }
+            Self::AddColumn { .. }
+            | Self::DropColumn { .. }
+            | Self::RenameColumn(..)
+            | Self::SetDefault(..)
+            | Self::SetNullable(..)
+            | Self::SetType(..)
+            | Self::AddCheck(..)
+            | Self::AddForeignKey(..)
+            | Self::SetDeferral(..)
+            | Self::Validate(_) => self.clone(),
+            _ => return None,
+        })
+    }
+}
+
+impl DdlOp {
+    /// The changes that the statement is made of, in their order.
+    ///
+    /// # Errors
+    /// A condition that is no expression.
+    pub fn steps(&self, catalog: &CatalogSnapshot) -> SqlResult<Vec<DdlOp>> {
+        let mut steps = self.cascaded(catalog);
+        if let Self::AlterType { name, alteration, .. } = self
+            && let Some(def) = catalog.user_type(name)
+        {
+            steps.extend(trials(catalog, def, alteration)?);
+        }
+        steps.extend(self.with_partitions(catalog));
+        if let Self::AlterTable { alterations, .. } | Self::AlterRelation { alterations, .. } = self
+        {
+            steps.extend(alterations.iter().filter_map(|alteration| match alteration {
+                Alteration::Then(op) => Some(DdlOp::clone(op)),
+                _ => None,
+            }));
+        }
+        Ok(steps)
+    }
+
+    /// Drops of the views and foreign keys that go with a column or constraint.
+    pub fn cascaded(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
+        let Self::AlterTable { table, alterations, .. } = self else { return Vec::new() };
+        let Some(table) = catalog.table(table) else { return Vec::new() };
+        let mut ops = Vec::new();
+        for alteration in alterations {
+            if let Alteration::DropColumn { cascade: Some(views), .. } = alteration {
+                ops.extend(views.iter().map(|name| {
+                    let (names, materialized) = (vec![name.clone()], catalog.view(name).is_none());
+                    Self::DropView { names, if_exists: true, cascade: true, materialized }
+                }));
+            }
+            let keys = referring(catalog, table.id).filter(|(_, key)| match alteration {
+                Alteration::DropColumn { name, cascade: Some(_), .. } => {
+                    table.column_named(name).is_some_and(|own| key.parent_columns.contains(&own.id))
+                }
+                Alteration::DropConstraint { name, cascade: true, .. } => {
+                    let index = key_index(table, &key.parent_columns);
+                    index.is_some_and(|index| index.constraint && local(&index.name) == name)
+                }
+                _ => false,
+            });
+            ops.extend(keys.map(|(child, key)| drop_constraint(child, key.name.clone())));
+        }
+        ops
+    }
+
+    /// The change, and what follows from it for the partitions of its tables.
+    fn with_partitions(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
+        let inner = |name: &String| -> Vec<String> {
+            let table = catalog.table(name).filter(|table| table.partitioning.is_some());
+            let all = table.map(|table| catalog.with_partitions(table)).unwrap_or_default();
+            all.iter().skip(1).map(|table| table.name.clone()).collect()
+        };
+        let all = |names: &[String]| {
+            let mut all = names.to_vec();
+            for name in names.iter().flat_map(inner) {
+                if !all.contains(&name) {
+                    all.push(name);
+                }
+            }
+            all
+        };
+        // What becomes another's rows must not be in the default partition.
+        let default = |parent: &String, table: &String| {
+            let parent = catalog.table(parent)?;
+            let is_default = |other: &&Arc<TableDef>| {
+                other.partition_of.as_ref().is_some_and(|of| of.bound == Bound::Default)
+            };
+            let other = catalog.partitions(parent.id).find(is_default)?;
+            (other.name != *table).then(|| alter_only(other, Alteration::LookAtBound))
+        };
+        match self {
+            Self::CreateTable { name, partition_of: Some(of), .. } => {
+                [self.clone()].into_iter().chain(default(&of.0, name)).collect()
+            }
+            Self::DropTable { names, if_exists, cascade } => {
+                let names = all(names);
+                vec![Self::DropTable { names, if_exists: *if_exists, cascade: *cascade }]
+            }
+            Self::Truncate { names, restart, cascade } => {
+                let names = all(names);
+                vec![Self::Truncate { names, restart: *restart, cascade: *cascade }]
+            }
+            Self::CreateIndex(new) if !new.only => {
+                let mut ops = vec![self.clone()];
+                ops.extend(inner(&new.table).into_iter().map(|table| {
+                    let mut own = new.clone();
+                    (own.table, own.name, own.only) = (table, None, true);
+                    Self::CreateIndex(own)
+                }));
+                ops
+            }
+            Self::AlterTable { table, alterations, .. }
+                if let [.., Alteration::Attach(parent, _)] = alterations.as_slice() =>
+            {
+                let keys = attach::missing_keys(catalog, parent, table);
+                [self.clone()].into_iter().chain(default(parent, table)).chain(keys).collect()
+            }
+            Self::AlterTable { table, alterations, .. }
+                if !alterations.contains(&Alteration::Only) =>
+            {
+                let inner = inner(table);
+                let alterations: Vec<Alteration> =
+                    alterations.iter().filter_map(Alteration::of_partition).collect();
+                let mut ops = vec![self.clone()];
+                if !alterations.is_empty() {
+                    ops.extend(inner.into_iter().map(|table| {
+                        let alterations = alterations.clone();
+                        Self::AlterTable { table, if_exists: false, alterations }
+                    }));
+                }
+                ops
+            }
+            _ => vec![self.clone()],
+        }
+    }
+}

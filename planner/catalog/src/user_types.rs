@@ -1,0 +1,120 @@
+//! Types that users make: enumerated types, domains and composite types.
+
+use quorate_types::enums::EnumDef;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::simple::composite::{RowDef, RowType};
+use quorate_types::{EnumType, PgType, full_name};
+use serde::{Deserialize, Serialize};
+
+use crate::defs::{CheckDef, DefaultExpr, DomainUse, TableId};
+use crate::named::looked_up;
+
+/// A type that a user made.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TypeDef {
+    /// Its id: what `pg_type.oid` is derived from. The next one is that of its arrays.
+    pub id: TableId,
+    /// Its name, unlike those of all tables.
+    pub name: String,
+    /// What it is.
+    pub kind: TypeKind,
+}
+
+/// What a type of a user is.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TypeKind {
+    /// `CREATE TYPE … AS ENUM`
+    Enum(EnumType),
+    /// `CREATE DOMAIN`
+    Domain(DomainDef),
+    /// `AS (name type, …)`
+    Composite(RowType),
+}
+
+/// What a domain adds to the type it is made of.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DomainDef {
+    /// That type.
+    pub ty: PgType,
+    /// Whether it may be NULL.
+    pub nullable: bool,
+    /// What a column of it gets where an INSERT names none.
+    pub default: Option<DefaultExpr>,
+    /// Conditions on `VALUE`.
+    pub checks: Vec<CheckDef>,
+}
+
+/// The oid of a type's arrays.
+fn array_oid(id: TableId) -> u32 {
+    TableId(id.0 + 1).oid()
+}
+
+impl TypeDef {
+    /// A composite type.
+    pub fn of_fields(id: TableId, name: &str, fields: Vec<(String, PgType)>) -> Self {
+        let def = RowDef { oids: (id.oid(), array_oid(id)), name: name.to_owned(), fields };
+        Self { id, name: name.to_owned(), kind: TypeKind::Composite(RowType::of(def)) }
+    }
+
+    /// An enumerated type.
+    ///
+    /// # Errors
+    /// What is wrong with its labels.
+    pub fn of_labels(id: TableId, name: &str, labels: &[String]) -> SqlResult<Self> {
+        let def = EnumDef::new((id.oid(), array_oid(id)), name.to_owned(), labels)?;
+        Ok(Self { id, name: name.to_owned(), kind: TypeKind::Enum(EnumType::of(def)) })
+    }
+
+    /// What its values are kept as.
+    pub fn ty(&self) -> PgType {
+        match &self.kind {
+            TypeKind::Enum(own) => PgType::Enum(*own),
+            TypeKind::Domain(domain) => domain.ty,
+            TypeKind::Composite(own) => own.ty(),
+        }
+    }
+
+    /// What a column of it remembers; `None` for what is no domain.
+    pub fn domain(&self) -> Option<DomainUse> {
+        let TypeKind::Domain(domain) = &self.kind else { return None };
+        let (nullable, checks) = (domain.nullable, domain.checks.clone());
+        Some(DomainUse { oid: self.id.oid(), name: self.name.clone(), nullable, checks })
+    }
+
+    /// The same type under another id: its own, and that of its arrays, change.
+    #[must_use]
+    pub fn with_id(&self, id: TableId) -> Self {
+        let kind = match &self.kind {
+            TypeKind::Enum(own) => {
+                let (oid, array_oid) = (id.oid(), array_oid(id));
+                TypeKind::Enum(EnumType::of(EnumDef { oid, array_oid, ..own.def().clone() }))
+            }
+            TypeKind::Domain(domain) => TypeKind::Domain(domain.clone()),
+            TypeKind::Composite(own) => {
+                return Self::of_fields(id, &self.name, own.def().fields.clone());
+            }
+        };
+        Self { id, name: self.name.clone(), kind }
+    }
+
+    /// Its name as messages have it.
+    pub fn sql_name(&self) -> String {
+        full_name::sql(&self.name)
+    }
+}
+
+/// The type that a cast to a user's type gives. A domain's constraints are checked around the cast.
+pub fn cast_target(name: &str) -> Option<PgType> {
+    looked_up(|catalog, _| catalog.user_type(name).map(|def| def.ty())).flatten()
+}
+
+/// Whether a name is that of a domain with constraints.
+pub fn has_constraints(name: &str) -> bool {
+    let domain = looked_up(|catalog, _| catalog.user_type(name)?.domain()).flatten();
+    domain.is_some_and(|domain| !domain.nullable || !domain.checks.is_empty())
+}
+
+/// `42704`
+pub fn undefined_type(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
+}

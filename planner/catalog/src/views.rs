@@ -1,0 +1,409 @@
+//! Views, and tables that are made of a query.
+//!
+//! A view keeps its query as text, and which tables it reads with how many columns they had: later
+//! ones are not there for it, so that `*` is what it was. A materialized view is a table that
+//! remembers its query.
+
+use std::sync::Arc;
+
+use quorate_proto::Timestamp;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::sql_with_schema;
+use serde::{Deserialize, Serialize};
+
+use crate::change::CatalogChange;
+use crate::ddl::{self, changed, exists, missing, short_name};
+use crate::defs::{
+    ColumnDef, ColumnId, IndexDef, IndexId, Materialized, Reads, TableDef, TableId, ViewDef,
+};
+use crate::kv::WriteOp;
+use crate::operations::NewColumn;
+use crate::options::OnCommit;
+use crate::snapshot::CatalogSnapshot;
+use crate::view_options::ViewOptions;
+use crate::{codec, renames};
+
+/// The query of a statement that makes something of it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewQuery {
+    /// Its text.
+    pub sql: String,
+    /// Its columns, found out when the statement is planned.
+    pub columns: Vec<(String, PgType)>,
+    /// What it reads, found out then.
+    pub reads: Reads,
+}
+
+impl NewQuery {
+    /// A query that is not planned yet.
+    pub fn of(sql: &str) -> Self {
+        Self { sql: sql.trim().to_owned(), columns: Vec::new(), reads: Vec::new() }
+    }
+}
+
+/// What a query makes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RelationKind {
+    /// `CREATE TABLE AS`
+    Table,
+    /// `CREATE VIEW`
+    View,
+    /// `CREATE MATERIALIZED VIEW`
+    Materialized,
+}
+
+/// A statement that makes something of a query.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewRelation {
+    /// Its name.
+    pub name: String,
+    /// What is made.
+    pub kind: RelationKind,
+    /// `OR REPLACE`
+    pub replace: bool,
+    /// `IF NOT EXISTS`
+    pub if_not_exists: bool,
+    /// Names of its columns; the query has those of the rest.
+    pub columns: Vec<String>,
+    /// The query.
+    pub query: NewQuery,
+    /// Unless `WITH NO DATA`.
+    pub with_data: bool,
+    /// Of a temporary table.
+    pub on_commit: Option<OnCommit>,
+    /// Of a view.
+    pub options: ViewOptions,
+}
+
+fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}
+
+fn wrong_type(name: &str, what: &str, hint: &str) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a {what}"))
+        .with_hint(hint)
+}
+
+impl NewRelation {
+    /// Its columns under their names.
+    fn columns(&self) -> SqlResult<Vec<(String, PgType)>> {
+        let mut columns = self.query.columns.clone();
+        if self.columns.len() > columns.len() {
+            return Err(SqlError::syntax(match self.kind {
+                RelationKind::View => "CREATE VIEW specifies more column names than columns",
+                _ => "too many column names were specified",
+            }));
+        }
+        for ((name, _), given) in columns.iter_mut().zip(&self.columns) {
+            *name = short_name(given);
+        }
+        Ok(columns)
+    }
+
+    pub(super) fn create(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut dyn FnMut() -> u64,
+        now: Timestamp,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let name = short_name(&self.name);
+        match (self.kind, catalog.view(&name)) {
+            (RelationKind::View, Some(view)) if self.replace => return self.replace(view, change),
+            _ if catalog.is_taken(&name) => return exists(&name, self.if_not_exists, change),
+            _ => {}
+        }
+        let (id, columns) = (TableId(ids()), self.columns()?);
+        let NewQuery { sql, reads, .. } = self.query.clone();
+        if self.kind == RelationKind::View {
+            let columns = view_columns(&columns)?;
+            let mut view = ViewDef::of(id, name, columns, sql, reads);
+            self.options.apply(&mut view, change);
+            change.writes.push(codec::put_view(&view)?);
+            return Ok(());
+        }
+        let column = |(name, ty): &(String, PgType)| NewColumn::of(name.clone(), *ty);
+        let columns: Vec<NewColumn> = columns.iter().map(column).collect();
+        let mut table = ddl::new_table(catalog, &name, &columns, (None, &[]), id)?;
+        table.storage_since = now;
+        if self.kind == RelationKind::Materialized {
+            let populated = self.with_data;
+            table.materialized = Some(Materialized { sql, reads, populated });
+        }
+        change.tables.push(table.id);
+        change.writes.push(codec::put_table(&table)?);
+        Ok(())
+    }
+
+    /// `CREATE OR REPLACE VIEW`: columns may be added at the end.
+    fn replace(&self, old: &ViewDef, change: &mut CatalogChange) -> SqlResult<()> {
+        let columns = view_columns(&self.columns()?)?;
+        if columns.len() < old.columns.len() {
+            return Err(invalid(String::from("cannot drop columns from view")));
+        }
+        for (old, new) in old.columns.iter().zip(&columns) {
+            let (name, to) = (&old.name, &new.name);
+            if name != to {
+                let message = format!("cannot change name of view column \"{name}\" to \"{to}\"");
+                return Err(invalid(message).with_hint(
+                    "Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead.",
+                ));
+            }
+            if old.ty != new.ty {
+                let (from, to) = (old.ty.sql_name(), new.ty.sql_name());
+                return Err(invalid(format!(
+                    "cannot change data type of view column \"{name}\" from {from} to {to}"
+                )));
+            }
+        }
+        let NewQuery { sql, reads, .. } = self.query.clone();
+        let mut view = ViewDef { columns, sql, reads, security_invoker: false, ..old.clone() };
+        self.options.apply(&mut view, change);
+        change.writes.push(codec::put_view(&view)?);
+        Ok(())
+    }
+}
+
+fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
+    let mut out: Vec<ColumnDef> = Vec::with_capacity(columns.len());
+    for (i, (name, ty)) in columns.iter().enumerate() {
+        if out.iter().any(|known| known.name == *name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        let id = ColumnId(u32::try_from(i).unwrap_or(u32::MAX).saturating_add(1));
+        out.push(ColumnDef::of(id, name.clone(), *ty));
+    }
+    Ok(out)
+}
+
+/// What a relation is called in messages.
+fn described(catalog: &CatalogSnapshot, id: TableId) -> String {
+    match (catalog.table_by_id(id), catalog.view_by_id(id)) {
+        (Some(table), _) if table.materialized.is_some() => {
+            format!("materialized view {}", table.name)
+        }
+        (Some(table), _) => format!("table {}", table.name),
+        (None, Some(view)) => format!("view {}", view.name),
+        (None, None) => String::from("a relation"),
+    }
+}
+
+/// The views that read one of these, each with what it reads.
+pub fn reading(catalog: &CatalogSnapshot, of: &[TableId]) -> Vec<(TableId, TableId)> {
+    let read = |reads: &Reads| reads.iter().map(|(id, _)| *id).find(|id| of.contains(id));
+    let views = catalog.views().filter_map(|view| Some((view.id, read(&view.reads)?)));
+    let tables = catalog.tables().filter_map(|table| {
+        table.materialized.as_ref().and_then(|own| Some((table.id, read(&own.reads)?)))
+    });
+    views.chain(tables).collect()
+}
+
+/// The views that go with relations that are dropped; their client is told, or they are in the way.
+pub(super) fn before_drop(
+    catalog: &CatalogSnapshot,
+    dropped: &[TableId],
+    cascade: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut gone = dropped.to_vec();
+    let mut uses: Vec<(TableId, TableId)> = Vec::new();
+    loop {
+        let more = reading(catalog, &gone).into_iter().filter(|(id, _)| !gone.contains(id));
+        let more: Vec<_> = more.collect();
+        if more.is_empty() {
+            break;
+        }
+        gone.extend(more.iter().map(|(id, _)| *id));
+        uses.extend(more);
+    }
+    let Some((_, first)) = uses.first() else { return Ok(()) };
+    if !cascade {
+        let what = described(catalog, *first);
+        let message = format!("cannot drop {what} because other objects depend on it");
+        let detail = uses.iter().map(|(id, of)| {
+            format!("{} depends on {}", described(catalog, *id), described(catalog, *of))
+        });
+        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_detail(detail.collect::<Vec<_>>().join("\n"))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+    }
+    let told = |id: &TableId| format!("drop cascades to {}", described(catalog, *id));
+    let notice = match uses.as_slice() {
+        [(id, _)] => SqlError::new(SqlState::SUCCESSFUL_COMPLETION, told(id)),
+        several => {
+            let message = format!("drop cascades to {} other objects", several.len());
+            let detail = several.iter().map(|(id, _)| told(id)).collect::<Vec<_>>().join("\n");
+            SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_detail(detail)
+        }
+    };
+    change.notices.push(notice);
+    for (id, _) in uses {
+        match catalog.table_by_id(id) {
+            Some(table) => ddl::remove(catalog, table, change),
+            None => change.writes.push(WriteOp::delete(codec::view_key(id))),
+        }
+    }
+    Ok(())
+}
+
+/// `DROP VIEW`, `DROP MATERIALIZED VIEW`
+pub(super) fn drop(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    (if_exists, cascade, materialized): (bool, bool, bool),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    const TABLE: &str = "Use DROP TABLE to remove a table.";
+    let mut ids = Vec::new();
+    for name in names {
+        let table = catalog.table(name);
+        let of_query = table.filter(|table| table.materialized.is_some());
+        ids.push(match (materialized, catalog.view(name), of_query) {
+            (false, Some(view), _) => view.id,
+            (true, _, Some(table)) => table.id,
+            (true, Some(_), _) => {
+                let hint = "Use DROP VIEW to remove a view.";
+                return Err(wrong_type(name, "materialized view", hint));
+            }
+            (false, None, Some(_)) => {
+                let hint = "Use DROP MATERIALIZED VIEW to remove a materialized view.";
+                return Err(wrong_type(name, "view", hint));
+            }
+            (true, None, None) if table.is_some() => {
+                return Err(wrong_type(name, "materialized view", TABLE));
+            }
+            (false, None, None) if table.is_some() => return Err(wrong_type(name, "view", TABLE)),
+            _ => {
+                let kind = if materialized { "materialized view" } else { "view" };
+                missing(kind, name, if_exists, change)?;
+                continue;
+            }
+        });
+    }
+    before_drop(catalog, &ids, cascade, change)?;
+    for id in ids {
+        match catalog.table_by_id(id) {
+            Some(table) => ddl::remove(catalog, table, change),
+            None => change.writes.push(WriteOp::delete(codec::view_key(id))),
+        }
+    }
+    Ok(())
+}
+
+/// The queries of views that read a relation call it by its new name from now on, and its columns
+/// as they did.
+pub(super) fn follow_name(
+    catalog: &CatalogSnapshot,
+    (id, from, to): (TableId, &str, &str),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    rewrite_readers(catalog, id, change, |sql, _| renames::of_relation(sql, from, to))
+}
+
+/// The views that read a relation go on seeing one of its `columns` under the old name.
+pub(super) fn follow_column(
+    catalog: &CatalogSnapshot,
+    (id, name, columns): (TableId, &str, &[ColumnDef]),
+    (from, to): (&str, &str),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    rewrite_readers(catalog, id, change, |sql, reads| {
+        let limit = reads.iter().find(|(read, _)| *read == id).map_or(0, |(_, limit)| *limit);
+        let limit = limit + u32::from(catalog.view_by_id(id).is_some());
+        let known = columns.iter().filter(|column| !column.hidden && column.id.0 < limit);
+        let known: Vec<&str> = known.map(|column| column.name.as_str()).collect();
+        renames::of_column(sql, name, &known, (from, to))
+    })
+}
+
+fn rewrite_readers(
+    catalog: &CatalogSnapshot,
+    id: TableId,
+    change: &mut CatalogChange,
+    rewrite: impl Fn(&str, &Reads) -> SqlResult<String>,
+) -> SqlResult<()> {
+    for (reader, _) in reading(catalog, &[id]) {
+        if let Some(table) = catalog.table_by_id(reader) {
+            let mut table = TableDef::clone(table);
+            if let Some(own) = &mut table.materialized {
+                own.sql = rewrite(&own.sql, &own.reads)?;
+            }
+            changed(table, change)?;
+        } else if let Some(view) = catalog.view_by_id(reader) {
+            let sql = rewrite(&view.sql, &view.reads)?;
+            change.writes.push(codec::put_view(&ViewDef { sql, ..ViewDef::clone(view) })?);
+        }
+    }
+    Ok(())
+}
+
+/// `REFRESH MATERIALIZED VIEW`: new storage, to be filled by its query.
+pub(super) fn refresh(
+    catalog: &CatalogSnapshot,
+    name: &str,
+    (concurrently, with_data): (bool, bool),
+    (storage, since): (TableId, Timestamp),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let table = catalog.expect_table(name)?;
+    let Some(own) = &table.materialized else {
+        let message = format!("\"{name}\" is not a materialized view");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    };
+    let visible = |index: &&IndexDef| index.unique && index.id != IndexId::PRIMARY;
+    if concurrently && !table.indexes.iter().filter(visible).any(IndexDef::is_complete) {
+        let message =
+            format!("cannot refresh materialized view \"{}\" concurrently", sql_with_schema(name));
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(
+            "Create a unique index with no WHERE clause on one or more columns of the \
+             materialized view.",
+        ));
+    }
+    let own = Materialized { populated: with_data, ..own.clone() };
+    let mut table = TableDef { materialized: Some(own), ..TableDef::clone(table) };
+    ddl::empty(&mut table, (storage, since), change);
+    changed(table, change)
+}
+
+/// Tells that a relation is none whose rows can be changed.
+pub fn refuse_write(table: &TableDef) -> SqlResult<()> {
+    match &table.materialized {
+        Some(_) => {
+            let message = format!("cannot change materialized view \"{}\"", table.name);
+            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+        }
+        None => Ok(()),
+    }
+}
+
+impl CatalogSnapshot {
+    /// All views, by id.
+    pub fn views(&self) -> impl Iterator<Item = &Arc<ViewDef>> {
+        self.views.values()
+    }
+
+    /// A view by name.
+    pub fn view(&self, name: &str) -> Option<&Arc<ViewDef>> {
+        self.views.get(self.names.get(name)?)
+    }
+
+    /// A view by id.
+    pub fn view_by_id(&self, id: TableId) -> Option<&Arc<ViewDef>> {
+        self.views.get(&id)
+    }
+
+    /// The same with these views; `XX001` if a name is taken.
+    pub fn with_views(mut self, views: impl IntoIterator<Item = ViewDef>) -> SqlResult<Self> {
+        for view in views {
+            if self.is_taken(&view.name) {
+                let message = format!("the catalog is damaged: the name {} twice", view.name);
+                return Err(SqlError::corrupt(message));
+            }
+            self.names.insert(view.name.clone(), view.id);
+            self.views.insert(view.id, Arc::new(view));
+        }
+        Ok(self)
+    }
+}

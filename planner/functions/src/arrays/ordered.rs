@@ -1,0 +1,133 @@
+//! `mode`, `percentile_cont` and `percentile_disc`: of the values that stand in WITHIN GROUP, in
+//! their order, as an array (`quorate_planner::parse::ordered_sets`).
+
+use quorate_types::PgType;
+use quorate_types::array::{PgArray, array_of, element_of};
+use quorate_types::datetime::Interval;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::{self, Datum, owned};
+
+use super::elements;
+use crate::call::{Arg, Call, Resolved};
+use crate::cast::float;
+use crate::operators::scale_interval;
+use crate::registry::Registry;
+
+/// The types of a call; `None` if there is no such call.
+pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
+    use PgType::{Float8, Interval};
+    let of = |values: &Arg| element_of(values.ty);
+    match (name, args) {
+        (MODE, [values]) => Ok(of(values).map(|ret| Resolved { args: vec![values.ty], ret })),
+        (CONTINUOUS | DISCRETE, [part, values]) => {
+            let own = match of(values) {
+                Some(own) if name == DISCRETE || own == Interval => own,
+                Some(own) if own.is_number() => Float8,
+                _ => return Ok(None),
+            };
+            let several = matches!(part.ty, PgType::Array(_));
+            let part = if several { array_of(Float8)? } else { Float8 };
+            let values = array_of(own)?;
+            Ok(Some(Resolved { args: vec![part, values], ret: if several { values } else { own } }))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// The most frequent value.
+pub const MODE: &str = "mode";
+/// What lies at a part of the way through the values,
+pub const CONTINUOUS: &str = "percentile_cont";
+/// or the value there.
+pub const DISCRETE: &str = "percentile_disc";
+
+pub(crate) fn define(all: &mut Registry) {
+    all.rule("mode", types, mode);
+    all.rule("percentile_cont|percentile_disc", types, percentiles);
+}
+
+fn values(call: &Call<'_>, v: &[Datum<'_>], at: usize) -> SqlResult<Vec<Datum<'static>>> {
+    let own = element_of(call.types[at]).ok_or_else(|| SqlError::internal("an array expected"))?;
+    if super::array(&v[at], call.types[at])?.dimensions.len() > 1 {
+        return Err(SqlError::unsupported("an ordered set of arrays"));
+    }
+    let mut values = elements(&v[at], own)?;
+    values.retain(|value| !matches!(value, Datum::Null));
+    Ok(values)
+}
+
+/// The most frequent value, of several the first.
+fn mode(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let own = element_of(call.types[0]).ok_or_else(|| SqlError::internal("an array expected"))?;
+    let mut keyed = Vec::new();
+    for value in values(call, v, 0)? {
+        let mut key = Vec::new();
+        keyenc::encode_part(&value, own, &mut key)?;
+        keyed.push((key, value));
+    }
+    let mut best: (usize, Datum<'static>) = (0, Datum::Null);
+    for equal in keyed.chunk_by(|a, b| a.0 == b.0) {
+        if equal.len() > best.0 {
+            best = (equal.len(), equal[0].1.clone());
+        }
+    }
+    Ok(best.1)
+}
+
+fn percentiles(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    let values = values(call, v, 1)?;
+    let one = |part: &Datum<'_>| {
+        if matches!(part, Datum::Null) || values.is_empty() {
+            return Ok(Datum::Null);
+        }
+        let part = float(part, PgType::Float8)?;
+        if !(0.0..=1.0).contains(&part) {
+            let message = format!("percentile value {part} is not between 0 and 1");
+            return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
+        }
+        if call.name == DISCRETE {
+            let row = (part * values.len() as f64).ceil() as usize;
+            return Ok(values[row.max(1) - 1].clone());
+        }
+        let place = part * (values.len() - 1) as f64;
+        let (low, high) = (&values[place.floor() as usize], &values[place.ceil() as usize]);
+        between(low, high, place - place.floor())
+    };
+    match element_of(call.types[0]) {
+        None => one(&v[0]),
+        Some(_) if values.is_empty() => Ok(Datum::Null),
+        Some(own) => {
+            let parts = elements(&v[0], own)?;
+            let found = parts.iter().map(one).collect::<SqlResult<Vec<_>>>()?;
+            let ret =
+                element_of(call.ret).ok_or_else(|| SqlError::internal("an array expected"))?;
+            PgArray::of(found).datum(ret)
+        }
+    }
+}
+
+/// What lies so far on the way from one value to the next.
+fn between(low: &Datum<'_>, high: &Datum<'_>, part: f64) -> SqlResult<Datum<'static>> {
+    if part == 0.0 {
+        return Ok(owned(low.clone()));
+    }
+    Ok(match (low, high) {
+        (Datum::Interval(low), Datum::Interval(high)) => {
+            let way = Interval {
+                months: high.months - low.months,
+                days: high.days - low.days,
+                micros: high.micros - low.micros,
+            };
+            let way = scale_interval(way, |n| n * part)?;
+            Datum::Interval(Interval {
+                months: low.months + way.months,
+                days: low.days + way.days,
+                micros: low.micros + way.micros,
+            })
+        }
+        (low, high) => {
+            let (low, high) = (float(low, PgType::Float8)?, float(high, PgType::Float8)?);
+            Datum::Float8(low + part * (high - low))
+        }
+    })
+}

@@ -1,0 +1,48 @@
+//! What the functions of SQL are made of: how a call is typed, and what computes a row of it.
+
+use quorate_types::PgType;
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
+
+/// An argument as overload resolution sees it.
+#[derive(Debug, Clone)]
+pub struct Arg {
+    /// Its type.
+    pub ty: PgType,
+    /// Its value if it is a literal.
+    pub literal: Option<Datum<'static>>,
+}
+
+impl Arg {
+    /// The text of a string literal.
+    pub fn text(&self) -> Option<&str> {
+        match &self.literal {
+            Some(Datum::Bytes(text)) if self.ty == PgType::Unknown || self.ty.is_string() => {
+                std::str::from_utf8(text).ok()
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A call with its types settled.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Resolved {
+    /// The types the arguments are brought to.
+    pub args: Vec<PgType>,
+    /// The type of the result.
+    pub ret: PgType,
+}
+
+/// What an evaluator knows beside the values.
+pub struct Call<'a> {
+    /// The function.
+    pub name: &'static str,
+    /// Types of the arguments.
+    pub types: &'a [PgType],
+    /// Type of the result.
+    pub ret: PgType,
+}
+
+/// Computes one row.
+pub type Evaluator = fn(&Call<'_>, &[Datum<'_>]) -> SqlResult<Datum<'static>>;

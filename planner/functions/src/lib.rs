@@ -1,0 +1,69 @@
+//! The scalar functions and operators of SQL, on single values.
+//!
+//! * [`registry`]: one record for each function, with signature, code, strictness and volatility.
+//! * [`resolve`]: which record a call means, by PostgreSQL's rules; [`cast`]: conversions.
+//! * [`call`]: what the code of a function receives.
+//! * [`session`], [`advisory`]: functions that the executor computes; [`fixed`]: constants.
+//! * [`aggregates`]: the names of aggregates and window functions, whose code works on batches.
+//! * The other modules hold the code, by subject.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
+
+pub mod advisory;
+pub mod aggregates;
+pub mod arrays;
+pub mod call;
+pub mod cast;
+mod enumerated;
+pub mod fixed;
+pub mod json;
+pub mod math;
+pub mod names;
+mod network;
+pub mod operators;
+pub mod ranges;
+mod records;
+pub mod registry;
+pub mod resolve;
+mod search;
+pub mod session;
+pub mod text;
+pub mod time;
+
+pub use registry::REGISTRY;
+
+/// What fills the registry. The first record of a name computes the calls that have no fixed
+/// signature, so the general definitions come before those for single types.
+const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
+    operators::define,
+    text::strings::define,
+    text::patterns::define,
+    text::bytes::define,
+    math::define,
+    time::define,
+    text::format::define,
+    json::define,
+    arrays::define,
+    network::define,
+    search::define,
+    json::edit::define,
+    arrays::ordered::define,
+    enumerated::define,
+    math::degrees::define,
+    records::define,
+    arrays::subscripts::define,
+    session::define,
+    fixed::define,
+    network::addresses::define,
+    text::bits::define,
+    text::crypto::define,
+    math::money::define,
+    json::paths::define,
+    ranges::define,
+    math::sampling::define,
+    search::vectors::define,
+    text::collations::define,
+    time::of_day::define,
+];
+
+#[cfg(test)]
+mod tests;

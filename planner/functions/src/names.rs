@@ -1,0 +1,67 @@
+//! The names that functions have in plans and messages, where these differ from SQL.
+
+/// The prefix of a set-returning function, which is defined as one that returns an array.
+pub const ROWS_OF: &str = "pg_rows_of_";
+
+/// See [`planned_name`].
+pub const PLANNED_REGEXP_REPLACE: &str = "pg_regexp_replace";
+
+/// The name of a function in plans. `regexp_replace` is another one there: in scan programs of
+/// version 0.1 it is DataFusion's.
+pub fn planned_name(name: &'static str) -> &'static str {
+    if name == "regexp_replace" { PLANNED_REGEXP_REPLACE } else { name }
+}
+
+/// The name of a function in SQL.
+pub fn sql_name(name: &str) -> &str {
+    if name == PLANNED_REGEXP_REPLACE { "regexp_replace" } else { name }
+}
+
+/// The operator a function stands for, as messages name it; empty for functions.
+pub fn operator_symbol(name: &str) -> &'static str {
+    match name {
+        "pg_add" | "pg_plus" => "+",
+        "pg_sub" | "pg_neg" => "-",
+        "pg_mul" => "*",
+        "pg_div" => "/",
+        "pg_mod" => "%",
+        "pg_pow" => "^",
+        "pg_concat" => "||",
+        "pg_eq" | "pg_using" => "=",
+        "pg_ne" => "<>",
+        "pg_lt" => "<",
+        "pg_le" => "<=",
+        "pg_gt" => ">",
+        "pg_ge" => ">=",
+        "pg_bitand" => "&",
+        "pg_bitor" => "|",
+        "pg_bitxor" => "#",
+        "pg_shl" => "<<",
+        "pg_shr" => ">>",
+        "pg_bitnot" | "pg_match" => "~",
+        "pg_imatch" => "~*",
+        "pg_not_match" => "!~",
+        "pg_not_imatch" => "!~*",
+        "pg_json_get" => "->",
+        "pg_json_text" => "->>",
+        "pg_json_path" => "#>",
+        "pg_json_path_text" => "#>>",
+        "pg_json_delete" => "#-",
+        "pg_contains" => "@>",
+        "pg_contained" => "<@",
+        "pg_json_has" => "?",
+        "pg_json_has_any" => "?|",
+        "pg_json_has_all" => "?&",
+        "pg_overlaps" => "&&",
+        "pg_within" => "<<=",
+        "pg_around" => ">>=",
+        "pg_ts_match" => "@@",
+        "pg_ts_not" => "!!",
+        "pg_path_exists" => "@?",
+        "pg_overleft" => "&<",
+        "pg_overright" => "&>",
+        "pg_adjacent" => "-|-",
+        "pg_ts_phrase" => "<->",
+        _ => "",
+    }
+}

@@ -1,0 +1,255 @@
+//! The registry: every scalar function and operator, with one record for each way to call it.
+//!
+//! Each file of this crate has a `define` that adds its functions. A definition is written as
+//! `name(type, …) type`, with `|` between several names, and may end with `stable`, `volatile` and
+//! `nonstrict`. Without them a function is immutable and strict.
+//!
+//! A call that no record fits is refused: with `0A000` if PostgreSQL has the function
+//! ([`crate::resolve::postgres`]), otherwise with `42883`.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use quorate_types::PgType;
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
+
+use crate::call::{Arg, Evaluator, Resolved};
+use crate::session::SessionValue;
+
+/// One way to call a function.
+#[derive(Debug)]
+pub struct Function {
+    /// The name. An operator has that of a function: see [`crate::names::operator_symbol`].
+    pub name: &'static str,
+    /// The types of the arguments and of the result.
+    pub signature: Signature,
+    /// What computes the result.
+    pub code: Code,
+    /// Whether a NULL argument makes the result NULL without a call of the code.
+    pub is_strict: bool,
+    /// When equal arguments give equal results.
+    pub volatility: Volatility,
+}
+
+/// The types of a function.
+#[derive(Debug)]
+pub enum Signature {
+    /// Exactly these types. Overload resolution chooses among such signatures.
+    Fixed(Overload),
+    /// Types that depend on the arguments, as those of `coalesce` or `+` on numbers do.
+    Rule(Rule),
+    /// Any arguments, and a result of this type.
+    Any(PgType),
+}
+
+/// The types of a function that is not polymorphic.
+#[derive(Debug, PartialEq)]
+pub struct Overload {
+    /// The types of the arguments.
+    pub args: Vec<PgType>,
+    /// The type of the result.
+    pub ret: PgType,
+}
+
+/// Computes the types of a call from its name and arguments; `None` if the rule does not apply.
+pub type Rule = fn(&'static str, &[Arg]) -> SqlResult<Option<Resolved>>;
+
+/// What computes a function.
+#[derive(Debug, Clone)]
+pub enum Code {
+    /// This code, for each row.
+    Row(Evaluator),
+    /// An expression that the planner puts in place of the call: `coalesce` becomes a `CASE`.
+    Expanded,
+    /// The executor, which has the session: `nextval`, `set_config`.
+    Session,
+    /// A value that is fixed for a statement: `now()`.
+    SessionValue(SessionValue),
+    /// Always this value.
+    Constant(Datum<'static>),
+}
+
+/// PostgreSQL's volatility categories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Volatility {
+    /// Equal arguments always give the same result.
+    Immutable,
+    /// The result may depend on settings and the catalog, but not change within a statement.
+    Stable,
+    /// Each call may give another result, or have an effect.
+    Volatile,
+}
+
+impl Function {
+    /// The types, unless they depend on the arguments.
+    pub fn overload(&self) -> Option<&Overload> {
+        match &self.signature {
+            Signature::Fixed(overload) => Some(overload),
+            Signature::Rule(_) | Signature::Any(_) => None,
+        }
+    }
+
+    /// Whether a plan passes the arguments to it. Otherwise a value takes the place of the call.
+    pub fn is_called(&self) -> bool {
+        !matches!(self.code, Code::SessionValue(_) | Code::Constant(_))
+    }
+
+    /// Whether a plan must evaluate each call: it may neither fold nor share one.
+    pub fn is_evaluated_each_time(&self) -> bool {
+        self.volatility == Volatility::Volatile || matches!(self.code, Code::Session)
+    }
+}
+
+/// Functions by name, each name's in the order of their definition.
+#[derive(Debug, Default)]
+pub struct Registry(BTreeMap<&'static str, Vec<Function>>);
+
+/// One definition, or an array of several that share their code.
+pub(crate) trait Definitions {
+    fn each(&self) -> impl Iterator<Item = &str>;
+}
+
+impl Definitions for &str {
+    fn each(&self) -> impl Iterator<Item = &str> {
+        [*self].into_iter()
+    }
+}
+
+impl Definitions for String {
+    fn each(&self) -> impl Iterator<Item = &str> {
+        [self.as_str()].into_iter()
+    }
+}
+
+impl<const N: usize> Definitions for [&str; N] {
+    fn each(&self) -> impl Iterator<Item = &str> {
+        self.iter().copied()
+    }
+}
+
+impl Registry {
+    /// Defines functions with fixed types.
+    pub(crate) fn add(&mut self, definitions: impl Definitions, code: Evaluator) {
+        self.define(definitions, None, &Code::Row(code));
+    }
+
+    /// Defines functions whose types follow a rule. Their definitions name no types.
+    pub(crate) fn rule(&mut self, definitions: impl Definitions, rule: Rule, code: Evaluator) {
+        self.define(definitions, Some(rule), &Code::Row(code));
+    }
+
+    /// Defines functions with [`Code::Expanded`].
+    pub(crate) fn expanded(&mut self, definitions: impl Definitions, rule: Rule) {
+        self.define(definitions, Some(rule), &Code::Expanded);
+    }
+
+    /// Defines functions with [`Code::Session`].
+    pub(crate) fn of_session(&mut self, definitions: impl Definitions, rule: Rule) {
+        self.define(definitions, Some(rule), &Code::Session);
+    }
+
+    /// Defines functions with [`Code::Constant`]. `(...)` stands for any arguments.
+    pub(crate) fn constant(&mut self, definitions: impl Definitions, value: Datum<'static>) {
+        self.define(definitions, None, &Code::Constant(value));
+    }
+
+    pub(crate) fn define(&mut self, all: impl Definitions, rule: Option<Rule>, code: &Code) {
+        for definition in all.each() {
+            self.define_one(definition, rule, code);
+        }
+    }
+
+    fn define_one(&mut self, definition: &str, rule: Option<Rule>, code: &Code) {
+        let (names, rest) = definition.split_once(['(', ' ']).unwrap_or((definition, ""));
+        let (args, rest) = rest.split_once(')').unwrap_or(("", rest));
+        let mut words = rest.split_whitespace();
+        let ret = if rule.is_none() { words.next() } else { None };
+        let (mut is_strict, mut volatility) =
+            (!matches!(code, Code::Constant(_)), Volatility::Immutable);
+        for word in words {
+            match word {
+                "nonstrict" => is_strict = false,
+                "stable" => volatility = Volatility::Stable,
+                "volatile" => volatility = Volatility::Volatile,
+                _ => unreachable!("{word} has no meaning in {definition}"),
+            }
+        }
+        let ty = |name: &str| PgType::by_name(name.trim()).expect("definitions name known types");
+        for name in names.split('|') {
+            let ret = || ty(ret.expect("a definition has a rule or a result type"));
+            let signature = match (rule, args) {
+                (Some(rule), _) => Signature::Rule(rule),
+                (None, "...") => Signature::Any(ret()),
+                (None, args) => {
+                    let args = args.split_terminator(',').map(ty).collect();
+                    Signature::Fixed(Overload { args, ret: ret() })
+                }
+            };
+            // The registry lives as long as the process.
+            let known = self.0.get_key_value(name).map(|(name, _)| *name);
+            let name = known.unwrap_or_else(|| name.to_owned().leak());
+            let function = Function { name, signature, code: code.clone(), is_strict, volatility };
+            self.0.entry(name).or_default().push(function);
+        }
+    }
+
+    /// All records, sorted by name.
+    pub fn all(&self) -> impl Iterator<Item = &Function> {
+        self.0.values().flatten()
+    }
+
+    /// The records of a name, as SQL or a plan writes it.
+    pub fn named(&self, name: &str) -> &[Function] {
+        self.0.get(crate::names::sql_name(name)).map_or(&[], Vec::as_slice)
+    }
+
+    /// The fixed signatures of a name.
+    pub fn overloads(&self, name: &str) -> impl Iterator<Item = &Overload> + use<'_> {
+        self.named(name).iter().filter_map(Function::overload)
+    }
+
+    /// The record of a call whose arguments already have the resolved types. A plan keeps only the
+    /// name and those types, and they may have modifiers or come from a rule. So the record is
+    /// the one with that signature, or else the name's first.
+    pub fn find(&self, name: &str, types: &[PgType]) -> Option<&Function> {
+        let is = |(wanted, ty): (&PgType, &PgType)| {
+            *wanted == ty.without_modifier() || *wanted == PgType::Text && ty.is_string()
+        };
+        let fits =
+            |own: &Overload| own.args.len() == types.len() && own.args.iter().zip(types).all(is);
+        let all = self.named(name);
+        all.iter().find(|function| function.overload().is_some_and(fits)).or(all.first())
+    }
+
+    /// The names of the functions that plans call.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        let called = self.0.iter().filter(|(_, all)| all.iter().any(Function::is_called));
+        called.map(|(name, _)| *name).chain([crate::names::PLANNED_REGEXP_REPLACE])
+    }
+
+    /// The registry's own copy of a name, if plans call such a function.
+    pub fn known(&self, name: &str) -> Option<&'static str> {
+        let found = self.named(name).iter().find(|function| function.is_called())?;
+        Some(if found.name == name { found.name } else { crate::names::planned_name(found.name) })
+    }
+
+    /// Whether a value takes the place of each call of this name.
+    pub fn is_value(&self, name: &str) -> bool {
+        self.named(name).iter().any(|function| !function.is_called())
+    }
+
+    /// Whether a plan must evaluate each call of this name.
+    pub fn is_evaluated_each_time(&self, name: &str) -> bool {
+        self.named(name).iter().any(Function::is_evaluated_each_time)
+    }
+}
+
+/// The functions that Quorate has.
+pub static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
+    let mut all = Registry::default();
+    for define in crate::DEFINITIONS {
+        define(&mut all);
+    }
+    all
+});

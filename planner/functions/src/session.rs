@@ -1,0 +1,264 @@
+//! Functions that ask or change the session. What has to be done for them is done where the plan is
+//! executed (`quorate_batch::exec`).
+
+use quorate_types::PgType;
+
+use crate::advisory::Function;
+use crate::call::{Arg, Resolved};
+use crate::registry::{Code, Registry};
+
+/// Reads a setting.
+pub const CURRENT_SETTING: &str = "current_setting";
+/// That of the client's encoding.
+pub const CLIENT_ENCODING: &str = "pg_client_encoding";
+/// Changes one.
+pub const SET_CONFIG: &str = "set_config";
+
+/// Finds a type by its name, for drivers that ask at the start.
+pub const TO_REGTYPE: &str = "to_regtype";
+
+/// The same of a type that is there, or of its oid.
+pub const TYPE_OID: &str = "pg_type_oid";
+
+/// The next value of a sequence,
+pub const NEXTVAL: &str = "nextval";
+/// its last one in this session,
+pub const CURRVAL: &str = "currval";
+/// the last one of any,
+pub const LASTVAL: &str = "lastval";
+/// and what it goes on from.
+pub const SETVAL: &str = "setval";
+
+/// Where one is: its last value, or whether that was given, for a query of its relation.
+pub const SEQUENCE_PLACE: &str = "pg_sequence_place";
+
+/// What a relation is called,
+pub const RELATION_NAME: &str = "pg_relation_name";
+/// and the oid of a name.
+pub const RELATION_OID: &str = "pg_relation_oid";
+/// What another object is called, by its oid and the type that shows it.
+pub const OBJECT_NAME: &str = "pg_object_name";
+/// and the other way round.
+pub const OBJECT_OID: &str = "pg_object_oid";
+/// `pg_get_expr` with the schema of what it names,
+pub const QUALIFIED_EXPR: &str = "pg_qualified_expr";
+/// and `format_type`.
+pub const QUALIFIED_TYPE: &str = "pg_qualified_type";
+/// The same; NULL if there is none.
+pub const TO_REGCLASS: &str = "to_regclass";
+/// Whether a relation is found without its schema.
+pub const IS_VISIBLE: &str = "pg_table_is_visible";
+/// How an index was made, or what one of its columns is,
+pub const INDEX: &str = "pg_get_indexdef";
+/// a constraint,
+pub const CONSTRAINT: &str = "pg_get_constraintdef";
+/// a view.
+pub const VIEW: &str = "pg_get_viewdef";
+/// What a table is partitioned by,
+pub const PARTITION_KEY: &str = "pg_get_partkeydef";
+/// and which rows a partition has.
+pub const PARTITION: &str = "pg_get_partition_constraintdef";
+/// The sequence of a column.
+pub const SERIAL: &str = "pg_get_serial_sequence";
+/// The comment on an object,
+pub const COMMENT: &str = "obj_description";
+/// and on a column.
+pub const COLUMN_COMMENT: &str = "col_description";
+
+/// Cancels what another session does,
+pub const CANCEL: &str = "pg_cancel_backend";
+/// or ends it.
+pub const TERMINATE: &str = "pg_terminate_backend";
+
+/// Forgets what statements have cost.
+pub const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
+
+/// Says something to those who listen.
+pub const NOTIFY: &str = "pg_notify";
+
+/// What a role is called,
+pub const USER_BY_ID: &str = "pg_get_userbyid";
+/// whether it may act as another,
+pub const HAS_ROLE: &str = "pg_has_role";
+/// and what it may do.
+pub const OF_RIGHTS: &[&str] = &[
+    USER_BY_ID,
+    HAS_ROLE,
+    "has_table_privilege",
+    "has_schema_privilege",
+    "has_database_privilege",
+    "has_sequence_privilege",
+    "has_type_privilege",
+    "has_column_privilege",
+    "has_any_column_privilege",
+];
+
+/// Functions that tell of a relation.
+pub const OF_RELATIONS: &[&str] = &[
+    TO_REGTYPE,
+    TYPE_OID,
+    OBJECT_OID,
+    QUALIFIED_EXPR,
+    QUALIFIED_TYPE,
+    OBJECT_NAME,
+    RELATION_NAME,
+    RELATION_OID,
+    TO_REGCLASS,
+    IS_VISIBLE,
+    INDEX,
+    CONSTRAINT,
+    VIEW,
+    PARTITION_KEY,
+    PARTITION,
+    SERIAL,
+    COMMENT,
+    COLUMN_COMMENT,
+];
+
+/// The types of a call; `None` if there is no such function with these arguments.
+fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
+    use PgType::{Bool, Int4, Int8, Oid, Text, Unknown};
+    // A sequence by its name, or by the oid that the name was found to have.
+    let of = if args.first().is_some_and(|arg| arg.ty.is_oid()) { Oid } else { Text };
+    let advisory = Function::named(name);
+    let wanted: Vec<PgType> = match (name, args.len()) {
+        ("pg_sleep", 1) => vec![PgType::Float8],
+        ("pg_sleep_for", 1) => vec![PgType::Interval],
+        ("pg_sleep_until", 1) => vec![PgType::TimestampTz],
+        _ if advisory == Some(Function::Sleep) => return None,
+        (_, 0) if advisory == Some(Function::UnlockAll) => vec![],
+        (_, 1) if advisory.is_some() => vec![Int8],
+        (_, 2) if advisory.is_some() => vec![Int4, Int4],
+        (CURRENT_SETTING | TO_REGTYPE, 1) => vec![Text],
+        (CURRENT_SETTING, 2) => vec![Text, Bool],
+        (SET_CONFIG, 3) => vec![Text, Text, Bool],
+        (RELATION_OID | TO_REGCLASS, 1) => vec![Text],
+        (SERIAL | OBJECT_OID, 2) => vec![Text, Text],
+        (OBJECT_NAME, 2) if args[0].ty.is_string() => vec![Text, Text],
+        (COMMENT | OBJECT_NAME, 2) => vec![Oid, Text],
+        (TYPE_OID, 1) if args[0].ty.is_oid() || args[0].ty.is_integer() => vec![Oid],
+        (TYPE_OID, 1) => vec![Text],
+        (QUALIFIED_EXPR, 2) => vec![Text, Oid],
+        (QUALIFIED_EXPR, 3) => vec![Text, Oid, Bool],
+        (QUALIFIED_TYPE, 2) => vec![Oid, Int4],
+        (COLUMN_COMMENT, 2) => vec![Oid, Int4],
+        (INDEX, 3) => vec![Oid, Int4, Bool],
+        (CONSTRAINT | VIEW | PARTITION, 2) => vec![Oid, Bool],
+        (name, 1) if OF_RELATIONS.contains(&name) => vec![Oid],
+        (CANCEL | TERMINATE, 1) => vec![Int4],
+        (USER_BY_ID, 1) => vec![Oid],
+        (NOTIFY, 2) => vec![Text, Text],
+        (RESET_STATEMENTS | CLIENT_ENCODING, 0) => vec![],
+        ("has_column_privilege", 2) => return None,
+        (name, 2 | 3) | (name @ "has_column_privilege", 4) if OF_RIGHTS.contains(&name) => {
+            let named = |arg: &Arg| match arg.ty {
+                ty if ty.is_oid() || ty.is_integer() => Oid,
+                _ => Text,
+            };
+            args.iter().map(named).collect()
+        }
+        (LASTVAL, 0) => vec![],
+        (NEXTVAL | CURRVAL, 1) => vec![of],
+        (SEQUENCE_PLACE, 2) => vec![of, Bool],
+        (SETVAL, 2) => vec![of, Int8],
+        (SETVAL, 3) => vec![of, Int8, Bool],
+        _ => return None,
+    };
+    let fits = |(arg, wanted): (&Arg, &PgType)| {
+        arg.ty == *wanted
+            || arg.ty == Unknown
+            || (*wanted == Text && arg.ty.is_string())
+            || (*wanted == Int8 && arg.ty.is_integer())
+            || (*wanted == Int4 && arg.ty == PgType::Int2)
+            || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid()))
+            || (*wanted == PgType::Float8 && arg.ty.is_number())
+    };
+    args.iter().zip(&wanted).all(fits).then(|| Resolved { args: wanted, ret: result_type(name) })
+}
+
+fn result_type(name: &str) -> PgType {
+    use PgType::{Bool, Int8, Oid, Text};
+    let advisory = Function::named(name);
+    match name {
+        _ if advisory.is_some_and(Function::answers) => Bool,
+        _ if advisory.is_some() || name == NOTIFY || name == RESET_STATEMENTS => PgType::Void,
+        TO_REGTYPE => PgType::by_name("regtype").unwrap_or(PgType::Oid),
+        NEXTVAL | CURRVAL | LASTVAL | SETVAL | SEQUENCE_PLACE => Int8,
+        RELATION_OID | TO_REGCLASS => PgType::RegClass,
+        OBJECT_OID | TYPE_OID => Oid,
+        IS_VISIBLE | CANCEL | TERMINATE => Bool,
+        USER_BY_ID | CLIENT_ENCODING => PgType::Name,
+        name if OF_RIGHTS.contains(&name) => Bool,
+        _ => Text,
+    }
+}
+
+/// A value that the session fixes before a statement runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum SessionValue {
+    /// `now()`
+    TxnTime,
+    /// `statement_timestamp()`
+    StatementTime,
+    /// `pg_postmaster_start_time()`
+    NodeStart,
+    /// `current_date`
+    CurrentDate,
+    /// `localtimestamp`
+    LocalTimestamp,
+    /// `localtime`
+    LocalTime,
+    /// `current_time`
+    CurrentTime,
+    /// `session_user`
+    SessionUser,
+    /// `current_user`
+    User,
+    /// `current_database()`
+    Database,
+    /// `pg_backend_pid()`
+    BackendPid,
+    /// `current_schema()`
+    Schema,
+}
+
+pub(crate) fn define(all: &mut Registry) {
+    all.of_session(
+        [
+            "pg_notify|pg_stat_statements_reset|pg_cancel_backend volatile",
+            "pg_terminate_backend|nextval|currval|lastval|setval|pg_sequence_place volatile",
+            "pg_advisory_lock|pg_advisory_lock_shared|pg_advisory_xact_lock volatile",
+            "pg_advisory_xact_lock_shared|pg_try_advisory_lock volatile",
+            "pg_try_advisory_lock_shared|pg_try_advisory_xact_lock volatile",
+            "pg_try_advisory_xact_lock_shared|pg_advisory_unlock volatile",
+            "pg_advisory_unlock_shared|pg_advisory_unlock_all|pg_sleep|pg_sleep_for volatile",
+            "pg_sleep_until volatile",
+            "pg_get_userbyid|pg_has_role|has_table_privilege|has_schema_privilege stable",
+            "has_database_privilege|has_sequence_privilege|has_type_privilege stable",
+            "has_column_privilege|has_any_column_privilege|pg_object_oid stable",
+            "pg_qualified_expr|pg_qualified_type|pg_object_name|pg_relation_name stable",
+            "pg_relation_oid|to_regclass|pg_table_is_visible|pg_get_indexdef stable",
+            "pg_get_constraintdef|pg_get_viewdef|pg_get_partkeydef stable",
+            "pg_get_partition_constraintdef|pg_get_serial_sequence|obj_description stable",
+            "col_description|pg_type_oid|pg_client_encoding|current_setting|to_regtype stable",
+            "set_config volatile nonstrict",
+        ],
+        |name, args| Ok(types(name, args)),
+    );
+    for (signature, value) in [
+        ("now|current_timestamp|transaction_timestamp() timestamptz", SessionValue::TxnTime),
+        ("statement_timestamp|clock_timestamp() timestamptz", SessionValue::StatementTime),
+        ("pg_postmaster_start_time|pg_conf_load_time() timestamptz", SessionValue::NodeStart),
+        ("current_date() date", SessionValue::CurrentDate),
+        ("localtimestamp() timestamp", SessionValue::LocalTimestamp),
+        ("localtime() time", SessionValue::LocalTime),
+        ("current_time() timetz", SessionValue::CurrentTime),
+        ("current_user|user|current_role() name", SessionValue::User),
+        ("session_user() name", SessionValue::SessionUser),
+        ("current_database|current_catalog() name", SessionValue::Database),
+        ("pg_backend_pid() int4", SessionValue::BackendPid),
+        ("current_schema() name", SessionValue::Schema),
+    ] {
+        all.define(format!("{signature} stable"), None, &Code::SessionValue(value));
+    }
+}

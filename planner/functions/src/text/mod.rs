@@ -1,0 +1,12 @@
+//! Functions of strings, bytes and bits, and formatting as text.
+
+mod base64;
+pub(crate) mod bits;
+pub(crate) mod bytes;
+pub(crate) mod collations;
+pub(crate) mod crypto;
+pub(crate) mod format;
+mod number_format;
+pub mod patterns;
+pub mod strings;
+mod unicode;

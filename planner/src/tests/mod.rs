@@ -1,0 +1,21 @@
+//! Tests that run SQL in memory, also for parts that lie in the crates below.
+
+mod asof;
+mod chains;
+mod constants;
+mod databases;
+mod dialect;
+mod engine;
+mod lazy;
+mod operators;
+mod signatures;
+mod slt;
+mod spelling;
+mod statistics;
+mod steps;
+mod yielding;
+
+use quorate_types::allocator::Counting;
+
+#[global_allocator]
+static ALLOCATOR: Counting<std::alloc::System> = Counting(std::alloc::System);

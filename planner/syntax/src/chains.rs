@@ -1,0 +1,390 @@
+//! Long chains of operators: `a = 1 OR a = 2 OR …`, `1 + 1 + …`, `SELECT … UNION SELECT …`.
+//!
+//! sqlparser reads a chain in a loop, whatever its length, and makes a tree as deep as the chain is
+//! long; who walks such a tree, or only drops it, uses up its stack. So chains are counted in the
+//! tokens, before there is a tree, and ANDs and ORs, which programs do chain by the thousand, are
+//! put into a balanced tree.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, BinaryOperator as Op, Expr, Query, Visitor, VisitorMut};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::balanced::balanced;
+use crate::names::folded;
+use crate::tokens::position;
+use crate::walk;
+
+/// ANDs and ORs in a chain.
+const CONDITIONS_MAX: usize = 10_000;
+/// Other operators in a chain.
+const OPERATORS_MAX: usize = 300;
+/// `UNION`, `INTERSECT` and `EXCEPT` in a chain.
+const QUERIES_MAX: usize = 500;
+/// Links of chains that are nested in each other. Ten conditions count as one link, and a query as
+/// three.
+const NESTED_LINKS_MAX: usize = 2_000;
+
+/// Subqueries within the expressions of subqueries; with each level, DataFusion's checks of a plan
+/// take twice as long.
+pub const SUBQUERIES_DEEP_MAX: usize = 12;
+
+/// Uses of the queries of `WITH`, counted with the uses within those.
+const WITH_COPIES_MAX: usize = 10_000;
+
+/// A chain of ANDs or of ORs this long is put into a balanced tree.
+const BALANCED_FROM: usize = 16;
+
+/// What was counted within a pair of brackets.
+#[derive(Default)]
+struct Counted {
+    conditions: usize,
+    operators: usize,
+    queries: usize,
+    /// The links of the longest chain so far.
+    longest: usize,
+    /// The most links that were nested in any inner pair of brackets.
+    inner: usize,
+}
+
+impl Counted {
+    fn nested_links(&self) -> usize {
+        self.longest + self.inner
+    }
+
+    fn within_limits(&self) -> bool {
+        self.conditions <= CONDITIONS_MAX
+            && self.operators <= OPERATORS_MAX
+            && self.queries <= QUERIES_MAX
+            && self.nested_links() <= NESTED_LINKS_MAX
+    }
+
+    fn see(&mut self, token: &Token) {
+        match token {
+            Token::Comma | Token::SemiColon => (self.conditions, self.operators) = (0, 0),
+            Token::Word(word) if word.quote_style.is_none() => self.see_word(word.keyword),
+            Token::Period => {}
+            operand if is_operand(operand) => {}
+            _ => self.operators += 1,
+        }
+    }
+
+    fn see_word(&mut self, word: Keyword) {
+        match word {
+            Keyword::AND | Keyword::OR => {
+                self.conditions += 1;
+                self.operators = 0;
+            }
+            Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT => self.queries += 1,
+            Keyword::SELECT
+            | Keyword::FROM
+            | Keyword::WHERE
+            | Keyword::ON
+            | Keyword::WHEN
+            | Keyword::THEN
+            | Keyword::ELSE => (self.conditions, self.operators) = (0, 0),
+            Keyword::NOT
+            | Keyword::IS
+            | Keyword::IN
+            | Keyword::LIKE
+            | Keyword::ILIKE
+            | Keyword::SIMILAR
+            | Keyword::BETWEEN
+            | Keyword::AT
+            | Keyword::COLLATE
+            | Keyword::OPERATOR
+            | Keyword::NOTNULL => self.operators += 1,
+            _ => {}
+        }
+    }
+}
+
+/// Whether a token is a name or a value.
+fn is_operand(token: &Token) -> bool {
+    matches!(
+        token,
+        Token::Word(_)
+            | Token::Number(..)
+            | Token::SingleQuotedString(_)
+            | Token::NationalStringLiteral(_)
+            | Token::EscapedStringLiteral(_)
+            | Token::UnicodeStringLiteral(_)
+            | Token::HexStringLiteral(_)
+            | Token::DollarQuotedString(_)
+            | Token::Placeholder(_)
+    )
+}
+
+/// Whether what stands behind these tokens can only be an operand, whatever word it is: sqlparser
+/// takes `a.end + a.end` and `1 + end + on` as names. Only FROM with a relation may follow a star.
+fn wants_operand(tokens: &[TokenWithSpan], at: usize, word: Keyword) -> bool {
+    let before = at.checked_sub(1).and_then(|before| tokens.get(before));
+    match before.map(|token| &token.token) {
+        Some(Token::Mul) => {
+            let relation = tokens.get(at + 1).map(|token| &token.token);
+            let relation = matches!(relation, Some(Token::Word(_) | Token::LParen));
+            word != Keyword::FROM || !relation
+        }
+        Some(operand) if is_operand(operand) => false,
+        Some(
+            Token::LParen
+            | Token::RParen
+            | Token::LBracket
+            | Token::RBracket
+            | Token::Comma
+            | Token::SemiColon,
+        )
+        | None => false,
+        Some(_) => true,
+    }
+}
+
+/// `54001` for a chain that is too long.
+pub fn check(tokens: &[TokenWithSpan]) -> SqlResult<()> {
+    let mut outer = Vec::new();
+    let mut here = Counted::default();
+    for (i, token) in tokens.iter().enumerate() {
+        let word = match &token.token {
+            Token::Word(word) if word.quote_style.is_none() => word.keyword,
+            _ => Keyword::NoKeyword,
+        };
+        // CASE begins an operand; all other words that count would end one.
+        let after_period = i > 0 && tokens[i - 1].token == Token::Period;
+        let operand = wants_operand(tokens, i, word);
+        if word != Keyword::NoKeyword && (after_period || operand && word != Keyword::CASE) {
+            if matches!(word, Keyword::NOT) && !after_period {
+                here.operators += 1;
+            }
+            continue;
+        }
+        match (&token.token, word) {
+            (Token::LParen, _) | (_, Keyword::CASE) => outer.push(std::mem::take(&mut here)),
+            (Token::LBracket, _) => {
+                // Subscripts are a chain as well.
+                here.operators += 1;
+                if here.within_limits() {
+                    outer.push(std::mem::take(&mut here));
+                }
+            }
+            (Token::RParen | Token::RBracket, _) | (_, Keyword::END) => {
+                let closed = std::mem::replace(&mut here, outer.pop().unwrap_or_default());
+                here.inner = here.inner.max(closed.nested_links());
+            }
+            (other, _) => here.see(other),
+        }
+        here.longest = here.longest.max(here.operators + 3 * here.queries + here.conditions / 10);
+        if !here.within_limits() {
+            let limits = format!(
+                "A chain may have {OPERATORS_MAX} operators, {CONDITIONS_MAX} conditions joined \
+                 by AND and OR, and {QUERIES_MAX} queries joined by UNION, INTERSECT and EXCEPT. \
+                 Chains that are nested in each other have a limit together."
+            );
+            let message = "stack depth limit exceeded";
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message)
+                .with_detail(limits)
+                .at(position(token.span.start)));
+        }
+    }
+    Ok(())
+}
+
+/// `54001` for subqueries that are nested too deeply within expressions.
+pub fn check_subqueries(statement: &ast::Statement) -> SqlResult<()> {
+    struct Deep(usize);
+    fn is_subquery(expr: &Expr) -> bool {
+        matches!(
+            expr,
+            Expr::Subquery(_)
+                | Expr::Exists { .. }
+                | Expr::InSubquery { .. }
+                | Expr::AnyOp { .. }
+                | Expr::AllOp { .. }
+        )
+    }
+    impl Visitor for Deep {
+        type Break = ();
+
+        fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+            self.0 += usize::from(is_subquery(expr));
+            if self.0 > SUBQUERIES_DEEP_MAX {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        }
+
+        fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+            self.0 -= usize::from(is_subquery(expr));
+            ControlFlow::Continue(())
+        }
+    }
+    if walk::visit(statement, &mut Deep(0)).is_continue() {
+        return Ok(());
+    }
+    let limit = format!("Subqueries may stand {SUBQUERIES_DEEP_MAX} deep within expressions.");
+    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+        .with_detail(limit))
+}
+
+/// `54001` for queries of `WITH` that multiply. Each is planned again wherever it is read, so 40 of
+/// them that each read the one before twice would be planned 2^40 times.
+pub fn check_with(statement: &ast::Statement) -> SqlResult<()> {
+    #[derive(Default)]
+    struct Copies {
+        /// The names of the queries of `WITH`, by their addresses.
+        names: HashMap<*const Query, String>,
+        /// The copies that one use of a name makes.
+        of_name: HashMap<String, usize>,
+        /// Those counted so far in each query that is being visited.
+        open: Vec<usize>,
+    }
+    impl Copies {
+        fn add(&mut self, copies: usize) -> ControlFlow<()> {
+            let Some(sum) = self.open.last_mut() else { return ControlFlow::Continue(()) };
+            *sum += copies;
+            if *sum > WITH_COPIES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        }
+    }
+    impl Visitor for Copies {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+            let named = query.with.iter().flat_map(|with| &with.cte_tables);
+            self.names.extend(named.map(|own| (&raw const *own.query, folded(&own.alias.name))));
+            self.open.push(0);
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_relation(&mut self, relation: &ast::ObjectName) -> ControlFlow<()> {
+            let name = relation.0.first().and_then(|part| part.as_ident()).map(folded);
+            self.add(name.and_then(|name| self.of_name.get(&name).copied()).unwrap_or(0))
+        }
+
+        fn post_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+            let copies = self.open.pop().unwrap_or(0);
+            let Some(name) = self.names.remove(&std::ptr::from_ref(query)) else {
+                return self.add(copies);
+            };
+            self.of_name.insert(name, copies + 1);
+            ControlFlow::Continue(())
+        }
+    }
+    if walk::visit(statement, &mut Copies::default()).is_continue() {
+        return Ok(());
+    }
+    let limit =
+        format!("Queries of WITH may be read {WITH_COPIES_MAX} times, directly or through others.");
+    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
+        .with_detail(limit))
+}
+
+/// Puts long chains of ANDs and of ORs into balanced trees, their conditions in the same order.
+pub fn balance(statement: &mut ast::Statement) {
+    struct Balance;
+    impl VisitorMut for Balance {
+        type Break = ();
+
+        fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+            for op in [Op::And, Op::Or] {
+                if is_long(expr, &op) {
+                    let whole = std::mem::replace(expr, Expr::Tuple(Vec::new()));
+                    let join = |left, right| {
+                        let (left, right) = (Box::new(left), Box::new(right));
+                        Expr::BinaryOp { left, op: op.clone(), right }
+                    };
+                    *expr = balanced(links(whole, &op), join).expect("a chain has a first link");
+                }
+            }
+            ControlFlow::Continue(())
+        }
+    }
+    // It never breaks off.
+    let _ = walk::visit_mut(statement, &mut Balance);
+}
+
+fn is_long(expr: &Expr, chained: &Op) -> bool {
+    let mut at = expr;
+    for _ in 0..BALANCED_FROM {
+        match at {
+            Expr::BinaryOp { left, op, .. } if op == chained => at = left,
+            _ => return false,
+        }
+    }
+    true
+}
+
+/// The links of a chain, in the order of the text.
+fn links(whole: Expr, chained: &Op) -> Vec<Expr> {
+    let mut links = Vec::new();
+    let mut at = whole;
+    loop {
+        match at {
+            Expr::BinaryOp { left, op, right } if op == *chained => {
+                links.push(*right);
+                at = *left;
+            }
+            first => {
+                links.push(first);
+                links.reverse();
+                return links;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tokens;
+
+    fn state_of(sql: &str) -> Option<SqlState> {
+        let tokens = tokens::tokenize(sql).expect("tokens");
+        check(&tokens).err().map(|error| error.sqlstate)
+    }
+
+    #[test]
+    fn chains_beyond_the_limits_are_54001_and_lists_are_not() {
+        let too_complex = Some(SqlState::STATEMENT_TOO_COMPLEX);
+        let chain = |link: &str, count: usize| format!("SELECT 1{}", link.repeat(count));
+        for link in [" + 1", " || 'a'", "::int", " IS NULL", "[1]", " + CASE WHEN a THEN 1 END"] {
+            assert_eq!(state_of(&chain(link, OPERATORS_MAX + 1)), too_complex, "{link}");
+            assert_eq!(state_of(&chain(link, OPERATORS_MAX / 2)), None, "{link}");
+        }
+        assert_eq!(state_of(&chain(" OR a = 1", CONDITIONS_MAX + 1)), too_complex);
+        assert_eq!(state_of(&chain(" OR a = 1", CONDITIONS_MAX)), None);
+        assert_eq!(state_of(&chain(" UNION SELECT 1", QUERIES_MAX + 1)), too_complex);
+        for list in [", 1 + 1", ", (1 + 1)", ", CASE WHEN a + 1 > 2 THEN 1 + 1 ELSE 2 + 2 END"] {
+            assert_eq!(state_of(&chain(list, 3 * OPERATORS_MAX)), None, "{list}");
+        }
+    }
+
+    #[test]
+    fn nested_chains_count_together() {
+        for (link, count) in [(" + 1", 290), (" OR a", 2_900), (" UNION SELECT 1", 100)] {
+            let close = format!("{})", link.repeat(count));
+            let nested = |depth| format!("SELECT {}1{}", "(".repeat(depth), close.repeat(depth));
+            assert_eq!(state_of(&nested(6)), None, "{link}");
+            assert_eq!(state_of(&nested(7)), Some(SqlState::STATEMENT_TOO_COMPLEX), "{link}");
+        }
+    }
+
+    #[test]
+    fn words_that_stand_for_names_hide_no_chain() {
+        let words = ["end", "on", "when", "from", "select", "and", "or", "case", "where", "then"];
+        for word in words {
+            for link in [format!(" + t.{word}"), format!(" + {word}"), format!(" * {word}")] {
+                if link == " + case" || link == " * case" {
+                    // Nests, which sqlparser limits.
+                    continue;
+                }
+                let sql = format!("SELECT 1{}", link.repeat(OPERATORS_MAX + 1));
+                assert_eq!(state_of(&sql), Some(SqlState::STATEMENT_TOO_COMPLEX), "{link}");
+            }
+        }
+        let joins = " JOIN u ON t.a = u.a".repeat(OPERATORS_MAX + 1);
+        assert_eq!(state_of(&format!("SELECT * FROM t{joins}")), None);
+    }
+}

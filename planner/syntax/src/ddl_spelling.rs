@@ -1,0 +1,118 @@
+//! Clauses of tables and indexes that sqlparser does not know. Those about PostgreSQL's storage are
+//! left out, others are spelled as marks that it reads.
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::reader::Reader;
+use crate::tokens::is_word;
+
+/// As an operator class: the column is one of a key's `INCLUDE`.
+pub const INCLUDED: &str = "quorate_included";
+/// As a column's comment: its `UNIQUE` is `NULLS NOT DISTINCT`.
+pub const NULLS_EQUAL: &str = "quorate_nulls_equal";
+
+/// The tokens of DDL as sqlparser reads them.
+pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpan>> {
+    let creates = is_word(tokens.first(), "create");
+    let of_table = tokens.iter().take(4).any(|token| is_word(Some(token), "table"));
+    let (mut r, mut out) = (Reader::new(tokens, text), Vec::with_capacity(tokens.len()));
+    let (mut depth, mut closed) = (0, false);
+    while let Some(token) = r.peek() {
+        if of_table && depth == i32::from(creates) && of_element(&mut r, creates, &mut out)? {
+            continue;
+        }
+        // What has no log in PostgreSQL has one here.
+        if creates && r.at == 1 && r.take("unlogged") {
+            continue;
+        }
+        if creates && closed && depth == 0 && of_storage(&mut r)? {
+            continue;
+        }
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => (depth, closed) = (depth - 1, true),
+            _ => {}
+        }
+        r.next();
+        // `WITH (toast.autovacuum_enabled = false)`
+        let is_parameter = r.tokens.get(r.at + 2).is_some_and(|own| own.token == Token::Eq);
+        if !(depth == 1
+            && is_parameter
+            && is_word(Some(token), "toast")
+            && r.take_token(&Token::Period))
+        {
+            out.push(token.clone());
+        }
+    }
+    Ok(out)
+}
+
+/// Takes what says where and how a relation is stored.
+fn of_storage(r: &mut Reader<'_>) -> SqlResult<bool> {
+    let in_condition = r.tokens[..r.at].iter().any(|token| is_word(Some(token), "where"));
+    if !in_condition && r.take("tablespace") {
+        return tablespace(r).map(|()| true);
+    }
+    Ok(r.take_all(&["using", "heap"]) || r.take_all(&["without", "oids"]))
+}
+
+fn tablespace(r: &mut Reader<'_>) -> SqlResult<()> {
+    match r.name()?.as_str() {
+        "pg_default" => Ok(()),
+        name => {
+            let message = format!("tablespace \"{name}\" does not exist");
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+        }
+    }
+}
+
+/// Takes a clause of a column or constraint.
+fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -> SqlResult<bool> {
+    let from = r.at;
+    let own = |token| TokenWithSpan::new(token, r.tokens[from].span);
+    let opens = |at: usize| r.tokens.get(from + at).is_some_and(|own| own.token == Token::LParen);
+    let behind_list = out.last().is_some_and(|own| own.token == Token::RParen);
+    if opens(1) && behind_list && r.take("include") {
+        out.pop();
+        r.next();
+        while !r.take_token(&Token::RParen) {
+            let name = Token::make_word(&r.name()?, Some('"'));
+            out.extend([Token::Comma, name, Token::make_word(INCLUDED, None)].map(own));
+            r.take_token(&Token::Comma);
+        }
+        out.push(own(Token::RParen));
+    } else if opens(1) && r.take("with") {
+        r.list()?;
+    } else if r.take_all(&["using", "index", "tablespace"]) {
+        tablespace(r)?;
+    } else if r.take_all(&["exclude", "using"]) || (opens(1) && begins(out) && r.take("exclude")) {
+        return Err(SqlError::unsupported("an exclusion constraint"));
+    } else if opens(3)
+        && (r.take_all(&["delete", "set", "null"]) || r.take_all(&["delete", "set", "default"]))
+    {
+        return Err(SqlError::unsupported("an action on some columns of a foreign key"));
+    } else if !opens(3) && r.take_all(&["nulls", "not", "distinct"]) {
+        let mark = Token::SingleQuotedString(NULLS_EQUAL.to_owned());
+        out.extend([Token::make_keyword("COMMENT"), mark].map(own));
+    } else {
+        let idle = [
+            ["no", "inherit"],
+            ["compression", "pglz"],
+            ["compression", "lz4"],
+            ["nulls", "distinct"],
+        ];
+        return Ok(
+            idle.iter().any(|words| r.take_all(words)) || creates && r.take_all(&["not", "valid"])
+        );
+    }
+    Ok(true)
+}
+
+/// Whether a constraint of a table begins behind these tokens.
+fn begins(out: &[TokenWithSpan]) -> bool {
+    let [.., before, last] = out else { return false };
+    matches!(last.token, Token::Comma | Token::LParen)
+        || is_word(Some(last), "add")
+        || is_word(Some(before), "constraint")
+}

@@ -1,0 +1,168 @@
+//! sqlparser's PostgreSQL, without what makes it slow.
+
+use std::any::TypeId;
+
+use quorate_types::watchdog;
+use sqlparser::ast::{CastKind, Expr};
+use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::Token;
+
+/// PostgreSQL's dialect. With any expression as the name of an argument (`json_object('a': 1)`,
+/// which we have not), sqlparser reads each argument of a call twice, the arguments within it four
+/// times, and so on.
+#[derive(Debug)]
+pub struct Postgres;
+
+const INNER: PostgreSqlDialect = PostgreSqlDialect {};
+
+/// Answers that are PostgreSQL's.
+macro_rules! same {
+    ($($answer:ident),* $(,)?) => {
+        $(fn $answer(&self) -> bool {
+            INNER.$answer()
+        })*
+    };
+}
+
+/// Whether `((SELECT …) UNION …)` begins here, which sqlparser takes for a value in brackets.
+fn is_set_operation(parser: &Parser) -> bool {
+    let token = |at: usize| &parser.token_at(parser.index() + at).token;
+    let is_one =
+        |at, all: &[Keyword]| matches!(token(at), Token::Word(w) if all.contains(&w.keyword));
+    let opened = (0..).take_while(|at| *token(*at) == Token::LParen).count();
+    if opened < 2 || !is_one(opened, &[Keyword::SELECT, Keyword::WITH, Keyword::VALUES]) {
+        return false;
+    }
+    let (mut depth, mut at) = (1, 2);
+    while depth > 0 && *token(at) != Token::EOF {
+        depth += i32::from(*token(at) == Token::LParen) - i32::from(*token(at) == Token::RParen);
+        at += 1;
+    }
+    is_one(at, &[Keyword::UNION, Keyword::INTERSECT, Keyword::EXCEPT])
+}
+
+impl Dialect for Postgres {
+    fn dialect(&self) -> TypeId {
+        INNER.dialect()
+    }
+
+    fn supports_named_fn_args_with_expr_name(&self) -> bool {
+        false
+    }
+
+    fn identifier_quote_style(&self, identifier: &str) -> Option<char> {
+        INNER.identifier_quote_style(identifier)
+    }
+
+    fn is_delimited_identifier_start(&self, ch: char) -> bool {
+        INNER.is_delimited_identifier_start(ch)
+    }
+
+    fn is_identifier_start(&self, ch: char) -> bool {
+        INNER.is_identifier_start(ch)
+    }
+
+    fn is_identifier_part(&self, ch: char) -> bool {
+        INNER.is_identifier_part(ch)
+    }
+
+    fn is_column_alias(&self, kw: &Keyword, parser: &mut Parser) -> bool {
+        // `SELECT 1 FOR UPDATE`
+        *kw != Keyword::FOR && INNER.is_column_alias(kw, parser)
+    }
+
+    fn is_reserved_for_identifier(&self, kw: Keyword) -> bool {
+        INNER.is_reserved_for_identifier(kw)
+    }
+
+    fn is_custom_operator_part(&self, ch: char) -> bool {
+        INNER.is_custom_operator_part(ch)
+    }
+
+    fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
+        INNER.get_next_precedence(parser)
+    }
+
+    /// `inet '::1'`: sqlparser reads such literals only for the types that it knows.
+    fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        watchdog::step();
+        if is_set_operation(parser) {
+            parser.advance_token();
+            let query = parser.parse_query().map(Expr::Subquery);
+            return Some(
+                query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| query)),
+            );
+        }
+        let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+        let is_text =
+            |at| matches!(parser.peek_nth_token_ref(at).token, Token::SingleQuotedString(_));
+        let is_literal = match word.keyword {
+            Keyword::NoKeyword | Keyword::NAME => is_text(1),
+            // `interval(3) '1 s'`
+            Keyword::INTERVAL => parser.peek_nth_token_ref(1).token == Token::LParen && is_text(4),
+            _ => false,
+        };
+        is_literal.then(|| {
+            let data_type = parser.parse_data_type()?;
+            let expr = Box::new(Expr::Value(parser.parse_value()?));
+            Ok(Expr::Cast {
+                kind: CastKind::DoubleColon,
+                expr,
+                data_type,
+                array: false,
+                format: None,
+            })
+        })
+    }
+
+    /// sqlparser reads no `COLLATE` behind a cast.
+    fn parse_infix(
+        &self,
+        parser: &mut Parser,
+        expr: &Expr,
+        _precedence: u8,
+    ) -> Option<Result<Expr, ParserError>> {
+        parser.parse_keyword(Keyword::COLLATE).then(|| {
+            let collation = parser.parse_object_name(false)?;
+            Ok(Expr::Collate { expr: Box::new(expr.clone()), collation })
+        })
+    }
+
+    fn prec_value(&self, prec: Precedence) -> u8 {
+        INNER.prec_value(prec)
+    }
+
+    same! {
+        supports_unicode_string_literal,
+        supports_filter_during_aggregation,
+        supports_group_by_expr,
+        allow_extract_custom,
+        allow_extract_single_quotes,
+        supports_create_index_with_clause,
+        supports_explain_with_utility_options,
+        supports_listen_notify,
+        supports_factorial_operator,
+        supports_bitwise_shift_operators,
+        supports_comment_on,
+        supports_load_extension,
+        supports_named_fn_args_with_colon_operator,
+        supports_empty_projections,
+        supports_nested_comments,
+        supports_string_escape_constant,
+        supports_numeric_literal_underscores,
+        supports_array_typedef_with_brackets,
+        supports_geometric_types,
+        supports_set_names,
+        supports_alter_column_type_using,
+        supports_notnull_operator,
+        supports_interval_options,
+        supports_insert_table_alias,
+        supports_create_table_like_parenthesized,
+        supports_select_wildcard_with_alias,
+        supports_comma_separated_trim,
+        supports_xml_expressions,
+        supports_comment_optimizer_hint,
+    }
+}

@@ -1,0 +1,31 @@
+//! SQL text: tokens, fingerprints and syntax trees. This crate knows no catalog.
+//!
+//! * [`tokens`] cuts a text into tokens and statements; [`reader`] reads commands from them.
+//! * [`fingerprint`] lifts literals, so that similar statements share a plan.
+//! * [`mod@tree`] parses tokens with sqlparser. [`dialect`], [`spelling`], [`ddl_spelling`],
+//!   [`inference`], [`regroup`] and [`chains`] close the gaps between sqlparser and PostgreSQL.
+//! * [`walk`] visits trees, and [`print`](mod@print) writes them as text that parses again.
+//! * [`names`] folds identifiers and names result columns; [`locate`] gives errors a position.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
+
+pub mod asof;
+mod assignments;
+pub mod balanced;
+pub mod chains;
+pub mod ddl_spelling;
+pub mod dialect;
+pub mod fingerprint;
+pub mod inference;
+mod lacking;
+pub mod locate;
+pub mod locking;
+pub mod names;
+mod offsets;
+mod operators;
+pub mod print;
+pub mod reader;
+pub mod regroup;
+pub mod spelling;
+pub mod tokens;
+pub mod tree;
+pub mod walk;

@@ -1,0 +1,398 @@
+//! Syntax that sqlparser does not know, spelled as it does, token by token; what has no other
+//! spelling is refused by name.
+
+use quorate_types::collation::{BYTEWISE, ICU_SUFFIX, collator};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::tokens::{is_word, word};
+
+/// What stands around the first bound of a BETWEEN whose bounds may stand in any order.
+pub const SYMMETRIC: &str = "pg_symmetric";
+
+/// The schema of operators that are functions of what is on their right.
+pub const ONE_SIDED: &str = "quorate";
+
+/// The call that marks how many rows there are at least.
+pub const WITH_TIES: &str = "quorate_with_ties";
+
+/// What qualifies the name of a cursor in the place of `CURRENT OF`.
+pub const CURRENT_OF: &str = "quorate_current_of";
+
+/// The column of an action that does nothing.
+pub const NOTHING: &str = "quorate_nothing";
+
+/// Words behind which a query begins.
+const BEFORE_QUERY: [&str; 9] =
+    ["as", "union", "intersect", "except", "all", "distinct", "explain", "analyze", "verbose"];
+
+/// Words behind which ONLY stands before a table.
+const BEFORE_ONLY: [&str; 4] = ["from", "join", "update", "into"];
+
+/// The tokens as sqlparser reads them.
+///
+/// # Errors
+/// `0A000` for collations of languages in definitions; `42704` for unknown ones.
+pub fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
+    if tokens.len() == 1 && is_word(tokens.first(), "select") {
+        return Err(SqlError::unsupported("a SELECT without columns"));
+    }
+    let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    // Where brackets close that are opened here.
+    let mut closed = Vec::new();
+    let collates = keeps_collations(&tokens);
+    // Where bounds of BETWEEN end.
+    let mut ends = Vec::new();
+    let mut i = 0;
+    while let Some(token) = tokens.get(i) {
+        if ends.last() == Some(&i) {
+            ends.pop();
+            out.push(TokenWithSpan::new(Token::RParen, token.span));
+        }
+        let before = out.last().and_then(word);
+        let before = before.as_deref();
+        let next = tokens.get(i + 1);
+        // `x IN ((SELECT …), 1)` is read as a list if it does not begin like a subquery.
+        if before == Some("in")
+            && let Some(end) = first_item_query(&tokens[i..])
+        {
+            closed.push(i + end);
+            open(token, [token.token.clone(), Token::make_word("coalesce", None)], &mut out);
+            i += 1;
+            continue;
+        }
+        // `(row).*`, as a field of that name.
+        if token.token == Token::Mul
+            && out.iter().rev().take(2).map(|t| &t.token).eq([&Token::Period, &Token::RParen])
+        {
+            out.push(TokenWithSpan::new(Token::make_word("*", Some('"')), token.span));
+            i += 1;
+            continue;
+        }
+        if token.token == Token::Colon {
+            slice(token, next, &mut out);
+            i += 1;
+            continue;
+        }
+        if before == Some("between") && is_word(Some(token), "symmetric") {
+            ends.push(i + open_symmetric(&tokens[i..], &mut out)?);
+            i += 1;
+        } else if is_word(Some(token), "collate") {
+            let length = collation(&tokens[i..], collates)?;
+            out.extend(tokens[i..i + length].iter().filter(|_| collates).cloned());
+            i += length;
+        } else if let Some(taken) = clause(&tokens[i..], &mut out)? {
+            i += taken;
+        } else {
+            out.push(token.clone());
+            if closed.last() == Some(&i) {
+                closed.pop();
+                out.push(token.clone());
+            }
+            i += 1;
+        }
+    }
+    Ok(out)
+}
+
+/// Clauses that are spelled otherwise: how many tokens they took. `None`: the word stays.
+fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<Option<usize>> {
+    let (token, next) = (&tokens[0], tokens.get(1));
+    let before = out.last().and_then(word);
+    let before = before.as_deref();
+    Ok(Some(match word(token).as_deref() {
+        Some("current") if before == Some("where") && is_word(next, "of") => {
+            if !is_word(out.first(), "update") && !is_word(out.first(), "delete") {
+                return Err(SqlError::unsupported("WHERE CURRENT OF within another statement"));
+            }
+            let mark = [Token::make_word(CURRENT_OF, None), Token::Period];
+            out.extend(mark.map(|own| TokenWithSpan::new(own, token.span)));
+            2
+        }
+        // `CREATE INDEX … ON ONLY t`: the parser is told by a word that changes nothing here.
+        Some("only")
+            if before == Some("on") && is_table(next) && is_word(out.first(), "create") =>
+        {
+            index_of_only(token, out);
+            1
+        }
+        // The partitions of a table are read with it.
+        Some("only") if is_table(next) && follows_table_word(out) => 1,
+        // An index goes the same way whatever the statement says.
+        Some("concurrently") if before == Some("index") && is_word(out.first(), "drop") => 1,
+        // `WHEN … THEN DO NOTHING` of a MERGE
+        Some("do") if before == Some("then") && is_word(next, "nothing") => {
+            do_nothing(token, out)?;
+            2
+        }
+        Some("asymmetric") if before == Some("between") => 1,
+        // `text ARRAY`
+        Some("array") if !out.is_empty() && before != Some("as") && !opens(next) => {
+            let brackets = [Token::LBracket, Token::RBracket];
+            out.extend(brackets.map(|bracket| TokenWithSpan::new(bracket, token.span)));
+            1
+        }
+        // `TABLE t`
+        Some("table") if is_table(next) && !opens(next) && begins_query(out) => {
+            let keyword = Token::make_keyword;
+            let all = [keyword("SELECT"), Token::Mul, keyword("FROM")];
+            out.extend(all.map(|own| TokenWithSpan::new(own, token.span)));
+            1
+        }
+        Some("fetch") if !out.is_empty() && is_of_query(next) => fetch(tokens, out),
+        // `trim(leading from x)`
+        Some("from") if before.is_some_and(|word| is_trim_end(word, out)) => 1,
+        // `f(…) AS (a int)`
+        Some("as") if out.last().is_some_and(|t| t.token == Token::RParen) && defines(tokens) => {
+            let alias = Token::make_word("quorate_record", None);
+            out.extend([token.clone(), TokenWithSpan::new(alias, token.span)]);
+            1
+        }
+        // `'1 day'::interval PRECEDING`
+        Some("interval") if ["preceding", "following"].iter().any(|end| is_word(next, end)) => {
+            match out.pop_if(|before| before.token == Token::DoubleColon) {
+                Some(_) => 1,
+                None => return Ok(None),
+            }
+        }
+        Some("using") => using(token, next, out),
+        Some("similar") if !is_word(next, "to") => similar(tokens, out),
+        _ => return Ok(None),
+    }))
+}
+
+/// Whether columns with their types follow an `AS`, and no statement.
+fn defines(tokens: &[TokenWithSpan]) -> bool {
+    const STATEMENTS: [&str; 8] =
+        ["select", "values", "with", "table", "insert", "update", "delete", "merge"];
+    let [_, open, name, ty, ..] = tokens else { return false };
+    open.token == Token::LParen
+        && [name, ty].iter().all(|own| matches!(own.token, Token::Word(_)))
+        && !STATEMENTS.iter().any(|first| is_word(Some(name), first))
+}
+
+fn opens(next: Option<&TokenWithSpan>) -> bool {
+    next.is_some_and(|next| matches!(next.token, Token::LBracket | Token::LParen))
+}
+
+fn is_of_query(next: Option<&TokenWithSpan>) -> bool {
+    is_word(next, "first") || is_word(next, "next")
+}
+
+/// `FETCH FIRST (n) ROWS ONLY` as `LIMIT (n)`: the parser knows numbers alone. With `WITH TIES`,
+/// the number stands in a call that says so. How many tokens that took.
+fn fetch(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> usize {
+    let ends = |at: &usize| is_word(tokens.get(*at), "row") || is_word(tokens.get(*at), "rows");
+    let end = (2..tokens.len()).find(ends).unwrap_or(tokens.len());
+    let is = |at: usize, word| is_word(tokens.get(end + at), word);
+    let ties = is(1, "with") && is(2, "ties");
+    if !ties && (end == 2 || !is(1, "only")) {
+        out.push(tokens[0].clone());
+        return 1;
+    }
+    let own = |token| TokenWithSpan::new(token, tokens[0].span);
+    out.push(own(Token::make_keyword("LIMIT")));
+    if ties {
+        out.extend([Token::make_word(WITH_TIES, None), Token::LParen].map(own));
+    }
+    out.extend(tokens[2..end].iter().cloned());
+    if ties {
+        out.extend((end == 2).then(|| own(Token::Number("1".into(), false))));
+        out.push(own(Token::RParen));
+        return end + 3;
+    }
+    end + 2
+}
+
+/// Whether `TABLE` begins a query here, after the words read so far.
+fn begins_query(out: &[TokenWithSpan]) -> bool {
+    let Some(before) = out.last() else { return true };
+    match &before.token {
+        Token::LParen => true,
+        Token::RParen => is_word(out.first(), "explain"),
+        _ => word(before).is_some_and(|word| BEFORE_QUERY.contains(&word.as_str())),
+    }
+}
+
+/// Adds words and a bracket where a token stands.
+fn open(token: &TokenWithSpan, words: [Token; 2], out: &mut Vec<TokenWithSpan>) {
+    let opened = words.into_iter().chain([Token::LParen]);
+    out.extend(opened.map(|opened| TokenWithSpan::new(opened, token.span)));
+}
+
+/// Puts the first bound of a `BETWEEN SYMMETRIC` into a call; where it ends.
+fn open_symmetric(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<usize> {
+    let Some(end) = and_after(tokens) else {
+        return Err(SqlError::syntax("syntax error at or near \"symmetric\""));
+    };
+    let opened = [Token::make_word(SYMMETRIC, None), Token::LParen];
+    out.extend(opened.map(|opened| TokenWithSpan::new(opened, tokens[0].span)));
+    Ok(end)
+}
+
+/// `USING`, or with an operator behind it the direction that this is; how many tokens that took.
+fn using(
+    token: &TokenWithSpan,
+    next: Option<&TokenWithSpan>,
+    out: &mut Vec<TokenWithSpan>,
+) -> usize {
+    let direction = direction(next).map(Token::make_keyword);
+    let length = if direction.is_some() { 2 } else { 1 };
+    let given = direction.map(|word| TokenWithSpan::new(word, token.span));
+    out.push(given.unwrap_or_else(|| token.clone()));
+    length
+}
+
+/// Marks a `CREATE INDEX … ON ONLY t` by a word that changes nothing here.
+fn index_of_only(token: &TokenWithSpan, out: &mut Vec<TokenWithSpan>) {
+    let index = out.iter().position(|t| is_word(Some(t), "index")).unwrap_or(0);
+    if !is_word(out.get(index + 1), "concurrently") {
+        let word = Token::make_keyword("CONCURRENTLY");
+        out.insert(index + 1, TokenWithSpan::new(word, token.span));
+    }
+}
+
+/// What stands for `DO NOTHING` behind `WHEN … THEN` of a MERGE.
+fn do_nothing(token: &TokenWithSpan, out: &mut Vec<TokenWithSpan>) -> SqlResult<()> {
+    let matched = out.iter().rposition(|t| is_word(Some(t), "matched"));
+    let not = matched.and_then(|at| at.checked_sub(1));
+    let text = match not.is_some_and(|at| is_word(out.get(at), "not")) {
+        true => format!("INSERT ({NOTHING}) VALUES (1)"),
+        false => format!("UPDATE SET {NOTHING} = 1"),
+    };
+    let own = crate::tokens::tokenize(&text)?.into_iter();
+    out.extend(own.map(|own| TokenWithSpan::new(own.token, token.span)));
+    Ok(())
+}
+
+/// Where the AND of a BETWEEN stands.
+fn and_after(tokens: &[TokenWithSpan]) -> Option<usize> {
+    let mut depth = 0_i32;
+    tokens.iter().position(|token| {
+        match &token.token {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth -= 1,
+            _ => match word(token).as_deref() {
+                Some("case") => depth += 1,
+                Some("end") => depth -= 1,
+                _ => {}
+            },
+        }
+        depth == 0 && is_word(Some(token), "and")
+    })
+}
+
+/// The colon of a slice. Where a bound is missing, it goes as far as there can be elements.
+fn slice(colon: &TokenWithSpan, next: Option<&TokenWithSpan>, out: &mut Vec<TokenWithSpan>) {
+    let bound = |end: i32| TokenWithSpan::new(Token::Number(end.to_string(), false), colon.span);
+    if out.last().is_some_and(|before| before.token == Token::LBracket) {
+        out.push(bound(i32::MIN));
+    }
+    out.push(colon.clone());
+    if next.is_some_and(|next| next.token == Token::RBracket) {
+        out.push(bound(i32::MAX));
+    }
+}
+
+/// `similar p escape e` within `substring(x …)`, as two arguments more; how many tokens it has.
+fn similar(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> usize {
+    let escape = tokens.iter().position(|token| is_word(Some(token), "escape"));
+    let end = escape.map_or(tokens.len(), |at| at + 1);
+    let comma = |token: &TokenWithSpan| TokenWithSpan::new(Token::Comma, token.span);
+    out.extend(tokens[..end].iter().enumerate().map(|(i, token)| match i {
+        0 => comma(token),
+        i if Some(i) == escape => comma(token),
+        _ => token.clone(),
+    }));
+    end
+}
+
+/// Where the first item of a list in brackets ends, if it is a subquery and others follow it.
+fn first_item_query(tokens: &[TokenWithSpan]) -> Option<usize> {
+    let [open, item, first, ..] = tokens else { return None };
+    let is_query = ["select", "with", "values"].iter().any(|word| is_word(Some(first), word));
+    if open.token != Token::LParen || item.token != Token::LParen || !is_query {
+        return None;
+    }
+    let mut depth = 0;
+    let end = tokens.iter().skip(1).position(|token| {
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth -= 1,
+            _ => {}
+        }
+        depth == 0
+    })?;
+    (tokens.get(end + 2)?.token == Token::Comma).then_some(end + 1)
+}
+
+fn is_table(token: Option<&TokenWithSpan>) -> bool {
+    matches!(token.map(|t| &t.token), Some(Token::Word(_) | Token::LParen))
+}
+
+/// Whether a table can follow what was read: `FETCH FIRST ROW ONLY` has no table.
+fn follows_table_word(out: &[TokenWithSpan]) -> bool {
+    match out.last().map(|t| &t.token) {
+        Some(Token::Word(_)) => {
+            out.last().and_then(word).is_some_and(|word| BEFORE_ONLY.contains(&word.as_str()))
+        }
+        Some(Token::Comma) => true,
+        _ => false,
+    }
+}
+
+/// Whether `FROM` stands behind `trim(both`, with nothing to trim between them.
+fn is_trim_end(before: &str, out: &[TokenWithSpan]) -> bool {
+    let opened = |at: usize| {
+        let at = out.len().checked_sub(at);
+        let trim = |at: usize| at.checked_sub(1).is_some_and(|at| is_word(out.get(at), "trim"));
+        at.is_some_and(|at| matches!(out[at].token, Token::LParen) && trim(at))
+    };
+    matches!(before, "leading" | "trailing" | "both") && opened(2)
+}
+
+/// `ORDER BY … USING <`
+fn direction(operator: Option<&TokenWithSpan>) -> Option<&'static str> {
+    match operator.map(|t| &t.token) {
+        Some(Token::Lt) => Some("ASC"),
+        Some(Token::Gt) => Some("DESC"),
+        _ => None,
+    }
+}
+
+/// Whether a statement that becomes a plan names a collation of ICU. Elsewhere `COLLATE` changes
+/// nothing, and is left out.
+pub fn keeps_collations(tokens: &[TokenWithSpan]) -> bool {
+    let plans = ["select", "with", "insert", "update", "delete", "merge", "explain"];
+    let is_icu =
+        |t: &TokenWithSpan| matches!(&t.token, Token::Word(w) if w.value.ends_with(ICU_SUFFIX));
+    plans.iter().any(|word| is_word(tokens.first(), word)) && tokens.iter().any(is_icu)
+}
+
+/// How many tokens `COLLATE` and its name are; `icu`: such collations may be named.
+fn collation(tokens: &[TokenWithSpan], icu: bool) -> SqlResult<usize> {
+    let name = |at: usize| match tokens.get(at).map(|t| &t.token) {
+        Some(Token::Word(word)) if word.quote_style.is_some() => Some(word.value.clone()),
+        Some(Token::Word(word)) => Some(word.value.to_lowercase()),
+        _ => None,
+    };
+    let qualified = tokens.get(2).is_some_and(|t| t.token == Token::Period);
+    let (name, length) = match qualified {
+        true => (name(3), 4),
+        false => (name(1), 2),
+    };
+    let name = name.ok_or_else(|| SqlError::syntax("syntax error at or near \"COLLATE\""))?;
+    if BYTEWISE.contains(&name.as_str()) {
+        return Ok(length);
+    }
+    if icu && name.ends_with(ICU_SUFFIX) {
+        return collator(&name).map(|_| length);
+    }
+    // What the operating system would provide, or ICU in a definition.
+    if name.contains(['-', '_']) {
+        let hint = "Queries can name those of ICU: ORDER BY name COLLATE \"de-x-icu\".";
+        return Err(SqlError::unsupported(format_args!("the collation \"{name}\"")).with_hint(hint));
+    }
+    let message = format!("collation \"{name}\" for encoding \"UTF8\" does not exist");
+    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+}

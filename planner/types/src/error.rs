@@ -1,0 +1,383 @@
+//! What a client is told when a statement fails: [`SqlError`] with its SQLSTATE.
+//!
+//! Errors travel through DataFusion and Arrow as external errors and come out whole.
+
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+
+use arrow::error::ArrowError;
+
+use crate::full_name;
+
+/// A result whose error is told to the client.
+pub type SqlResult<T> = Result<T, SqlError>;
+
+/// The five characters that sort an error; see the appendix "PostgreSQL Error Codes".
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct SqlState([u8; 5]);
+
+macro_rules! states {
+    ($($name:ident = $code:literal, $doc:literal;)*) => {
+        impl SqlState {
+            $(#[doc = concat!("`", $code, "`: ", $doc)] pub const $name: Self = Self::of($code);)*
+        }
+    };
+}
+
+states! {
+    BAD_COPY_FILE_FORMAT = "22P04", "a file that COPY cannot read";
+    SUCCESSFUL_COMPLETION = "00000", "no error";
+    WARNING = "01000", "warning";
+    CONNECTION_FAILURE = "08006", "the connection broke";
+    PROTOCOL_VIOLATION = "08P01", "a message the protocol does not allow here";
+    FEATURE_NOT_SUPPORTED = "0A000", "valid SQL that Quorate refuses";
+    CARDINALITY_VIOLATION = "21000", "more than one row from a subquery used as a value";
+    STRING_DATA_RIGHT_TRUNCATION = "22001", "a string too long for its column";
+    NUMERIC_VALUE_OUT_OF_RANGE = "22003", "a number outside its type's range";
+    NULL_VALUE_NOT_ALLOWED = "22004", "NULL where none may be";
+    INVALID_DATETIME_FORMAT = "22007", "not a date or time";
+    DATETIME_FIELD_OVERFLOW = "22008", "a date or time out of range";
+    INVALID_TIME_ZONE_DISPLACEMENT = "22009", "an offset from UTC out of range";
+    SUBSTRING_ERROR = "22011", "negative substring length";
+    DIVISION_BY_ZERO = "22012", "division by zero";
+    INVALID_TABLESAMPLE_ARGUMENT = "2202H", "a sample of no share of a table";
+INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
+    INVALID_ARGUMENT_FOR_NTH_VALUE = "22016", "a row counted from zero or less";
+    INTERVAL_FIELD_OVERFLOW = "22015", "an interval out of range";
+    INVALID_ARGUMENT_FOR_LOGARITHM = "2201E", "logarithm of zero or less";
+    INVALID_ARGUMENT_FOR_POWER = "2201F", "a power that is not real";
+    INVALID_ARGUMENT_FOR_WIDTH_BUCKET = "2201G", "buckets that cannot be";
+    INVALID_ROW_COUNT_IN_LIMIT = "2201W", "a negative LIMIT";
+    INVALID_ROW_COUNT_IN_OFFSET = "2201X", "a negative OFFSET";
+    CHARACTER_NOT_IN_REPERTOIRE = "22021", "bytes that are no UTF-8, or a zero character";
+    INVALID_PARAMETER_VALUE = "22023", "an argument outside what is allowed";
+    SEQUENCE_LIMIT_EXCEEDED = "2200H", "a sequence at its end";
+    INVALID_USE_OF_ESCAPE = "2200C", "a SIMILAR TO pattern with too many marks";
+    INVALID_ESCAPE_SEQUENCE = "22025", "a LIKE pattern that ends in its escape character";
+    INVALID_REGULAR_EXPRESSION = "2201B", "not a regular expression";
+    DATA_EXCEPTION = "22000", "a value that does not fit";
+    UNTRANSLATABLE_CHARACTER = "22P05", "a character that an encoding lacks";
+    ARRAY_SUBSCRIPT_ERROR = "2202E", "a place outside a value";
+    STRING_DATA_LENGTH_MISMATCH = "22026", "a bit string of another length";
+    INVALID_JSON_SUBSCRIPT = "22033", "a path asks for a place that an array has not";
+    NON_NUMERIC_JSON_ITEM = "22036", "a method of a path wants a number";
+    SINGLETON_JSON_ITEM_REQUIRED = "22038", "a path gives other than the one value wanted";
+    JSON_ARRAY_NOT_FOUND = "22039", "a path wants an array";
+    JSON_MEMBER_NOT_FOUND = "2203A", "a path asks for a key that is not there";
+    JSON_NUMBER_NOT_FOUND = "2203B", "a sign in a path wants a number";
+    JSON_OBJECT_NOT_FOUND = "2203C", "a path wants an object";
+    EXTERNAL_ROUTINE_EXCEPTION = "39000", "what a function of pgcrypto refuses";
+    INVALID_TEXT_REPRESENTATION = "22P02", "text that is no value of the type";
+    INVALID_BINARY_REPRESENTATION = "22P03", "bytes that are no value of the type";
+    NOT_NULL_VIOLATION = "23502", "NULL in a NOT NULL column";
+    FOREIGN_KEY_VIOLATION = "23503", "a reference to a row that is not there";
+    UNIQUE_VIOLATION = "23505", "a key that is there already";
+    CHECK_VIOLATION = "23514", "a row that a CHECK refuses";
+    INVALID_CURSOR_STATE = "24000", "a cursor in the wrong state";
+    ACTIVE_SQL_TRANSACTION = "25001", "a transaction is open";
+    READ_ONLY_SQL_TRANSACTION = "25006", "a write in a read-only transaction";
+    IDLE_IN_TRANSACTION_SESSION_TIMEOUT = "25P03", "a block was idle for too long";
+    IDLE_SESSION_TIMEOUT = "57P05", "a session was idle for too long";
+    INVALID_SAVEPOINT = "3B001", "no such savepoint";
+    NO_ACTIVE_SQL_TRANSACTION = "25P01", "no transaction is open";
+    IN_FAILED_SQL_TRANSACTION = "25P02", "the transaction failed before";
+    INVALID_SQL_STATEMENT_NAME = "26000", "no prepared statement of that name";
+    INVALID_AUTHORIZATION = "28000", "not allowed in";
+    INVALID_PASSWORD = "28P01", "wrong password";
+    INVALID_CURSOR_NAME = "34000", "no portal of that name";
+    INVALID_CATALOG_NAME = "3D000", "no database of that name";
+    INVALID_SCHEMA_NAME = "3F000", "no schema of that name";
+    SERIALIZATION_FAILURE = "40001", "run the transaction again";
+    STATEMENT_COMPLETION_UNKNOWN = "40003", "whether it was committed is not known";
+    DEADLOCK_DETECTED = "40P01", "deadlock";
+    SYNTAX_ERROR_OR_ACCESS_RULE = "42000", "syntax error or access rule violation";
+    SYNTAX_ERROR = "42601", "not SQL";
+    INSUFFICIENT_PRIVILEGE = "42501", "not allowed";
+    CANNOT_COERCE = "42846", "no cast between the types";
+    COLLATION_MISMATCH = "42P21", "two collations for one comparison";
+GROUPING_ERROR = "42803", "a column outside GROUP BY and aggregates";
+    WINDOWING_ERROR = "42P20", "a window function where none may be";
+    INVALID_RECURSION = "42P19", "a recursion that is not allowed";
+    WRONG_OBJECT_TYPE = "42809", "an object of another kind";
+    DATATYPE_MISMATCH = "42804", "types that do not agree";
+    INDETERMINATE_DATATYPE = "42P18", "a type that cannot be told";
+    UNDEFINED_COLUMN = "42703", "no such column";
+    UNDEFINED_FUNCTION = "42883", "no such function or operator";
+    UNDEFINED_TABLE = "42P01", "no such table";
+    UNDEFINED_PARAMETER = "42P02", "no such parameter";
+    UNDEFINED_OBJECT = "42704", "no such object";
+    DUPLICATE_COLUMN = "42701", "a column twice";
+    DUPLICATE_CURSOR = "42P03", "a portal of that name exists";
+    DUPLICATE_DATABASE = "42P04", "a database of that name exists";
+    DUPLICATE_PREPARED_STATEMENT = "42P05", "a prepared statement of that name exists";
+    RESERVED_NAME = "42939", "a name that is reserved";
+    INVALID_GRANT_OPERATION = "0LP01", "a grant that makes no sense";
+    DUPLICATE_SCHEMA = "42P06", "a schema of that name exists";
+    DEPENDENT_OBJECTS_STILL_EXIST = "2BP01", "something needs the object";
+    DUPLICATE_TABLE = "42P07", "a relation of that name exists";
+    DUPLICATE_ALIAS = "42712", "a table name twice in FROM";
+    AMBIGUOUS_ALIAS = "42P09", "a name that fits several tables";
+    DUPLICATE_OBJECT = "42710", "an object of that name exists";
+    AMBIGUOUS_COLUMN = "42702", "a name that fits several columns";
+    AMBIGUOUS_FUNCTION = "42725", "a call that fits several functions";
+    INVALID_COLUMN_REFERENCE = "42P10", "a reference to no column";
+    GENERATED_ALWAYS = "428C9", "a value for a column that always has its own";
+    INVALID_FOREIGN_KEY = "42830", "a reference to columns that are no key";
+    INVALID_TABLE_DEFINITION = "42P16", "a table that cannot be";
+    INVALID_OBJECT_DEFINITION = "42P17", "an index or a generated column that cannot be";
+    INVALID_NAME = "42602", "not a name";
+    NAME_TOO_LONG = "42622", "a name that was cut off";
+    OUT_OF_MEMORY = "53200", "out of memory";
+    DISK_FULL = "53100", "the disk is full";
+    TOO_MANY_CONNECTIONS = "53300", "too many connections";
+    STATEMENT_TOO_COMPLEX = "54001", "a statement nested too deeply";
+    TOO_MANY_COLUMNS = "54011", "too many columns";
+    PROGRAM_LIMIT_EXCEEDED = "54000", "a limit of the program";
+    OBJECT_NOT_IN_PREREQUISITE_STATE = "55000", "an object in the wrong state";
+    OBJECT_IN_USE = "55006", "an object in use";
+    CANT_CHANGE_RUNTIME_PARAM = "55P02", "a parameter that cannot be changed now";
+    LOCK_NOT_AVAILABLE = "55P03", "a lock somebody else holds";
+    QUERY_CANCELED = "57014", "cancelled by the user";
+    ADMIN_SHUTDOWN = "57P01", "the node stops";
+    CANNOT_CONNECT_NOW = "57P03", "the node starts or stops";
+    IO_ERROR = "58030", "input or output failed";
+    UNDEFINED_FILE = "58P01", "no such file";
+    DUPLICATE_FILE = "58P02", "a file of that name exists";
+    INTERNAL_ERROR = "XX000", "a bug";
+    DATA_CORRUPTED = "XX001", "bytes that are no row";
+}
+
+impl SqlState {
+    const fn of(code: &str) -> Self {
+        let bytes = code.as_bytes();
+        assert!(bytes.len() == 5, "a SQLSTATE has five characters");
+        Self([bytes[0], bytes[1], bytes[2], bytes[3], bytes[4]])
+    }
+
+    /// A SQLSTATE that came from elsewhere; `None` unless it is five digits or capital letters.
+    pub fn parse(code: &str) -> Option<Self> {
+        let bytes: [u8; 5] = code.as_bytes().try_into().ok()?;
+        bytes.iter().all(|b| b.is_ascii_digit() || b.is_ascii_uppercase()).then_some(Self(bytes))
+    }
+
+    /// The five characters.
+    pub fn code(&self) -> &str {
+        std::str::from_utf8(&self.0).expect("only made of ASCII characters")
+    }
+}
+
+impl fmt::Display for SqlState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.code())
+    }
+}
+
+impl fmt::Debug for SqlState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.code())
+    }
+}
+
+/// The fields of an error, as the wire protocol names them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ErrorFields {
+    /// What kind of error.
+    pub sqlstate: SqlState,
+    /// One line, as PostgreSQL words it where it has the same error.
+    pub message: String,
+    /// More about this case.
+    pub detail: Option<String>,
+    /// What to do about it.
+    pub hint: Option<String>,
+    /// Where in the statement: a character, counted from 1.
+    pub position: Option<usize>,
+    /// Schema of the table.
+    pub schema: Option<String>,
+    /// Table at fault.
+    pub table: Option<String>,
+    /// Column at fault.
+    pub column: Option<String>,
+    /// Type at fault.
+    pub data_type: Option<String>,
+    /// Constraint that was violated.
+    pub constraint: Option<String>,
+    /// What was done: a line of a file, for instance.
+    pub context: Option<String>,
+}
+
+/// An error that is told to the client. Its [`ErrorFields`] are reached as its own fields.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SqlError(Box<ErrorFields>);
+
+impl SqlError {
+    /// An error with a message and nothing more.
+    pub fn new(sqlstate: SqlState, message: impl Into<String>) -> Self {
+        Self(Box::new(ErrorFields {
+            sqlstate,
+            message: full_name::shown(message.into()),
+            detail: None,
+            hint: None,
+            position: None,
+            schema: None,
+            table: None,
+            column: None,
+            data_type: None,
+            constraint: None,
+            context: None,
+        }))
+    }
+
+    /// `0A000`: valid SQL that is refused.
+    pub fn unsupported(what: impl fmt::Display) -> Self {
+        Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
+    }
+
+    /// `XX000`: something that should not have happened.
+    pub fn internal(message: impl Into<String>) -> Self {
+        Self::new(SqlState::INTERNAL_ERROR, message)
+    }
+
+    /// `XX001`: stored bytes that are not what they should be.
+    pub fn corrupt(message: impl Into<String>) -> Self {
+        Self::new(SqlState::DATA_CORRUPTED, message)
+    }
+
+    /// `42601`
+    pub fn syntax(message: impl Into<String>) -> Self {
+        Self::new(SqlState::SYNTAX_ERROR, message)
+    }
+
+    /// With a DETAIL.
+    #[must_use]
+    pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
+        self.detail = Some(full_name::shown(detail.into()));
+        self
+    }
+
+    /// With a HINT.
+    #[must_use]
+    pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
+        self.hint = Some(full_name::shown(hint.into()));
+        self
+    }
+
+    /// With a POSITION: a character of the statement, counted from 1.
+    #[must_use]
+    pub fn at(mut self, position: usize) -> Self {
+        self.position = Some(position);
+        self
+    }
+
+    /// The same, met while something else was done; what was done first stays.
+    #[must_use]
+    pub fn in_context(mut self, context: impl Into<String>) -> Self {
+        self.context.get_or_insert_with(|| context.into());
+        self
+    }
+
+    /// With the table at fault, by its full name.
+    #[must_use]
+    pub fn on_table(mut self, table: impl Into<String>) -> Self {
+        let table = table.into();
+        let (schema, name) = full_name::parts(&table);
+        self.schema = Some(schema.to_owned());
+        self.table = Some(name.to_owned());
+        self
+    }
+
+    /// The error of ours that a library's error wraps, however deeply.
+    pub fn carried_by<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a SqlError> {
+        std::iter::successors(Some(error), |error| error.source())
+            .find_map(|error| error.downcast_ref::<SqlError>())
+    }
+
+    /// With the column at fault.
+    #[must_use]
+    pub fn on_column(mut self, column: impl Into<String>) -> Self {
+        self.column = Some(column.into());
+        self
+    }
+
+    /// With the constraint that was violated.
+    #[must_use]
+    pub fn on_constraint(mut self, constraint: impl Into<String>) -> Self {
+        self.constraint = Some(full_name::local(&constraint.into()).to_owned());
+        self
+    }
+}
+
+impl Deref for SqlError {
+    type Target = ErrorFields;
+
+    fn deref(&self) -> &ErrorFields {
+        &self.0
+    }
+}
+
+impl DerefMut for SqlError {
+    fn deref_mut(&mut self) -> &mut ErrorFields {
+        &mut self.0
+    }
+}
+
+impl fmt::Display for SqlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.sqlstate, self.message)
+    }
+}
+
+impl fmt::Debug for SqlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self}")?;
+        if let Some(detail) = &self.detail {
+            write!(f, " DETAIL {detail}")?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for SqlError {}
+
+impl From<SqlError> for ArrowError {
+    fn from(error: SqlError) -> Self {
+        ArrowError::ExternalError(Box::new(error))
+    }
+}
+
+impl From<ArrowError> for SqlError {
+    fn from(error: ArrowError) -> Self {
+        if let Some(carried) = SqlError::carried_by(&error) {
+            return carried.clone();
+        }
+        match error {
+            ArrowError::DivideByZero => {
+                SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
+            }
+            ArrowError::ArithmeticOverflow(message) => {
+                SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
+            }
+            other => regular_expression_or_internal(other.to_string()),
+        }
+    }
+}
+
+/// Regular expressions are compiled inside Arrow, which tells of a bad one only in words.
+pub fn regular_expression_or_internal(message: String) -> SqlError {
+    if message.to_lowercase().contains("regex") {
+        let what = "invalid regular expression";
+        return SqlError::new(SqlState::INVALID_REGULAR_EXPRESSION, what).with_detail(message);
+    }
+    SqlError::internal(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sqlstate_is_five_digits_or_capitals() {
+        assert_eq!(SqlState::parse("40001"), Some(SqlState::SERIALIZATION_FAILURE));
+        assert_eq!(SqlState::parse("4000"), None);
+        assert_eq!(SqlState::parse("4000a"), None);
+    }
+}

@@ -1,0 +1,611 @@
+//! Types that are one record each: what they are called, how a value is read and written, and the
+//! bytes it is kept as, which order as the values do. A new one needs its line in [`RECORDS`], and
+//! the functions that take it in [`quorate_functions::registry`].
+
+pub mod bits;
+mod citext;
+pub mod composite;
+pub mod money;
+pub mod network;
+mod parts;
+pub mod procedure;
+pub mod range;
+pub mod search;
+pub mod zoned_time;
+
+use serde::{Deserialize, Serialize};
+
+use self::composite::RowType;
+use self::range::Subtype;
+use crate::PgType;
+use crate::error::{SqlError, SqlResult, SqlState};
+use crate::jsonpath::Path;
+use crate::text::invalid;
+
+/// A type with a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Simple {
+    /// `citext`: a text that is compared in small letters
+    Citext,
+    /// `inet`: an address, perhaps with its network
+    Inet,
+    /// `cidr`: a network
+    Cidr,
+    /// `macaddr`
+    MacAddr,
+    /// `macaddr8`
+    MacAddr8,
+    /// `time with time zone`
+    TimeTz,
+    /// `tsvector`: a document
+    TsVector,
+    /// `tsquery`: a condition on documents
+    TsQuery,
+    /// `regconfig`: a text search configuration, by its name
+    RegConfig,
+    /// `bit(n)`
+    Bit(Option<u32>),
+    /// `bit varying(n)`
+    VarBit(Option<u32>),
+    /// `money`
+    Money,
+    /// `jsonpath`
+    JsonPath,
+    /// `int4range` and its kin
+    Range(Subtype),
+    /// `int4multirange` and its kin
+    Multirange(Subtype),
+    /// A composite type
+    Row(RowType),
+    /// `regproc`. No definition of the catalog holds it: no format has it.
+    #[serde(skip)]
+    RegProc,
+}
+
+/// Which types are converted among themselves before others are looked at.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// Strings
+    String,
+    /// Addresses
+    Network,
+    /// Dates and times
+    Time,
+    /// Bit strings
+    Bits,
+    /// All else
+    Own,
+}
+
+/// What there is to know of a type.
+#[derive(Debug)]
+pub struct Record {
+    /// The type.
+    pub ty: Simple,
+    /// Its name in `pg_type`; its arrays have a `_` before.
+    pub name: &'static str,
+    /// The same of its arrays.
+    pub array: &'static str,
+    /// Its name in messages, and that of its arrays.
+    pub sql_names: (&'static str, &'static str),
+    /// Its oid, and that of its arrays.
+    pub oids: (u32, u32),
+    /// `typlen`
+    pub length: i16,
+    /// Its relatives.
+    pub kind: Kind,
+    order: Order,
+    io: Io,
+}
+
+/// How values are compared.
+#[derive(Debug)]
+enum Order {
+    /// Not at all.
+    None,
+    /// By their bytes.
+    ByBytes,
+    /// By other bytes, of which the value cannot be made again.
+    ByKey(fn(&[u8]) -> Vec<u8>),
+}
+
+/// How values are read and written.
+#[derive(Debug)]
+enum Io {
+    /// By functions of the type.
+    Own(Functions),
+    /// By those of its bounds, and whether it has several spans.
+    Ranges(Subtype, bool),
+    /// By those of its fields.
+    Row(RowType),
+}
+
+#[derive(Debug)]
+struct Functions {
+    /// The bytes of a text.
+    parse: fn(&str) -> SqlResult<Vec<u8>>,
+    /// The text of such bytes.
+    write: fn(&[u8], &mut Vec<u8>) -> SqlResult<()>,
+    /// The bytes of what a client sends in binary; `None` if that is no value.
+    receive: fn(&[u8]) -> Option<Vec<u8>>,
+    /// What a client gets in binary.
+    send: fn(&[u8], &mut Vec<u8>) -> SqlResult<()>,
+}
+
+/// The record of a type of ranges or multiranges.
+macro_rules! ranges {
+    ($kind:ident, $of:ident, $name:literal, $oids:expr) => {
+        Record {
+            ty: Simple::$kind(Subtype::$of),
+            name: $name,
+            array: concat!("_", $name),
+            sql_names: ($name, concat!($name, "[]")),
+            oids: $oids,
+            length: -1,
+            kind: Kind::Own,
+            order: Order::ByKey(key_of_parts),
+            io: Io::Ranges(
+                Subtype::$of,
+                matches!(Simple::$kind(Subtype::$of), Simple::Multirange(_)),
+            ),
+        }
+    };
+}
+
+/// All that are there from the beginning.
+pub const RECORDS: &[Record] = &[
+    Record {
+        ty: Simple::Citext,
+        name: "citext",
+        array: "_citext",
+        sql_names: ("citext", "citext[]"),
+        // An extension's types have other oids in each database: clients ask by the name.
+        // Drivers take a type below 10,000 for one that PostgreSQL has built in.
+        oids: (15_900, 15_901),
+        length: -1,
+        kind: Kind::String,
+        order: Order::ByKey(citext::key),
+        io: Io::Own(Functions {
+            parse: citext::parse,
+            write: citext::write,
+            receive: citext::receive,
+            send: citext::write,
+        }),
+    },
+    Record {
+        ty: Simple::Inet,
+        name: "inet",
+        array: "_inet",
+        sql_names: ("inet", "inet[]"),
+        oids: (869, 1041),
+        length: -1,
+        kind: Kind::Network,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: network::parse_inet,
+            write: network::write_inet,
+            receive: network::receive,
+            send: network::send_inet,
+        }),
+    },
+    Record {
+        ty: Simple::Cidr,
+        name: "cidr",
+        array: "_cidr",
+        sql_names: ("cidr", "cidr[]"),
+        oids: (650, 651),
+        length: -1,
+        kind: Kind::Network,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: network::parse_cidr,
+            write: network::write_cidr,
+            receive: network::receive_cidr,
+            send: network::send_cidr,
+        }),
+    },
+    Record {
+        ty: Simple::MacAddr,
+        name: "macaddr",
+        array: "_macaddr",
+        sql_names: ("macaddr", "macaddr[]"),
+        oids: (829, 1040),
+        length: 6,
+        kind: Kind::Own,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: network::parse_mac,
+            write: network::write_mac,
+            receive: |bytes| (bytes.len() == 6).then(|| bytes.to_vec()),
+            send: plain,
+        }),
+    },
+    Record {
+        ty: Simple::MacAddr8,
+        name: "macaddr8",
+        array: "_macaddr8",
+        sql_names: ("macaddr8", "macaddr8[]"),
+        oids: (774, 775),
+        length: 8,
+        kind: Kind::Own,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: network::parse_mac8,
+            write: network::write_mac,
+            receive: |bytes| (bytes.len() == 8).then(|| bytes.to_vec()),
+            send: plain,
+        }),
+    },
+    Record {
+        ty: Simple::TimeTz,
+        name: "timetz",
+        array: "_timetz",
+        sql_names: ("time with time zone", "time with time zone[]"),
+        oids: (1266, 1270),
+        length: 12,
+        kind: Kind::Time,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: zoned_time::parse,
+            write: zoned_time::write,
+            receive: zoned_time::receive,
+            send: zoned_time::send,
+        }),
+    },
+    Record {
+        ty: Simple::TsVector,
+        name: "tsvector",
+        array: "_tsvector",
+        sql_names: ("tsvector", "tsvector[]"),
+        oids: (3614, 3643),
+        length: -1,
+        kind: Kind::Own,
+        order: Order::ByKey(search::vector_key),
+        io: Io::Own(Functions {
+            parse: search::parse_vector,
+            write: text,
+            receive: search::receive_vector,
+            send: search::send_vector,
+        }),
+    },
+    Record {
+        ty: Simple::TsQuery,
+        name: "tsquery",
+        array: "_tsquery",
+        sql_names: ("tsquery", "tsquery[]"),
+        oids: (3615, 3645),
+        length: -1,
+        kind: Kind::Own,
+        order: Order::ByKey(<[u8]>::to_vec),
+        io: Io::Own(Functions {
+            parse: search::parse_query,
+            write: text,
+            receive: search::receive_query,
+            send: search::send_query,
+        }),
+    },
+    Record {
+        ty: Simple::RegConfig,
+        name: "regconfig",
+        array: "_regconfig",
+        sql_names: ("regconfig", "regconfig[]"),
+        oids: (3734, 3735),
+        length: 4,
+        kind: Kind::Own,
+        order: Order::None,
+        io: Io::Own(Functions {
+            parse: search::parse_config,
+            write: text,
+            receive: |bytes| search::parse_config(std::str::from_utf8(bytes).ok()?).ok(),
+            send: text,
+        }),
+    },
+    Record {
+        ty: Simple::Bit(None),
+        name: "bit",
+        array: "_bit",
+        sql_names: ("bit", "bit[]"),
+        oids: (1560, 1561),
+        length: -1,
+        kind: Kind::Bits,
+        order: Order::ByBytes,
+        io: BITS,
+    },
+    Record {
+        ty: Simple::VarBit(None),
+        name: "varbit",
+        array: "_varbit",
+        sql_names: ("bit varying", "bit varying[]"),
+        oids: (1562, 1563),
+        length: -1,
+        kind: Kind::Bits,
+        order: Order::ByBytes,
+        io: BITS,
+    },
+    Record {
+        ty: Simple::Money,
+        name: "money",
+        array: "_money",
+        sql_names: ("money", "money[]"),
+        oids: (790, 791),
+        length: 8,
+        kind: Kind::Own,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: money::parse,
+            write: money::write,
+            receive: money::receive,
+            send: money::send,
+        }),
+    },
+    Record {
+        ty: Simple::JsonPath,
+        name: "jsonpath",
+        array: "_jsonpath",
+        sql_names: ("jsonpath", "jsonpath[]"),
+        oids: (4072, 4073),
+        length: -1,
+        kind: Kind::Own,
+        order: Order::None,
+        io: Io::Own(Functions {
+            parse: parse_path,
+            write: text,
+            // A version comes first.
+            receive: |bytes| parse_path(std::str::from_utf8(bytes.strip_prefix(&[1])?).ok()?).ok(),
+            send: |bytes, out| plain(&[&[1], bytes].concat(), out),
+        }),
+    },
+    Record {
+        ty: Simple::RegProc,
+        name: "regproc",
+        array: "_regproc",
+        sql_names: ("regproc", "regproc[]"),
+        oids: (24, 1008),
+        length: 4,
+        kind: Kind::Own,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: procedure::parse,
+            write: procedure::write,
+            receive: |bytes| (bytes.len() == 4).then(|| bytes.to_vec()),
+            send: plain,
+        }),
+    },
+    ranges!(Range, Int4, "int4range", (3904, 3905)),
+    ranges!(Range, Int8, "int8range", (3926, 3927)),
+    ranges!(Range, Numeric, "numrange", (3906, 3907)),
+    ranges!(Range, Timestamp, "tsrange", (3908, 3909)),
+    ranges!(Range, TimestampTz, "tstzrange", (3910, 3911)),
+    ranges!(Range, Date, "daterange", (3912, 3913)),
+    ranges!(Multirange, Int4, "int4multirange", (4451, 6150)),
+    ranges!(Multirange, Int8, "int8multirange", (4536, 6157)),
+    ranges!(Multirange, Numeric, "nummultirange", (4532, 6151)),
+    ranges!(Multirange, Timestamp, "tsmultirange", (4533, 6152)),
+    ranges!(Multirange, TimestampTz, "tstzmultirange", (4534, 6153)),
+    ranges!(Multirange, Date, "datemultirange", (4535, 6155)),
+];
+
+const BITS: Io = Io::Own(Functions {
+    parse: bits::parse,
+    write: text,
+    receive: bits::receive,
+    send: bits::send,
+});
+
+fn parse_path(text: &str) -> SqlResult<Vec<u8>> {
+    Ok(Path::parse(text)?.to_string().into_bytes())
+}
+
+fn key_of_parts(bytes: &[u8]) -> Vec<u8> {
+    parts::split(bytes).0.to_vec()
+}
+
+fn plain(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
+    out.extend_from_slice(bytes);
+    Ok(())
+}
+
+/// The same for types that are kept as their text.
+fn text(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
+    plain(bytes, out)
+}
+
+impl Simple {
+    /// Its record.
+    pub fn record(self) -> &'static Record {
+        match self.with_length(None) {
+            Self::Row(own) => own.record(),
+            ty => RECORDS.iter().find(|record| record.ty == ty).expect("each type has its record"),
+        }
+    }
+
+    /// The length that it is declared with.
+    pub fn length(self) -> Option<u32> {
+        if let Self::Bit(length) | Self::VarBit(length) = self { length } else { None }
+    }
+
+    /// The same with another length, if it can have one.
+    #[must_use]
+    pub fn with_length(self, length: Option<u32>) -> Self {
+        match self {
+            Self::Bit(_) => Self::Bit(length),
+            Self::VarBit(_) => Self::VarBit(length),
+            other => other,
+        }
+    }
+
+    /// Whether values can be compared with each other.
+    pub fn is_comparable(self) -> bool {
+        match self {
+            Self::Row(own) => own.types().all(crate::keyenc::can_be_key),
+            _ => !matches!(self.record().order, Order::None),
+        }
+    }
+
+    /// Whether they are compared by a [key](Self::key) that differs from their bytes.
+    pub fn has_key(self) -> bool {
+        matches!(self.record().order, Order::ByKey(_))
+    }
+
+    /// The type of a name, in `pg_type` or in SQL.
+    pub fn by_name(name: &str) -> Option<Self> {
+        let own = |record: &&Record| record.name == name || record.sql_names.0 == name;
+        RECORDS.iter().find(own).map(|record| record.ty)
+    }
+
+    /// The bytes of a text.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn parse(self, text: &str) -> SqlResult<Vec<u8>> {
+        match &self.record().io {
+            Io::Own(own) => bits::fit((own.parse)(text)?, self, false),
+            Io::Ranges(of, multi) => range::parse(*of, *multi, text),
+            Io::Row(own) => own.parse(text),
+        }
+    }
+
+    /// Appends the text of a value.
+    ///
+    /// # Errors
+    /// `XX001` for bytes that are none.
+    pub fn write(self, bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
+        match &self.record().io {
+            Io::Own(own) => (own.write)(bytes, out),
+            Io::Ranges(of, multi) => range::write(*of, *multi, bytes, out),
+            Io::Row(own) => own.write(bytes, out),
+        }
+    }
+
+    /// The bytes of what a client sent in binary.
+    ///
+    /// # Errors
+    /// `22P03`
+    pub fn receive(self, bytes: &[u8]) -> SqlResult<Vec<u8>> {
+        let value = match &self.record().io {
+            Io::Own(own) => {
+                (own.receive)(bytes).map(|value| bits::fit(value, self, false)).transpose()?
+            }
+            Io::Ranges(of, multi) => range::receive(*of, *multi, bytes),
+            Io::Row(own) => own.receive(bytes),
+        };
+        value.ok_or_else(|| {
+            let message =
+                format!("incorrect binary data format for type {}", self.record().sql_names.0);
+            SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
+        })
+    }
+
+    /// Appends a value in binary.
+    ///
+    /// # Errors
+    /// As [`Simple::write`].
+    pub fn send(self, bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
+        match &self.record().io {
+            Io::Own(own) => (own.send)(bytes, out),
+            Io::Ranges(of, multi) => range::send(*of, *multi, bytes, out),
+            Io::Row(own) => own.send(bytes, out),
+        }
+    }
+
+    /// What a value is compared by.
+    pub fn key(self, bytes: &[u8]) -> Vec<u8> {
+        match self.record().order {
+            Order::ByKey(key) => key(bytes),
+            _ => bytes.to_vec(),
+        }
+    }
+}
+
+/// `22P02`
+fn wrong(ty: Simple, text: &str) -> SqlError {
+    invalid(PgType::Simple(ty), text)
+}
+
+fn damaged(ty: Simple) -> SqlError {
+    SqlError::corrupt(format!("a value that is no {}", ty.record().name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_come_back_as_they_are_written() {
+        let cases: &[(Simple, &[(&str, &str)])] = &[
+            (Simple::Citext, &[("Ab", "Ab"), ("", "")]),
+            (
+                Simple::Inet,
+                &[
+                    ("10.1.2.3", "10.1.2.3"),
+                    ("10.1.2.3/32", "10.1.2.3"),
+                    ("10.1.2.3/8", "10.1.2.3/8"),
+                    ("2001:DB8::1", "2001:db8::1"),
+                    ("::1/0", "::1/0"),
+                    ("::ffff:1.2.3.4/120", "::ffff:1.2.3.4/120"),
+                ],
+            ),
+            (
+                Simple::Cidr,
+                &[("10", "10.0.0.0/8"), ("10.1", "10.1.0.0/16"), ("192.168", "192.168.0.0/24")],
+            ),
+            (Simple::MacAddr, &[("0800.2b01.0203", "08:00:2b:01:02:03")]),
+            (Simple::MacAddr8, &[("08:00:2b:01:02:03", "08:00:2b:ff:fe:01:02:03")]),
+            (
+                Simple::TimeTz,
+                &[
+                    ("12:30:45.5+02", "12:30:45.5+02"),
+                    ("12:30-05:30", "12:30:00-05:30"),
+                    ("12:30:00+02:00:15", "12:30:00+02:00:15"),
+                    ("24:00+00", "24:00:00+00"),
+                    ("01:02:03Z", "01:02:03+00"),
+                ],
+            ),
+            (Simple::TsVector, &[("b a:3A,1 'c d'", "'a':1,3A 'b' 'c d'")]),
+            (Simple::TsQuery, &[("a&(b|!c:*A)", "'a' & ( 'b' | !'c':*A )")]),
+            (Simple::RegConfig, &[("pg_catalog.english", "english")]),
+        ];
+        for (ty, values) in cases {
+            for (given, wanted) in *values {
+                let bytes = ty.parse(given).expect(given);
+                let mut text = Vec::new();
+                ty.write(&bytes, &mut text).expect(given);
+                assert_eq!(String::from_utf8(text).as_deref(), Ok(*wanted), "{given}");
+                let mut sent = Vec::new();
+                ty.send(&bytes, &mut sent).expect(given);
+                assert_eq!(ty.receive(&sent).as_ref(), Ok(&bytes), "{given}");
+            }
+        }
+        let refused = [
+            (Simple::Inet, "300.1.1.1"),
+            (Simple::Inet, "10.1"),
+            (Simple::Inet, "10.1.2.3/33"),
+            (Simple::Cidr, "10.1.2.3/8"),
+            (Simple::MacAddr, "08:00:2b:01:02"),
+            (Simple::TimeTz, "25:00+00"),
+            (Simple::TsVector, "a:0"),
+            (Simple::TsQuery, "a b"),
+            (Simple::RegConfig, "nope"),
+        ];
+        for (ty, text) in refused {
+            assert!(ty.parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn bytes_order_as_values_do() {
+        let ordered: &[(Simple, &[&str])] = &[
+            (
+                Simple::Inet,
+                &["9.9.9.9", "10.0.0.0/8", "10.1.2.3/8", "10.0.0.0/16", "10.0.0.1", "::1", "::2"],
+            ),
+            (Simple::TimeTz, &["12:00+02", "11:00+00", "12:00+00", "10:00-03"]),
+        ];
+        for (ty, values) in ordered {
+            let keys: Vec<Vec<u8>> = values.iter().map(|v| ty.parse(v).expect(v)).collect();
+            assert!(keys.is_sorted(), "{values:?}");
+        }
+        let key = |text: &str| Simple::Citext.key(text.as_bytes());
+        assert_eq!(key("ÄbC"), key("äBc"));
+    }
+}

@@ -1,0 +1,138 @@
+//! Stops synchronous work that was canceled, has timed out or uses too much memory.
+//!
+//! A session notices a timeout or a cancel request when its statement waits. Parsing, planning and
+//! computing one batch of rows never wait, so they run inside [`watched`] and report their
+//! [`progress`]. A report that finds a reason to stop unwinds to `watched`, which returns the
+//! error. Unwinding passes through libraries and through code that ignores errors.
+//!
+//! The *working memory* of such work is what its thread has allocated since `watched` began
+//! ([`crate::allocator`]), less what its joins, sorts and groups have reserved meanwhile. It is
+//! charged to the node's [`Ledger`].
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+
+use crate::allocator::balance;
+use crate::error::{SqlError, SqlResult};
+use crate::memory::{Charge, Ledger, reservations};
+
+/// Steps of work between two checks. A step is a node of a tree or a row.
+const STEPS_PER_CHECK: usize = 256;
+/// Bytes of values that count as one more step.
+const BYTES_PER_STEP: usize = 256;
+/// Growth of the working memory that causes a check at once.
+const GROWTH_PER_CHECK: isize = 4 << 20;
+
+/// The session's reasons to stop a statement.
+pub trait Interrupt: fmt::Debug + Send + Sync {
+    /// Called often while the statement computes. `is_first`: the statement has not been checked
+    /// since it last waited.
+    ///
+    /// # Errors
+    /// Why it must stop.
+    fn check(&self, is_first: bool) -> SqlResult<()>;
+}
+
+/// The work that this thread is doing.
+struct Watch {
+    interrupt: Option<Arc<dyn Interrupt>>,
+    /// The allocator's balance when it began.
+    balance: isize,
+    /// The same of reservations.
+    reservations: isize,
+    charge: Charge,
+    was_checked: bool,
+}
+
+thread_local! {
+    static WATCH: RefCell<Option<Watch>> = const { RefCell::new(None) };
+    /// The next check is due after so many steps, or at this balance.
+    static DUE: Cell<(usize, isize)> = const { Cell::new((0, 0)) };
+}
+
+/// The payload with which stopped work unwinds.
+struct Stopped(SqlError);
+
+/// Whether a caught panic is stopped work, which must be resumed.
+pub fn is_stop(panic: &(dyn Any + Send)) -> bool {
+    panic.is::<Stopped>()
+}
+
+/// Does `work` unless it is stopped. Work inside other watched work counts as part of that.
+///
+/// # Errors
+/// That of `interrupt`; `53200` if the working memory is exhausted. What `work` has changed must
+/// not be used afterwards.
+pub fn watched<T>(
+    interrupt: Option<&Arc<dyn Interrupt>>,
+    work: impl FnOnce() -> T,
+) -> SqlResult<T> {
+    let is_outermost = WATCH.with_borrow(Option::is_none);
+    if is_outermost {
+        let (interrupt, charge) = (interrupt.cloned(), Ledger::shared().working_memory());
+        WATCH.set(Some(Watch {
+            interrupt,
+            balance: balance(),
+            reservations: reservations(),
+            charge,
+            was_checked: false,
+        }));
+        DUE.set((STEPS_PER_CHECK, balance().saturating_add(GROWTH_PER_CHECK)));
+    }
+    let done = catch_unwind(AssertUnwindSafe(work));
+    if is_outermost {
+        WATCH.take();
+    }
+    done.map_err(|panic| match panic.downcast::<Stopped>() {
+        Ok(stopped) => stopped.0,
+        Err(other) => resume_unwind(other),
+    })
+}
+
+/// Reports one step of work.
+pub fn step() {
+    progress(0);
+}
+
+/// Reports one step of work on values of so many bytes.
+pub fn progress(bytes: usize) {
+    let (steps, at_balance) = DUE.get();
+    match steps.checked_sub(1 + bytes / BYTES_PER_STEP) {
+        Some(left) if balance() < at_balance => DUE.set((left, at_balance)),
+        _ => check(0),
+    }
+}
+
+/// Announces an allocation of so many bytes. The work stops here if they do not fit.
+pub fn reserve(bytes: usize) {
+    if bytes >= GROWTH_PER_CHECK.unsigned_abs() {
+        check(bytes);
+    }
+}
+
+/// Checks at once, before a step that is known to be slow.
+pub fn check_now() {
+    check(0);
+}
+
+#[cold]
+fn check(announced: usize) {
+    DUE.set((STEPS_PER_CHECK, balance().saturating_add(GROWTH_PER_CHECK)));
+    let checked = WATCH.with_borrow_mut(|watch| {
+        let Some(watch) = watch else { return Ok(()) };
+        let growth = |now: isize, before| usize::try_from(now.wrapping_sub(before)).unwrap_or(0);
+        let used = growth(balance(), watch.balance)
+            .saturating_sub(growth(reservations(), watch.reservations));
+        watch.charge.set(used.saturating_add(announced))?;
+        let is_first = !std::mem::replace(&mut watch.was_checked, true);
+        watch.interrupt.as_ref().map_or(Ok(()), |interrupt| interrupt.check(is_first))
+    });
+    if let Err(error) = checked
+        && !std::thread::panicking()
+    {
+        resume_unwind(Box::new(Stopped(error)));
+    }
+}

@@ -1,0 +1,114 @@
+//! The tidy checks, on this repository.
+
+use std::sync::LazyLock;
+
+use quorate_tidy::documents::KnownTests;
+use quorate_tidy::source::{RustFile, rust_files};
+use quorate_tidy::{
+    ALLOWED_PATH, Allowed, Source, arrows, assert_none, circles, dialect, documents, lengths, root,
+    rules, sources, text,
+};
+
+static SOURCES: LazyLock<Vec<Source>> =
+    LazyLock::new(|| sources(&root()).expect("the repository can be read"));
+static RUST: LazyLock<Vec<RustFile>> =
+    LazyLock::new(|| rust_files(&SOURCES).unwrap_or_else(|finding| panic!("{finding}")));
+
+fn allowed() -> Allowed {
+    let text = std::fs::read_to_string(root().join(ALLOWED_PATH)).expect("the list can be read");
+    Allowed::parse(&text).unwrap_or_else(|finding| panic!("{finding}"))
+}
+
+#[test]
+fn lines_fit_in_100_columns() {
+    assert_none(&text::wide_lines(&SOURCES));
+}
+
+#[test]
+fn files_begin_with_what_they_are_for() {
+    assert_none(&text::missing_openings(&SOURCES));
+}
+
+#[test]
+fn nothing_is_left_over() {
+    assert_none(&text::leftovers(&RUST));
+}
+
+#[test]
+fn no_bare_unwrap_outside_tests() {
+    assert_none(&text::bare_unwraps(&RUST));
+}
+
+#[test]
+fn no_path_of_one_machine() {
+    assert_none(&text::machine_paths(&SOURCES));
+}
+
+#[test]
+fn files_are_at_most_800_lines() {
+    assert_none(&lengths::long_files(&RUST, &allowed()));
+}
+
+#[test]
+fn functions_are_at_most_70_lines() {
+    assert_none(&lengths::long_functions(&RUST, &allowed()));
+}
+
+#[test]
+fn links_in_the_documents_lead_somewhere() {
+    assert_none(&documents::broken_links(&SOURCES, documents::exists_below(&root())));
+}
+
+#[test]
+fn tests_quoted_in_the_documents_exist() {
+    let known = KnownTests::new(&RUST, &SOURCES);
+    assert_none(&documents::unknown_tests(&SOURCES, &known));
+}
+
+/// So that there is a place to begin reading, and a statement enters a session in one way.
+#[test]
+fn few_files_import_one_another() {
+    for (folder, most) in [
+        ("planner", 12),
+        ("planner/types", 12),
+        ("planner/functions", 12),
+        ("planner/syntax", 4),
+        ("planner/catalog", 12),
+        ("planner/bind", 4),
+        ("planner/batch", 12),
+        ("gateway", 8),
+        ("shard", 4),
+        ("txn", 4),
+    ] {
+        assert_none(&circles::large_circles(&RUST, folder, most));
+    }
+    let both = |circle: &std::collections::BTreeSet<String>| {
+        let has = |start: &str| circle.iter().any(|file| file.starts_with(start));
+        has("pg") && (has("session") || has("executor"))
+    };
+    assert!(
+        !circles::circles(&RUST, "gateway").iter().any(both),
+        "pg and session import each other"
+    );
+}
+
+#[test]
+fn dependencies_follow_the_design() {
+    assert_none(&arrows::wrong_arrows(&SOURCES));
+}
+
+#[test]
+fn every_rule_of_the_protocol_has_its_row() {
+    let known = KnownTests::new(&RUST, &SOURCES);
+    assert_none(&rules::rules(&SOURCES, &known, &allowed()));
+}
+
+#[test]
+fn crates_are_at_most_32_000_lines() {
+    assert_none(&lengths::large_crates(&RUST, &allowed()));
+}
+
+#[test]
+fn comments_and_pages_use_the_fields_words() {
+    assert_none(&dialect::lines_in_dialect(&SOURCES, &allowed()));
+}
