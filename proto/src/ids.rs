@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use uhlc::NTP64;
 
 macro_rules! number_id {
     ($(#[$doc:meta])* $name:ident, $prefix:literal) => {
@@ -72,8 +73,10 @@ impl fmt::Debug for TxnId {
     }
 }
 
-/// A reading of some node's hybrid logical clock (rule T1), in NTP64 format: the upper 32 bits
-/// are seconds since 1970, the lower 32 bits a binary fraction of a second. 0 means *none*.
+/// A reading of a node's hybrid logical clock (rule T1): the bits of an [`NTP64`]. The upper 32
+/// bits are seconds since 1970, the lower 32 bits a binary fraction of a second. 0 means *none*.
+///
+/// The field is the plain number that messages and stored records carry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Timestamp(pub u64);
 
@@ -83,17 +86,22 @@ impl Timestamp {
     /// After every reading of a clock.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The reading for a time since 1970; saturates in the year 2106.
+    /// The timestamp for a time since 1970. The seconds saturate in the year 2106, where
+    /// [`NTP64`] would panic.
     pub fn from_duration(since_1970: Duration) -> Self {
-        let secs = u32::try_from(since_1970.as_secs()).unwrap_or(u32::MAX);
-        let fraction = (u64::from(since_1970.subsec_nanos()) << 32) / 1_000_000_000;
-        Self((u64::from(secs) << 32) | fraction)
+        let secs = since_1970.as_secs().min(u32::MAX.into());
+        NTP64::from(Duration::new(secs, since_1970.subsec_nanos())).into()
     }
 
     /// The time since 1970, rounded down to a nanosecond.
     pub fn to_duration(self) -> Duration {
-        let nanos = ((self.0 & 0xffff_ffff) * 1_000_000_000) >> 32;
-        Duration::new(self.0 >> 32, u32::try_from(nanos).unwrap_or(999_999_999))
+        let rounded_up = NTP64::from(self).to_duration();
+        if self.is_whole_nanoseconds() { rounded_up } else { rounded_up - Duration::from_nanos(1) }
+    }
+
+    /// Whether the fraction is a multiple of 2⁻⁹ s: 10⁹ has nine factors of two.
+    fn is_whole_nanoseconds(self) -> bool {
+        self.0.trailing_zeros() >= 32 - 9
     }
 
     /// The bound `self + span` of a window. A bound is compared with, never stored as an event's
@@ -118,9 +126,21 @@ impl Timestamp {
     }
 }
 
+impl From<NTP64> for Timestamp {
+    fn from(time: NTP64) -> Self {
+        Self(time.as_u64())
+    }
+}
+
+impl From<Timestamp> for NTP64 {
+    fn from(timestamp: Timestamp) -> Self {
+        Self(timestamp.0)
+    }
+}
+
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "@{}.{:08x}", self.0 >> 32, self.0 & 0xffff_ffff)
+        write!(f, "@{}.{:08x}", NTP64::from(*self).as_secs(), self.0 & 0xffff_ffff)
     }
 }
 
@@ -145,8 +165,52 @@ mod tests {
         }
 
         #[test]
+        fn timestamp_rounds_down_to_a_nanosecond(bits in any::<u64>(), zeros in 0u32..34) {
+            let bits = bits << zeros;
+            let nanos = (u128::from(bits) * 1_000_000_000) >> 32;
+            prop_assert_eq!(Timestamp(bits).to_duration().as_nanos(), nanos);
+        }
+
+        #[test]
         fn txn_id_survives_bytes(n in any::<u128>()) {
             prop_assert_eq!(TxnId::from_bytes(&TxnId(n).to_bytes()), Some(TxnId(n)));
+        }
+    }
+
+    /// Timestamps are stored and sent, so these values must not change with a release of `uhlc`.
+    #[test]
+    fn durations_convert_to_fixed_timestamps() {
+        let cases = [
+            (0, 0, 0x0000_0000_0000_0000),
+            (0, 1, 0x0000_0000_0000_0004),
+            (0, 250_000_000, 0x0000_0000_4000_0000),
+            (1, 999_999_999, 0x0000_0001_ffff_fffb),
+            (1_798_286_207, 123_456_789, 0x6b2f_ab7f_1f9a_dd37),
+            (4_294_967_295, 999_999_999, 0xffff_ffff_ffff_fffb),
+            (4_294_967_296, 500_000_000, 0xffff_ffff_8000_0000),
+            (18_446_744_073_709_551_615, 0, 0xffff_ffff_0000_0000),
+        ];
+        for (secs, nanos, bits) in cases {
+            assert_eq!(Timestamp::from_duration(Duration::new(secs, nanos)).0, bits);
+        }
+    }
+
+    #[test]
+    fn timestamps_convert_to_fixed_durations_and_text() {
+        let cases = [
+            (0x0000_0000_0000_0000, 0, 0, "@0.00000000"),
+            (0x0000_0000_0000_0001, 0, 0, "@0.00000001"),
+            (0x0000_0000_0000_0005, 0, 1, "@0.00000005"),
+            (0x0000_0000_0040_0000, 0, 976_562, "@0.00400000"),
+            (0x0000_0000_0080_0000, 0, 1_953_125, "@0.00800000"),
+            (0x0000_0000_0080_0001, 0, 1_953_125, "@0.00800001"),
+            (0x0000_0001_8000_0000, 1, 500_000_000, "@1.80000000"),
+            (0x6b2f_ab7f_1f9a_dd37, 1_798_286_207, 123_456_788, "@1798286207.1f9add37"),
+            (0xffff_ffff_ffff_ffff, 4_294_967_295, 999_999_999, "@4294967295.ffffffff"),
+        ];
+        for (bits, secs, nanos, text) in cases {
+            assert_eq!(Timestamp(bits).to_duration(), Duration::new(secs, nanos));
+            assert_eq!(Timestamp(bits).to_string(), text);
         }
     }
 
