@@ -300,11 +300,6 @@ impl ManualClock {
         let nanos = u64::try_from(by.as_nanos()).unwrap_or(u64::MAX);
         self.monotonic_nanos.fetch_add(nanos, Ordering::SeqCst);
     }
-
-    /// Sets the wall clock alone: a jump.
-    pub fn set_wall(&self, wall: Timestamp) {
-        self.wall.store(wall.0, Ordering::SeqCst);
-    }
 }
 
 impl PhysicalClock for ManualClock {

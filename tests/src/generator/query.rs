@@ -8,7 +8,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::maker::{Field, Maker, Scope};
 use super::tree::{Node, Role};
-use super::types::{Spelling, Type, Value};
+use super::types::{Type, Value};
 
 /// A query and its columns.
 pub struct Query {
@@ -543,14 +543,6 @@ impl Maker<'_> {
                 Node::List(super::tree::List { items, ..list.clone() })
             }
             _ => node.clone(),
-        }
-    }
-
-    /// A constant that is written as `'…'::type` or NULL.
-    pub fn typed_value(&mut self, ty: Type) -> Node {
-        match self.value(ty) {
-            Node::Value(value) => Node::Value(Value { spelling: Spelling::Cast, ..value }),
-            other => other,
         }
     }
 }
