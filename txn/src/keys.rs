@@ -8,6 +8,7 @@
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use quorate_proto::pb;
 
 /// The first byte of descriptors and allocators.
 pub const META_TAG: u8 = 0x01;
@@ -149,6 +150,41 @@ pub fn next_key(key: &[u8]) -> Bytes {
 /// Whether `key` lies in `[start, end)`; an empty end is beyond every key.
 pub fn in_span(key: &[u8], start: &[u8], end: &[u8]) -> bool {
     key >= start && (end.is_empty() || key < end)
+}
+
+/// A half-open interval `[start, end)` of keys.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct KeySpan {
+    /// Inclusive.
+    pub start: Bytes,
+    /// Exclusive; empty means unbounded.
+    pub end: Bytes,
+}
+
+impl KeySpan {
+    /// `[start, end)`.
+    pub fn new(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
+        Self { start: start.into(), end: end.into() }
+    }
+
+    /// The span of exactly one key.
+    pub fn key(key: &Bytes) -> Self {
+        Self { start: key.clone(), end: next_key(key) }
+    }
+
+    /// The keys that a check covers. In a check, an empty end means the single key `start`.
+    pub fn of_check(check: &pb::ReadCheck) -> Self {
+        if check.end.is_empty() {
+            Self::key(&check.start)
+        } else {
+            Self { start: check.start.clone(), end: check.end.clone() }
+        }
+    }
+
+    /// Whether `key` lies in the span.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        in_span(key, &self.start, &self.end)
+    }
 }
 
 /// Bytes that are no key of the kind they were taken for.

@@ -6,10 +6,8 @@ use std::fmt;
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
-use crate::apply::{
-    Applied, ApplyError, Event, Floors, Mutation, Span, StateView, ViewError, apply,
-};
-use crate::keys::Pretty;
+use crate::apply::{Applied, ApplyError, Event, Floors, Mutation, StateView, ViewError, apply};
+use crate::keys::{KeySpan, Pretty};
 use crate::leader::DecidedLock;
 use crate::state::{Interval, Lock, Record, Version};
 
@@ -136,7 +134,7 @@ impl StateView for MemView {
 
     fn first_event_after(
         &self,
-        span: &Span,
+        span: &KeySpan,
         after: Timestamp,
         upto: Timestamp,
     ) -> Result<Option<Event>, ViewError> {
@@ -154,7 +152,7 @@ impl StateView for MemView {
 
     fn first_foreign_lock(
         &self,
-        span: &Span,
+        span: &KeySpan,
         own: TxnId,
     ) -> Result<Option<(Bytes, Lock)>, ViewError> {
         let lock = self.locks.iter().find(|(key, lock)| span.contains(key) && lock.txn.id != own);

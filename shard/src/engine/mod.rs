@@ -22,6 +22,7 @@ use quorate_proto::Timestamp;
 
 pub use batch::{Batch, BatchOp};
 pub use mem::MemEngine;
+pub use quorate_txn::keys::KeySpan;
 pub use rocks::{BlockCache, RocksConfig, RocksEngine};
 
 /// A column family.
@@ -105,27 +106,6 @@ pub enum EngineError {
     /// that stops no node.
     #[error("garbage collection may have dropped what was to be exported")]
     Collected,
-}
-
-/// A half-open interval `[start, end)` of user keys; an empty `end` means: to the last key.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct KeySpan {
-    /// Inclusive.
-    pub start: Bytes,
-    /// Exclusive; empty: unbounded.
-    pub end: Bytes,
-}
-
-impl KeySpan {
-    /// `[start, end)`.
-    pub fn new(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
-        Self { start: start.into(), end: end.into() }
-    }
-
-    /// Whether the key lies in it.
-    pub fn contains(&self, key: &[u8]) -> bool {
-        key >= &self.start[..] && (self.end.is_empty() || key < &self.end[..])
-    }
 }
 
 /// A file that [`Engine::export`] wrote: rows of one column family in key order, with checksums.

@@ -376,14 +376,14 @@ fn check_view(snapshot: &dyn EngineSnapshot, span: &KeySpan, at: &ReadAt, model:
     let last_key = (0..9).map(key_of).max();
     let view = EngineView::new(snapshot, span.clone()).up_to(last_key.as_deref());
     let (after, upto) = (at.window.read_ts, at.window.upto);
-    let want = |span: &Span| {
+    let want = |span: &KeySpan| {
         model.keys.iter().filter(|(key, _)| span.contains(key)).find_map(|(key, events)| {
             let found = events.iter().find(|(ts, _)| after.0 < *ts && *ts <= upto.0)?;
             Some(Event { key: key.clone(), ts: Timestamp(found.0) })
         })
     };
-    let whole = Span { start: span.start.clone(), end: span.end.clone() };
-    for span in (0..9).map(|i| Span::key(&key_of(i))).chain([whole]) {
+    let whole = span.clone();
+    for span in (0..9).map(|i| KeySpan::key(&key_of(i))).chain([whole]) {
         let found = view.first_event_after(&span, after, upto).expect("reads");
         assert_eq!(found.map(|e| e.key), want(&span).map(|e| e.key), "{span:?}");
         let lock = view.first_foreign_lock(&span, OWN).expect("reads");

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId};
-use quorate_txn::apply::{Event, Mutation, Span, StateView, ViewError};
+use quorate_txn::apply::{Event, Mutation, StateView, ViewError};
 use quorate_txn::keys;
 use quorate_txn::state::{
     Interval, Lock, Record, Version, decode_record_key, history_key, record_key,
@@ -150,7 +150,7 @@ impl<'a> EngineView<'a> {
     /// The least key in `latest` whose version starts in `(after, upto]`.
     fn first_start(
         &self,
-        span: &Span,
+        span: &KeySpan,
         after: Timestamp,
         upto: Timestamp,
     ) -> Result<Option<Event>, ViewError> {
@@ -229,7 +229,7 @@ impl StateView for EngineView<'_> {
 
     fn first_event_after(
         &self,
-        span: &Span,
+        span: &KeySpan,
         after: Timestamp,
         upto: Timestamp,
     ) -> Result<Option<Event>, ViewError> {
@@ -253,7 +253,7 @@ impl StateView for EngineView<'_> {
 
     fn first_foreign_lock(
         &self,
-        span: &Span,
+        span: &KeySpan,
         own: TxnId,
     ) -> Result<Option<(Bytes, Lock)>, ViewError> {
         if span.end == keys::next_key(&span.start) {

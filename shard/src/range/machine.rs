@@ -561,7 +561,7 @@ fn reads_untouched(command: &Command, touched: &BTreeSet<Bytes>) -> bool {
     let clean = |key: &Bytes| !touched.contains(key);
     let anchor = |txn: &Option<pb::TxnMeta>| txn.as_ref().is_none_or(|txn| clean(&txn.anchor));
     let clean_span = |check: &pb::ReadCheck| {
-        let span = apply::Span::of_check(check);
+        let span = KeySpan::of_check(check);
         !touched.range(span.start.clone()..).next().is_some_and(|key| span.contains(key))
     };
     match command {

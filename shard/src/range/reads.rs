@@ -18,7 +18,7 @@ use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{Timestamp, TxnId, pb};
-use quorate_txn::apply::{Span, ViewError};
+use quorate_txn::apply::ViewError;
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{self, Pretty};
 use quorate_txn::leader::{DecidedLock, LeaderState, ReadSet, ReadStart, Window, uncertain};
@@ -261,7 +261,7 @@ impl Replica {
             true => self.core.lock().descriptor().end,
             false => request.end.clone(),
         };
-        let span = Span { start: request.start.clone(), end };
+        let span = KeySpan { start: request.start.clone(), end };
         let what = ReadSet::Span(&span);
         let by = By { own: owner(&request.txn_id)?, closed: request.closed };
         let observed = self.observed_here(request.observed, request.observed_node);
@@ -288,7 +288,7 @@ impl Replica {
     fn changes(
         &self,
         request: &pb::ScanRequest,
-        span: &Span,
+        span: &KeySpan,
         begun: &Begun,
     ) -> Result<Option<pb::ScanResponse>, pb::RangeError> {
         let after = Timestamp(request.changed_after);
@@ -323,7 +323,7 @@ impl Replica {
     fn add_history(
         &self,
         request: &pb::ScanRequest,
-        span: &Span,
+        span: &KeySpan,
         begun: &Begun,
         page: &mut pb::ScanResponse,
     ) -> Result<(), pb::RangeError> {
@@ -356,7 +356,7 @@ impl Replica {
     fn page(
         &self,
         request: &pb::ScanRequest,
-        span: &Span,
+        span: &KeySpan,
         begun: &Begun,
         after: Timestamp,
     ) -> Result<(pb::ScanResponse, Box<dyn EngineSnapshot + '_>), pb::RangeError> {
@@ -368,7 +368,7 @@ impl Replica {
         };
         let snapshot = self.node.engine.snapshot();
         let scan = mvcc::ScanRequest {
-            span: KeySpan::new(span.start.clone(), span.end.clone()),
+            span: span.clone(),
             reverse: request.reverse,
             at: self.at(begun),
             after,
@@ -421,7 +421,7 @@ impl Replica {
     pub(crate) fn check(&self, epoch: Option<pb::Epoch>, request: &pb::CheckRequest) -> Tried {
         self.check_read_ts(Timestamp(request.upto))?;
         let term = self.lead()?;
-        let spans: Vec<Span> = request.checks.iter().map(Span::of_check).collect();
+        let spans: Vec<KeySpan> = request.checks.iter().map(KeySpan::of_check).collect();
         {
             let mut core = self.core.lock();
             for span in &spans {

@@ -184,7 +184,7 @@ impl Replica {
         checks: &[pb::ReadCheck],
     ) -> Result<Option<Attempt>, pb::RangeError> {
         let ends: Vec<Bytes> = asked.iter().map(|key| keys::next_key(key)).collect();
-        let spans: Vec<_> = checks.iter().map(quorate_txn::apply::Span::of_check).collect();
+        let spans: Vec<_> = checks.iter().map(quorate_txn::keys::KeySpan::of_check).collect();
         let keys = asked.iter().zip(&ends).map(|(key, end)| (&key[..], &end[..]));
         let checked = spans.iter().map(|span| (&span.start[..], &span.end[..]));
         self.check_route(core, epoch, keys.chain(checked))?;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
 
-use super::{ApplyError, Floors, Span, StateView, ViewError};
+use super::{ApplyError, Floors, KeySpan, StateView, ViewError};
 use crate::injected_bugs::Bug;
 use crate::keys::Pretty;
 use crate::state::{Lock, Record, RecordState, TxnMeta, Verdict, Version};
@@ -186,7 +186,7 @@ pub fn test_reads(
                 None => continue,
             }
         }
-        let span = Span::of_check(check);
+        let span = KeySpan::of_check(check);
         let read_at = Timestamp(check.read_at);
         if let Some(event) = view.first_event_after(&span, read_at, upto)? {
             return Ok(Err(conflict(&event.key, event.ts, read_at)));

@@ -43,38 +43,8 @@ use std::fmt;
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
-use crate::keys::{self, Pretty};
+use crate::keys::{KeySpan, Pretty};
 use crate::state::{DecodeError, Interval, Lock, Record, TxnMeta, Version};
-
-/// A span of keys `[start, end)`; an empty end is beyond every key.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Span {
-    /// Inclusive.
-    pub start: Bytes,
-    /// Exclusive; empty is beyond every key.
-    pub end: Bytes,
-}
-
-impl Span {
-    /// The span of exactly one key.
-    pub fn key(key: &Bytes) -> Self {
-        Self { start: key.clone(), end: keys::next_key(key) }
-    }
-
-    /// What a check is about: with an empty end, the single key `start`.
-    pub fn of_check(check: &pb::ReadCheck) -> Self {
-        if check.end.is_empty() {
-            Self::key(&check.start)
-        } else {
-            Self { start: check.start.clone(), end: check.end.clone() }
-        }
-    }
-
-    /// Whether `key` lies in it.
-    pub fn contains(&self, key: &[u8]) -> bool {
-        keys::in_span(key, &self.start, &self.end)
-    }
-}
 
 /// The start or the end of a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,14 +105,14 @@ pub trait StateView {
     /// one with the least key.
     fn first_event_after(
         &self,
-        span: &Span,
+        span: &KeySpan,
         after: Timestamp,
         upto: Timestamp,
     ) -> Result<Option<Event>, ViewError>;
     /// The first lock in the span that is not `own`.
     fn first_foreign_lock(
         &self,
-        span: &Span,
+        span: &KeySpan,
         own: TxnId,
     ) -> Result<Option<(Bytes, Lock)>, ViewError>;
     /// The first `limit` records, in key order, for which [`Record::droppable_below`] holds.

@@ -26,7 +26,7 @@ impl World {
             return;
         }
         range.clock.observe(ts, self.now);
-        let span = Span { start: range.start.clone(), end: range.end.clone() };
+        let span = KeySpan { start: range.start.clone(), end: range.end.clone() };
         let one = [key];
         let what = if whole { ReadSet::Span(&span) } else { ReadSet::Keys(&one) };
         let start = range.leader.begin_read(what, Window::exactly(ts), None);

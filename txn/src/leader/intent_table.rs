@@ -9,9 +9,8 @@ use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::commit_hints::{DecidedLock, SEEN_THROUGH_MAX};
 use super::{Ticket, WaitOn, Waiting, Window};
-use crate::apply::Span;
 use crate::injected_bugs::Bug;
-use crate::keys::Pretty;
+use crate::keys::{KeySpan, Pretty};
 use crate::state::{Lock, TxnMeta};
 
 #[derive(Debug)]
@@ -127,7 +126,7 @@ impl LockTable {
     /// What a checker meets in a span: a flight or a lock of somebody else.
     /// If the key only has to be there, one that deletes it (K1).
     pub fn in_checkers_way(&self, check: &pb::ReadCheck, own: TxnId) -> Option<Waiting> {
-        self.span(&Span::of_check(check))
+        self.span(&KeySpan::of_check(check))
             .filter(|(_, entry)| !check.present || entry.deletes())
             .filter(|(_, e)| e.flight.as_ref().is_none_or(|flight| flight.txn != own))
             .find_map(|(key, entry)| entry.in_writers_way(key, own))
@@ -148,7 +147,7 @@ impl LockTable {
     /// What stands in the way of a reader of a span: the first by key.
     pub fn in_scans_way(
         &self,
-        span: &Span,
+        span: &KeySpan,
         window: &Window,
         own: TxnId,
         through: &mut Vec<DecidedLock>,
@@ -196,7 +195,10 @@ impl LockTable {
         }
     }
 
-    fn span<'a>(&'a self, span: &Span) -> impl Iterator<Item = (&'a Bytes, &'a Entry)> + use<'a> {
+    fn span<'a>(
+        &'a self,
+        span: &KeySpan,
+    ) -> impl Iterator<Item = (&'a Bytes, &'a Entry)> + use<'a> {
         let end = if span.end.is_empty() {
             Bound::Unbounded
         } else if span.start < span.end {

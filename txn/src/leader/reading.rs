@@ -7,8 +7,9 @@ use quorate_proto::{Timestamp, TxnId, pb};
 use super::commit_hints::DecidedLock;
 use super::intent_table::InTheWay;
 use super::{LeaderState, Waiting, locked, uncertain};
-use crate::apply::{Floors, Span, StateView, ViewError, checks, id_of};
+use crate::apply::{Floors, StateView, ViewError, checks, id_of};
 use crate::injected_bugs::Bug;
+use crate::keys::KeySpan;
 
 /// What is read.
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +17,7 @@ pub enum ReadSet<'a> {
     /// Single keys.
     Keys(&'a [Bytes]),
     /// A span.
-    Span(&'a Span),
+    Span(&'a KeySpan),
 }
 
 /// When a reader reads, and which events after that may have been before it in real time.

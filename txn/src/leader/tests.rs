@@ -15,9 +15,8 @@ use test_each_file::test_each_path;
 
 use super::row_lock_requests::{Locking, Progress};
 use super::*;
-use crate::apply::Span;
 use crate::apply::tests::{Args, meta, secs, show};
-use crate::keys::advisory_key;
+use crate::keys::{KeySpan, advisory_key};
 use crate::testing::MemView;
 
 test_each_path! { in "txn/src/testscripts/leader" as scripts => run }
@@ -157,7 +156,7 @@ impl LeaderRunner {
         let asked = Window { read_ts: at, upto, observed };
         let own = args.pos.first().and_then(|name| self.txns.get(name)).map(|txn| txn.id);
         let span =
-            args.named.get("span").and_then(|span| span.split_once("..")).map(|(s, e)| Span {
+            args.named.get("span").and_then(|span| span.split_once("..")).map(|(s, e)| KeySpan {
                 start: Bytes::copy_from_slice(s.as_bytes()),
                 end: Bytes::copy_from_slice(e.as_bytes()),
             });
