@@ -158,7 +158,7 @@ async fn a_closed_cluster_lets_in_who_proves_who_it_is() {
     let query = "SELECT current_user";
     let kinds: [(&str, String, Shown<'_>, Option<PathBuf>); 7] = [
         ("does not encrypt", url("ann:apples", "sslmode=disable"), Shown::Plain, None),
-        ("shows nothing", url("ann:pears", &full), Shown::Nothing, None),
+        ("has no credentials", url("ann:pears", &full), Shown::Nothing, None),
         ("has the metrics token", url("ann:pears", &full), Shown::Token, None),
         ("has a password", url("ann:apples", &full), Shown::Nothing, None),
         (
