@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::args::DemoArgs;
 use crate::clock;
 use crate::output::say;
-use crate::process::{Programs, told_to_stop};
+use crate::process::{Programs, stop_signal};
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
 /// Block cache of all nodes together.
@@ -187,7 +187,7 @@ async fn serve(args: &DemoArgs, folder: &Path, nodes: &[Serving]) -> Result<u8, 
     };
     if args.no_shell {
         return tokio::select! {
-            stopped = told_to_stop() => { stopped?; Ok(0) }
+            stopped = stop_signal() => { stopped?; Ok(0) }
             why = failed => Err(ServeError::Failed(why)),
         };
     }

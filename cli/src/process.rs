@@ -67,7 +67,7 @@ pub fn survive_hangups() -> std::io::Result<()> {
 }
 
 /// Ready at the first SIGTERM or SIGINT.
-pub async fn told_to_stop() -> std::io::Result<()> {
+pub async fn stop_signal() -> std::io::Result<()> {
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
     tokio::select! {

@@ -121,7 +121,7 @@ impl GatewayHook for Barrier {
         self.0.sequences.forget(ids);
     }
 
-    async fn hear(&self) {
+    async fn poll_notifications(&self) {
         self.0.hear().await;
     }
 

@@ -13,7 +13,7 @@ use quorate_shard::node::{Start, Storage};
 use crate::clock;
 use crate::config::StartConfig;
 use crate::output::say;
-use crate::process::{self, Programs, survive_hangups, told_to_stop};
+use crate::process::{self, Programs, stop_signal, survive_hangups};
 use crate::serving::{Listeners, ServeError, Serving, listen};
 
 fn announce(serving: &Serving, rpc_addr: &str, http_addr: Option<&str>) {
@@ -115,7 +115,7 @@ pub async fn run(config: StartConfig) -> Result<(), ServeError> {
 async fn serve_until_stopped(mut serving: Serving) -> Result<(), ServeError> {
     let node = serving.node.clone();
     let failed = tokio::select! {
-        stopped = told_to_stop() => { stopped?; None }
+        stopped = stop_signal() => { stopped?; None }
         why = node.failed() => Some(why),
         () = node.left() => {
             say!(

@@ -5,7 +5,7 @@
 mod counters;
 pub mod disk;
 pub mod engine;
-pub mod lives;
+pub mod incarnations;
 pub mod log;
 pub mod mvcc;
 pub mod node;

@@ -12,7 +12,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 /// When conditions are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum DataState {
     /// Right after loading.
     Fresh,
     /// After transactions ran.
@@ -104,7 +104,7 @@ const NAMES: [&str; 12] = [
 ];
 
 /// All conditions for data of this size at this moment.
-pub fn conditions(scale: &Scale, moment: Moment) -> Vec<Condition> {
+pub fn conditions(scale: &Scale, state: DataState) -> Vec<Condition> {
     let c10 = format!(
         "SELECT count(*) FROM customer LEFT JOIN {DELIVERED} \
          LEFT JOIN (SELECT h_c_w_id, h_c_d_id, h_c_id, sum(h_amount) AS paid FROM history \
@@ -113,7 +113,7 @@ pub fn conditions(scale: &Scale, moment: Moment) -> Vec<Condition> {
          WHERE c_balance <> COALESCE(o.owed, 0) - COALESCE(h.paid, 0)"
     );
     let initial = delivered_orders(scale);
-    let compare = if moment == Moment::Fresh { "<>" } else { "<" };
+    let compare = if state == DataState::Fresh { "<>" } else { "<" };
     let c11 = format!(
         "SELECT count(*) FROM (SELECT o_w_id, o_d_id, count(*) AS placed, \
             count(o_carrier_id) AS carried FROM orders GROUP BY o_w_id, o_d_id) o \
@@ -127,9 +127,9 @@ pub fn conditions(scale: &Scale, moment: Moment) -> Vec<Condition> {
         "SELECT count(*) FROM customer LEFT JOIN {DELIVERED} \
          WHERE c_balance + c_ytd_payment <> COALESCE(o.owed, 0)"
     );
-    let c11_name = match moment {
-        Moment::Fresh => "orders less new orders = those delivered by the loader",
-        Moment::Used => NAMES[10],
+    let c11_name = match state {
+        DataState::Fresh => "orders less new orders = those delivered by the loader",
+        DataState::Used => NAMES[10],
     };
     let list: [(&str, &str, String); 12] = [
         ("3.3.2.1", NAMES[0], C1.to_owned()),
@@ -168,10 +168,10 @@ pub async fn violations(client: &Client, condition: &Condition) -> Result<i64, B
 pub async fn check(
     client: &Client,
     scale: &Scale,
-    moment: Moment,
+    state: DataState,
 ) -> Result<Vec<CheckReport>, BenchError> {
     let mut reports = Vec::new();
-    for condition in conditions(scale, moment) {
+    for condition in conditions(scale, state) {
         reports.push(CheckReport {
             clause: condition.clause.to_owned(),
             name: condition.name.to_owned(),

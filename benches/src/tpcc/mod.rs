@@ -16,7 +16,7 @@ mod tests;
 pub mod txn;
 pub mod workload;
 
-pub use check::{Condition, Moment, check, conditions, violations};
+pub use check::{Condition, DataState, check, conditions, violations};
 pub use load::{LoadWith, load};
 pub use random::NuRand;
 
@@ -160,10 +160,10 @@ pub async fn run(args: TpccArgs) -> Result<Report, BenchError> {
         report.tpmc = report.run.as_ref().map(|run| run.primary_per_minute);
     }
     if !args.no_check {
-        let moment = if loads && !measures { Moment::Fresh } else { Moment::Used };
+        let state = if loads && !measures { DataState::Fresh } else { DataState::Used };
         // The servers may have changed places meanwhile: check on the first that answers.
         let client = connect_any(&servers).await?;
-        report.checks = check(&client, &scale, moment).await?;
+        report.checks = check(&client, &scale, state).await?;
     }
     report.write_files(files)?;
     Ok(report)

@@ -70,7 +70,7 @@ async fn every_condition_fires(server: &LocalPostgres) {
     for (clause, sql) in BREAKS {
         client.batch_execute("BEGIN").await.expect("begins");
         client.batch_execute(sql).await.expect("breaks the data");
-        let checks = check(&client, &scale, Moment::Used).await.expect("checks");
+        let checks = check(&client, &scale, DataState::Used).await.expect("checks");
         let broken = checks.iter().find(|check| check.clause == clause).expect("is listed");
         assert!(broken.violations > 0, "{clause} did not notice {sql}");
         client.batch_execute("ROLLBACK").await.expect("rolls back");

@@ -10,7 +10,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::schema::{ACCOUNTS_TABLE, LEDGER, read_mark};
-use super::session::{Attempt, Failure, Link, Told, commit};
+use super::session::{Attempt, ClientOutcome, Failure, Link, commit};
 use crate::args::Isolation;
 
 /// Accounts.
@@ -62,19 +62,19 @@ impl Bank {
     }
 
     /// Notes what a client was told.
-    pub fn note(&self, transfer: &Transfer, told: &Told) {
+    pub fn note(&self, transfer: &Transfer, told: &ClientOutcome) {
         let mut books = self.books.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         match told {
-            Told::Acknowledged if transfer.rolls_back => {
+            ClientOutcome::Acknowledged if transfer.rolls_back => {
                 books.refused.insert(transfer.number);
             }
-            Told::Acknowledged => {
+            ClientOutcome::Acknowledged => {
                 books.acknowledged.insert(transfer.number, transfer.entry);
             }
-            Told::Refused(_) => {
+            ClientOutcome::Refused(_) => {
                 books.refused.insert(transfer.number);
             }
-            Told::Unknown(_) => books.unknown += 1,
+            ClientOutcome::Unknown(_) => books.unknown += 1,
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use super::bank::{Audit, Bank, NUMBERS_PER_CLIENT, Transfer};
 use super::lists::{ListTransaction, Lists};
 use super::schema::{CODE_NO_TABLE, Look};
-use super::session::{Attempt, Session, Told};
+use super::session::{Attempt, ClientOutcome, Session};
 use super::tally::{Tally, by_name};
 use super::{VerifyArgs, nanos};
 use crate::args::Isolation;
@@ -31,7 +31,7 @@ const AUDIT_PAUSE: Duration = Duration::from_millis(300);
 /// Longest pause after a transaction that was refused.
 const REFUSED_PAUSE_US_MAX: u64 = 4_000;
 /// How long each server may take at the end until everything can be read once more.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// One of so many transactions is a transfer.
 const TRANSFER_OF: u32 = 4;
 
@@ -125,17 +125,17 @@ impl Shared {
         Session::new(&self.servers, self.level, number as usize, &self.processes)
     }
 
-    fn note(&self, told: &Told) {
+    fn note(&self, told: &ClientOutcome) {
         locked(&self.tally).note(told, self.elapsed_ns() / 1_000);
     }
 
     /// Runs a transaction; if it misses a table, looks whether that was taken from us.
-    async fn run(&self, session: &mut Session, attempt: &mut impl Attempt) -> Told {
+    async fn run(&self, session: &mut Session, attempt: &mut impl Attempt) -> ClientOutcome {
         let told = session.run(attempt).await;
         if misses_a_table(&told) {
             let mut look = Look::default();
             match session.run(&mut look).await {
-                Told::Acknowledged => self.compare(look.mark.as_deref()),
+                ClientOutcome::Acknowledged => self.compare(look.mark.as_deref()),
                 told if misses_a_table(&told) => self.taken.store(true, Ordering::Relaxed),
                 // It could not look; whoever misses a table next may.
                 _ => {}
@@ -159,8 +159,8 @@ impl Shared {
     }
 }
 
-fn misses_a_table(told: &Told) -> bool {
-    matches!(told, Told::Refused(code) if code == CODE_NO_TABLE)
+fn misses_a_table(told: &ClientOutcome) -> bool {
+    matches!(told, ClientOutcome::Refused(code) if code == CODE_NO_TABLE)
 }
 
 /// One client.
@@ -190,7 +190,7 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
             }
         };
         shared.note(&told);
-        if told != Told::Acknowledged {
+        if told != ClientOutcome::Acknowledged {
             let us = rng.random_range(0..REFUSED_PAUSE_US_MAX);
             pause(Duration::from_micros(us)).await;
         }
@@ -203,7 +203,7 @@ async fn run_on_lists(
     session: &mut Session,
     server: usize,
     mut transaction: ListTransaction,
-) -> Option<Told> {
+) -> Option<ClientOutcome> {
     let process = session.process();
     let invoked_ns = shared.elapsed_ns();
     let told = shared.run(session, &mut transaction).await;
@@ -223,7 +223,7 @@ pub async fn audit_on(shared: Arc<Shared>, number: u32) {
         if session.ready().await {
             let mut audit = Audit::of_sums(&shared.bank);
             let server = session.server();
-            if shared.run(&mut session, &mut audit).await == Told::Acknowledged {
+            if shared.run(&mut session, &mut audit).await == ClientOutcome::Acknowledged {
                 shared.judge(&audit, server);
             }
         }
@@ -256,9 +256,9 @@ pub async fn watch(shared: &Shared, clients: &[JoinHandle<()>]) {
 
 /// Reads all lists and the whole bank through every server, through all at once: one that is dead
 /// costs the others no time. Whether one answered.
-pub async fn read_at_the_end(shared: &Shared, patience: Duration) -> bool {
+pub async fn read_at_the_end(shared: &Shared, timeout: Duration) -> bool {
     let servers = 0..shared.servers.len();
-    let reads = servers.map(|server| read_everything_at(shared, server, now() + patience));
+    let reads = servers.map(|server| read_everything_at(shared, server, now() + timeout));
     let answered = futures::future::join_all(reads).await;
     for (server, answered) in answered.iter().enumerate() {
         if !answered && !shared.is_taken() {
@@ -278,11 +278,11 @@ async fn read_everything_at(shared: &Shared, server: usize, ends: Instant) -> bo
             if !listed {
                 let all = ListTransaction::read_all(shared.level, shared.lists.all());
                 let told = run_on_lists(shared, &mut session, server, all).await;
-                listed = told == Some(Told::Acknowledged);
+                listed = told == Some(ClientOutcome::Acknowledged);
             }
             let mut audit = Audit::of_everything(&shared.bank);
             // After the lists, so that its mark says whose those were, too.
-            if listed && shared.run(&mut session, &mut audit).await == Told::Acknowledged {
+            if listed && shared.run(&mut session, &mut audit).await == ClientOutcome::Acknowledged {
                 shared.judge(&audit, server);
                 return true;
             }

@@ -11,7 +11,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::schema::LISTS;
-use super::session::{Attempt, Failure, Link, Rows, Told, commit};
+use super::session::{Attempt, ClientOutcome, Failure, Link, Rows, commit};
 use crate::args::Isolation;
 use crate::history::{Key, Op, Outcome, Transaction, Value};
 
@@ -165,12 +165,18 @@ impl ListTransaction {
     }
 
     /// What is written down of it; it has no name yet.
-    pub fn written(self, told: &Told, process: u64, node: u64, time_ns: Range<u64>) -> Transaction {
+    pub fn written(
+        self,
+        told: &ClientOutcome,
+        process: u64,
+        node: u64,
+        time_ns: Range<u64>,
+    ) -> Transaction {
         let outcome = match told {
-            Told::Acknowledged if self.rolls_back => Outcome::Aborted,
-            Told::Acknowledged => Outcome::Committed,
-            Told::Refused(_) => Outcome::Aborted,
-            Told::Unknown(_) => Outcome::Unknown,
+            ClientOutcome::Acknowledged if self.rolls_back => Outcome::Aborted,
+            ClientOutcome::Acknowledged => Outcome::Committed,
+            ClientOutcome::Refused(_) => Outcome::Aborted,
+            ClientOutcome::Unknown(_) => Outcome::Unknown,
         };
         Transaction {
             id: 0,

@@ -35,7 +35,7 @@ use crate::output::Output;
 use crate::runtime::{drawn_once, now, spawn};
 use crate::timeline;
 
-use clients::{PATIENCE, Shared};
+use clients::{FINAL_READ_TIMEOUT, Shared};
 
 /// How far the clocks of Quorate's nodes may lie apart (`max_clock_offset`).
 const QUORATE_CLOCK_OFFSET: Duration = Duration::from_millis(250);
@@ -164,7 +164,8 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
         let counts = timeline::per_second(&shared.tally().commits_us, worked);
         unwritten.extend(timeline::write(output, &counts).err());
     }
-    let was_read = !shared.is_taken() && clients::read_at_the_end(&shared, PATIENCE).await;
+    let was_read =
+        !shared.is_taken() && clients::read_at_the_end(&shared, FINAL_READ_TIMEOUT).await;
 
     let transactions = shared.transactions();
     if panicked {

@@ -26,7 +26,7 @@ const CONNECTION: &str = "connection";
 
 /// How a transaction ended for its client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum ClientOutcome {
     /// It was acknowledged.
     Acknowledged,
     /// It certainly did not happen; why, as an SQLSTATE or in a word.
@@ -41,13 +41,13 @@ pub struct Failure(pub Option<String>);
 
 impl Failure {
     /// What is known after it.
-    pub fn told(&self, committing: bool) -> Told {
+    pub fn told(&self, committing: bool) -> ClientOutcome {
         let code = self.0.as_deref();
         let name = code.unwrap_or(CONNECTION).to_owned();
         let unclear = code.is_none_or(|code| code == CODE_UNKNOWN || session_is_gone(code));
         match committing && unclear {
-            true => Told::Unknown(name),
-            false => Told::Refused(name),
+            true => ClientOutcome::Unknown(name),
+            false => ClientOutcome::Refused(name),
         }
     }
 }
@@ -191,16 +191,18 @@ impl Session {
 
     /// Runs one transaction, once; what came of it. Afterwards the session is ready for the next,
     /// or has moved on.
-    pub async fn run(&mut self, attempt: &mut impl Attempt) -> Told {
-        let Some(client) = &self.client else { return Told::Refused(CONNECTION.to_owned()) };
+    pub async fn run(&mut self, attempt: &mut impl Attempt) -> ClientOutcome {
+        let Some(client) = &self.client else {
+            return ClientOutcome::Refused(CONNECTION.to_owned());
+        };
         let mut link = Connection { client, committing: false };
         let sent = tokio::time::timeout(TRANSACTION_LIMIT, attempt.send(&mut link)).await;
         let committing = link.committing;
         let told = match &sent {
-            Ok(Ok(())) => Told::Acknowledged,
+            Ok(Ok(())) => ClientOutcome::Acknowledged,
             Ok(Err(failure)) => failure.told(committing),
-            Err(_) if committing => Told::Unknown(GAVE_UP.to_owned()),
-            Err(_) => Told::Refused(GAVE_UP.to_owned()),
+            Err(_) if committing => ClientOutcome::Unknown(GAVE_UP.to_owned()),
+            Err(_) => ClientOutcome::Refused(GAVE_UP.to_owned()),
         };
         let usable = match sent {
             Ok(Ok(())) => true,
@@ -209,7 +211,7 @@ impl Session {
         };
         if !usable {
             self.move_on();
-        } else if told != Told::Acknowledged {
+        } else if told != ClientOutcome::Acknowledged {
             let rollback = client.batch_execute("ROLLBACK");
             if !matches!(tokio::time::timeout(TRANSACTION_LIMIT, rollback).await, Ok(Ok(()))) {
                 self.move_on();
@@ -241,7 +243,7 @@ mod tests {
             (Some("23505"), true, false),
         ] {
             let told = Failure(code.map(str::to_owned)).told(committing);
-            assert_eq!(matches!(told, Told::Unknown(_)), unknown, "{code:?} {committing}");
+            assert_eq!(matches!(told, ClientOutcome::Unknown(_)), unknown, "{code:?} {committing}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::session::Told;
+use super::session::ClientOutcome;
 
 /// Counters of both workloads.
 #[derive(Clone, Debug, Default)]
@@ -17,11 +17,11 @@ pub struct Tally {
 
 impl Tally {
     /// Counts a transaction.
-    pub fn note(&mut self, told: &Told, at_us: u64) {
+    pub fn note(&mut self, told: &ClientOutcome, at_us: u64) {
         match told {
-            Told::Acknowledged => self.commits_us.push(at_us),
-            Told::Refused(why) => *self.refused.entry(why.clone()).or_default() += 1,
-            Told::Unknown(why) => *self.unknown.entry(why.clone()).or_default() += 1,
+            ClientOutcome::Acknowledged => self.commits_us.push(at_us),
+            ClientOutcome::Refused(why) => *self.refused.entry(why.clone()).or_default() += 1,
+            ClientOutcome::Unknown(why) => *self.unknown.entry(why.clone()).or_default() += 1,
         }
     }
 }
@@ -45,7 +45,7 @@ mod tests {
     fn counts_are_summed_up_and_listed() {
         let mut tally = Tally::default();
         for why in ["40001", "40001", "23505"] {
-            tally.note(&Told::Refused(why.to_owned()), 0);
+            tally.note(&ClientOutcome::Refused(why.to_owned()), 0);
         }
         assert_eq!(by_name(&tally.refused), "3 (23505: 1, 40001: 2)");
         assert_eq!(by_name(&tally.unknown), "0");

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::clients::{PATIENCE, Shared};
+use super::clients::{FINAL_READ_TIMEOUT, Shared};
 use super::tally::by_name;
 use crate::error::BenchError;
 use crate::history::{self, Promise, Report, Transaction};
@@ -220,7 +220,7 @@ impl fmt::Display for Verdict {
                 f,
                 "no verdict: the servers could not be read at the end, within {} s; until then \
                  nothing that {level} forbids was seen",
-                PATIENCE.as_secs()
+                FINAL_READ_TIMEOUT.as_secs()
             ),
             Conclusion::FileNotWritten => writeln!(
                 f,

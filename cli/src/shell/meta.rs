@@ -161,17 +161,17 @@ fn printing(session: &mut Session, name: &str, argument: &str) -> Result<Success
         "t" => {
             let on = switch(session.style.tuples_only, argument);
             session.style.tuples_only = on;
-            tell(session, &format!("Tuples only is {}.", on_off(on)))?;
+            print_status(session, &format!("Tuples only is {}.", on_off(on)))?;
         }
         "x" => {
             let on = switch(session.style.expanded, argument);
             session.style.expanded = on;
-            tell(session, &format!("Expanded display is {}.", on_off(on)))?;
+            print_status(session, &format!("Expanded display is {}.", on_off(on)))?;
         }
         "timing" => {
             let on = switch(session.timing, argument);
             session.timing = on;
-            tell(session, &format!("Timing is {}.", on_off(on)))?;
+            print_status(session, &format!("Timing is {}.", on_off(on)))?;
         }
         "pset" => return pset(session, argument),
         _ => {
@@ -192,12 +192,12 @@ fn pset(session: &mut Session, argument: &str) -> Result<Success, ShellError> {
         ("format", "json") => set_format(session, Format::Json)?,
         ("null", _) => {
             value.clone_into(&mut session.null_text);
-            tell(session, &format!("Null display is \"{value}\"."))?;
+            print_status(session, &format!("Null display is \"{value}\"."))?;
         }
         ("pager", _) => {
             session.pager = switch(session.pager, value);
             let is = if session.pager { "used for long output" } else { "off" };
-            tell(session, &format!("Pager is {is}."))?;
+            print_status(session, &format!("Pager is {is}."))?;
         }
         ("expanded" | "x", _) => return printing(session, "x", value),
         ("tuples_only" | "t", _) => return printing(session, "t", value),
@@ -217,7 +217,7 @@ fn set_format(session: &mut Session, format: Format) -> Result<(), ShellError> {
         Format::Csv => "csv",
         Format::Json => "json",
     };
-    tell(session, &format!("Output format is {name}."))
+    print_status(session, &format!("Output format is {name}."))
 }
 
 /// The statement typed so far, or the last one.
@@ -370,7 +370,7 @@ pub fn set_variable(session: &mut Session, name: &str, value: &str) -> Result<Su
     Ok(Success::Yes)
 }
 
-fn tell(session: &mut Session, text: &str) -> Result<(), ShellError> {
+fn print_status(session: &mut Session, text: &str) -> Result<(), ShellError> {
     if session.quiet { Ok(()) } else { session.print(&format!("{text}\n")) }
 }
 

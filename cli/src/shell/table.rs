@@ -147,15 +147,15 @@ impl Table {
                     write!(out, "{bar}{}", " ".repeat(pad)).expect(TO_STRING);
                     continue;
                 };
-                let goes_on = line + 1 < cell.len();
-                let end = match (goes_on, is_last) {
+                let continues = line + 1 < cell.len();
+                let end = match (continues, is_last) {
                     (true, _) => "+",
                     (false, false) => " ",
                     (false, true) => "",
                 };
                 let pad = " ".repeat(widths[index].saturating_sub(part.width()));
                 let numeric = self.columns.get(index).is_some_and(|column| column.numeric);
-                match (numeric, is_last && !goes_on) {
+                match (numeric, is_last && !continues) {
                     (true, _) => write!(out, "{bar}{pad}{part}{end}"),
                     (false, true) => write!(out, "{bar}{part}{end}"),
                     (false, false) => write!(out, "{bar}{part}{pad}{end}"),
@@ -348,9 +348,9 @@ fn expanded_cell(out: &mut String, name: &str, cell: &str, name_width: usize, ce
     for (index, part) in parts.iter().enumerate() {
         let name = if index == 0 { name } else { "" };
         let name_pad = " ".repeat(name_width.saturating_sub(name.width()));
-        let goes_on = index + 1 < parts.len();
-        let pad = if goes_on { cell_width.saturating_sub(part.width()) } else { 0 };
-        let end = if goes_on { "+" } else { "" };
+        let continues = index + 1 < parts.len();
+        let pad = if continues { cell_width.saturating_sub(part.width()) } else { 0 };
+        let end = if continues { "+" } else { "" };
         writeln!(out, "{name}{name_pad} | {part}{}{end}", " ".repeat(pad)).expect(TO_STRING);
     }
 }

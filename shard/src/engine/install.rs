@@ -73,7 +73,7 @@ pub fn install(
     log: &dyn LogStore,
     install: &Install,
     hard_state: Option<HardState>,
-    told: &mut dyn FnMut(InstallStep),
+    on_step: &mut dyn FnMut(InstallStep),
 ) -> Result<(), InstallError> {
     sync_folders(&install.files)?;
     // The mark makes the next start go on with the installation, whatever the engine has fallen
@@ -88,8 +88,8 @@ pub fn install(
         batch.hard_state(install.range, state);
     }
     log.append(&mut batch)?;
-    told(InstallStep::Marked);
-    carry_out(engine, log, install, told)
+    on_step(InstallStep::Marked);
+    carry_out(engine, log, install, on_step)
 }
 
 /// The mark names the files, so their directory entries must be durable first. Otherwise a power
@@ -125,25 +125,25 @@ fn carry_out(
     engine: &dyn Engine,
     log: &dyn LogStore,
     install: &Install,
-    told: &mut dyn FnMut(InstallStep),
+    on_step: &mut dyn FnMut(InstallStep),
 ) -> Result<(), InstallError> {
     let mut batch = Batch::new();
     batch.delete_span(&install.span);
     engine.write(&batch)?;
-    told(InstallStep::Deleted);
+    on_step(InstallStep::Deleted);
     engine.ingest(&install.files)?;
-    told(InstallStep::Ingested);
+    on_step(InstallStep::Ingested);
     batch.clear();
     batch.put(Cf::Local, &local::range_state_key(install.range), &install.state);
     engine.write(&batch)?;
-    told(InstallStep::Written);
+    on_step(InstallStep::Written);
     engine.flush()?;
-    told(InstallStep::Flushed);
+    on_step(InstallStep::Flushed);
     let mut done = LogBatch::new();
     done.reset(install.range, install.at);
     done.delete_meta(mark_key(install.range));
     log.append(&mut done)?;
-    told(InstallStep::Cleared);
+    on_step(InstallStep::Cleared);
     Ok(())
 }
 

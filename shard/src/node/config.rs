@@ -96,11 +96,11 @@ pub const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between attempts to reach the meta range's leader.
 pub const META_RETRY: Duration = Duration::from_millis(100);
 /// How often a node that starts looks whether the others let it in,
-pub const ENTER_EVERY: Duration = Duration::from_millis(20);
+pub const REJOIN_EVERY: Duration = Duration::from_millis(20);
 /// how often it asks them until then,
-pub const ENTER_PING_EVERY: Duration = Duration::from_millis(100);
+pub const REJOIN_PING_EVERY: Duration = Duration::from_millis(100);
 /// and how long it waits for those who do not answer.
-pub const ENTER_PATIENCE: Duration = Duration::from_secs(2);
+pub const REJOIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a node that stops offers its leads,
 pub const HAND_ON_TRIES: usize = 5;
 /// and how long after who refused them.
@@ -122,7 +122,7 @@ pub const LEAVING_REST_MAX: Duration = Duration::from_secs(10);
 /// Moves that are over and remembered.
 pub const MOVED_REMEMBERED: usize = 1_000;
 /// Moves in one answer at most.
-pub const MOVES_TOLD: usize = 2_000;
+pub const MOVES_LISTED_MAX: usize = 2_000;
 /// Replicas of a node that has not answered for so long are replaced.
 pub const REPLACE_AFTER_DEFAULT: Duration = Duration::from_secs(300);
 /// Ranges above this are split.

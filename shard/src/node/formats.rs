@@ -28,7 +28,7 @@ impl Node {
     }
 
     /// What the leader of the meta range says.
-    pub(super) fn hear_format(&self, format: u32) {
+    pub(super) fn observe_format(&self, format: u32) {
         self.format.fetch_max(format, Ordering::SeqCst);
     }
 

@@ -8,7 +8,7 @@ use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 
 use super::OpenError;
-use crate::lives::Lives;
+use crate::incarnations::Incarnations;
 use crate::log::{LogBatch, LogError, LogStore};
 
 const IDENTITY_KEY: &[u8] = b"node/identity";
@@ -119,12 +119,12 @@ pub fn load_clock_bound(log: &dyn LogStore) -> Timestamp {
 /// [`LogError`].
 pub fn store_clock_bound(
     log: &dyn LogStore,
-    lives: &Lives,
+    incarnations: &Incarnations,
     bound: Timestamp,
 ) -> Result<(), LogError> {
     let mut batch = LogBatch::new();
     batch.put_meta(CLOCK_KEY, bound.0.to_be_bytes().to_vec());
-    lives.save(&mut batch);
+    incarnations.save(&mut batch);
     log.append(&mut batch)
 }
 
@@ -181,8 +181,8 @@ mod tests {
     fn clock_bound_and_addresses_survive() {
         let log = MemLog::new();
         assert_eq!(load_clock_bound(&log), Timestamp::ZERO);
-        let lives = Lives::begin(&log, 1).expect("in memory");
-        store_clock_bound(&log, &lives, Timestamp(77)).expect("in memory");
+        let incarnations = Incarnations::begin(&log, 1).expect("in memory");
+        store_clock_bound(&log, &incarnations, Timestamp(77)).expect("in memory");
         let node = pb::NodeInfo { node_id: 2, rpc_addr: "h:1".into(), ..Default::default() };
         store_addresses(&log, vec![node.clone()]).expect("in memory");
         log.crash();

@@ -75,14 +75,14 @@ impl Node {
     pub(super) fn start_house_keeping(self: &Arc<Self>) -> Vec<tokio::task::JoinHandle<()>> {
         let (keeper, reporter) = (self.clone(), self.clone());
         let (pinger, placer, asker) = (self.clone(), self.clone(), self.clone());
-        let (entering, settler) = (self.clone(), self.clone());
+        let (rejoiner, settler) = (self.clone(), self.clone());
         vec![
             runtime::spawn(async move { keeper.keep().await }),
             runtime::spawn(async move { reporter.report_on().await }),
             runtime::spawn(async move { pinger.ping_on().await }),
             runtime::spawn(async move { placer.place_on().await }),
             runtime::spawn(async move { asker.ask_on().await }),
-            runtime::spawn(async move { entering.enter_on().await }),
+            runtime::spawn(async move { rejoiner.rejoin_loop().await }),
             runtime::spawn(async move { settler.settle_on().await }),
         ]
     }
@@ -106,9 +106,9 @@ impl Node {
     /// Rule T3: durable first, used then.
     pub(super) async fn write_clock_bound(&self) {
         let bound = self.ranges.clock.now().bound_after(CLOCK_BOUND_AHEAD);
-        let (log, lives) = (self.log.clone(), self.lives.clone());
+        let (log, incarnations) = (self.log.clone(), self.incarnations.clone());
         match runtime::blocking(self.config.workers_as_tasks, move || {
-            identity::store_clock_bound(&*log, &lives, bound)
+            identity::store_clock_bound(&*log, &incarnations, bound)
         })
         .await
         {
@@ -176,8 +176,8 @@ impl Node {
         match self.at_meta(request, false, Instant::now() + STEP_TIMEOUT).await {
             Ok(Answer::Report(answer)) => {
                 *self.loads.lock() = answer.loads;
-                self.hear_format(answer.format);
-                self.membership.hear(self.id(), &answer.nodes);
+                self.observe_format(answer.format);
+                self.membership.update(self.id(), &answer.nodes);
                 self.learn(&answer.nodes).await;
                 true
             }

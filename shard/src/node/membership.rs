@@ -25,7 +25,7 @@ impl Default for Membership {
 
 impl Membership {
     /// Takes over what is said of all nodes; `own` is this one.
-    pub fn hear(&self, own: NodeId, nodes: &[pb::NodeInfo]) {
+    pub fn update(&self, own: NodeId, nodes: &[pb::NodeInfo]) {
         let removed = nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Removed);
         let removed: BTreeSet<_> = removed.map(|node| NodeId(node.node_id)).collect();
         if removed.contains(&own) {

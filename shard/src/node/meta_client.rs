@@ -290,7 +290,7 @@ impl Node {
             }
             Ask::Report(request) => self.take_report(replica, request, deadline).await,
             Ask::Standing(request) => self.change_standing(replica, &request).await,
-            Ask::Moves(request) => self.tell_moves(replica, &request).await,
+            Ask::Moves(request) => self.list_moves(replica, &request).await,
             Ask::Locate(request) => self.locate_exactly(replica, &request).map(Answer::Locate),
             Ask::Status(_)
             | Ask::Barrier(_)
@@ -382,7 +382,7 @@ impl Node {
     ) -> Result<Answer, pb::RangeError> {
         if let Some(node) = request.node.filter(|node| node.node_id != 0) {
             let full_at = request.disk_full.then(|| self.ranges.clock.monotonic());
-            self.moves.lock().hear(NodeId(node.node_id), &request.sizes, full_at);
+            self.moves.lock().record_report(NodeId(node.node_id), &request.sizes, full_at);
             if !self.is_registered(replica, &node)? {
                 // It has a folder already, which its release can open.
                 self.register(replica, Some(node), u32::MAX, deadline).await?;

@@ -28,7 +28,6 @@ pub mod connector;
 mod data_dir;
 mod disks;
 mod doubles;
-mod entering;
 mod floors;
 mod formats;
 pub mod identity;
@@ -42,6 +41,7 @@ mod offsets;
 mod open;
 mod pinger;
 mod placement;
+mod rejoin;
 mod runtime;
 pub mod server;
 mod service;
@@ -66,7 +66,7 @@ use self::connector::NodeConnector;
 use self::identity::Identity;
 use crate::disk::DiskGuard;
 use crate::engine::{EngineError, KeySpan};
-use crate::lives::Lives;
+use crate::incarnations::Incarnations;
 use crate::log::{LogError, LogStore};
 use crate::raft::{RaftHandle, Running};
 use crate::range::{RangeEvents, Ranges};
@@ -182,7 +182,7 @@ pub trait GatewayHook: Send + Sync {
     }
 
     /// Reads what was said to its sessions that listen.
-    async fn hear(&self) {}
+    async fn poll_notifications(&self) {}
 
     /// The tables whose indexes are being built by this node's gateway.
     fn building_tables(&self) -> Vec<u64> {
@@ -256,9 +256,9 @@ pub struct Node {
     pub(crate) gateway: OnceLock<Arc<dyn GatewayHook>>,
     pub(crate) seen: Mutex<HashMap<NodeId, offsets::Seen>>,
     /// Its own and those of others (N1),
-    pub(crate) lives: Arc<Lives>,
+    pub(crate) incarnations: Arc<Incarnations>,
     /// and what the others say of its own.
-    entry: entering::Entry,
+    rejoin: rejoin::Rejoin,
     pub(crate) loads: Mutex<Vec<pb::NodeLoad>>,
     /// Replicas on their way, at the leader of the meta range.
     moves: Mutex<mover::Moves>,
@@ -322,8 +322,8 @@ impl Node {
     }
 
     /// Its own lives, and what it has heard of those of others.
-    pub fn lives(&self) -> &Lives {
-        &self.lives
+    pub fn incarnations(&self) -> &Incarnations {
+        &self.incarnations
     }
 
     /// Who answers barriers from now on; the first call counts.
@@ -395,7 +395,7 @@ impl Node {
         }
         // No reading is given out any more: the next life need not wait.
         let last = self.ranges.clock.last();
-        if let Err(error) = identity::store_clock_bound(&*self.log, &self.lives, last) {
+        if let Err(error) = identity::store_clock_bound(&*self.log, &self.incarnations, last) {
             tracing::error!(%error, "the clock's bound was not written");
         }
     }

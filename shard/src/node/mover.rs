@@ -17,8 +17,8 @@ use quorate_proto::{NodeId, RangeId, pb};
 use tokio::time::Instant;
 
 use super::config::{
-    LEAVING_REST, LEAVING_REST_MAX, LIVE_FOR, MOVE_TIMEOUT, MOVED_REMEMBERED, MOVES_PER_NODE,
-    MOVES_TOLD, STEP_TIMEOUT,
+    LEAVING_REST, LEAVING_REST_MAX, LIVE_FOR, MOVE_TIMEOUT, MOVED_REMEMBERED, MOVES_LISTED_MAX,
+    MOVES_PER_NODE, STEP_TIMEOUT,
 };
 use super::placement::{self, Gone, Health, Move, NodeView, RangeView, View, Why};
 use super::{Node, Placement, runtime};
@@ -51,7 +51,12 @@ pub(crate) struct Moves {
 
 impl Moves {
     /// Takes a node's report. `full_at` is the current time, if the node's disk is full.
-    pub fn hear(&mut self, node: NodeId, sizes: &[pb::RangeSize], full_at: Option<Duration>) {
+    pub fn record_report(
+        &mut self,
+        node: NodeId,
+        sizes: &[pb::RangeSize],
+        full_at: Option<Duration>,
+    ) {
         self.sizes.extend(sizes.iter().map(|size| (RangeId(size.range_id), *size)));
         if let Some(now) = full_at {
             self.full.entry(node).or_insert(now);
@@ -151,7 +156,7 @@ impl Node {
             return;
         }
         self.moves.lock().since.get_or_insert(self.ranges.clock.monotonic());
-        self.remove_who_left().await;
+        self.remove_departed().await;
         let node = self.clone();
         let decided = runtime::blocking(self.config.workers_as_tasks, move || node.decide());
         let decided = match decided.await {
@@ -379,7 +384,7 @@ impl Node {
     // ------------------------------------------------------------ standings
 
     /// A node that leaves and has no replicas any more is removed.
-    async fn remove_who_left(&self) {
+    async fn remove_departed(&self) {
         let Ok(nodes) = self.stored_nodes() else { return };
         let leaving = nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Leaving);
         let leaving: Vec<u64> = leaving.map(|node| node.node_id).collect();
@@ -459,7 +464,7 @@ impl Node {
     }
 
     /// Moves that run and that are over, and on request those that would be begun now.
-    pub(super) async fn tell_moves(
+    pub(super) async fn list_moves(
         &self,
         meta: &Arc<Replica>,
         request: &pb::MovesRequest,
@@ -496,7 +501,7 @@ impl Node {
         found.extend(moves.running.values().map(|(_, told)| told.clone()));
         found.extend(moves.merging.values().cloned());
         found.extend(moves.past.iter().cloned());
-        found.truncate(MOVES_TOLD);
+        found.truncate(MOVES_LISTED_MAX);
         let rebalancing = moves.rebalancing.is_some();
         Ok(Answer::Moves(pb::MovesResponse { moves: found, paused: moves_paused, rebalancing }))
     }

@@ -24,7 +24,7 @@ use super::membership::Membership;
 use super::{Events, Node, OpenError, data_dir, doubles, runtime};
 use crate::disk::{DiskGuard, FolderSpace};
 use crate::engine::{Engine, EngineError, RocksConfig, RocksEngine};
-use crate::lives::Lives;
+use crate::incarnations::Incarnations;
 use crate::log::store::{LogConfig, RaftEngineLog};
 use crate::log::{LogError, LogStore};
 use crate::raft::{
@@ -182,8 +182,7 @@ impl Node {
         };
         let connector = NodeConnector::new(identity.node_id, local);
         connector.adopt(&identity::load_addresses(&*opened.log));
-        let (failed, _) = watch::channel(None);
-        let events = Arc::new(Events { routes: Notify::new(), failed });
+        let events = Arc::new(Events { routes: Notify::new(), failed: watch::channel(None).0 });
         let ranges = Ranges::new(
             identity.node_id,
             opened.engine.clone(),
@@ -192,8 +191,9 @@ impl Node {
             opened.disk.clone(),
             events.clone(),
         );
-        let lives = begin_life(&config, &opened, &ranges)?;
-        let running = start_driver(&config, &opened, &identity, &ranges, &connector, &lives)?;
+        let incarnations = begin_incarnation(&config, &opened, &ranges)?;
+        let running =
+            start_driver(&config, &opened, &identity, &ranges, &connector, &incarnations)?;
         let raft = running.handle();
         ranges.attach(raft.clone());
         if let Ok(nodes) = meta::nodes(&*opened.engine.snapshot()) {
@@ -212,8 +212,8 @@ impl Node {
             events,
             gateway: OnceLock::new(),
             seen: Mutex::new(HashMap::new()),
-            lives,
-            entry: super::entering::Entry::default(),
+            incarnations,
+            rejoin: super::rejoin::Rejoin::default(),
             loads: Mutex::new(Vec::new()),
             moves: Mutex::default(),
             membership: Membership::default(),
@@ -277,18 +277,18 @@ impl Node {
 }
 
 /// Writes down that the folder has another life (N1), and the bound of its clock (T3).
-fn begin_life(
+fn begin_incarnation(
     config: &NodeConfig,
     opened: &Opened,
     ranges: &Ranges,
-) -> Result<Arc<Lives>, OpenError> {
+) -> Result<Arc<Incarnations>, OpenError> {
     let now = ranges.clock.now();
     let nonce = runtime::seed(config.seed) ^ now.0.reverse_bits();
-    let lives = Arc::new(Lives::begin(&*opened.log, nonce)?);
+    let incarnations = Arc::new(Incarnations::begin(&*opened.log, nonce)?);
     let bound = now.bound_after(CLOCK_BOUND_AHEAD);
-    identity::store_clock_bound(&*opened.log, &lives, bound)?;
+    identity::store_clock_bound(&*opened.log, &incarnations, bound)?;
     ranges.set_clock_bound(bound);
-    Ok(lives)
+    Ok(incarnations)
 }
 
 fn start_driver(
@@ -297,7 +297,7 @@ fn start_driver(
     identity: &Identity,
     ranges: &Arc<Ranges>,
     connector: &Arc<NodeConnector>,
-    lives: &Arc<Lives>,
+    incarnations: &Arc<Incarnations>,
 ) -> Result<Running, OpenError> {
     let runtime = tokio::runtime::Handle::current();
     let transport: Arc<dyn RaftTransport> = match &config.network {
@@ -322,7 +322,7 @@ fn start_driver(
         transport,
         factory: Arc::new(Factory(Arc::downgrade(ranges))),
         background,
-        lives: Some(lives.clone()),
+        incarnations: Some(incarnations.clone()),
     };
     let driver = Driver::open(raft_config, deps).map_err(OpenError::Damaged)?;
     let running = match config.workers_as_tasks {

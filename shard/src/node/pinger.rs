@@ -24,10 +24,10 @@ impl Node {
                 biased;
                 () = self.ping_all() => {}
                 // Who does not answer the question whether it may enter holds it up no longer.
-                () = self.entry.told.notified() => continue,
+                () = self.rejoin.announced.notified() => continue,
             }
             if !self.raft.inside() {
-                tokio::time::sleep(ENTER_PING_EVERY).await;
+                tokio::time::sleep(REJOIN_PING_EVERY).await;
                 continue;
             }
             let refusals = self.ranges.clock.refusals();
@@ -48,7 +48,7 @@ impl Node {
         join_all(others.iter().map(async |node| {
             if let Some((seen, known)) = self.ping(*node).await {
                 self.note(*node, seen);
-                self.adopt_told(&known);
+                self.adopt_reported(&known);
             }
         }))
         .await;
@@ -64,13 +64,13 @@ impl Node {
         let now = self.ranges.clock.monotonic();
         match self.seen.lock().get(&node) {
             Some(seen) => now.saturating_sub(seen.at) >= LIVE_FOR,
-            None => now.saturating_sub(self.started) >= ENTER_PATIENCE,
+            None => now.saturating_sub(self.started) >= REJOIN_TIMEOUT,
         }
     }
 
     /// Takes over where others say that nodes are, as long as those do not answer where this node
     /// knows them to be.
-    fn adopt_told(&self, known: &[pb::NodeInfo]) {
+    fn adopt_reported(&self, known: &[pb::NodeInfo]) {
         self.connector.adopt_unknown(known);
         let moved = known.iter().filter(|told| {
             let node = NodeId(told.node_id);
@@ -90,7 +90,8 @@ impl Node {
     async fn ask_seeds(&self) {
         let Start::Join(seeds) = &self.config.start else { return };
         for (addr, seed) in seed_nodes(&self.config, seeds) {
-            let ping = pb::PingRequest { node: Some(self.info()), lives: Some(self.own_lives()) };
+            let ping =
+                pb::PingRequest { node: Some(self.info()), lives: Some(self.own_incarnations()) };
             let call = self.call_of(Some(Ask::Ping(ping)), PING_TIMEOUT);
             let Ok(Ok(reply)) = tokio::time::timeout(PING_TIMEOUT, seed.call(call)).await else {
                 continue;
@@ -103,7 +104,7 @@ impl Node {
                 // Of itself it knows best.
                 let itself = answer.nodes.iter().filter(|node| node.node_id == reply.node_id);
                 self.connector.adopt(&itself.cloned().collect::<Vec<_>>());
-                self.adopt_told(&answer.nodes);
+                self.adopt_reported(&answer.nodes);
             }
         }
     }
@@ -120,7 +121,7 @@ impl Node {
     /// One question: what it says of the other node, and the nodes that one knows.
     async fn ping(&self, node: NodeId) -> Option<(Seen, Vec<pb::NodeInfo>)> {
         let clock = &self.ranges.clock;
-        let told = self.own_lives();
+        let told = self.own_incarnations();
         let request =
             Ask::Ping(pb::PingRequest { node: Some(self.info()), lives: Some(told.clone()) });
         let sent = clock.monotonic();
@@ -142,11 +143,11 @@ impl Node {
             Some(Answer::Ping(answer)) => answer,
             _ => pb::PingResponse::default(),
         };
-        if self.hear(node, &answer.lives.clone().unwrap_or_default()).is_some() {
+        if self.check_peer(node, &answer.lives.clone().unwrap_or_default()).is_some() {
             return None;
         }
         if !refused {
-            self.heed(node, &told, answer.refusal.as_ref());
+            self.handle_rejoin_reply(node, &told, answer.refusal.as_ref());
         }
         // One that does not tell has no say in where the middle of all clocks is.
         let remote = Some(Timestamp(answer.physical)).filter(|remote| !remote.is_zero());
@@ -264,7 +265,7 @@ impl Node {
             does_not_lead,
             oldest_read: oldest_read.unwrap_or_default().0,
             newest_format: self.config.newest_format,
-            lives: Some(self.own_lives()),
+            lives: Some(self.own_incarnations()),
             refusal,
             disk_full: self.disk_shortage(),
         })

@@ -186,7 +186,7 @@ impl Node {
             Some(Ask::Ping(request)) => {
                 let lives = request.lives.unwrap_or_default();
                 let refusal = match &request.node {
-                    Some(asking) => self.hear_asking(asking, &lives).await,
+                    Some(asking) => self.check_asking_peer(asking, &lives).await,
                     None => None,
                 };
                 if refusal.is_none() {
@@ -246,7 +246,7 @@ impl Node {
         };
         gateway.forget_sequences(&request.forgotten_sequences);
         if request.notified {
-            gateway.hear().await;
+            gateway.poll_notifications().await;
         }
         let catalog_version = gateway.barrier(request.catalog_version).await;
         pb::BarrierResponse { catalog_version, building_tables: gateway.building_tables() }

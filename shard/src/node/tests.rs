@@ -24,7 +24,7 @@ mod draining;
 mod floors;
 mod followers;
 mod formats;
-mod lives;
+mod incarnations;
 mod merging;
 mod moving;
 mod relay;

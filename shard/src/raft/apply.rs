@@ -170,7 +170,7 @@ impl Worker {
             }
         }
         for (range, before) in replicas_changed {
-            self.tell_removed(range, &before);
+            self.notify_removed(range, &before);
             let Some(group) = self.groups.get_mut(&range) else { continue };
             if let Some(machine) = &mut group.machine {
                 machine.replicas_changed(&group.state);

@@ -163,7 +163,7 @@ impl Worker {
             lead.surrendered = true;
         }
         group.publish(now);
-        group.tell(RoleEvent::Surrendered { term });
+        group.notify_machine(RoleEvent::Surrendered { term });
         let Some(machine) = &mut group.machine else { return };
         let last_words = machine.hand_over(term, &group.state);
         let proposed = group.raw.propose(Vec::new(), last_words);

@@ -83,7 +83,7 @@ pub(crate) struct Group {
     pub change: Option<(u64, Answer<pb::RangeDescriptor>)>,
     pub quiet: Option<Quiet>,
     /// Tell the members with the next heartbeats that the group is quiet.
-    pub quiet_told: bool,
+    pub quiet_announced: bool,
     pub idle_ticks: u32,
     pub arrived: Option<Arrived>,
     /// Committed entries from one on that waits for keys of another range (rule L5), or all while
@@ -197,7 +197,7 @@ impl Group {
             handover: None,
             change: None,
             quiet: None,
-            quiet_told: false,
+            quiet_announced: false,
             idle_ticks: 0,
             arrived: None,
             held: Vec::new(),
@@ -359,7 +359,7 @@ impl Group {
                 transfer: None,
             });
             self.publish(now);
-            self.tell(RoleEvent::Elected { term });
+            self.notify_machine(RoleEvent::Elected { term });
         }
         let seen = (term, self.raw.raft.leader_id);
         if seen != self.term_seen {
@@ -386,10 +386,10 @@ impl Group {
         }
         let leader = self.leader_node();
         tracing::info!(range = %self.range, term = lead.term, ?leader, "lost the lead");
-        self.tell(RoleEvent::Lost { term: lead.term, leader });
+        self.notify_machine(RoleEvent::Lost { term: lead.term, leader });
     }
 
-    pub fn tell(&mut self, event: RoleEvent) {
+    pub fn notify_machine(&mut self, event: RoleEvent) {
         if let Some(machine) = &mut self.machine {
             machine.role_changed(event, &self.state);
         }
@@ -404,7 +404,7 @@ impl Group {
         let term = lead.term;
         if !lead.caught_up && applied_term == term {
             lead.caught_up = true;
-            self.tell(RoleEvent::CaughtUp { term });
+            self.notify_machine(RoleEvent::CaughtUp { term });
         }
         let Some(lead) = self.lead.as_mut() else { return };
         if !lead.caught_up || lead.serving || lead.surrendered || end <= now {
@@ -427,7 +427,12 @@ impl Group {
         };
         lead.serving = true;
         lead.propose_after = propose_after;
-        self.tell(RoleEvent::Serving { term, max_read_ts, propose_after, handed_over: spared });
+        self.notify_machine(RoleEvent::Serving {
+            term,
+            max_read_ts,
+            propose_after,
+            handed_over: spared,
+        });
         tracing::info!(range = %self.range, term, spared = spared.is_some(), "serves");
         self.publish(now);
     }

@@ -19,7 +19,7 @@ use super::quiet::bucket_of;
 use super::shared::{GroupShared, RaftMetrics};
 use crate::disk::{DiskGuard, DiskState, DiskView};
 use crate::engine::Engine;
-use crate::lives::Lives;
+use crate::incarnations::Incarnations;
 use crate::log::LogStore;
 use crate::transport::{RaftTransport, SnapshotFile};
 
@@ -61,7 +61,7 @@ pub struct RaftDeps {
     pub background: Arc<dyn Background>,
     /// With them, replicas that others know take part when they are let in (rule N1); without, at
     /// once.
-    pub lives: Option<Arc<Lives>>,
+    pub incarnations: Option<Arc<Incarnations>>,
 }
 
 /// What a worker is told.
@@ -220,7 +220,7 @@ impl NodeShared {
     ) -> (Arc<Self>, Vec<mpsc::UnboundedReceiver<Input>>) {
         let workers = config.workers.max(1);
         let (inboxes, receivers) = (0..workers).map(|_| mpsc::unbounded_channel()).unzip();
-        let outside = AtomicBool::new(deps.lives.is_some());
+        let outside = AtomicBool::new(deps.incarnations.is_some());
         let shared = Self {
             config,
             deps,
@@ -461,8 +461,8 @@ impl RaftHandle {
             return;
         }
         let from = NodeId(frame.from_node);
-        if let Some(lives) = &shared.deps.lives
-            && !lives.hear_frame(from, frame.life)
+        if let Some(incarnations) = &shared.deps.incarnations
+            && !incarnations.observe_frame(from, frame.life)
         {
             tracing::debug!(%from, "a Raft frame was refused: it is of another life of the node");
             return;

@@ -422,7 +422,7 @@ impl Worker {
     /// The quiet mark has just been put into this group's heartbeats.
     pub(super) fn become_quiet_leader(&mut self, range: RangeId, now: Duration) {
         let Some(group) = self.groups.get_mut(&range) else { return };
-        group.quiet_told = false;
+        group.quiet_announced = false;
         let nodes = group.other_nodes();
         self.become_quiet(range, true, nodes, now);
     }

@@ -53,7 +53,7 @@ impl Outbox {
         if self.frames.is_empty() {
             return;
         }
-        let life = of.deps.lives.as_ref().map(|lives| lives.current());
+        let life = of.deps.incarnations.as_ref().map(|incarnations| incarnations.current());
         for (to, frames) in std::mem::take(&mut self.frames) {
             for Frame { mut frame, .. } in frames {
                 RaftMetrics::inc(&of.metrics.frames_sent);

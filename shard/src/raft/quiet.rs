@@ -80,7 +80,7 @@ pub struct PairBucket {
     /// When the newest heartbeat that was answered equal was sent.
     answered_sent_at: Option<Duration>,
     /// When the last equal heartbeat was received, or the first group joined.
-    heard_at: Duration,
+    received_at: Duration,
 }
 
 impl PairBucket {
@@ -95,7 +95,7 @@ impl PairBucket {
     /// A group led there went quiet.
     pub fn add_followed(&mut self, group: (RangeId, u64, u64), now: Duration) {
         if self.followed.is_empty() {
-            self.heard_at = now;
+            self.received_at = now;
         }
         self.followed.add(group.0, group.1, group.2);
     }
@@ -112,7 +112,7 @@ impl PairBucket {
 
     /// No equal heartbeat for too long: the groups led there wake.
     pub fn followed_silent(&self, now: Duration) -> bool {
-        !self.followed.is_empty() && now.saturating_sub(self.heard_at) > PAIR_SILENCE
+        !self.followed.is_empty() && now.saturating_sub(self.received_at) > PAIR_SILENCE
     }
 }
 
@@ -173,7 +173,7 @@ impl Pair {
             if mine(number) && !theirs.is_empty() {
                 any = true;
                 if theirs == bucket.followed {
-                    bucket.heard_at = now;
+                    bucket.received_at = now;
                     same = theirs;
                 } else if !bucket.followed.is_empty() {
                     unequal.push(number);

@@ -153,7 +153,7 @@ impl Worker {
         tracing::info!(%range, peer = %group.peer, "the replica was removed from this node");
         if let Some(lead) = group.lead.take() {
             group.publish(now);
-            group.tell(RoleEvent::Lost { term: lead.term, leader: None });
+            group.notify_machine(RoleEvent::Lost { term: lead.term, leader: None });
         }
         group.forget_waiters();
         if let Some(machine) = &mut group.machine {
@@ -210,7 +210,7 @@ impl Worker {
             return;
         }
         if let Some(by) = &awaited_by {
-            self.tell_ended(range, by);
+            self.notify_ended(range, by);
         }
         self.destroy(range, now);
         if let Some(by) = awaited_by {
@@ -242,7 +242,7 @@ impl Worker {
     /// The range has ended: another has its keys. Tells replicas where that one has none: they may
     /// have nobody left to hear it from. (The others make room for it when they apply the merge;
     /// were they gone before, ranges that it was split into later could take their place.)
-    fn tell_ended(&mut self, range: RangeId, by: &pb::RangeDescriptor) {
+    fn notify_ended(&mut self, range: RangeId, by: &pb::RangeDescriptor) {
         let Some(group) = self.groups.get(&range) else { return };
         let descriptor = group.descriptor();
         let own = own_replica(&descriptor, self.node.config.node).copied();
@@ -263,7 +263,7 @@ impl Worker {
     }
 
     /// After a removal was applied here, the leader tells the removed replica.
-    pub(super) fn tell_removed(&mut self, range: RangeId, before: &[pb::Replica]) {
+    pub(super) fn notify_removed(&mut self, range: RangeId, before: &[pb::Replica]) {
         let Some(group) = self.groups.get(&range).filter(|group| group.leading()) else { return };
         let descriptor = group.descriptor();
         let still: HashSet<u64> = descriptor.replicas.iter().map(|r| r.peer_id).collect();

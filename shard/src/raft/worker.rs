@@ -197,7 +197,7 @@ impl Worker {
                 group.tick(&self.node, now, &mut self.rng);
                 group.publish(now);
                 if group.may_quiet() {
-                    group.quiet_told = true;
+                    group.quiet_announced = true;
                     group.raw.ping();
                 }
                 self.dirty.insert(*range);
@@ -312,11 +312,12 @@ impl Worker {
         }
         if sync {
             RaftMetrics::inc(&self.node.metrics.log_syncs);
-            let lives = self.node.deps.lives.as_deref();
-            let number = lives.map(|lives| lives.number(&mut batch, self.number));
+            let incarnations = self.node.deps.incarnations.as_deref();
+            let number =
+                incarnations.map(|incarnations| incarnations.number(&mut batch, self.number));
             self.node.deps.log.append(&mut batch).map_err(|e| e.to_string())?;
-            if let (Some(lives), Some(number)) = (lives, number) {
-                lives.synced(number);
+            if let (Some(incarnations), Some(number)) = (incarnations, number) {
+                incarnations.synced(number);
             }
         }
         for (range, entries) in appended {
@@ -351,8 +352,8 @@ impl Worker {
                 MessageType::MsgHeartbeat => {
                     // The round is numbered before it leaves: the lease runs from here (L1).
                     let round = *round.get_or_insert_with(|| group.rounds.begin(now));
-                    let quiet_at = group.quiet_told.then(|| group.last_index());
-                    told |= group.quiet_told;
+                    let quiet_at = group.quiet_announced.then(|| group.last_index());
+                    told |= group.quiet_announced;
                     message.context = HeartbeatNote { round, quiet_at }.encode().into();
                 }
                 _ => {}
@@ -374,7 +375,7 @@ impl Worker {
         for group in self.groups.values_mut() {
             if let Some(lead) = group.lead.take() {
                 group.publish(now);
-                group.tell(RoleEvent::Lost { term: lead.term, leader: None });
+                group.notify_machine(RoleEvent::Lost { term: lead.term, leader: None });
             }
             group.forget_waiters();
         }

@@ -105,13 +105,13 @@ impl Replica {
         let wait = Duration::from_millis(u64::from(request.wait_ms));
         let until = deadline.min(now() + wait);
         // Who queues waits for nothing else any longer, either.
-        let patience = if request.wait() == pb::LockWait::Block { until } else { deadline };
+        let wait_until = if request.wait() == pb::LockWait::Block { until } else { deadline };
         // What was locked in another term is not any more.
         let mut progress = (0, Progress::default());
         loop {
             let mut park = None;
             let outcome = self
-                .retry(patience, || match self.lock_step(epoch, request, &mut progress)? {
+                .retry(wait_until, || match self.lock_step(epoch, request, &mut progress)? {
                     Step::Known(attempt) => Ok(attempt),
                     Step::Park(place, error) => {
                         park = Some((place, error));
@@ -202,7 +202,7 @@ impl Replica {
             return;
         };
         let mut woken = Vec::new();
-        owners.iter().for_each(|owner| leader.rows.heard(*owner, now));
+        owners.iter().for_each(|owner| leader.rows.touch(*owner, now));
         leader.rows.drop_dead(now, &mut woken);
         core.parked.wake(&woken);
     }

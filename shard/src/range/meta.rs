@@ -282,8 +282,8 @@ fn adopt(
         if bounds.start < descriptor.start {
             remain(&bounds.start, &descriptor.start, batch);
         }
-        let goes_on = bounds.end.is_empty() || bounds.end > descriptor.end;
-        if !descriptor.end.is_empty() && goes_on {
+        let continues = bounds.end.is_empty() || bounds.end > descriptor.end;
+        if !descriptor.end.is_empty() && continues {
             remain(&descriptor.end, &bounds.end, batch);
         }
     }

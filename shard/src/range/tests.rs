@@ -44,7 +44,7 @@ mod plants;
 mod row_locks;
 
 const STEP: Duration = Duration::from_millis(10);
-const PATIENCE: Duration = Duration::from_millis(100);
+const CALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 struct Quiet;
 
@@ -192,7 +192,7 @@ impl Bench {
             transport: Router::new().transport(NodeId(1)),
             factory: Arc::new(Factory(Arc::downgrade(&ranges))),
             background: Arc::new(InlineBackground),
-            lives: None,
+            incarnations: None,
         };
         let mut driver = Driver::open(config, deps).expect("it opens");
         let handle = driver.handle();
@@ -223,13 +223,13 @@ impl Bench {
     }
 
     /// Sends a request; only the entries of `pass` are applied meanwhile.
-    fn send(&self, body: Ask, patience: Duration) -> impl Future<Output = Answer> + use<> {
+    fn send(&self, body: Ask, timeout: Duration) -> impl Future<Output = Answer> + use<> {
         let epoch = self.replica.descriptor().epoch;
         let range = Some(pb::RangeRef { range_id: FIRST_DB_RANGE.0, epoch });
         let request = pb::RangeRequest { range, body: Some(body) };
         let ranges = self.ranges.clone();
         async move {
-            let answer = ranges.serve(request, Instant::now() + patience).await;
+            let answer = ranges.serve(request, Instant::now() + timeout).await;
             answer.body.expect("it answers")
         }
     }
@@ -317,11 +317,11 @@ async fn a_read_is_thrown_away_if_the_lease_ended_meanwhile() {
     let mut bench = Bench::new(None).await;
     let commit = bench.commit(1, "a");
     bench.carry_out(commit).await;
-    let answer = bench.send(bench.scan(bench.now()), PATIENCE).await;
+    let answer = bench.send(bench.scan(bench.now()), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Scan(_)), "{answer:?}");
     let clock = bench.physical.clone();
     bench.meanwhile(move || clock.advance(LEASE));
-    let answer = bench.send(bench.scan(bench.now()), PATIENCE).await;
+    let answer = bench.send(bench.scan(bench.now()), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)));
     drop(bench.dir);
 }
@@ -333,15 +333,15 @@ async fn a_read_below_the_safe_point_is_refused_before_and_after() {
     let commit = bench.commit(1, "a");
     bench.carry_out(commit).await;
     let (before, safe_point) = (bench.now(), bench.now());
-    let answer = bench.send(bench.read("a", before), PATIENCE).await;
+    let answer = bench.send(bench.read("a", before), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Read(_)), "{answer:?}");
     let raise = pb::RaiseSafePointRequest { safe_point: safe_point.0, txn_floor: 0 };
     bench.carry_out(Ask::RaiseSafePoint(raise)).await;
-    let answer = bench.send(bench.read("a", before), PATIENCE).await;
+    let answer = bench.send(bench.read("a", before), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::TooOld(_)));
-    let answer = bench.send(bench.scan(before), PATIENCE).await;
+    let answer = bench.send(bench.scan(before), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::TooOld(_)));
-    let answer = bench.send(bench.read("a", safe_point), PATIENCE).await;
+    let answer = bench.send(bench.read("a", safe_point), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Read(_)), "{answer:?}");
     // What `apply` does while the scan is at its first row.
     let (replica, above) = (bench.replica.clone(), bench.now());
@@ -349,7 +349,7 @@ async fn a_read_below_the_safe_point_is_refused_before_and_after() {
         let state = pb::RangeState { safe_point: above.0, ..pb::RangeState::default() };
         replica.raise_marks(&state);
     });
-    let answer = bench.send(bench.scan(safe_point), PATIENCE).await;
+    let answer = bench.send(bench.scan(safe_point), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::TooOld(_)));
 }
 
@@ -363,18 +363,18 @@ async fn keys_that_leave_are_not_read_from_the_proposal_of_the_split_on() {
         bench.carry_out(commit).await;
     }
     let split = bench.begin(Ask::Split(pb::SplitRequest { key: key("m"), by_itself: false })).await;
-    let answer = bench.send(bench.read("z", bench.now()), PATIENCE).await;
+    let answer = bench.send(bench.read("z", bench.now()), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)));
-    let answer = bench.send(bench.commit(3, "z"), PATIENCE).await;
+    let answer = bench.send(bench.commit(3, "z"), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)));
-    let answer = bench.send(bench.read("a", bench.now()), PATIENCE).await;
+    let answer = bench.send(bench.read("a", bench.now()), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Read(_)), "{answer:?}");
     while !split.is_finished() {
         tokio::task::yield_now().await;
         pass(&mut bench.driver);
     }
     assert!(matches!(split.await.expect("no panic"), Answer::Split(_)));
-    let answer = bench.send(bench.read("z", bench.now()), PATIENCE).await;
+    let answer = bench.send(bench.read("z", bench.now()), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::StaleRoute(_)));
     // A split that is proposed in the middle of a read.
     let replica = bench.replica.clone();
@@ -386,7 +386,7 @@ async fn keys_that_leave_are_not_read_from_the_proposal_of_the_split_on() {
         program: Bytes::from("p"),
         ..pb::ScanRequest::default()
     };
-    let answer = bench.send(Ask::Scan(scan), PATIENCE).await;
+    let answer = bench.send(Ask::Scan(scan), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)));
     drop(bench.around);
 }
@@ -396,13 +396,13 @@ async fn keys_that_leave_are_not_read_from_the_proposal_of_the_split_on() {
 async fn nothing_is_served_above_the_clocks_bound() {
     let bench = Bench::new(None).await;
     bench.ranges.set_clock_bound(bench.now().bound_after(STEP));
-    let answer = bench.send(bench.read("a", bench.now()), PATIENCE).await;
+    let answer = bench.send(bench.read("a", bench.now()), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Read(_)), "{answer:?}");
     bench.physical.advance(2 * STEP);
     let read_ts = bench.now();
-    let answer = bench.send(bench.read("a", read_ts), PATIENCE).await;
+    let answer = bench.send(bench.read("a", read_ts), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)));
-    let answer = bench.send(bench.commit(1, "a"), PATIENCE).await;
+    let answer = bench.send(bench.commit(1, "a"), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)));
 }
 
@@ -434,12 +434,12 @@ async fn the_transaction_floor_keeps_its_distance() {
 async fn a_full_disk_refuses_what_writes_and_lets_deletes_and_reads_through() {
     let guard = DiskGuard::new(Arc::new(Full), Reserve::Bytes(1000)).expect("no disk");
     let mut bench = Bench::new(Some(Arc::new(guard))).await;
-    let answer = bench.send(bench.commit(1, "a"), PATIENCE).await;
+    let answer = bench.send(bench.commit(1, "a"), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::DiskFull(_)));
     let Ask::Commit(mut delete) = bench.commit(2, "a") else { panic!("a commit") };
     delete.writes[0].delete = true;
     assert!(matches!(bench.carry_out(Ask::Commit(delete)).await, Answer::Commit(_)));
-    let answer = bench.send(bench.read("a", bench.now()), PATIENCE).await;
+    let answer = bench.send(bench.read("a", bench.now()), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Read(_)), "{answer:?}");
 }
 
@@ -498,14 +498,14 @@ async fn a_split_copies_what_reads_and_commits_go_by() {
     let Ask::Commit(mut delete) = bench.commit(2, "z") else { panic!("a commit") };
     delete.writes[0].delete = true;
     bench.carry_out(Ask::Commit(delete)).await;
-    let answer = bench.send(bench.read("z", before), PATIENCE).await;
+    let answer = bench.send(bench.read("z", before), CALL_TIMEOUT).await;
     let Answer::Read(read) = answer else { panic!("{answer:?}") };
     assert!(read.values[0].present, "it was there then");
     let raise = pb::RaiseSafePointRequest { safe_point: before.0 - 1, txn_floor: 0 };
     bench.carry_out(Ask::RaiseSafePoint(raise)).await;
     // Within the offset that clocks may have, a read may be ahead of this one.
     let ahead = bench.physical.now().bound_after(MAX_CLOCK_OFFSET / 2);
-    let answer = bench.send(bench.read("z", ahead), PATIENCE).await;
+    let answer = bench.send(bench.read("z", ahead), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Read(_)), "{answer:?}");
     let split = Ask::Split(pb::SplitRequest { key: key("m"), by_itself: false });
     let answer = bench.carry_out(split).await;

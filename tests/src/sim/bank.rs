@@ -15,7 +15,7 @@ use quorate_planner::error::SqlState;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use super::checks::{Seen, Told, Transfer, bank_sum, index_agrees, no_lost_acked_write};
+use super::checks::{Outcomes, Seen, Transfer, bank_sum, index_agrees, no_lost_acked_write};
 use super::client::{Client, Failed, Rows};
 use super::lists;
 use super::machine::{Machine, Up};
@@ -61,7 +61,7 @@ pub struct Figures {
 
 struct State {
     rng: StdRng,
-    told: Told,
+    told: Outcomes,
     /// When each transfer was acknowledged.
     acknowledged_at: BTreeMap<i64, Duration>,
     opened_at: Duration,
@@ -97,7 +97,7 @@ impl Bank {
     ) -> Arc<Self> {
         let state = State {
             rng: StdRng::seed_from_u64(seed),
-            told: Told::default(),
+            told: Outcomes::default(),
             acknowledged_at: BTreeMap::new(),
             opened_at: Duration::MAX,
             unknown: Vec::new(),
@@ -157,7 +157,7 @@ impl Bank {
     }
 
     /// What clients were told up to then, and all that they were refused.
-    pub(super) fn told_before(&self, then: Duration) -> Told {
+    pub(super) fn told_before(&self, then: Duration) -> Outcomes {
         let state = self.state.lock();
         let mut told = state.told.clone();
         told.acknowledged

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_proto::NodeId;
 use quorate_proto::pb::{self, range_request, range_response};
 use quorate_shard::disk::{RESERVE_BYTES_MIN, SetSpace};
-use quorate_shard::lives;
+use quorate_shard::incarnations;
 use quorate_shard::range::META_RANGE;
 use rand::Rng as _;
 use rand::rngs::StdRng;
@@ -211,8 +211,8 @@ impl Faults {
         before.iter().for_each(|other| other.life.spare());
         let Some(copy) = up.life.copy() else { return };
         runtime::pause(Duration::from_millis(self.rng.random_range(500..COPY_AGE_MAX_MS))).await;
-        let (node, reached) = (up.node.id(), lives::reached(&*copy.log));
-        let knows = |other: &Up| other.node.lives().heard_of(node) > reached;
+        let (node, reached) = (up.node.id(), incarnations::reached(&*copy.log));
+        let knows = |other: &Up| other.node.incarnations().progress_of(node) > reached;
         let all_there = before.len() == others.len() && before.iter().all(|o| !o.life.is_over());
         if up.life.is_over() || !all_there || !before.iter().any(knows) {
             return;

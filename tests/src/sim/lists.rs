@@ -9,7 +9,7 @@ use quorate_benches::args::Isolation;
 use quorate_benches::history::{self, Promise, Transaction};
 use quorate_benches::verify::lists::{KEYS_PER_SLOT, ListTransaction, Lists as InUse};
 use quorate_benches::verify::schema::{LISTS, LISTS_COLUMNS};
-use quorate_benches::verify::session::{Attempt as _, Failure, Link, Told};
+use quorate_benches::verify::session::{Attempt as _, ClientOutcome, Failure, Link};
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -148,11 +148,11 @@ impl Lists {
     /// Reads all lists through this node; whether it came through.
     pub async fn read_all(&self, up: &Up) -> bool {
         let all = ListTransaction::read_all(self.level, self.in_use.all());
-        self.run(up, all).await == Some(Told::Acknowledged)
+        self.run(up, all).await == Some(ClientOutcome::Acknowledged)
     }
 
     /// What the client was told; `None` if it is stuck or could not connect.
-    async fn run(&self, up: &Up, mut transaction: ListTransaction) -> Option<Told> {
+    async fn run(&self, up: &Up, mut transaction: ListTransaction) -> Option<ClientOutcome> {
         let mut client = Client::connect(up).ok()?;
         let process = {
             let mut state = self.state.lock();
@@ -163,7 +163,7 @@ impl Lists {
         let mut session = Session { client: &mut client, committing: false };
         let sent = runtime::within(STUCK_AFTER, transaction.send(&mut session)).await;
         let told = match sent {
-            Some(Ok(())) => Told::Acknowledged,
+            Some(Ok(())) => ClientOutcome::Acknowledged,
             Some(Err(failure)) => failure.told(session.committing),
             None => {
                 self.trace.violation(format_args!("transaction {process} on lists is stuck"));

@@ -28,7 +28,7 @@ const LIST_CLIENTS: usize = 2;
 /// Clients that work on parents and children.
 const FAMILY_CLIENTS: usize = 4;
 /// How long the cluster may take to come up, and to be well again after the faults.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// In so long something is acknowledged, whatever goes wrong.
 const LONG_ENOUGH: Duration = Duration::from_secs(15);
 
@@ -176,7 +176,7 @@ fn machines(
 
 /// Waits until the condition gives something.
 async fn until<T>(what: &str, mut ready: impl FnMut() -> Option<T>) -> Result<T, String> {
-    let ends = system::now() + PATIENCE;
+    let ends = system::now() + PROGRESS_TIMEOUT;
     while system::now() < ends {
         if let Some(value) = ready() {
             return Ok(value);
@@ -302,7 +302,7 @@ async fn settle(machines: &[Arc<Machine>], load: &Load, trace: &Arc<Trace>) -> R
         .await?;
     until("every range is led again", || watch::all_led(machines).then_some(())).await?;
     for machine in machines {
-        let ends = system::now() + PATIENCE;
+        let ends = system::now() + PROGRESS_TIMEOUT;
         // A crash that was set before may strike only now: then it is another life that answers.
         while !answers(machine, load).await {
             if system::now() > ends {

@@ -104,7 +104,7 @@ impl LeaderState {
             Err(why) => return Ok(error(why)),
         };
         if request.record != i32::from(pb::RecordKind::NoRecord) && self.serves() {
-            self.liveness.heard(candidate.txn.id, now);
+            self.liveness.touch(candidate.txn.id, now);
         }
         self.admit(
             &candidate,

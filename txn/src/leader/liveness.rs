@@ -13,13 +13,13 @@ const ENTRIES_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, Copy)]
 struct LastSign {
-    last_heard: Duration,
+    last_seen: Duration,
     first_asked: Option<Duration>,
 }
 
 impl LastSign {
     fn latest(&self) -> Duration {
-        self.last_heard.max(self.first_asked.unwrap_or_default())
+        self.last_seen.max(self.first_asked.unwrap_or_default())
     }
 }
 
@@ -37,18 +37,18 @@ impl CoordinatorLiveness {
     }
 
     /// The coordinator sent something.
-    pub fn heard(&mut self, id: TxnId, now: Duration) {
+    pub fn touch(&mut self, id: TxnId, now: Duration) {
         self.make_room(now);
-        let ear = self.signs.entry(id).or_insert(LastSign { last_heard: now, first_asked: None });
-        ear.last_heard = ear.last_heard.max(now);
+        let sign = self.signs.entry(id).or_insert(LastSign { last_seen: now, first_asked: None });
+        sign.last_seen = sign.last_seen.max(now);
     }
 
     /// Somebody asks: whether the coordinator is taken for dead.
     pub fn expired(&mut self, id: TxnId, now: Duration) -> bool {
         self.make_room(now);
         let began = self.began;
-        let ear = self.signs.entry(id).or_insert(LastSign { last_heard: began, first_asked: None });
-        ear.first_asked.get_or_insert(now);
+        let sign = self.signs.entry(id).or_insert(LastSign { last_seen: began, first_asked: None });
+        sign.first_asked.get_or_insert(now);
         now >= self.expires_at(id) || Bug::LivingExpired.is_injected()
     }
 
@@ -65,7 +65,7 @@ impl CoordinatorLiveness {
 
     fn make_room(&mut self, now: Duration) {
         if self.signs.len() >= ENTRIES_MAX {
-            self.signs.retain(|_, ear| ear.latest() + 5 * TXN_TTL > now);
+            self.signs.retain(|_, sign| sign.latest() + 5 * TXN_TTL > now);
         }
     }
 }
@@ -84,7 +84,7 @@ mod tests {
         assert!(!liveness.expired(id, 11 * SECOND), "first asked at 11");
         assert!(!liveness.expired(id, 13 * SECOND - Duration::from_nanos(1)));
         assert!(liveness.expired(id, 13 * SECOND));
-        liveness.heard(id, 13 * SECOND);
+        liveness.touch(id, 13 * SECOND);
         assert!(!liveness.expired(id, 14 * SECOND), "heard at 13");
         assert!(liveness.expired(id, 15 * SECOND));
         let mut next = CoordinatorLiveness::new(15 * SECOND);
@@ -95,9 +95,9 @@ mod tests {
     fn memory_stays_bounded_without_forgetting_the_living() {
         let mut liveness = CoordinatorLiveness::new(Duration::ZERO);
         for n in 0..ENTRIES_MAX {
-            liveness.heard(TxnId(n as u128), Duration::ZERO);
+            liveness.touch(TxnId(n as u128), Duration::ZERO);
         }
-        liveness.heard(TxnId(u128::MAX), 60 * SECOND);
+        liveness.touch(TxnId(u128::MAX), 60 * SECOND);
         assert_eq!(liveness.signs.len(), 1);
     }
 }

@@ -383,7 +383,7 @@ impl LeaderState {
     /// Not ready.
     pub fn heartbeat(&mut self, id: TxnId, now: Duration) -> Result<(), pb::RangeError> {
         self.check_serves()?;
-        self.liveness.heard(id, now);
+        self.liveness.touch(id, now);
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use crate::apply::{StateView, ViewError, invalid};
 use crate::keys;
 
 /// Who is told to those who must wait, of many.
-const BLOCKERS_TOLD: usize = 4;
+const BLOCKERS_REPORTED_MAX: usize = 4;
 
 /// How far a request has come.
 #[derive(Debug, Default)]
@@ -82,8 +82,8 @@ impl LeaderState {
                 match self.rows.ask(key, owner, mode, block, now, woken) {
                     Asked::Held => false,
                     Asked::Busy(ids) => {
-                        let told = ids.iter().take(BLOCKERS_TOLD);
-                        blockers = told.filter_map(|id| self.rows.who(*id)).cloned().collect();
+                        let reported = ids.iter().take(BLOCKERS_REPORTED_MAX);
+                        blockers = reported.filter_map(|id| self.rows.who(*id)).cloned().collect();
                         true
                     }
                 }

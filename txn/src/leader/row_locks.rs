@@ -127,7 +127,7 @@ impl Row {
 #[derive(Debug)]
 struct Known {
     who: pb::LockOwner,
-    heard: Duration,
+    last_seen: Duration,
     keys: BTreeSet<Bytes>,
 }
 
@@ -167,7 +167,7 @@ impl RowLocks {
         if Bug::RowLocksForgotten.is_injected() {
             return Asked::Held;
         }
-        self.heard(id, now);
+        self.touch(id, now);
         let mut in_the_way = self.in_the_way(key, id, mode);
         if in_the_way.iter().any(|other| self.is_dead(*other, now)) {
             self.drop_dead(now, woken);
@@ -177,7 +177,7 @@ impl RowLocks {
         if held || queue {
             let known = self.owners.entry(id).or_insert_with(|| Known {
                 who: who.clone(),
-                heard: now,
+                last_seen: now,
                 keys: BTreeSet::new(),
             });
             known.who.clone_from(who);
@@ -288,14 +288,14 @@ impl RowLocks {
     }
 
     /// An owner is alive.
-    pub fn heard(&mut self, owner: TxnId, now: Duration) {
+    pub fn touch(&mut self, owner: TxnId, now: Duration) {
         if let Some(known) = self.owners.get_mut(&owner) {
-            known.heard = known.heard.max(now);
+            known.last_seen = known.last_seen.max(now);
         }
     }
 
     fn is_dead(&self, owner: TxnId, now: Duration) -> bool {
-        self.owners.get(&owner).is_some_and(|known| now > known.heard + LOCK_TTL)
+        self.owners.get(&owner).is_some_and(|known| now > known.last_seen + LOCK_TTL)
     }
 
     /// Forgets owners that were not heard of; who got rows by it is added to `woken`.

@@ -91,7 +91,7 @@ fn a_dead_owner_loses_what_it_has_when_it_is_in_the_way() {
     locks.ask(2, "a", Mode::Update);
     locks.now = LOCK_TTL;
     assert_eq!(locks.ask(2, "a", Mode::Update), busy(&[1]));
-    locks.rows.heard(TxnId(1), SECOND);
+    locks.rows.touch(TxnId(1), SECOND);
     locks.now = LOCK_TTL + SECOND;
     assert_eq!(locks.ask(2, "a", Mode::Update), busy(&[1]), "it was heard of");
     locks.now += Duration::from_millis(1);

@@ -65,7 +65,7 @@ pub struct Recovery {
     phase: Phase,
     calls: Calls<Work>,
     keys: Vec<Bytes>,
-    told: bool,
+    reported: bool,
     rerouted_at: Option<Duration>,
 }
 
@@ -81,7 +81,7 @@ impl Recovery {
             phase: Phase::Asking,
             calls: Calls::default(),
             keys: Vec::new(),
-            told: false,
+            reported: false,
             rerouted_at: None,
         }
     }
@@ -96,7 +96,7 @@ impl Recovery {
             phase: Phase::Resolving(verdict),
             calls: Calls::default(),
             keys,
-            told: true,
+            reported: true,
             rerouted_at: None,
         }
     }
@@ -177,7 +177,7 @@ impl Recovery {
             }
             (Work::ResolveMet(verdict), Answer::Resolve(_)) => {
                 self.calls.remove(call);
-                self.tell(Some(verdict), out);
+                self.report(Some(verdict), out);
                 self.resolve_rest(now, verdict, out);
             }
             (Work::Resolve(_, verdict), Answer::Resolve(_)) => {
@@ -210,7 +210,7 @@ impl Recovery {
                 if self.wait {
                     self.ask_again(now, call, out);
                 } else {
-                    self.tell(None, out);
+                    self.report(None, out);
                     self.done(out);
                 }
             }
@@ -370,16 +370,16 @@ impl Recovery {
         })
     }
 
-    fn tell(&mut self, verdict: Option<Verdict>, out: &mut Vec<Action>) {
-        if !self.told {
-            self.told = true;
+    fn report(&mut self, verdict: Option<Verdict>, out: &mut Vec<Action>) {
+        if !self.reported {
+            self.reported = true;
             out.push(Action::Recovered(verdict));
         }
     }
 
     fn give_up(&mut self, out: &mut Vec<Action>) {
         // The deadline is for the asker; what is left to clean up has its own.
-        self.tell(None, out);
+        self.report(None, out);
         self.done(out);
     }
 

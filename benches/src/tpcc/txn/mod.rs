@@ -32,7 +32,7 @@ pub struct Draw<'a> {
 
 /// How a customer is known.
 #[derive(Clone, Debug)]
-pub enum Who {
+pub enum CustomerKey {
     /// By number.
     Id(i32),
     /// By last name: the one in the middle, by first name.
@@ -44,11 +44,11 @@ impl Draw<'_> {
         self.rng.random_range(1..=DISTRICTS)
     }
 
-    fn who(&mut self) -> Who {
+    fn who(&mut self) -> CustomerKey {
         if percent(self.rng, BY_NAME_PERCENT) {
-            Who::LastName(self.nurand.last_name(self.rng, self.scale.customers))
+            CustomerKey::LastName(self.nurand.last_name(self.rng, self.scale.customers))
         } else {
-            Who::Id(self.nurand.customer(self.rng, self.scale.customers))
+            CustomerKey::Id(self.nurand.customer(self.rng, self.scale.customers))
         }
     }
 

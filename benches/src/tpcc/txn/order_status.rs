@@ -1,6 +1,6 @@
 //! OrderStatus (clause 2.6): a customer asks about the latest order.
 
-use super::{Draw, Who, get, middle};
+use super::{CustomerKey, Draw, get, middle};
 use crate::db::{Conn, TxError};
 use crate::error::BenchError;
 use crate::runner::Ending;
@@ -12,7 +12,7 @@ use tokio_postgres::types::Type;
 pub struct Input {
     warehouse: i32,
     district: i32,
-    who: Who,
+    who: CustomerKey,
 }
 
 /// Draws a customer.
@@ -71,10 +71,10 @@ pub async fn execute(conn: &Conn, sql: &Statements, input: &Input) -> Result<End
     let Input { warehouse, district, who } = input;
     conn.begin().await?;
     let row = match who {
-        Who::Id(customer) => {
+        CustomerKey::Id(customer) => {
             conn.one("customer", &sql.by_id, &[warehouse, district, customer]).await?
         }
-        Who::LastName(name) => {
+        CustomerKey::LastName(name) => {
             let found = conn.rows(&sql.by_name, &[warehouse, district, name]).await?;
             middle(found)
                 .ok_or_else(|| TxError::Missing(format!("no customer is called {name}")))?

@@ -1,6 +1,6 @@
 //! Payment (clause 2.5): a customer pays, at home or in another warehouse.
 
-use super::{Draw, Who, get, middle};
+use super::{CustomerKey, Draw, get, middle};
 use crate::db::{Conn, TxError};
 use crate::decimal::Decimal;
 use crate::error::BenchError;
@@ -27,7 +27,7 @@ pub struct Input {
     district: i32,
     customer_warehouse: i32,
     customer_district: i32,
-    who: Who,
+    who: CustomerKey,
     amount: Decimal,
 }
 
@@ -126,8 +126,8 @@ pub async fn execute(conn: &Conn, sql: &Statements, input: &Input) -> Result<End
     let row = conn.one("district", &sql.district, &[amount, warehouse, district]).await?;
     let district_name: String = get(&row, 0)?;
     let customer = &match &input.who {
-        Who::Id(customer) => *customer,
-        Who::LastName(name) => {
+        CustomerKey::Id(customer) => *customer,
+        CustomerKey::LastName(name) => {
             let found = conn.rows(&sql.by_name, &[c_warehouse, c_district, name]).await?;
             let row = middle(found)
                 .ok_or_else(|| TxError::Missing(format!("no customer is called {name}")))?;

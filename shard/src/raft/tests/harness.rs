@@ -327,7 +327,7 @@ impl Cluster {
             transport,
             factory: Arc::new(Factory { book: node.book.clone(), fatal: node.fatal.clone() }),
             background: Arc::new(InlineBackground),
-            lives: None,
+            incarnations: None,
         };
         node.driver = Some(Driver::open(config, deps).unwrap());
     }

@@ -95,7 +95,7 @@ async fn start(id: u64, dir: &std::path::Path, addresses: &Arc<Addresses>) -> Re
         transport: RemoteTransport::new(runtime.clone(), addresses.clone()),
         factory: Arc::new(Factory { book: book.clone(), fatal: Arc::default() }),
         background: Arc::new(ThreadBackground),
-        lives: None,
+        incarnations: None,
     };
     let config = RaftConfig {
         node: NodeId(id),

@@ -15,15 +15,15 @@ async fn a_heartbeat_counts_without_a_lease() {
         Answer::Lookup(found) => found.expired,
         other => panic!("a look-up answered {other:?}"),
     };
-    assert!(!expired(bench.send(look.clone(), PATIENCE).await), "asked for the first time");
+    assert!(!expired(bench.send(look.clone(), CALL_TIMEOUT).await), "asked for the first time");
     bench.physical.advance(TXN_TTL);
     let beat = pb::HeartbeatRequest { txn_id: txn.txn_id, anchor: txn.anchor };
-    let answer = bench.send(Ask::Heartbeat(beat), PATIENCE).await;
+    let answer = bench.send(Ask::Heartbeat(beat), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)), "the lease is over");
     while !bench.replica.serves() {
         bench.physical.advance(STEP);
         pass(&mut bench.driver);
     }
-    assert!(!expired(bench.send(look, PATIENCE).await));
+    assert!(!expired(bench.send(look, CALL_TIMEOUT).await));
     drop(bench.dir);
 }

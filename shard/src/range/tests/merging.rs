@@ -91,11 +91,11 @@ async fn a_range_takes_its_neighbour_over_with_all_it_has() {
     let state = bench.replica.state();
     assert!(state.taking.is_none() && state.read_upto >= ahead.0);
     for (at, present) in [(bench.now(), true), (between, true), (Timestamp(between.0 - 1), false)] {
-        let answer = bench.send(bench.read("z", at), PATIENCE).await;
+        let answer = bench.send(bench.read("z", at), CALL_TIMEOUT).await;
         let Answer::Read(read) = answer else { panic!("{answer:?}") };
         assert_eq!(read.values[0].present, present, "at {at}");
     }
-    let answer = bench.send(bench.read("x", bench.now()), PATIENCE).await;
+    let answer = bench.send(bench.read("x", bench.now()), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Locked(_)), "the lock came as well");
     // Until the clock has passed that.
     bench.physical.advance(MAX_CLOCK_OFFSET);
@@ -122,7 +122,7 @@ async fn a_range_that_has_stopped_serves_nothing_until_it_goes_on() {
     assert!(!right.serves());
     // Asked again, it answers the same.
     assert!(matches!(bench.ask(RIGHT, freeze(&by)).await, Answer::Freeze(_)));
-    let ends = || Instant::now() + PATIENCE;
+    let ends = || Instant::now() + CALL_TIMEOUT;
     let epoch = right.descriptor().epoch;
     let ask = |body: Ask| {
         let range = Some(pb::RangeRef { range_id: RIGHT.0, epoch });
@@ -137,7 +137,7 @@ async fn a_range_that_has_stopped_serves_nothing_until_it_goes_on() {
     // Thawed by whoever it was not stopped by, it stays as it is.
     let thaw = |by: pb::Freezer| {
         let right = right.clone();
-        tokio::spawn(async move { right.thaw(by, Instant::now() + PATIENCE).await })
+        tokio::spawn(async move { right.thaw(by, Instant::now() + CALL_TIMEOUT).await })
     };
     for (by, goes_on) in [(freezer(by.version + 7), false), (by, true)] {
         let thawed = thaw(by);

@@ -48,8 +48,8 @@ async fn what_was_heard_of_another_node_is_no_observation() {
         Ask::Read(pb::ReadRequest { uncertain_upto, observed, observed_node, ..read })
     };
     let (here, elsewhere) = (bench.ranges.id(), NodeId(99));
-    let answer = bench.send(read(here), PATIENCE).await;
+    let answer = bench.send(read(here), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Read(_)), "it came after: {answer:?}");
-    let answer = bench.send(read(elsewhere), PATIENCE).await;
+    let answer = bench.send(read(elsewhere), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Uncertain(_)));
 }

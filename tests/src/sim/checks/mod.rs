@@ -35,7 +35,7 @@ pub struct Seen {
 
 /// What clients were told so far.
 #[derive(Debug, Clone, Default)]
-pub struct Told {
+pub struct Outcomes {
     /// Transfers that were acknowledged.
     pub acknowledged: BTreeMap<i64, Transfer>,
     /// Transfers that certainly were not made.

@@ -1,13 +1,13 @@
 //! What was acknowledged before a transaction began is seen by it, through any gateway; what was
 //! refused is never seen; what is unknown may be either, but whole (see [`super::bank_sum`]).
 
-use super::{Seen, Told};
+use super::{Outcomes, Seen};
 
 /// `told`: what clients had been told when the transaction that saw this began.
 ///
 /// # Errors
 /// Which transfer is lost, altered or should not be there.
-pub fn check(seen: &Seen, told: &Told) -> Result<(), String> {
+pub fn check(seen: &Seen, told: &Outcomes) -> Result<(), String> {
     for (number, transfer) in &told.acknowledged {
         match seen.ledger.get(number) {
             None => return Err(format!("transfer {number} was acknowledged and is not there")),
@@ -30,8 +30,8 @@ mod tests {
 
     const TRANSFER: Transfer = Transfer { from: 1, to: 2, amount: 5 };
 
-    fn told() -> Told {
-        let mut told = Told::default();
+    fn told() -> Outcomes {
+        let mut told = Outcomes::default();
         told.acknowledged.insert(1, TRANSFER);
         told.refused.insert(2);
         told

@@ -12,40 +12,40 @@ use parking_lot::Mutex;
 use quorate_proto::{NodeId, pb};
 use tokio::sync::Notify;
 
-use super::config::{ENTER_EVERY, ENTER_PATIENCE};
+use super::config::{REJOIN_EVERY, REJOIN_TIMEOUT};
 use super::{Node, doubles};
-use crate::lives::Missing;
+use crate::incarnations::Missing;
 use crate::transport::Resolver as _;
 
 /// What the others say of this node's own life.
 #[derive(Debug, Default)]
-pub(super) struct Entry {
+pub(super) struct Rejoin {
     /// Who has heard of no later one.
     agreed: Mutex<HashSet<NodeId>>,
     /// They are told for good, not only asked any more.
-    for_good: AtomicBool,
+    announcing: AtomicBool,
     /// That has just begun.
-    pub(super) told: Notify,
+    pub(super) announced: Notify,
 }
 
-impl Entry {
+impl Rejoin {
     fn only_asks(&self) -> bool {
-        !self.for_good.load(Ordering::SeqCst)
+        !self.announcing.load(Ordering::SeqCst)
     }
 
     /// Those who would let this node in are told that it takes part: their agreement counts anew.
-    fn tell_for_good(&self) {
+    fn announce(&self) {
         let mut agreed = self.agreed.lock();
         agreed.clear();
-        self.for_good.store(true, Ordering::SeqCst);
-        self.told.notify_one();
+        self.announcing.store(true, Ordering::SeqCst);
+        self.announced.notify_one();
     }
 
     /// A node was told these lives and has heard of no later one.
-    fn agree(&self, node: NodeId, told: &pb::FolderLives) {
+    fn agree(&self, node: NodeId, reported: &pb::FolderLives) {
         let mut agreed = self.agreed.lock();
         // An answer to the question alone comes too late once the others are told for good.
-        if told.only_asks == self.only_asks() {
+        if reported.only_asks == self.only_asks() {
             agreed.insert(node);
         }
     }
@@ -54,24 +54,24 @@ impl Entry {
 impl Node {
     /// Lets the replicas here take part, each once most of its voters agree. For a while it waits
     /// for all of them: one that knows more may be about to start, too.
-    pub(super) async fn enter_on(&self) {
+    pub(super) async fn rejoin_loop(&self) {
         let since = self.ranges.clock.monotonic();
         loop {
             let waited = self.ranges.clock.monotonic().saturating_sub(since);
-            match (self.enter(waited >= ENTER_PATIENCE), self.raft.inside()) {
+            match (self.try_rejoin(waited >= REJOIN_TIMEOUT), self.raft.inside()) {
                 (true, true) => return,
                 // And once more: a replica that was just made may still wait.
                 (true, false) => self.raft.enter(),
                 (false, _) => {}
             }
-            tokio::time::sleep(ENTER_EVERY).await;
+            tokio::time::sleep(REJOIN_EVERY).await;
         }
     }
 
     /// Whether all replicas take part now.
-    fn enter(&self, without_all: bool) -> bool {
-        let only_asks = self.entry.only_asks();
-        let agreed = self.entry.agreed.lock().clone();
+    fn try_rejoin(&self, without_all: bool) -> bool {
+        let only_asks = self.rejoin.only_asks();
+        let agreed = self.rejoin.agreed.lock().clone();
         let mut all = true;
         for replica in self.ranges.replicas() {
             if self.raft.takes_part(replica.range) {
@@ -85,7 +85,7 @@ impl Node {
             let range = replica.descriptor();
             match agree(self.id(), &range, &agreed, without_all) {
                 true if only_asks && is_shared(&range) => {
-                    self.entry.tell_for_good();
+                    self.rejoin.announce();
                     return false;
                 }
                 true => self.raft.let_in(replica.range),
@@ -93,15 +93,19 @@ impl Node {
             }
         }
         if all && only_asks {
-            self.entry.tell_for_good();
+            self.rejoin.announce();
         }
         all
     }
 
     /// Another node tells its lives; why it is not who it says, if so.
-    pub(super) fn hear(&self, node: NodeId, told: &pb::FolderLives) -> Option<pb::Refusal> {
-        let missing = self.lives.hear(node, told).err()?;
-        if missing == Missing::Later && told.takes_part {
+    pub(super) fn check_peer(
+        &self,
+        node: NodeId,
+        reported: &pb::FolderLives,
+    ) -> Option<pb::Refusal> {
+        let missing = self.incarnations.observe(node, reported).err()?;
+        if missing == Missing::Later && reported.takes_part {
             self.fail(&format!(
                 "{node} was let in with an older copy of its data folder: the cluster lacks \
                  changes that were acknowledged. This node may have them. It keeps its folder \
@@ -112,25 +116,30 @@ impl Node {
     }
 
     /// The same of one that asks. One that begins elsewhere is refused while the former answers.
-    pub(super) async fn hear_asking(
+    pub(super) async fn check_asking_peer(
         &self,
         info: &pb::NodeInfo,
-        told: &pb::FolderLives,
+        reported: &pb::FolderLives,
     ) -> Option<pb::Refusal> {
         let node = NodeId(info.node_id);
-        if self.lives.is_new(node, &told.lives)
+        if self.incarnations.is_new(node, &reported.lives)
             && let Some(addr) = self.connector.rpc_addr(node).filter(|addr| *addr != info.rpc_addr)
             && doubles::runs_at(&self.identity.cluster_id, node, &addr).await
         {
             return Some(pb::Refusal { replaced: false, runs_at: addr });
         }
-        self.hear(node, told)
+        self.check_peer(node, reported)
     }
 
     /// What another node has heard of this one, when it was told these lives.
-    pub(super) fn heed(&self, node: NodeId, told: &pb::FolderLives, refusal: Option<&pb::Refusal>) {
+    pub(super) fn handle_rejoin_reply(
+        &self,
+        node: NodeId,
+        reported: &pb::FolderLives,
+        refusal: Option<&pb::Refusal>,
+    ) {
         let Some(refusal) = refusal else {
-            self.entry.agree(node, told);
+            self.rejoin.agree(node, reported);
             return;
         };
         let own = self.id();
@@ -153,11 +162,11 @@ impl Node {
     }
 
     /// What is told to others.
-    pub(super) fn own_lives(&self) -> pb::FolderLives {
+    pub(super) fn own_incarnations(&self) -> pb::FolderLives {
         pb::FolderLives {
-            lives: self.lives.all(),
+            lives: self.incarnations.all(),
             takes_part: self.takes_part(),
-            only_asks: self.entry.only_asks(),
+            only_asks: self.rejoin.only_asks(),
         }
     }
 
