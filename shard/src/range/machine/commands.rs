@@ -1,0 +1,356 @@
+//! Applies one log entry: checks the command's term and epoch (rule L4), then changes the range's
+//! state and adds the row changes to the batch.
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_proto::pb::command::Body as Command;
+use quorate_proto::pb::range_response::Body as Answer;
+use quorate_proto::{OLDEST_FORMAT, Timestamp, pb};
+use quorate_txn::apply::{self, Mutation};
+use quorate_txn::injected_bugs::Bug;
+use quorate_txn::state::RecordState;
+
+use super::Machine;
+use crate::engine::Batch;
+use crate::mvcc::{EngineView, apply_mutations};
+use crate::raft::{Effect, Handover, LogEntry};
+use crate::range::merge::apply::TakenOver;
+use crate::range::replica::{floors_of, format_of, span_of, version_of};
+use crate::range::{errors, merge, meta};
+
+/// Changes of one entry from which on they are not listed: the batch is written before the next.
+const TOUCHED_MAX: usize = 256;
+
+/// A change of bounds.
+pub(super) enum Change {
+    /// A split: where, if it happened.
+    Split(Option<Bytes>),
+    /// The range has stopped, or nothing has happened.
+    Frozen,
+    /// It has taken another one over.
+    Merged(Box<TakenOver>),
+}
+
+/// What an entry does.
+pub(super) struct Work {
+    pub mutations: Vec<Mutation>,
+    pub answer: Answer,
+    pub effect: Option<Effect>,
+    pub change: Option<Change>,
+    pub news: bool,
+}
+
+impl Work {
+    fn answer(answer: Answer) -> Self {
+        Self { mutations: Vec::new(), answer, effect: None, change: None, news: false }
+    }
+
+    fn error(error: pb::RangeError) -> Self {
+        Self::answer(Answer::Error(error))
+    }
+}
+
+impl Machine {
+    pub(super) fn run(
+        &mut self,
+        entry: LogEntry<'_>,
+        state: &mut pb::RangeState,
+        batch: &mut Batch,
+    ) -> Result<Work, String> {
+        if let Some(why) = &self.broken {
+            return Err(why.clone());
+        }
+        self.forget_row_locks(entry.term);
+        let command = command_of(entry).map_err(|e| e.to_string())?;
+        let Some(body) = &command.body else {
+            return Err(String::from("a command this release does not know"));
+        };
+        let descriptor = state.descriptor.clone().unwrap_or_default();
+        let mut work = if let Some(error) = self.refuses(&command, entry.term, &descriptor) {
+            Work::error(error)
+        } else if state.frozen.is_some() && !concerns_frozen(body) {
+            Work::error(errors::unavailable("the range has stopped, to be merged"))
+        } else {
+            self.command(body, entry, state, batch)?
+        };
+        // Whoever has marked keys as leaving takes the mark back, whatever became of it.
+        work.change = work.change.or(match body {
+            Command::Split(_) => Some(Change::Split(None)),
+            Command::Freeze(_) => Some(Change::Frozen),
+            _ => None,
+        });
+        Ok(work)
+    }
+
+    /// Rule L4: it was chosen in another term, or for other bounds.
+    pub(super) fn refuses(
+        &self,
+        command: &pb::Command,
+        term: u64,
+        descriptor: &pb::RangeDescriptor,
+    ) -> Option<pb::RangeError> {
+        let range = self.replica.range;
+        if command.term != term && !Bug::TermUnheeded.is_injected() {
+            return Some(errors::not_leader(range, None, Some(descriptor.clone())));
+        }
+        let stale = command.epoch_version != version_of(descriptor);
+        (stale && !Bug::EpochUnheeded.is_injected())
+            .then(|| errors::stale_route(range, vec![descriptor.clone()]))
+    }
+
+    fn command(
+        &mut self,
+        body: &Command,
+        entry: LogEntry<'_>,
+        state: &mut pb::RangeState,
+        batch: &mut Batch,
+    ) -> Result<Work, String> {
+        match body {
+            Command::Split(split) => Ok(self.split(split, state)),
+            Command::LeaseHandover(handover) => {
+                self.row_locks = Some((entry.term, handover.row_locks.clone()));
+                let handover = Handover {
+                    max_read_ts: Timestamp(handover.max_read_ts),
+                    clock: Timestamp(handover.clock),
+                };
+                let mut work = Work::error(errors::no_lease(self.replica.range));
+                work.effect = Some(Effect::HandedOver(handover));
+                Ok(work)
+            }
+            Command::Merge(command) => self.merge(command, state, batch),
+            Command::BeginMerge(command) => Ok(changed(merge::apply::begin(command, state))),
+            Command::EndMerge(command) => Ok(changed(merge::apply::end(command, state))),
+            Command::Freeze(command) => Ok(changed(merge::apply::freeze(command, state))),
+            Command::Thaw(command) => Ok(changed(merge::apply::thaw(command, state))),
+            Command::KeepApart(command) => {
+                state.apart = command.apart;
+                Ok(changed(Ok(())))
+            }
+            Command::RaiseFormat(raise) => self.raise_format(raise, state),
+            Command::RegisterNode(register)
+                if format_of(state) > register.newest_format.max(OLDEST_FORMAT) =>
+            {
+                // It was asked before the format was raised.
+                let known = register.newest_format;
+                Ok(Work::error(errors::too_old_a_release(format_of(state), known)))
+            }
+            Command::MetaReport(_)
+            | Command::Allocate(_)
+            | Command::RegisterNode(_)
+            | Command::SetStanding(_)
+            | Command::SetCluster(_) => {
+                let start = state.descriptor.as_ref().map(|d| d.start.clone());
+                if !start.unwrap_or_default().is_empty() {
+                    return Ok(Work::error(errors::invalid("not the meta range")));
+                }
+                let snapshot = self.replica.node.engine.snapshot();
+                let answer = meta::apply(body, &*snapshot, batch)?;
+                drop(snapshot);
+                self.touched.insert(Bytes::new());
+                let mut work = Work::answer(answer);
+                work.news = true;
+                Ok(work)
+            }
+            Command::Prepare(_)
+            | Command::Commit(_)
+            | Command::Verdict(_)
+            | Command::Close(_)
+            | Command::Resolve(_)
+            | Command::DropRecord(_)
+            | Command::RaiseFloors(_) => self.transaction(body, entry, state, batch),
+        }
+    }
+
+    fn transaction(
+        &mut self,
+        body: &Command,
+        entry: LogEntry<'_>,
+        state: &mut pb::RangeState,
+        batch: &mut Batch,
+    ) -> Result<Work, String> {
+        let span = span_of(&state.descriptor.clone().unwrap_or_default());
+        let mut floors = floors_of(state);
+        let node = self.replica.node.clone();
+        let snapshot = node.engine.snapshot();
+        let view = EngineView::new(&*snapshot, span).with_refusals(!self.refusals.is_empty());
+        let view = view.up_to(apply::last_key(body));
+        let applied = apply::apply(body, &floors, &view)
+            .map_err(|e| format!("entry {} of {}: {e}", entry.index, self.replica.range))?;
+        let mut bytes = i128::from(state.bytes);
+        self.all_touched |= applied.mutations.len() > TOUCHED_MAX;
+        for mutation in &applied.mutations {
+            floors.absorb(mutation);
+            bytes += size_change(mutation);
+            self.note(mutation);
+        }
+        state.bytes = u64::try_from(bytes.max(0)).unwrap_or(u64::MAX);
+        state.safe_point = floors.safe_point.0;
+        state.txn_floor = floors.txn_floor.0;
+        state.delete_watermark = floors.delete_watermark.0;
+        self.replica.raise_marks(state);
+        apply_mutations(&applied.mutations, batch);
+        let mut work = Work::answer(applied.answer);
+        work.mutations = applied.mutations;
+        Ok(work)
+    }
+
+    /// Keeps `touched` and `refusals` right.
+    fn note(&mut self, mutation: &Mutation) {
+        let key = match mutation {
+            Mutation::PutRecord { key, id, record } => {
+                match record.state {
+                    RecordState::Refused => self.refusals.insert((key.clone(), *id)),
+                    _ => self.refusals.remove(&(key.clone(), *id)),
+                };
+                key
+            }
+            Mutation::RemoveRecord { key, id } => {
+                self.refusals.remove(&(key.clone(), *id));
+                key
+            }
+            Mutation::PutLatest { key, .. }
+            | Mutation::RemoveLatest { key }
+            | Mutation::PutInterval { key, .. }
+            | Mutation::PutLock { key, .. }
+            | Mutation::RemoveLock { key } => key,
+            Mutation::RaiseDeleteWatermark(_)
+            | Mutation::RaiseSafePoint(_)
+            | Mutation::RaiseTxnFloor(_) => return,
+        };
+        if !self.all_touched {
+            self.touched.insert(key.clone());
+        }
+    }
+
+    /// Another has taken over what was handed over in a term before this one.
+    fn forget_row_locks(&mut self, term: u64) {
+        if self.row_locks.as_ref().is_some_and(|(of_term, _)| *of_term < term)
+            && self.replica.core.lock().leader.is_none()
+        {
+            self.row_locks = None;
+        }
+    }
+
+    /// Rule N3: what stands behind this entry is applied by the new format, and nothing chosen
+    /// before it is (L4). The meta range goes first, if no node joined since the others were asked.
+    fn raise_format(
+        &self,
+        raise: &pb::RaiseFormatCommand,
+        state: &mut pb::RangeState,
+    ) -> Result<Work, String> {
+        let done = Work::answer(Answer::Heartbeat(pb::HeartbeatResponse {}));
+        let mut descriptor = state.descriptor.clone().unwrap_or_default();
+        if raise.format <= format_of(state) {
+            return Ok(done);
+        }
+        if descriptor.start.is_empty() {
+            let nodes = meta::nodes(&*self.replica.node.engine.snapshot())?;
+            let written = |node: &pb::NodeInfo| {
+                raise.node_ids.contains(&node.node_id)
+                    || node.standing() == pb::NodeStanding::Removed
+            };
+            if !nodes.iter().all(written) {
+                return Ok(Work::error(errors::unavailable("a node has joined meanwhile")));
+            }
+        }
+        let mut epoch = descriptor.epoch.unwrap_or_default();
+        epoch.version += 1;
+        descriptor.epoch = Some(epoch);
+        state.descriptor = Some(descriptor);
+        state.format = raise.format;
+        Ok(Work { news: true, ..done })
+    }
+
+    /// Cuts the range in two; both halves keep floors and watermark (rule L5).
+    fn split(&mut self, split: &pb::SplitCommand, state: &mut pb::RangeState) -> Work {
+        let left = state.descriptor.clone().unwrap_or_default();
+        let inside = split.key > left.start && (left.end.is_empty() || split.key < left.end);
+        let stays = state.taking.is_some() || split.right_peer_ids.len() != left.replicas.len();
+        if !inside || stays {
+            return Work::error(errors::stale_route(self.replica.range, vec![left]));
+        }
+        let mut epoch = left.epoch.unwrap_or_default();
+        epoch.version += 1;
+        let mut right = left.clone();
+        right.range_id = split.right_range_id;
+        right.start = split.key.clone();
+        right.epoch = Some(epoch);
+        for (replica, peer) in right.replicas.iter_mut().zip(&split.right_peer_ids) {
+            replica.peer_id = *peer;
+        }
+        let mut cut = left;
+        cut.end = split.key.clone();
+        cut.epoch = Some(epoch);
+        state.bytes /= 2;
+        state.descriptor = Some(cut.clone());
+        let right_state =
+            pb::RangeState { descriptor: Some(right.clone()), apart: split.apart, ..state.clone() };
+        self.refusals.retain(|(key, _)| *key < split.key);
+        let answer = pb::SplitResponse { left: Some(cut), right: Some(right) };
+        let mut work = Work::answer(Answer::Split(answer));
+        work.effect =
+            Some(Effect::Split { right: Box::new(right_state), handover: self.split_handover() });
+        work.change = Some(Change::Split(Some(split.key.clone())));
+        work.news = true;
+        work
+    }
+
+    /// No lease read of the right half was served since the split was proposed (rule L5), so the
+    /// greatest read timestamp is final for it.
+    fn split_handover(&self) -> Option<Handover> {
+        let core = self.replica.core.lock();
+        let leader = core.leader.as_ref().filter(|leader| leader.serves())?;
+        let max_read_ts = leader.max_read_ts();
+        Some(Handover { max_read_ts, clock: self.node().clock.now() })
+    }
+
+    /// Takes the keys of another range over (rule L5).
+    fn merge(
+        &mut self,
+        command: &pb::MergeCommand,
+        state: &mut pb::RangeState,
+        batch: &mut Batch,
+    ) -> Result<Work, String> {
+        let taken = match merge::apply::merge(command, state, batch)? {
+            Ok(taken) => taken,
+            Err(error) => return Ok(Work::error(error)),
+        };
+        self.refusals.extend(taken.refusals.iter().cloned());
+        self.all_touched = true;
+        self.replica.raise_marks(state);
+        let descriptor = state.descriptor.clone();
+        let mut work = Work::answer(Answer::Merge(pb::MergeResponse { descriptor }));
+        work.change = Some(Change::Merged(Box::new(taken)));
+        work.news = true;
+        Ok(work)
+    }
+}
+
+/// The command of an entry. Its keys and values are parts of one copy, not a copy each.
+pub(super) fn command_of(entry: LogEntry<'_>) -> Result<pb::Command, prost::DecodeError> {
+    pb::Command::decode(Bytes::copy_from_slice(entry.data))
+}
+
+/// What a range that has stopped still takes.
+fn concerns_frozen(command: &Command) -> bool {
+    matches!(command, Command::Freeze(_) | Command::Thaw(_) | Command::LeaseHandover(_))
+}
+
+/// A command that changes the range's state alone.
+fn changed(outcome: Result<(), pb::RangeError>) -> Work {
+    match outcome {
+        Ok(()) => Work { news: true, ..Work::answer(Answer::KeepApart(pb::KeepApartResponse {})) },
+        Err(error) => Work::error(error),
+    }
+}
+
+/// About what a mutation adds to the bytes in `latest`. An interval is kept exactly when a version
+/// leaves `latest`.
+fn size_change(mutation: &Mutation) -> i128 {
+    let size = |key: &Bytes, value: &Bytes| (key.len() + value.len()) as i128;
+    match mutation {
+        Mutation::PutLatest { key, version } => size(key, &version.value),
+        Mutation::PutInterval { key, interval } => -size(key, &interval.value),
+        _ => 0,
+    }
+}

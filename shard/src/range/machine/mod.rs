@@ -1,0 +1,391 @@
+//! [`Machine`]: the state machine of one replica, driven by the node's workers.
+//!
+//! `apply` is deterministic: it depends on the entry, the range's state and rows alone. It puts
+//! changes into the batch of the pass; who waits is answered in `committed_visible`, when readers
+//! can see them (rule P1).
+//!
+//! # Invariants
+//! * A command changes nothing unless its term is the entry's and its version the range's (L4).
+//! * `touched` holds every user key that entries of the unwritten batch may have changed: an entry
+//!   that reads one of them is applied only after the batch was written.
+//! * `refusals` holds every refusal that stands in the range, the unwritten ones included (P5).
+
+mod commands;
+mod read_set;
+mod stored;
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_proto::pb::command::Body as Command;
+use quorate_proto::pb::range_response::Body as Answer;
+use quorate_proto::{RangeId, Timestamp, TxnId, pb};
+use quorate_txn::apply::Mutation;
+use quorate_txn::injected_bugs::Bug;
+use quorate_txn::leader::LeaderState;
+
+use super::metrics::RangeMetrics;
+use super::replica::{Core, Ranges, Replica, Waiter, span_of, version_of};
+use super::{errors, merge};
+use crate::engine::Batch;
+use crate::raft::{
+    Effect, GroupShared, LogEntry, MachineFactory, ProposeError, RangeMachine, RoleEvent, TakeOver,
+};
+use commands::{Change, command_of};
+use read_set::reads_untouched;
+use stored::{read_locks, read_refusals};
+
+/// Makes the machines of a node. Weak: the ranges hold the driver, and the driver this.
+pub struct Factory(pub Weak<Ranges>);
+
+impl Factory {
+    fn ranges(&self) -> Arc<Ranges> {
+        self.0.upgrade().expect("a node stops its workers before it drops its ranges")
+    }
+}
+
+impl MachineFactory for Factory {
+    fn create(&self, shared: Arc<GroupShared>, state: &pb::RangeState) -> Box<dyn RangeMachine> {
+        let replica = Replica::new(self.ranges(), shared, state);
+        let mut machine = Machine {
+            replica: replica.clone(),
+            refusals: HashSet::new(),
+            touched: BTreeSet::new(),
+            all_touched: false,
+            done: Vec::new(),
+            row_locks: None,
+            broken: None,
+        };
+        machine.count_refusals(state);
+        self.ranges().add(&replica);
+        self.ranges().events.routes_changed();
+        Box::new(machine)
+    }
+
+    fn fatal(&self, range: Option<RangeId>, why: &str) {
+        if let Some(ranges) = self.0.upgrade() {
+            ranges.events.failed(range, why);
+        }
+    }
+}
+
+/// An applied entry whose batch is not visible yet.
+struct Done {
+    index: u64,
+    term: u64,
+    mutations: Vec<Mutation>,
+    answer: Answer,
+    /// What else the leader's memory must follow.
+    change: Option<Change>,
+    /// Routes are to be reported.
+    news: bool,
+}
+
+/// See the module.
+pub struct Machine {
+    replica: Arc<Replica>,
+    refusals: HashSet<(Bytes, TxnId)>,
+    touched: BTreeSet<Bytes>,
+    /// The same of keys that are not listed.
+    all_touched: bool,
+    done: Vec<Done>,
+    /// Row locks that the leader of this term has handed over.
+    row_locks: Option<(u64, Vec<pb::OwnerRowLocks>)>,
+    /// The rows could not be read outside `apply`: told at the next entry.
+    broken: Option<String>,
+}
+
+impl Machine {
+    fn node(&self) -> &Arc<Ranges> {
+        &self.replica.node
+    }
+
+    /// Rule P5: reads the refusals of the range into memory.
+    fn count_refusals(&mut self, state: &pb::RangeState) {
+        if Bug::RefusalsUncounted.is_injected() {
+            return;
+        }
+        let span = span_of(&state.descriptor.clone().unwrap_or_default());
+        let snapshot = self.replica.node.engine.snapshot();
+        match read_refusals(&*snapshot, &span) {
+            Ok(refusals) => self.refusals = refusals,
+            Err(why) => self.broken = Some(why),
+        }
+        drop(snapshot);
+        self.publish_refusals();
+    }
+
+    fn publish_refusals(&self) {
+        self.replica.refusals.store(self.refusals.len(), Ordering::Release);
+    }
+
+    fn finish(&mut self, core: &mut Core, done: Done) -> Option<(Waiter, Answer)> {
+        let waiter = claim(core, done.index, done.term);
+        let ticket = waiter.as_ref().and_then(|waiter| waiter.ticket);
+        let now = self.node().clock.monotonic();
+        if let Some(leader) = core.leader.as_mut() {
+            let woken = leader.applied(ticket, &done.mutations, now);
+            core.parked.wake(&woken);
+            let marked = matches!(done.change, Some(Change::Split(_) | Change::Frozen));
+            match done.change {
+                Some(Change::Split(Some(key))) => {
+                    leader.split_off(&key);
+                    RangeMetrics::inc(&self.node().metrics.splits);
+                }
+                Some(Change::Merged(taken)) => {
+                    leader.take_over(taken.locks, taken.read_upto, taken.clock);
+                }
+                Some(Change::Split(None) | Change::Frozen) | None => {}
+            }
+            if marked {
+                core.splitting = None;
+                core.parked.wake_all();
+            }
+        }
+        waiter.map(|waiter| (waiter, done.answer))
+    }
+
+    /// Tells everybody whose entry is in the log that its outcome is not known.
+    fn give_up_waiters(&self, core: &mut Core, why: &str) {
+        for (_, (_, token)) in std::mem::take(&mut core.by_index) {
+            if let Some(waiter) = core.waiters.remove(&token) {
+                RangeMetrics::inc(&self.node().metrics.unknown);
+                // Whoever asked may have stopped waiting.
+                let _ = waiter.answer.send(Answer::Error(errors::unknown(why)));
+            }
+        }
+    }
+
+    fn rebuild(&mut self, term: u64, state: &pb::RangeState) {
+        let span = span_of(&state.descriptor.clone().unwrap_or_default());
+        let node = self.replica.node.clone();
+        let snapshot = node.engine.snapshot();
+        match read_locks(&*snapshot, &span) {
+            Ok(locks) => {
+                let mut leader = LeaderState::new(term, node.clock.monotonic());
+                if !Bug::LocksNotRebuilt.is_injected() {
+                    leader.rebuild(locks);
+                }
+                self.replica.core.lock().leader = Some(leader);
+            }
+            Err(why) => {
+                node.events.failed(Some(self.replica.range), &why);
+                self.broken = Some(why);
+            }
+        }
+    }
+}
+
+/// Who waits for the entry, if it is the one that was proposed.
+fn claim(core: &mut Core, index: u64, term: u64) -> Option<Waiter> {
+    let (proposed_in, token) = core.by_index.remove(&index)?;
+    let waiter = core.waiters.remove(&token)?;
+    if proposed_in == term {
+        return Some(waiter);
+    }
+    let error = errors::unavailable("another leader's entry took the place of the command");
+    // Whoever asked may have stopped waiting.
+    let _ = waiter.answer.send(Answer::Error(error));
+    None
+}
+
+impl RangeMachine for Machine {
+    fn apply(
+        &mut self,
+        entry: LogEntry<'_>,
+        state: &mut pb::RangeState,
+        batch: &mut Batch,
+    ) -> Vec<Effect> {
+        match self.run(entry, state, batch) {
+            Err(why) => vec![Effect::Fatal(why)],
+            Ok(work) => {
+                self.done.push(Done {
+                    index: entry.index,
+                    term: entry.term,
+                    mutations: work.mutations,
+                    answer: work.answer,
+                    change: work.change,
+                    news: work.news,
+                });
+                work.effect.into_iter().collect()
+            }
+        }
+    }
+
+    fn needs_written(&mut self, entry: LogEntry<'_>) -> bool {
+        // What does not decode stops the node in `apply`.
+        let command = || command_of(entry).ok().and_then(|command| command.body);
+        self.all_touched || !command().is_some_and(|c| reads_untouched(&c, &self.touched))
+    }
+
+    fn takes_over(&mut self, entry: LogEntry<'_>, state: &pb::RangeState) -> Option<TakeOver> {
+        state.taking.as_ref()?;
+        // What does not decode stops the node in `apply`.
+        let command = command_of(entry).ok()?;
+        let descriptor = state.descriptor.clone().unwrap_or_default();
+        let Some(Command::Merge(merge)) = &command.body else { return None };
+        if self.refuses(&command, entry.term, &descriptor).is_some() {
+            return None;
+        }
+        let right = merge::apply::takes_over(merge, state)?;
+        Some(TakeOver { range: RangeId(right.range_id), span: span_of(&right) })
+    }
+
+    fn committed_visible(&mut self, _applied: u64, state: &pb::RangeState) {
+        self.touched.clear();
+        self.all_touched = false;
+        self.publish_refusals();
+        let done = std::mem::take(&mut self.done);
+        let mut news = false;
+        let mut answers = Vec::with_capacity(done.len());
+        let replica = self.replica.clone();
+        {
+            let mut core = replica.core.lock();
+            replica.adopt(&mut core, state);
+            for done in done {
+                news |= done.news;
+                answers.extend(self.finish(&mut core, done));
+            }
+            if news {
+                replica.node.describe(replica.range, state.descriptor.clone());
+            }
+        }
+        replica.rows_are_back();
+        for (waiter, answer) in answers {
+            // Whoever asked may have stopped waiting.
+            let _ = waiter.answer.send(answer);
+        }
+        replica.changed.notify_waiters();
+        if news {
+            replica.node.events.routes_changed();
+        }
+    }
+
+    fn proposed(&mut self, token: u64, index: u64, term: u64) {
+        let mut core = self.replica.core.lock();
+        if core.waiters.contains_key(&token) {
+            core.by_index.insert(index, (term, token));
+        }
+    }
+
+    fn rejected(&mut self, token: u64, why: ProposeError) {
+        let mut core = self.replica.core.lock();
+        let Some(waiter) = core.waiters.remove(&token) else { return };
+        if let (Some(leader), Some(ticket)) = (core.leader.as_mut(), waiter.ticket) {
+            leader.release(ticket);
+        }
+        if waiter.split {
+            core.splitting = None;
+        }
+        drop(core);
+        let error = errors::not_proposed(self.replica.range, why);
+        // Whoever asked may have stopped waiting.
+        let _ = waiter.answer.send(Answer::Error(error));
+        self.replica.changed.notify_waiters();
+    }
+
+    fn role_changed(&mut self, event: RoleEvent, state: &pb::RangeState) {
+        match event {
+            RoleEvent::Elected { term } => {
+                let began = self.node().clock.monotonic();
+                let mut core = self.replica.core.lock();
+                core.forget_leader();
+                core.leader = Some(LeaderState::new(term, began));
+            }
+            RoleEvent::CaughtUp { term } => self.rebuild(term, state),
+            RoleEvent::Serving { term, max_read_ts, handed_over, .. } => {
+                // Those of the ranges that were taken over are not all in what was handed over.
+                let max_read_ts = max_read_ts.max(Timestamp(state.read_upto));
+                let clock = handed_over.map(|handover| handover.clock);
+                let now = self.node().clock.monotonic();
+                let row_locks = self.row_locks.take().filter(|(of_term, _)| of_term + 1 == term);
+                if let Some(leader) = self.replica.core.lock().leader.as_mut() {
+                    match row_locks {
+                        Some((_, row_locks)) => leader.rows.take_over(&row_locks, now),
+                        None if clock.is_none() => leader.row_locks_are_lost(now),
+                        None => {}
+                    }
+                    leader.ready(max_read_ts, clock);
+                }
+                self.node().events.routes_changed();
+            }
+            RoleEvent::Surrendered { .. } => {
+                if let Some(leader) = self.replica.core.lock().leader.as_mut() {
+                    leader.give_up();
+                }
+            }
+            RoleEvent::Lost { .. } => {
+                let mut core = self.replica.core.lock();
+                core.forget_leader();
+                core.splitting = None;
+                self.give_up_waiters(&mut core, "the leader lost its term before it was applied");
+            }
+        }
+        self.replica.changed.notify_waiters();
+    }
+
+    fn replicas_changed(&mut self, state: &pb::RangeState) {
+        let replica = &self.replica;
+        replica.adopt(&mut replica.core.lock(), state);
+        replica.node.describe(replica.range, state.descriptor.clone());
+        replica.changed.notify_waiters();
+        replica.node.events.routes_changed();
+    }
+
+    fn rows_leave(&mut self) {
+        self.replica.rows_leave();
+    }
+
+    fn snapshot_installed(&mut self, state: &pb::RangeState) {
+        self.done.clear();
+        self.touched.clear();
+        self.all_touched = false;
+        self.count_refusals(state);
+        let replica = self.replica.clone();
+        replica.raise_marks(state);
+        {
+            let mut core = replica.core.lock();
+            replica.adopt(&mut core, state);
+            core.forget_leader();
+            self.give_up_waiters(&mut core, "a snapshot took the place of the log");
+        }
+        replica.rows_are_back();
+        replica.node.describe(replica.range, state.descriptor.clone());
+        replica.changed.notify_waiters();
+    }
+
+    fn hand_over(&mut self, term: u64, state: &pb::RangeState) -> Vec<u8> {
+        let mut core = self.replica.core.lock();
+        let max_read_ts = core.leader.as_mut().map(LeaderState::give_up).unwrap_or_default();
+        // A commit that is not in the log by now will be refused, and needs its locks.
+        let tokens = core.by_index.values().filter(|(of_term, _)| *of_term == term);
+        let logged = tokens.filter_map(|(_, token)| core.waiters.get(token)?.ticket);
+        let now = self.node().clock.monotonic();
+        let row_locks = core.leader.as_ref().map(|l| l.hand_over_row_locks(logged, now));
+        let handover = pb::LeaseHandoverCommand {
+            max_read_ts: max_read_ts.0,
+            clock: self.node().clock.now().0,
+            row_locks: row_locks.unwrap_or_default(),
+        };
+        pb::Command {
+            term,
+            epoch_version: state.descriptor.as_ref().map_or(0, version_of),
+            body: Some(Command::LeaseHandover(handover)),
+        }
+        .encode_to_vec()
+    }
+
+    fn destroyed(&mut self) {
+        let replica = self.replica.clone();
+        {
+            let mut core = replica.core.lock();
+            core.forget_leader();
+            self.give_up_waiters(&mut core, "the replica was removed");
+        }
+        replica.node.remove(&replica);
+        replica.changed.notify_waiters();
+    }
+}

@@ -1,0 +1,44 @@
+//! Reads from the engine what a replica also keeps in memory: refusals (rule P5) and locks.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use quorate_proto::TxnId;
+use quorate_txn::state::{Lock, Record, RecordState, decode_record_key};
+
+use crate::engine::{Cf, EngineSnapshot, KeySpan};
+
+pub(super) fn read_refusals(
+    snapshot: &dyn EngineSnapshot,
+    span: &KeySpan,
+) -> Result<HashSet<(Bytes, TxnId)>, String> {
+    let (lower, upper) = (Cf::Txns.bound(&span.start), Cf::Txns.bound(&span.end));
+    let mut iter = snapshot.iter(Cf::Txns, &lower, &upper);
+    let mut found = HashSet::new();
+    iter.seek_first();
+    while let Some((key, value)) = iter.item() {
+        let record = Record::decode(value).map_err(|e| e.to_string())?;
+        if record.state == RecordState::Refused {
+            found.insert(decode_record_key(key).map_err(|e| e.to_string())?);
+        }
+        iter.next();
+    }
+    iter.status().map_err(|e| e.to_string())?;
+    Ok(found)
+}
+
+pub(super) fn read_locks(
+    snapshot: &dyn EngineSnapshot,
+    span: &KeySpan,
+) -> Result<Vec<(Bytes, Lock)>, String> {
+    let mut iter = snapshot.iter(Cf::Locks, &span.start, &span.end);
+    let mut found = Vec::new();
+    iter.seek_first();
+    while let Some((key, value)) = iter.item() {
+        let lock = Lock::decode(value).map_err(|e| e.to_string())?;
+        found.push((Bytes::copy_from_slice(key), lock));
+        iter.next();
+    }
+    iter.status().map_err(|e| e.to_string())?;
+    Ok(found)
+}
