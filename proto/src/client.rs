@@ -26,8 +26,8 @@ use crate::tls;
 
 /// How long a connection attempt may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a peer is asked whether it is there, and how long it may take to say so. One that is
-/// frozen or cut off breaks no connection by itself.
+/// The interval and the timeout of keepalive pings. A frozen or partitioned peer does not break the
+/// connection by itself.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Added to a call's own timeout for the way there and back.
@@ -40,8 +40,8 @@ const QUEUE_LEN: usize = 1024;
 const CALLS_PER_FRAME_MAX: usize = 128;
 /// Largest message taken from or sent to a peer.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Bytes from which on nothing is added to a frame: one more call or reply, as large as any is,
-/// makes no message that is too large.
+/// Nothing is added to a frame of this size, so that one more call or reply of the largest size
+/// cannot exceed the message limit.
 pub(crate) const FRAME_BYTES_ENOUGH: usize = 8 << 20;
 
 type Waiters = Arc<parking::Waiters>;
@@ -92,7 +92,7 @@ mod parking {
 
         pub fn answer(&self, tag: u64, reply: pb::Reply) {
             if let Some(waiter) = self.with(|map| map.as_mut().and_then(|map| map.remove(&tag))) {
-                // The caller may have given up; its answer is then nobody's.
+                // The caller may have given up; the reply is then dropped.
                 let _ = waiter.send(reply);
             }
         }
@@ -181,7 +181,8 @@ async fn link_to(addr: String) -> io::Result<TokioIo<tls::Link>> {
     tls::link::to_node(&addr, tls::own()).await.map(TokioIo::new)
 }
 
-/// What waits in the queue when the connection is ready travels in one frame, until that is large.
+/// Batches the calls that are queued when the connection is ready into one frame, up to a size
+/// limit.
 fn tokio_stream_of_frames(
     calls: mpsc::Receiver<pb::TaggedCall>,
 ) -> impl futures::Stream<Item = pb::CallFrame> + Send + 'static {
@@ -212,7 +213,7 @@ impl NodeService for RemoteNode {
         };
         let answer = link.waiters.add(tag).ok_or_else(unreachable)?;
         let tagged = pb::TaggedCall { tag, call: Some(call) };
-        // The queue, too, does not empty while the other side stands still.
+        // The timeout covers the queue too, which does not drain while the peer is stalled.
         let answered = async {
             link.queue.send(tagged).await.map_err(|_| unreachable())?;
             answer.await.map_err(|_| CallError::Broken { node: self.addr.clone() })

@@ -8,23 +8,23 @@ pub enum CallError {
     /// The node could not be reached and nothing was sent.
     #[error("node {node} cannot be reached: {why}")]
     Unreachable {
-        /// Its address or id.
+        /// The node's address or id.
         node: String,
-        /// What the connection attempt said.
+        /// The error of the connection attempt.
         why: String,
     },
-    /// It was sent and no answer came: the connection broke.
+    /// The call was sent, and the connection broke before the reply.
     #[error("connection to node {node} broke before it answered")]
     Broken {
-        /// Its address or id.
+        /// The node's address or id.
         node: String,
     },
-    /// It was sent and no answer came in time.
+    /// The call was sent, and no reply came in time.
     #[error("node {node} did not answer within {timeout_ms} ms")]
     TimedOut {
-        /// Its address or id.
+        /// The node's address or id.
         node: String,
-        /// How long was waited.
+        /// The timeout that expired.
         timeout_ms: u64,
     },
 }
@@ -39,13 +39,14 @@ impl CallError {
 /// What the receiver of a [`pb::RangeError`] must do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RetryClass {
-    /// Send it again to the same place, after a while.
+    /// Retry at the same node after a pause.
     Here,
-    /// Correct the route (the cure is in the error, or locate again) and send it there.
+    /// Correct the route (from the error, or by locating the range again) and retry there.
     There,
-    /// Ask about the transaction in the way first.
+    /// Look up the blocking transaction first.
     AfterLookup,
-    /// The transaction cannot go on as it is: move its timestamp, replay it or tell the client.
+    /// The transaction cannot continue as it is: move its timestamp, replay it or return the error
+    /// to the client.
     Transaction,
     /// The input is at fault; the same request fails again.
     Never,
@@ -59,7 +60,7 @@ impl pb::RangeError {
         Self { message: message.into(), kind: Some(kind) }
     }
 
-    /// What to do about it. An error without a kind comes from a newer node: never retried.
+    /// How to retry. An error without a kind comes from a newer node: never retried.
     pub fn retry_class(&self) -> RetryClass {
         match &self.kind {
             Some(Kind::NotLeader(_) | Kind::StaleRoute(_)) => RetryClass::There,

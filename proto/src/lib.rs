@@ -2,7 +2,7 @@
 //! trait through which a gateway reaches a node's storage, in the same process or over tonic.
 //!
 //! * [`ids`]: newtypes for what travels as plain numbers and bytes.
-//! * [`locality`]: where nodes stand.
+//! * [`locality`]: the locations of nodes.
 //! * [`pb`]: the generated messages (`proto/*.proto`). They are plain Rust structs: a call to a
 //!   node in the same process hands them over as they are, without encoding.
 //! * [`NodeService`]: one call to a node; [`RemoteNode`] makes it over one tonic stream per node.
@@ -32,6 +32,6 @@ pub use service::{CallServer, Connector, NodeService};
 /// The format of the first release: what is on disk and on the wire.
 pub const OLDEST_FORMAT: u32 = 1;
 
-/// The newest format that this release knows. A cluster goes over to it when all of its nodes know
-/// it (rule N3 of `docs/protocol.md`); `docs/storage-format.md` says what is in which.
+/// The newest format that this release knows. A cluster upgrades to it when all of its nodes know
+/// it (rule N3 of `docs/protocol.md`); `docs/storage-format.md` lists the formats.
 pub const NEWEST_FORMAT: u32 = 13;

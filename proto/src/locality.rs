@@ -1,4 +1,4 @@
-//! Where a node stands: `region=eu,zone=a`, from the widest place to the narrowest.
+//! A node's location: `region=eu,zone=a`, from the widest place to the narrowest.
 
 use std::fmt;
 use std::str::FromStr;
@@ -50,12 +50,12 @@ impl fmt::Display for Locality {
 }
 
 impl Locality {
-    /// Whether it has all places of the other one, whatever else it has.
+    /// Whether this locality has all places of `places`; it may have more.
     pub fn is_within(&self, places: &Self) -> bool {
         self.lacks(places) == 0
     }
 
-    /// How many places of the other one it does not have.
+    /// How many places of `places` this locality lacks.
     pub fn lacks(&self, places: &Self) -> usize {
         places.0.iter().filter(|place| !self.0.contains(place)).count()
     }
@@ -69,7 +69,7 @@ pub fn total_nearness(nodes: &[&Locality]) -> u64 {
     nodes.iter().enumerate().map(with_later).sum()
 }
 
-/// How near two nodes stand: 0 if they have no place in common, and much more with each narrower
+/// How close two nodes are: 0 if they have no place in common, and much more with each narrower
 /// place they share.
 pub fn nearness(a: &Locality, b: &Locality) -> u64 {
     let shared = a.0.iter().zip(&b.0).take_while(|(a, b)| a == b).count();

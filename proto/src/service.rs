@@ -16,7 +16,7 @@ use crate::pb;
 /// and by [`crate::RemoteNode`].
 #[async_trait]
 pub trait NodeService: Send + Sync + 'static {
-    /// Answers every request of the call, or says that no answer came.
+    /// Returns a response for every request of the call, or an error if no reply came.
     ///
     /// # Errors
     /// [`CallError`]; unless it is `unsent`, the work may or may not have been done.
@@ -120,7 +120,7 @@ pub trait Connector: Send + Sync + 'static {
     /// Every node that can be addressed now, the one in this process (if any) first.
     fn nodes(&self) -> Vec<crate::NodeId>;
 
-    /// The node in this process whose clock the caller goes by, if there is one.
+    /// The node in this process whose clock the caller uses, if there is one.
     fn own(&self) -> Option<crate::NodeId> {
         None
     }

@@ -48,7 +48,7 @@ type MachineNo = usize;
 
 enum Machine {
     Commit(Coordinator),
-    /// And who waits for it.
+    /// A recovery, and the call that waits for it.
     Recover(Recovery, Option<(MachineNo, CallId)>),
     Dead,
 }
@@ -72,7 +72,7 @@ struct Entry {
 }
 
 struct Range {
-    /// Who leads it.
+    /// The range's leader.
     node: u64,
     /// Every change of bounds raises it.
     version: u64,
@@ -81,7 +81,7 @@ struct Range {
     view: MemView,
     leader: LeaderState,
     log: VecDeque<Entry>,
-    /// Of the node that leads it: two halves of a range have one.
+    /// The clock of the node that leads the range; two halves of a range share one.
     clock: SharedClock,
 }
 
@@ -115,7 +115,7 @@ struct World {
     messages: Vec<Message>,
     timers: BTreeMap<(MachineNo, TimerId), Duration>,
     outcomes: BTreeMap<TxnId, Outcome>,
-    /// When each committed transaction's client was told, the wait of T4 included.
+    /// When each committed transaction was acknowledged to its client, including the wait of T4.
     told: BTreeMap<TxnId, Duration>,
     plans: BTreeMap<TxnId, Plan>,
     oracle: Oracle,
@@ -124,11 +124,11 @@ struct World {
     astray: Vec<Entry>,
     nodes: u64,
     calm: bool,
-    /// Of a hundred heartbeats of coordinators, so many are lost.
+    /// The percentage of coordinator heartbeats that are lost.
     unheard: usize,
     /// Messages that arrive long after they were sent, and when.
     held: Vec<(Duration, Message)>,
-    /// Who is told to wait waits, instead of coming again.
+    /// A request that must wait does so, instead of being retried.
     patient: bool,
     /// Some transactions commit in parts.
     in_parts: bool,
@@ -137,7 +137,7 @@ struct World {
 /// From this seed on some transactions commit in parts.
 const IN_PARTS_FROM: u64 = 1_500;
 
-/// Ended versions are kept so long. Some transactions have read before that.
+/// Ended versions are kept this long. Some transactions have read before that.
 const VERSIONS_KEPT: Duration = Duration::from_millis(300);
 
 /// Every key there is.
@@ -692,7 +692,7 @@ impl World {
             if left.is_empty() {
                 return;
             }
-            // Whoever is not heard of meanwhile has expired.
+            // Coordinators without a heartbeat meanwhile have expired.
             self.now += 2 * TXN_TTL;
             self.finish(left);
         }

@@ -12,17 +12,17 @@ use quorate_proto::{Timestamp, pb};
 pub trait PhysicalClock: Send + Sync + Debug {
     /// Wall-clock time in NTP64 format. It may jump.
     fn now(&self) -> Timestamp;
-    /// Time that only goes on, also while the machine sleeps (`CLOCK_BOOTTIME`).
+    /// Monotonic time, which keeps running while the machine sleeps (`CLOCK_BOOTTIME`).
     fn monotonic(&self) -> Duration;
 }
 
-/// Why a remote reading was not taken over.
+/// Why a remote reading was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ClockError {
     /// Another node's clock is further ahead of ours than clocks may be apart.
     #[error("a clock reading {ahead:?} ahead of this node's was refused (limit {limit:?})")]
     TooFarAhead {
-        /// By how much.
+        /// How far the reading was ahead.
         ahead: Duration,
         /// The limit it broke.
         limit: Duration,
@@ -39,23 +39,25 @@ impl ClockError {
     }
 }
 
-/// What a node holds of its own clock, having compared it with those of the others (rule T3).
-/// `ahead_us`: by how much it is ahead of them, in microseconds, if they say.
+/// A node's assessment of its own clock, after comparing it with the others (rule T3). `ahead_us`
+/// is how far it is ahead of them, in microseconds, if they report that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Standing {
-    /// There was nobody to compare it with yet.
+    /// The clock has not been compared with any other yet.
     #[default]
     Unknown,
-    /// Most others agree with it.
+    /// Most other clocks agree with this one.
     Agrees,
-    /// It is close to the limit: the node hands its leads over, all else goes on.
+    /// The clock is close to the limit: the node transfers its leadership, and everything else
+    /// continues.
     Apart {
-        /// By how much it is ahead.
+        /// How far the clock is ahead.
         ahead_us: Option<i64>,
     },
-    /// Most others do not take its readings, or it not theirs: the node neither leads nor answers.
+    /// Most other nodes reject this clock's readings, or it rejects theirs: the node neither leads
+    /// nor serves.
     Off {
-        /// By how much it is ahead.
+        /// How far the clock is ahead.
         ahead_us: Option<i64>,
     },
 }
@@ -91,16 +93,16 @@ impl std::fmt::Display for Standing {
 /// A hybrid logical clock. Physical time is an argument (rule T2).
 ///
 /// # Invariants
-/// * Each reading is above every reading given out or taken over before.
-/// * No reading taken over was further ahead of physical time than the limit.
+/// * Each reading is above every reading issued or observed before.
+/// * No observed reading was further ahead of physical time than the limit.
 #[derive(Debug, Clone)]
 pub struct Hlc {
     last: Timestamp,
 }
 
 impl Hlc {
-    /// A clock whose readings are all above `floor`: what was written down before a restart
-    /// (rule T3), or [`Timestamp::ZERO`].
+    /// A clock whose readings are all above `floor`: the bound persisted before a restart (rule
+    /// T3), or [`Timestamp::ZERO`].
     pub fn new(floor: Timestamp) -> Self {
         Self { last: floor }
     }
@@ -116,7 +118,7 @@ impl Hlc {
         reading
     }
 
-    /// Takes a reading of another node's clock over: later readings are above it.
+    /// Observes a reading of another node's clock: later readings are above it.
     ///
     /// # Errors
     /// [`ClockError::TooFarAhead`]; the clock stays as it was.
@@ -136,7 +138,7 @@ impl Hlc {
         Ok(())
     }
 
-    /// The last reading given out or taken over.
+    /// The last reading issued or observed.
     pub fn last(&self) -> Timestamp {
         self.last
     }
@@ -152,12 +154,12 @@ pub struct NodeClock {
     standing: Mutex<Standing>,
     refusals: AtomicU64,
     times_off: AtomicU64,
-    /// What it has given out is further ahead of the physical clock than any reading may be.
+    /// The issued readings are further ahead of the physical clock than the limit allows.
     ahead: AtomicBool,
 }
 
 impl NodeClock {
-    /// A clock above `floor` (rule T3: the bound written down before a restart).
+    /// A clock above `floor` (rule T3: the bound persisted before a restart).
     pub fn new(physical: Arc<dyn PhysicalClock>, floor: Timestamp, max_offset: Duration) -> Self {
         Self {
             hlc: Mutex::new(Hlc::new(floor)),
@@ -184,8 +186,8 @@ impl NodeClock {
         reading
     }
 
-    /// A physical clock that is put back has been ahead: that is seen at the next reading, whether
-    /// it was compared with others meanwhile or not.
+    /// Detects that the physical clock was set back, and so had been ahead. This happens at the
+    /// next reading, whether or not the clock was compared with others meanwhile.
     fn compare(&self, reading: Timestamp, physical: Timestamp) {
         let ahead = reading > physical.bound_after(self.max_offset);
         if ahead && !self.ahead.load(Ordering::Relaxed) {
@@ -196,7 +198,7 @@ impl NodeClock {
         }
     }
 
-    /// Takes over a reading that came with a message; 0 (none) changes nothing.
+    /// Observes a reading that came with a message; 0 (none) changes nothing.
     ///
     /// # Errors
     /// [`ClockError::TooFarAhead`]: the message must be refused (rule T3).
@@ -214,17 +216,17 @@ impl NodeClock {
     }
 
     /// How often a reading of this clock was refused, or it refused another's: one of the two is
-    /// off, and it is worth while to compare it again.
+    /// off, so they should be compared again.
     pub fn refusals(&self) -> u64 {
         self.refusals.load(Ordering::Relaxed)
     }
 
-    /// What comparing it with the other nodes' clocks came to last.
+    /// The result of the last comparison with the other nodes' clocks.
     pub fn standing(&self) -> Standing {
         *self.standing.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// It was compared with the other nodes' clocks.
+    /// Records the result of a comparison with the other nodes' clocks.
     pub fn set_standing(&self, standing: Standing) {
         let mut known = self.standing.lock().unwrap_or_else(|e| e.into_inner());
         let off = |standing: &Standing| matches!(standing, Standing::Off { .. });
@@ -234,14 +236,14 @@ impl NodeClock {
         *known = standing;
     }
 
-    /// How often it was found to be off: by others' clocks, or because it was put back further than
-    /// the bound. What was read by a clock that was off then, perhaps of a
-    /// time that had not come yet, goes together with nothing that is read later.
+    /// How often the clock was found to be off: by comparison with others, or because it was set
+    /// back by more than the bound. A read made with such a clock, perhaps at a future timestamp,
+    /// is not consistent with any later read.
     pub fn times_off(&self) -> u64 {
         self.times_off.load(Ordering::SeqCst)
     }
 
-    /// The last reading given out or taken over.
+    /// The last reading issued or observed.
     pub fn last(&self) -> Timestamp {
         self.hlc().last()
     }
@@ -251,7 +253,7 @@ impl NodeClock {
         self.physical.now()
     }
 
-    /// Time that only goes on.
+    /// Monotonic time.
     pub fn monotonic(&self) -> Duration {
         self.physical.monotonic()
     }
@@ -271,7 +273,7 @@ impl NodeClock {
     }
 
     /// How long a restarted node must wait before it serves: until physical time has passed the
-    /// bound of its earlier life (rule T3).
+    /// bound of its previous incarnation (rule T3).
     pub fn wait_after_restart(&self) -> Duration {
         if self.floor.is_zero() {
             return Duration::ZERO;
@@ -280,7 +282,7 @@ impl NodeClock {
     }
 }
 
-/// A physical clock that moves when told to.
+/// A physical clock that moves only when the caller advances it.
 #[derive(Debug)]
 pub struct ManualClock {
     wall: AtomicU64,
@@ -293,7 +295,7 @@ impl ManualClock {
         Self { wall: AtomicU64::new(wall.0), monotonic_nanos: AtomicU64::new(0) }
     }
 
-    /// Lets both times go on.
+    /// Advances the wall clock and the monotonic clock.
     pub fn advance(&self, by: Duration) {
         let span = Timestamp::from_duration(by).0;
         self.wall.fetch_add(span, Ordering::SeqCst);
@@ -355,7 +357,7 @@ mod tests {
         assert_eq!(hlc.last(), before);
     }
 
-    /// T3: a restarted node reads above what it wrote down, and knows how long to wait.
+    /// T3: a restarted node reads above its persisted bound, and knows how long to wait.
     #[test]
     fn restart_serves_only_above_the_bound() {
         let physical = Arc::new(ManualClock::new(at(1000)));

@@ -1,21 +1,22 @@
-//! The tunables of the transaction protocol, and the relations between them that keep data right.
+//! The tunables of the transaction protocol, and the relations between them that correctness
+//! depends on.
 
 use std::time::Duration;
 
-/// How far apart the clocks of two nodes may be (rule T3), unless the cluster was begun with
+/// How far apart the clocks of two nodes may be (rule T3), unless the cluster was created with
 /// another `max_clock_offset`. A node further off stops leading.
 pub const MAX_CLOCK_OFFSET: Duration = Duration::from_millis(250);
-/// The least that a cluster may be begun with: no network tells less apart.
+/// The least offset that a cluster may be created with: no network measures clocks more exactly.
 pub const MAX_CLOCK_OFFSET_MIN: Duration = Duration::from_millis(1);
-/// The most: the times below that have to outlast it are fixed.
+/// The greatest offset: the durations below that must exceed it are fixed.
 pub const MAX_CLOCK_OFFSET_MAX: Duration = Duration::from_millis(500);
-/// A node that is further from most others than this part of what is allowed, in percent, hands its
-/// leads over: beyond the whole of it nobody takes its messages, and so no lead either.
+/// A node whose offset from most others exceeds this percentage of the limit transfers its
+/// leadership. Beyond the limit no node accepts its messages, so it could not transfer any more.
 pub const CLOCK_LEADS_PERCENT: u32 = 90;
-/// And it leads again below this part, so that it does not change its mind with every message.
+/// The node leads again below this percentage, so that its state does not flip with every message.
 pub const CLOCK_LEADS_AGAIN_PERCENT: u32 = 75;
 
-/// How often a node writes down an upper bound of its clock (rule T3).
+/// How often a node persists an upper bound of its clock (rule T3).
 pub const CLOCK_BOUND_INTERVAL: Duration = Duration::from_secs(2);
 /// How far above its clock that bound lies.
 pub const CLOCK_BOUND_AHEAD: Duration = Duration::from_secs(5);
@@ -31,16 +32,17 @@ pub const LEASE: Duration = Duration::from_millis(800);
 /// How long a new leader waits before it serves: `LEASE ÷ 0.9` (rule L2).
 pub const LEASE_WAIT: Duration = Duration::from_millis(889);
 
-/// A coordinator its anchor's leader has not heard of for so long is taken for dead (rule P11).
+/// A coordinator is considered dead when its anchor's leader has had no heartbeat for this long
+/// (rule P11).
 pub const TXN_TTL: Duration = Duration::from_secs(2);
-/// A coordinator that has its locks so soon after it first asked for them tells their leaders (rule
-/// P10): nobody can have taken it for dead and recovered it, on whatever clock.
+/// A coordinator that gets its locks within this time of its first request sends hints to their
+/// leaders (rule P10): on no clock can it have been considered dead and recovered yet.
 pub const HINT_TIME: Duration = Duration::from_secs(1);
-/// How often a coordinator says that it is alive.
+/// How often a coordinator sends a heartbeat.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// An owner of row locks that was not heard of for so long may lose them.
+/// An owner of row locks may lose them after this long without a keepalive.
 pub const LOCK_TTL: Duration = Duration::from_millis(2_500);
-/// How often a gateway says which owners of row locks are alive.
+/// How often a gateway sends keepalives for the owners of row locks.
 pub const LOCK_KEEP_INTERVAL: Duration = Duration::from_millis(600);
 /// How long one request waits for a row lock; then it is sent again, its place kept.
 pub const LOCK_WAIT: Duration = Duration::from_millis(800);
@@ -48,53 +50,56 @@ pub const LOCK_WAIT: Duration = Duration::from_millis(800);
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a coordinator sends a prepare or commit of one id again, from the first time.
 pub const COMMIT_RETRY_DEADLINE: Duration = Duration::from_secs(10);
-/// The same for a transaction that commits in parts (rule B1).
+/// The retry deadline of a transaction that commits in parts (rule B1).
 pub const LARGE_COMMIT_DEADLINE: Duration = Duration::from_secs(25);
-/// How long after that it tries to prove that nothing was committed (rule P8).
+/// How long after that deadline the coordinator tries to prove that nothing was committed (rule
+/// P8).
 pub const ABORT_RETRY_GRACE: Duration = Duration::from_secs(2);
-/// How long it goes on resolving locks after the client was answered; then others do.
+/// How long the coordinator keeps resolving locks after it has answered the client; then recovery
+/// does.
 pub const FINISH_DEADLINE: Duration = Duration::from_secs(30);
 /// The first pause before a request is sent again; doubled up to the next.
 pub const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The longest pause before a request is sent again.
 pub const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
-/// The longest pause between attempts to learn the verdict of a commit whose client was told that
-/// it is not known.
+/// The longest pause between attempts to learn the verdict of a commit whose client received an
+/// unknown outcome.
 pub const SETTLE_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How long one look-up waits for a verdict at the anchor's leader.
 pub const LOOKUP_WAIT: Duration = Duration::from_millis(500);
 
-/// A transaction of up to so many keys
+/// The most keys of a transaction that commits with one command per range; a larger one commits in
+/// parts (rule B1).
 pub const WHOLE_KEYS_MAX: usize = 4_096;
-/// and bytes is committed by one command a range; beyond that in parts (rule B1).
+/// The most bytes of such a transaction.
 pub const WHOLE_BYTES_MAX: usize = 8 << 20;
 /// Most keys of one part.
 pub const PART_KEYS_MAX: usize = 1_024;
-/// A part that has so many bytes gets no more.
+/// A part of this many bytes gets no more keys.
 pub const PART_BYTES_MAX: usize = 1 << 20;
-/// Parts of one transaction on their way at a time: what others ask for comes in between.
+/// The parts of one transaction in flight at a time; other requests run in between.
 pub const PARTS_AT_ONCE: usize = 4;
 
 /// How far behind the clock the transaction floor stays (rule P6).
 pub const TXN_FLOOR_LAG: Duration = Duration::from_secs(30);
-/// How far behind the clock the transaction floor may be raised on request: nobody that is still
-/// within its retry deadline may be cut off (rule P6).
+/// How far behind the clock the transaction floor may be raised on request: no coordinator that is
+/// still within its retry deadline may be cut off (rule P6).
 pub const TXN_FLOOR_LAG_MIN: Duration = Duration::from_millis(12_500);
 /// How far behind the clock the safe point stays: the longest a snapshot can be read.
 pub const SAFE_POINT_LAG: Duration = Duration::from_secs(600);
 
-/// How long running transactions hold safe points back: beyond it, they are on their own.
+/// How long running transactions hold safe points back: beyond it, their reads may fail.
 pub const READERS_HOLD_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// A leader that is asked to close a moment closes up to here, so that it is not asked at once
-/// again (rule R6). Far enough back to be in nobody's way.
+/// A leader that is asked to close a timestamp closes up to this far behind its clock, so that it
+/// is not asked again at once (rule R6). The lag is large enough not to affect writers.
 pub const CLOSED_LAG: Duration = Duration::from_secs(1);
-/// Reads of a moment that is over for so long are answered by followers: one question to the leader
-/// then serves them for a while.
+/// Followers serve reads at timestamps that are at least this old; one request to the leader then
+/// covers them for a while.
 pub const FOLLOWER_READ_AGE: Duration = Duration::from_secs(3);
 
-/// What `follower_read_timestamp()` is behind the clock: one question to the leader serves reads of
-/// it for the difference.
+/// How far `follower_read_timestamp()` is behind the clock. One request to the leader covers such
+/// reads for the difference to [`FOLLOWER_READ_AGE`].
 pub const FOLLOWER_READ_TIMESTAMP_LAG: Duration = Duration::from_secs(5);
 
 /// Records that one command drops below the floor. Every replica takes the same ones, so a change

@@ -1,20 +1,20 @@
-//! Mistakes for tests to find, so that we know they find them: each takes a rule of the protocol
-//! away. They exist only with the feature `injected-bugs`, which nothing but tests asks for: in a
-//! release [`Bug::is_injected`] is `false` when it is compiled. They are made in one thread: a
-//! simulation has no other, and the tests beside it go on without them.
+//! Bugs that tests inject to prove that they can find them; each removes a rule of the protocol.
+//! They exist only with the feature `injected-bugs`, which only tests enable: in a release
+//! [`Bug::is_injected`] is a compile-time `false`. A bug is injected for one thread: a simulation
+//! has no other, and tests on other threads run without it.
 
 #[cfg(feature = "injected-bugs")]
 use std::cell::Cell;
 
-/// What can be done wrong.
+/// A bug that can be injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Bug {
     /// A leader adds to its clock: commits lie in the future (T1).
     TimestampInvented,
-    /// A node starts without the bound of its clock that it wrote down (T3).
+    /// A node starts without its persisted clock bound (T3).
     ClockBoundForgotten,
-    /// Nobody waits until a commit's timestamp has passed here (T4).
+    /// A commit does not wait until its timestamp has passed here (T4).
     CommitWaitSkipped,
     /// Leases outlast elections (L1).
     LeaseTooLong,
@@ -34,7 +34,7 @@ pub enum Bug {
     SyncForgotten,
     /// A quiet group's lease is renewed without an answer (L6).
     QuietLeaseUnheard,
-    /// Nobody heeds what a removed replica left behind (L7).
+    /// The tombstone of a removed replica is ignored (L7).
     TombstoneForgotten,
     /// A reader does not look at writes in flight (P1).
     FlightsOverlooked,
@@ -46,19 +46,19 @@ pub enum Bug {
     ResolvedBeforeVerdict,
     /// A replica that is opened does not look for refusals (P5).
     RefusalsUncounted,
-    /// The transaction floor follows the clock, and nobody heeds it (P6).
+    /// The transaction floor follows the clock, and is not checked (P6).
     FloorUnheeded,
     /// A one-range commit does not look for its own verdict (P7).
     VerdictOverlooked,
-    /// A commit that got no answer in time is told aborted (P8).
+    /// A commit that got no answer in time is reported as aborted (P8).
     AbortGuessed,
     /// What was read and not written is not checked (P9).
     ReadsUnchecked,
     /// Something is left to check, and the record says staging (P9).
     CheckedWhileStaging,
-    /// The leaders are told of the commit when the first of its locks stands (P10).
+    /// The leaders get the commit hint as soon as the first lock is in place (P10).
     VerdictGuessed,
-    /// A coordinator is taken for dead whenever somebody asks (P11).
+    /// A coordinator is considered dead at every look-up (P11).
     LivingExpired,
     /// What is sent again after a split has another anchor (P12).
     AnchorMoved,
@@ -66,8 +66,8 @@ pub enum Bug {
     CommittersWait,
     /// A write is tested as if its key had been read just now (P14).
     ConflictsForgotten,
-    /// Row locks are granted to everybody and not kept, as if every leader crashed at once: no
-    /// rule leans on them, but they hide what P14 guards.
+    /// Row locks are granted to every request and not kept, as if every leader crashed at once: no
+    /// rule depends on them, but they hide what P14 guards.
     RowLocksForgotten,
     /// One family is read as it was a command ago (R1).
     SnapshotTorn,
@@ -75,21 +75,21 @@ pub enum Bug {
     WindowEmpty,
     /// A reader does not look at replicated locks (R2).
     LocksOverlooked,
-    /// What was heard of any node's clock narrows the window at every other (R3).
+    /// An observation of one node's clock narrows the window at every other node (R3).
     ObservedElsewhere,
-    /// What was heard of a node's clock before it began to lead the key counts (R3).
+    /// An observation of a node's clock counts even if it is from before the node led the key (R3).
     ObservedTooEarly,
     /// What lies below the safe point is read (R4).
     SafePointUnheeded,
     /// A key that is absent from `latest` is absent, whenever it is asked for (R5).
     WatermarkUnheeded,
-    /// A follower answers without having applied what a closed moment needs (R6).
+    /// A follower answers without having applied what a closed timestamp needs (R6).
     FollowerAhead,
-    /// A moment is closed while writes below it are in flight (R6).
+    /// A timestamp is closed while writes below it are in flight (R6).
     ClosedTooEarly,
     /// What was read below the safe point is written (S1).
     SafePointPassed,
-    /// Garbage collection goes by what is applied, not by what is flushed (S1).
+    /// Garbage collection uses the applied state instead of the flushed one (S1).
     CollectedTooSoon,
     /// A snapshot is installed without a mark (S4).
     InstallUnmarked,
@@ -97,9 +97,9 @@ pub enum Bug {
     FamilyNotFlushed,
     /// The log is cut up to what is applied, not up to what is durable (S3).
     LogCutTooFar,
-    /// Nobody heeds which lives of a node it has heard of (N1).
+    /// The known incarnations of a node are ignored (N1).
     OlderCopyLetIn,
-    /// A gateway that was marked as absent goes on without removing its mark (N5).
+    /// A gateway that was marked as absent continues without removing its mark (N5).
     AbsenceUnheeded,
     /// The row that a new one refers to is not looked at again at the commit (K1).
     ParentUnchecked,
@@ -107,7 +107,7 @@ pub enum Bug {
     MergedReadsForgotten,
     /// A range takes over what another one was when it was asked before (L5).
     MergeOfAnEarlierAttempt,
-    /// A range that has stopped goes on without asking whether it was taken over (L5).
+    /// A frozen range resumes without checking whether it was merged (L5).
     ThawedUnasked,
     /// A block that is run again is not compared with what its client was given.
     ReplayUncompared,
@@ -123,13 +123,13 @@ thread_local! {
 }
 
 impl Bug {
-    /// It is made from now on, in this thread.
+    /// Injects the bug from now on, in this thread.
     #[cfg(feature = "injected-bugs")]
     pub fn inject(self) {
         MADE.set(MADE.get() | 1 << self as u8);
     }
 
-    /// Whether it is made.
+    /// Whether the bug is injected in this thread.
     #[inline]
     pub fn is_injected(self) -> bool {
         #[cfg(feature = "injected-bugs")]

@@ -1,5 +1,5 @@
-//! Every key prefix of the one ordered keyspace (design, section 4), and the order-preserving
-//! encoding by which user keys sort inside longer keys.
+//! Every key prefix of the one ordered keyspace, and the order-preserving encoding by which user
+//! keys sort inside longer keys.
 //!
 //! `meta 0x01 | system 0x02 | table 0x03 / table id (8) / index id (4) / columns`; ids are
 //! big-endian and of fixed width, so keys sort by id and one prefix never contains another's.
@@ -231,7 +231,7 @@ pub fn take_escaped(bytes: &[u8]) -> Result<(Bytes, &[u8]), KeyError> {
     }
 }
 
-/// A key for people: its place in the keyspace, then printable bytes as they are.
+/// Displays a key: its place in the keyspace, then printable bytes as they are.
 pub struct Pretty<'a>(pub &'a [u8]);
 
 impl fmt::Display for Pretty<'_> {

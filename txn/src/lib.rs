@@ -1,14 +1,13 @@
-//! Quorate's transaction protocol, without I/O: pure state machines that take what happened and
-//! say what is to be done. The rules (T1–T4, L2, L3, P1–P14, R1–R5, S1) are named where they are
-//! kept.
+//! Quorate's transaction protocol, without I/O: pure state machines that take events and return
+//! actions. The rules (T1–T4, L2, L3, P1–P14, R1–R5, S1) are named where they are kept.
 //!
 //! * [`clock`]: the hybrid clock; [`config`]: tunables and their relations; [`keys`]: every key
 //!   prefix.
 //! * [`state`]: versions, intervals, locks, records, as they are on disk.
 //! * [`apply`]: what a range's replicas do with each command.
 //! * [`leader`]: how a range's leader orders reads and writes before they are replicated.
-//! * [`coordinator`] commits a transaction, [`recovery`] ends an abandoned one; [`step`] is what
-//!   both say to their driver.
+//! * [`coordinator`] commits a transaction, [`recovery`] ends an abandoned one; [`step`] is their
+//!   interface to the driver.
 //! * [`injected_bugs`]: what the simulator must find.
 //! * [`testing`]: a range's state in memory.
 

@@ -13,7 +13,7 @@ use quorate_proto::{Timestamp, TxnId, pb};
 
 use crate::keys::{self, KeyError, Pretty};
 
-/// Bytes of the state that do not decode: the disk lies, or a newer release wrote them.
+/// Bytes of the state that do not decode: the disk is corrupt, or a newer release wrote them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// A key of `history` or `txns`.
@@ -24,7 +24,7 @@ pub enum DecodeError {
     Value {
         /// The kind of value.
         what: &'static str,
-        /// What the decoder said.
+        /// The decoder's error.
         why: String,
     },
 }
@@ -53,7 +53,7 @@ fn unpack_local(local: u64, ts: u64) -> Timestamp {
 pub struct TxnMeta {
     /// The transaction.
     pub id: TxnId,
-    /// Its first written key; the record is kept there.
+    /// The transaction's first written key; the record is kept there.
     pub anchor: Bytes,
     /// The gateway's clock when it first sent this id (rule P6).
     pub commit_start: Timestamp,
@@ -69,7 +69,7 @@ impl TxnMeta {
         })
     }
 
-    /// As it travels.
+    /// Converts to the wire form.
     pub fn to_pb(&self) -> pb::TxnMeta {
         pb::TxnMeta {
             txn_id: self.id.to_bytes(),
@@ -78,7 +78,7 @@ impl TxnMeta {
         }
     }
 
-    /// Its place in the order of rule P13: who is less is older and may wait.
+    /// The transaction's place in the order of rule P13: the lesser one is older and may wait.
     pub fn age(&self) -> (Timestamp, TxnId) {
         (self.commit_start, self.id)
     }
@@ -108,7 +108,7 @@ impl Verdict {
         }
     }
 
-    /// As it travels.
+    /// Converts to the wire form.
     pub fn to_pb(self) -> pb::Verdict {
         let committed_ts = match self {
             Self::Committed(ts) => ts.0,
@@ -132,7 +132,7 @@ impl fmt::Display for Verdict {
 /// The current version of a key (`latest`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version {
-    /// When it starts.
+    /// The version's start.
     pub commit_ts: Timestamp,
     /// The leader's clock when it was written (rule R3).
     pub local_ts: Timestamp,
@@ -277,7 +277,7 @@ pub fn cf_bound(bound: &[u8]) -> Bytes {
 /// A prepared write (`locks`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lock {
-    /// Whose.
+    /// The transaction.
     pub txn: TxnMeta,
     /// The transaction commits no earlier. Never rewritten (rule P2).
     pub min_commit_ts: Timestamp,
@@ -339,7 +339,7 @@ impl fmt::Display for Lock {
 /// What is known of a transaction under one of its keys (`txns`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// How far it is.
+    /// The transaction's state.
     pub state: RecordState,
     /// For the transaction floor (rule P6).
     pub commit_start: Timestamp,
@@ -396,7 +396,7 @@ impl Record {
         kind && self.commit_start < floor
     }
 
-    /// The status without the keys, which nobody needs of a transaction that goes on.
+    /// The status without the keys, which are not needed while the transaction is in progress.
     pub fn status_alone(&self) -> pb::TxnStatus {
         let state = match &self.state {
             RecordState::Staging { .. } => RecordState::Staging { keys: Vec::new() },

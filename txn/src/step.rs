@@ -1,4 +1,5 @@
-//! What the coordinator's and the recovery's step machines say to their driver and hear from it.
+//! The actions that the coordinator's and the recovery's step machines return to their driver, and
+//! the inputs that they receive from it.
 //!
 //! The driver owns time, routes and the network. It carries out every [`Action`] in order, as
 //! soon as it is returned, and reports each result as an [`Input`]. Results may come late, twice
@@ -20,7 +21,7 @@ use crate::state::Verdict;
 pub struct CallId(pub u64);
 
 impl CallId {
-    /// Of a request whose answer nobody waits for.
+    /// The id of a request whose reply is ignored.
     pub const NOBODYS: Self = Self(0);
 }
 
@@ -35,7 +36,7 @@ impl fmt::Display for CallId {
 pub enum TimerId {
     /// The pause of a call is over.
     Retry(CallId),
-    /// Say that the coordinator is alive (P11).
+    /// Send the coordinator's heartbeat (P11).
     Heartbeat,
     /// Stop trying to commit.
     Deadline,
@@ -52,7 +53,7 @@ pub struct Group {
     pub checks: Vec<pb::ReadCheck>,
 }
 
-/// What a machine hears.
+/// An input of a machine.
 #[expect(
     clippy::large_enum_variant,
     reason = "replies are the common input; each is moved in once"
@@ -67,7 +68,7 @@ pub enum Input {
     Reply(CallId, pb::range_response::Body),
     /// No answer came to [`Action::Send`]: whether it was done is not known.
     Failed {
-        /// To what.
+        /// The call that failed.
         call: CallId,
     },
     /// A timer is due.
@@ -82,7 +83,7 @@ pub enum Input {
 pub enum Action {
     /// Group these by range.
     Route {
-        /// To report with.
+        /// The id under which to report the result.
         call: CallId,
         /// Keys.
         keys: Vec<Bytes>,
@@ -92,7 +93,7 @@ pub enum Action {
     /// Send to the range that holds `key`. Errors that name a better route are taken in by the
     /// driver's range cache and reported too.
     Send {
-        /// To report with.
+        /// The id under which to report the result.
         call: CallId,
         /// Any key of the range.
         key: Bytes,
@@ -101,28 +102,28 @@ pub enum Action {
     },
     /// Report [`Input::Timer`] at monotonic time `at`. Setting a timer again moves it.
     SetTimer {
-        /// Which.
+        /// The timer.
         timer: TimerId,
-        /// When.
+        /// The time at which it fires.
         at: Duration,
     },
     /// Find the verdict of a lock in the way and have it resolved: run a
     /// [`crate::recovery::Recovery`] for it.
     Clear {
-        /// To report with.
+        /// The id under which to report the result.
         call: CallId,
         /// The lock.
         lock: pb::Locked,
         /// May wait for an undecided transaction (P13); else asks once.
         wait: bool,
     },
-    /// Have the anchor's record lose its keys, whenever it suits: every lock is confirmed resolved
+    /// Remove the keys from the anchor's record at any later time: every lock is confirmed resolved
     /// (rule P4), and nothing waits for it.
     DropLater(pb::DropRecordRequest),
-    /// Tell the client. Comes once. Before the client hears of a commit, wait until the physical
-    /// clock has passed its timestamp (T4).
+    /// Answer the client. Comes once. Before acknowledging a commit, wait until the physical clock
+    /// has passed its timestamp (T4).
     Answer(crate::coordinator::Outcome),
-    /// Tell whoever met the lock. Comes once.
+    /// Answer the request that ran into the lock. Comes once.
     Recovered(Option<Verdict>),
     /// Nothing is left to do.
     Done,
@@ -210,7 +211,7 @@ pub(crate) enum Repeat {
     Pause,
 }
 
-/// How to go on after this error; `None` if the transaction is concerned.
+/// How to continue after this error; `None` if the transaction is concerned.
 pub(crate) fn repeat_after(error: &pb::RangeError) -> Option<Repeat> {
     use quorate_proto::RetryClass;
     match error.retry_class() {

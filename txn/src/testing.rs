@@ -82,7 +82,7 @@ impl MemView {
         (k == key && interval.visible_at(ts)).then(|| interval.value.clone())
     }
 
-    /// The same of a reader that sees through these locks (rule P10).
+    /// Like `read`, for a reader that sees through these locks (rule P10).
     pub fn read_through(
         &self,
         key: &[u8],

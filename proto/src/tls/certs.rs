@@ -1,6 +1,6 @@
 //! The folder given by `--certs-dir`: `ca.crt` is trusted; `node.crt` and `node.key`, or
-//! `client.NAME.crt` and `client.NAME.key`, are shown. What is renewed there is used from the next
-//! connection on.
+//! `client.NAME.crt` and `client.NAME.key`, are presented to peers. Renewed files are used from the
+//! next connection on.
 
 use std::fs;
 use std::io;
@@ -24,9 +24,9 @@ pub enum CertError {
     /// A file is missing or cannot be read.
     #[error("{path}: {why}")]
     File {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// What is wrong with the file.
         why: String,
     },
     /// Others may read a key.
@@ -37,7 +37,7 @@ pub enum CertError {
     Unfit {
         /// The folder.
         dir: PathBuf,
-        /// What TLS says.
+        /// The TLS library's error.
         why: String,
     },
 }
@@ -75,9 +75,9 @@ pub struct Validity {
 /// What connections are made with.
 #[derive(Clone)]
 pub struct Configs {
-    /// For a server that takes nodes alone: they have to show a certificate.
+    /// For a server that accepts only nodes, which must present a certificate.
     pub nodes: Arc<ServerConfig>,
-    /// For a server whose clients may show one.
+    /// For a server whose clients may present a certificate.
     pub clients: Arc<ServerConfig>,
     /// For connections to servers.
     pub outgoing: Arc<ClientConfig>,
@@ -88,7 +88,7 @@ pub struct Configs {
 }
 
 impl Certs {
-    /// Those of a node.
+    /// Loads the certificates of a node.
     ///
     /// # Errors
     /// [`CertError`]
@@ -96,7 +96,7 @@ impl Certs {
         Self::named(dir, NODE)
     }
 
-    /// Those of a user.
+    /// Loads the certificates of a user.
     ///
     /// # Errors
     /// [`CertError`]
@@ -110,14 +110,14 @@ impl Certs {
         Ok(Self { dir: dir.to_owned(), name: name.to_owned(), open: false, loaded })
     }
 
-    /// Also takes and finds nodes that do not encrypt, while a cluster is being closed.
+    /// Also accepts and connects to nodes without TLS, while a cluster is being secured.
     #[must_use]
     pub fn open_to_others(mut self, open: bool) -> Self {
         self.open = open;
         self
     }
 
-    /// Whether who does not encrypt is served, too.
+    /// Whether unencrypted connections are accepted too.
     pub fn is_open(&self) -> bool {
         self.open
     }

@@ -1,4 +1,4 @@
-//! Connections that a server takes. Handshakes run beside each other: who is slow holds up nobody.
+//! Accepts connections for a server. Handshakes run concurrently, so a slow peer delays no other.
 
 #![expect(
     clippy::disallowed_methods,
@@ -25,17 +25,18 @@ use super::{Certs, Identity, failures};
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Handshakes at a time; more wait.
 const HANDSHAKES_MAX: usize = 256;
-/// Connections whose first byte is waited for at a time: who says nothing holds up no handshake.
+/// The most connections that wait for their first byte at a time. A silent peer takes no handshake
+/// slot.
 const SILENT_MAX: usize = 4096;
 /// The pause after the system has refused a connection: out of file descriptors, most likely.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Whom a server takes.
+/// The peers that a server accepts.
 #[derive(Debug, Clone)]
 pub enum Guests {
     /// Nodes, and this user, who administers them.
     NodesAnd(String),
-    /// Everybody who encrypts; the server looks at their certificates.
+    /// Every TLS client; the server checks their certificates itself.
     All,
 }
 
@@ -57,7 +58,7 @@ impl Incoming {
         Ok(Self { links, addr })
     }
 
-    /// Where it listens.
+    /// The listening address.
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }

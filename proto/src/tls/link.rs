@@ -29,9 +29,9 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 
 /// A connection. An encrypted one buffers what is written: the writer must flush it.
 pub enum Link {
-    /// Anybody on the way can read it.
+    /// An unencrypted connection.
     Plain(TcpStream),
-    /// Nobody can.
+    /// A TLS connection.
     Encrypted(Box<Encrypted>),
 }
 
@@ -66,7 +66,7 @@ impl Link {
         }
     }
 
-    /// Whether it is encrypted.
+    /// Whether the connection is encrypted.
     pub fn is_encrypted(&self) -> bool {
         matches!(self, Self::Encrypted(_))
     }
@@ -84,7 +84,7 @@ impl Link {
         }
     }
 
-    /// Whether the client of PostgreSQL's protocol said that it speaks it.
+    /// Whether the client negotiated PostgreSQL's protocol through ALPN.
     pub fn is_postgres(&self) -> bool {
         self.tls().is_some_and(|tls| tls.alpn_protocol() == Some(POSTGRES_ALPN))
     }
@@ -138,7 +138,7 @@ async fn accept(
 /// Connects to a node at `host:port`, encrypted if this process has certificates.
 ///
 /// # Errors
-/// It does not answer, or is not who it should be.
+/// The node does not respond, or fails verification.
 pub async fn to_node(addr: &str, certs: Option<&Arc<Certs>>) -> io::Result<Link> {
     let socket = connect(addr).await?;
     let Some(certs) = certs else { return Ok(Link::Plain(socket)) };
@@ -146,7 +146,7 @@ pub async fn to_node(addr: &str, certs: Option<&Arc<Certs>>) -> io::Result<Link>
         Ok(link) => return Ok(link),
         Err(error) => error,
     };
-    // While a cluster is being closed, nodes that do not encrypt yet are expected.
+    // While a cluster is being secured, nodes that do not encrypt yet are expected.
     let is_rejected =
         matches!(failures::tls_error(&error), Some(rustls::Error::InvalidCertificate(_)));
     if is_rejected || !certs.is_open() {

@@ -1,12 +1,12 @@
-//! Encrypted connections, and who is at their other end.
+//! Encrypted connections and peer identities.
 //!
-//! * [`certs`]: the folder of certificates that a process shows and trusts.
+//! * [`certs`]: the folder of certificates that a process presents and trusts.
 //! * [`link`]: a connection that may be encrypted; how nodes are reached.
-//! * [`incoming`]: connections that a server takes, after they were encrypted.
+//! * [`incoming`]: connections that a server accepts, after their handshake.
 //! * [`x509`]: the fields of a certificate. [`expiry`] and `failures`: what is logged.
 //!
 //! A process has one identity towards other nodes: [`identify`] sets it, before anything is sent or
-//! served. Without it nodes speak openly.
+//! served. Without it nodes communicate without TLS.
 
 pub mod certs;
 pub mod expiry;
@@ -24,12 +24,12 @@ pub use x509::{Identity, NODE};
 
 static OWN: OnceLock<Arc<Certs>> = OnceLock::new();
 
-/// From now on this process shows these certificates to other nodes. Only the first call counts.
+/// From now on this process presents these certificates to other nodes. Only the first call counts.
 pub fn identify(certs: Arc<Certs>) {
     OWN.get_or_init(|| certs);
 }
 
-/// What this process shows.
+/// The certificates that this process presents.
 pub fn own() -> Option<&'static Arc<Certs>> {
     OWN.get()
 }

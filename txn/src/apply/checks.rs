@@ -1,4 +1,4 @@
-//! What prepare and one-range commit ask before they write, in the one order both keep.
+//! The checks that prepare and one-range commit run before they write, in one shared order.
 
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
@@ -25,7 +25,7 @@ pub enum Standing {
 }
 
 /// Looks under every key for a verdict, a record or a refusal. A verdict wins over a refusal: the
-/// anchor's word is final.
+/// anchor's record is final.
 ///
 /// # Errors
 /// [`ViewError`].
@@ -96,7 +96,7 @@ pub fn below_safe_point<'a>(
         .then(|| too_old(floors.safe_point, "the read timestamp", Timestamp(least)))
 }
 
-/// The error for a lock of somebody else.
+/// The error for a lock of another transaction.
 pub fn locked(key: &Bytes, lock: &Lock) -> Refusal {
     pb::RangeError::new(
         Kind::Locked(pb::Locked {
@@ -131,12 +131,12 @@ pub struct Found {
 
 /// Tests one write against a key that carries no foreign lock: conflict and required absence (P14).
 /// A row that came after its key was read as absent is a conflict, not a duplicate: the transaction
-/// may have read on that (say, the number it inserts) what is not so any more. The history is asked
-/// only for a key absent from `latest`: the newest interval of a present key ended no later than
-/// its version started (R5).
+/// may have based a decision (say, the number it inserts) on a read that no longer holds. The
+/// history is asked only for a key absent from `latest`: the newest interval of a present key ended
+/// no later than its version started (R5).
 ///
 /// # Errors
-/// The outer is a [`ViewError`], the inner what the writer is told.
+/// The outer error is a [`ViewError`]; the inner one is returned to the writer.
 pub fn test_write(
     write: &pb::LoggedWrite,
     view: &dyn StateView,
@@ -172,7 +172,7 @@ pub fn test_write(
 /// to the commit (P9).
 ///
 /// # Errors
-/// The outer is a [`ViewError`], the inner what the committer is told.
+/// The outer error is a [`ViewError`]; the inner one is returned to the committer.
 pub fn test_reads(
     own: TxnId,
     checks: &[pb::ReadCheck],
@@ -198,7 +198,7 @@ pub fn test_reads(
     Ok(Ok(()))
 }
 
-/// K1: why a key does not count as there at the commit. Nobody else may be deleting it.
+/// K1: why a key does not count as there at the commit. No other transaction may be deleting it.
 fn absence(
     own: TxnId,
     check: &pb::ReadCheck,

@@ -43,7 +43,7 @@ pub(super) fn replace(
     }
 }
 
-/// The writes against the state; what each found, or what the committer is told.
+/// Tests the writes against the state. Returns what each found, or the error for the committer.
 fn test(
     command: &pb::CommitCommand,
     txn: &TxnMeta,

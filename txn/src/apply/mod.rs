@@ -49,13 +49,13 @@ use crate::state::{DecodeError, Interval, Lock, Record, TxnMeta, Version};
 /// The start or the end of a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Where.
+    /// The key.
     pub key: Bytes,
-    /// When.
+    /// The timestamp.
     pub ts: Timestamp,
 }
 
-/// Why the state could not be read. The node cannot go on: replicas would differ.
+/// Why the state could not be read. The node must stop: replicas would differ.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ViewError {
     /// The engine failed.
@@ -71,7 +71,7 @@ pub enum ViewError {
     },
 }
 
-/// Why a command could not be applied. Every variant stops the node (its replica must not go on
+/// Why a command could not be applied. Every variant stops the node (its replica must not continue
 /// from a state the others do not share).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
@@ -92,7 +92,7 @@ pub trait StateView {
     fn latest(&self, key: &[u8]) -> Result<Option<Version>, ViewError>;
     /// The greatest end among the history intervals of a key.
     fn newest_end(&self, key: &[u8]) -> Result<Option<Timestamp>, ViewError>;
-    /// Whether one of the history intervals of a key has this moment in it.
+    /// Whether one of the history intervals of a key contains this timestamp.
     ///
     /// # Errors
     /// [`ViewError`].
@@ -146,7 +146,7 @@ pub enum Mutation {
     PutLatest {
         /// The user key.
         key: Bytes,
-        /// Its version.
+        /// The version.
         version: Version,
     },
     /// Removes a key from `latest`: absence is the tombstone.
@@ -165,7 +165,7 @@ pub enum Mutation {
     PutLock {
         /// The user key.
         key: Bytes,
-        /// Its lock.
+        /// The lock.
         lock: Lock,
     },
     /// Removes a lock.
@@ -179,7 +179,7 @@ pub enum Mutation {
         key: Bytes,
         /// The transaction.
         id: TxnId,
-        /// Its record there.
+        /// The transaction's record under that key.
         record: Record,
     },
     /// Removes a record.
@@ -219,7 +219,7 @@ impl fmt::Display for Mutation {
 }
 
 impl Floors {
-    /// Takes over what a mutation says of the floors; other mutations change nothing.
+    /// Applies a mutation to the floors; other mutations change nothing.
     pub fn absorb(&mut self, mutation: &Mutation) {
         match mutation {
             Mutation::RaiseDeleteWatermark(ts) => {
@@ -243,7 +243,7 @@ impl Floors {
 pub struct Applied {
     /// The changes, to be written in one batch.
     pub mutations: Vec<Mutation>,
-    /// What the one who asked is told.
+    /// The response to the caller.
     pub answer: pb::range_response::Body,
 }
 

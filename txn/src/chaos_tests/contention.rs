@@ -1,5 +1,5 @@
-//! The same world without faults, but with many transactions at once on few keys: here all must get
-//! on, and nobody alive is taken for dead (P11, P13).
+//! The same world without faults, but with many transactions at once on few keys: all must make
+//! progress, and no live coordinator is considered dead (P11, P13).
 
 use super::*;
 
@@ -36,7 +36,7 @@ impl World {
         }
     }
 
-    /// P11: all heartbeats arrive here, so nobody decides for a coordinator that is at work.
+    /// P11: all heartbeats arrive here, so no recovery decides for a live coordinator.
     fn check_that_nobody_alive_is_closed(&self, message: &Message) {
         use pb::range_request::Body;
         let Message::Request(sender, _, _, body) = message else { return };
@@ -53,7 +53,7 @@ impl World {
     }
 }
 
-/// Runs a seed; how many committed.
+/// Runs a seed and returns how many transactions committed.
 pub(super) fn run_kindly(seed: u64) -> usize {
     let mut world = World::new(seed);
     world.calm = true;

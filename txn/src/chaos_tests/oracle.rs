@@ -36,7 +36,7 @@ impl Oracle {
         }
     }
 
-    /// A reader was told this.
+    /// Records the result of a read.
     pub fn read(&mut self, key: Bytes, ts: Timestamp, value: Option<Bytes>) {
         self.reads.push((key, ts, value));
     }
@@ -95,7 +95,7 @@ impl Oracle {
 
 impl World {
     /// Every start of a version that a transaction wrote, every end it caused, what it read; and
-    /// what readers were told.
+    /// the results of reads.
     pub(super) fn check(&self) {
         for (id, plan) in &self.plans {
             let (writes, at) = (&plan.writes, self.oracle.starts(*id));

@@ -1,12 +1,12 @@
-//! Mistakes that this world must find: see `docs/simulator.md`.
+//! Injected bugs that this world must find: see `docs/simulator.md`.
 
 use super::contention::run_kindly;
 use super::run;
 use crate::injected_bugs::Bug;
 
-/// Each rule that can be taken away here is missed, within so many seeds. The simulator of whole
-/// nodes has plants of its own; here messages are lost and repeated far more often. What guards one
-/// another is taken away together.
+/// Removing each of these rules is detected within the given number of seeds. The simulator of
+/// whole nodes has plants of its own; here messages are lost and repeated far more often. Rules
+/// that guard one another are removed together.
 #[test]
 fn planted_mistakes_are_found() {
     use Bug::*;
@@ -54,7 +54,7 @@ fn what_is_guarded_twice_does_no_harm_alone() {
     assert_eq!(unseen_of(alone, |seed| drop(run(seed))), alone);
 }
 
-/// The same where no fault hides that somebody does not get on.
+/// Bugs that stop progress are found where no fault hides them.
 #[test]
 fn what_hinders_progress_is_found() {
     let plants: [Planted; 2] =
@@ -69,7 +69,7 @@ fn what_hinders_progress_is_found() {
 
 type Planted = (&'static str, &'static [Bug], u64);
 
-/// Those that were not found within their seeds.
+/// The plants that were not found within their seeds.
 fn unseen_of<const N: usize>(plants: [Planted; N], run: fn(u64)) -> Vec<Planted> {
     let unseen = plants.into_iter().filter(|(rule, mistakes, seeds)| {
         let (mistakes, seeds) = (*mistakes, *seeds);

@@ -1,8 +1,8 @@
-//! Readers of the small world: at a moment of the past, now, and at a closed moment.
+//! Readers of the small world: at a past timestamp, now, and at a closed timestamp.
 
 use super::*;
 
-/// Somebody who reads as of now, but not at once.
+/// A reader that reads as of its start, but later.
 pub(super) struct Reader {
     began: Duration,
     read_ts: Timestamp,
@@ -12,7 +12,7 @@ pub(super) struct Reader {
 
 impl World {
     /// Reads one key or all keys of a range, now or a little ago. What the leader lets through is
-    /// remembered; what it does not, is met by somebody else.
+    /// remembered; what it does not, is left to another reader.
     pub(super) fn read(&mut self) {
         let key = Bytes::from_static(KEYS[self.rng.below(KEYS.len())]);
         // The reader's own clock may be ahead too.
@@ -39,8 +39,8 @@ impl World {
         }
     }
 
-    /// Somebody begins to read, or goes on, as of when it began, by the clock of some node. What
-    /// was told committed before that is seen, or is uncertain (R2): nothing is read that is older.
+    /// A reader begins or continues to read as of its start, by the clock of some node. A commit
+    /// acknowledged before that is seen, or is uncertain (R2): nothing older is read.
     pub(super) fn read_now(&mut self) {
         if self.reader.is_none() && self.rng.percent(20) {
             let at = self.rng.below(self.ranges.len());
@@ -53,7 +53,7 @@ impl World {
         }
     }
 
-    /// Somebody has just chosen when to read, and hears of the clock of a range's leader.
+    /// A reader has just chosen its read timestamp, and observes the clock of a range's leader.
     pub(super) fn begin_to_read(&mut self, at: usize) {
         let ahead = Duration::from_millis(self.rng.below(240) as u64);
         let read_ts = Timestamp::from_duration(self.now + ahead);
@@ -86,7 +86,7 @@ impl World {
             let Some(Outcome::Committed(ts)) = self.outcomes.get(id) else { continue };
             let value = Bytes::from(format!("t{}", id.0));
             let locked = self.ranges[at].view.locks.get(&key);
-            // It may be a row already (P10).
+            // The lock may already count as a row (P10).
             let locked = locked.filter(|lock| lock.value.as_ref() == Some(&value));
             let since = self.oracle.since(&key, &value).or(locked.map(|_| *ts));
             assert!(
@@ -97,7 +97,8 @@ impl World {
         }
     }
 
-    /// A leader closes a moment, and a follower that has applied what the leader has reads it (R6).
+    /// A leader closes a timestamp, and a follower that has applied what the leader has reads at it
+    /// (R6).
     pub(super) fn read_closed(&mut self) {
         let ago = Duration::from_millis(self.rng.below(200) as u64);
         let at = self.rng.below(self.ranges.len());

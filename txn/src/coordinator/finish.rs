@@ -1,4 +1,4 @@
-//! From the verdict to the end: answer, resolve, drop; and what to say when no verdict comes.
+//! From the verdict to the end: answer, resolve, drop; and what to report when no verdict comes.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,7 +22,7 @@ impl Coordinator {
     }
 
     pub(super) fn reroute(&mut self, now: Duration, call: CallId, out: &mut Vec<Action>) {
-        // At once, for the error brought the cure; but not again and again.
+        // Retry at once, since the error carried a better route; but not repeatedly.
         if self.rerouted_at.is_none_or(|at| at + RETRY_PAUSE_MIN <= now) {
             self.rerouted_at = Some(now);
             self.route(call, out);
@@ -31,7 +31,8 @@ impl Coordinator {
         }
     }
 
-    /// P8: nothing is told before the anchor says that it is aborted, unless nothing was sent.
+    /// P8: the client gets no outcome before the anchor confirms the abort, unless nothing was
+    /// sent.
     pub(super) fn abort(&mut self, reason: AbortReason, out: &mut Vec<Action>) {
         self.calls.clear();
         self.clearing.clear();
@@ -43,7 +44,7 @@ impl Coordinator {
         self.add_and_send(Work::Verdict(Verdict::Aborted), out);
     }
 
-    /// The anchor's record says how it ended.
+    /// Handles the verdict from the anchor's record.
     pub(super) fn settled(&mut self, now: Duration, verdict: Verdict, out: &mut Vec<Action>) {
         let outcome = match (verdict, &self.phase) {
             (Verdict::Committed(ts), _) => Outcome::Committed(ts),
@@ -93,8 +94,8 @@ impl Coordinator {
         self.done(out);
     }
 
-    /// The client waits no longer. If the commit may have happened, the anchor is asked on, for
-    /// whoever must know when no copy can be admitted any more (P6).
+    /// The client stops waiting. If the commit may have happened, the coordinator keeps asking the
+    /// anchor, for callers that must know when no copy can be admitted any more (P6).
     pub(super) fn give_up_waiting(&mut self, out: &mut Vec<Action>) {
         if self.answered || !self.decisive {
             return self.give_up(out);
@@ -104,8 +105,8 @@ impl Coordinator {
         self.keep_keys_alone();
     }
 
-    /// What is asked from now on needs keys: the anchor may not answer for long, and there may be
-    /// many that wait for it.
+    /// Drops the values: later requests need only keys. The anchor may not respond for a long time,
+    /// and many coordinators may be waiting for it.
     fn keep_keys_alone(&mut self) {
         assert!(matches!(self.phase, Phase::Aborting(_)), "nothing is committed any more");
         for write in &mut self.plan.writes {
@@ -134,7 +135,7 @@ impl Coordinator {
         out.push(Action::Done);
     }
 
-    /// P10: readers need not wait for the verdict. Nothing follows if a hint is lost: whoever meets
+    /// P10: readers need not wait for the verdict. A lost hint is harmless: a reader that runs into
     /// the lock asks the anchor.
     pub(super) fn hint(&self, ts: Timestamp, out: &mut Vec<Action>) {
         for keys in self.locked.iter().filter(|keys| keys.len() <= SEEN_THROUGH_MAX) {
@@ -146,7 +147,7 @@ impl Coordinator {
         }
     }
 
-    /// P11: until the verdict is replicated, others must not take it for dead.
+    /// P11: until the verdict is replicated, the coordinator must not be considered dead.
     pub(super) fn heartbeat(&mut self, now: Duration, out: &mut Vec<Action>) {
         let gave_up = self.answered && !self.acknowledged;
         if gave_up || matches!(self.phase, Phase::Finishing(_) | Phase::Done) {
@@ -194,7 +195,7 @@ mod tests {
     use crate::state::TxnMeta;
     use crate::step::{Group, Input};
 
-    /// What a client that heard `40003` leaves behind may wait for its anchor for days.
+    /// The coordinator of a commit that returned `40003` may wait for its anchor for days.
     #[test]
     fn what_may_wait_for_long_keeps_no_values() {
         let keys = [Bytes::from_static(b"a"), Bytes::from_static(b"b")];

@@ -1,29 +1,29 @@
-//! Commits one transaction: a step machine that turns replies into requests until the client can
-//! be told, and goes on until the locks are gone.
+//! Commits one transaction: a step machine that turns replies into requests until the client can be
+//! answered, and continues until the locks are gone.
 //!
 //! *One range*: a commit, repeated under the same id until its verdict comes (P7). *Many ranges*:
 //! parallel prepares, the anchor's with the staging record; when every key has its lock the
-//! transaction is committed at the greatest `min_commit_ts`. The client is told, and so are, by
-//! hints that nothing leans on, the leaders of its keys (P10). Then the verdict is replicated and
-//! resolves the locks in the anchor's range, then the other locks are resolved, then the record may
-//! be dropped whenever it suits. *Something left to check* (P9): the record is preparing, checks
-//! follow, the verdict is replicated before the answer. So it is with *many writes* (B1), which are
-//! prepared and resolved in parts, a few at a time.
+//! transaction is committed at the greatest `min_commit_ts`. The client is answered, and the
+//! leaders of its keys get hints, on which correctness does not depend (P10). Then the verdict is
+//! replicated and resolves the locks in the anchor's range, then the other locks are resolved, then
+//! the record may be dropped at any later time. *Something left to check* (P9): the record is
+//! preparing, checks follow, the verdict is replicated before the answer. The same applies to *many
+//! writes* (B1), which are prepared and resolved in parts, a few at a time.
 //!
 //! # Invariants
 //! * *Keys, values, start and anchor of the id never change* (P12): requests are made from one
 //!   immutable plan. Once a prepare was sent, no one-range commit is.
-//! * *What is told "unknown" is settled later*: the anchor is asked until it says the verdict, or
-//!   that the floor has passed the id. Until then a copy may still be admitted (P6).
-//! * *The client is told once.* "Committed" only when every key is known to hold its lock, or by a
-//!   verdict read from the anchor; "aborted" only as P8 allows; else "unknown".
+//! * *An "unknown" outcome is settled later*: the anchor is asked until it returns the verdict, or
+//!   reports that the floor has passed the id. Until then a copy may still be admitted (P6).
+//! * *The client is answered once.* "Committed" only when every key is known to hold its lock, or
+//!   by a verdict read from the anchor; "aborted" only as P8 allows; else "unknown".
 //! * *Once the decision to abort is taken, no prepare counts any more*: replies of earlier calls
-//!   are forgotten, and the verdict that stands at the anchor is what is told.
+//!   are forgotten, and the verdict that stands at the anchor is what the client receives.
 //! * *No lock is resolved before the anchor answered with the verdict* (P4).
 //! * *An undecided younger transaction is waited for, an older one never* (P13).
-//! * *A hint tells the verdict* (P10): it is given only while nobody can have begun a recovery, for
-//!   then every lock that was answered is the first of its key. After a recovery it may be a late
-//!   copy, which counts for nothing: its minimum is not the verdict's.
+//! * *A hint equals the verdict* (P10): it is sent only while no recovery can have begun, for then
+//!   every lock that was answered is the first of its key. After a recovery it may be a late copy,
+//!   which counts for nothing: its minimum is not the verdict's.
 
 mod finish;
 mod parts;
@@ -49,37 +49,37 @@ pub use parts::Parts;
 /// What is to be committed; never changes (P12).
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
-    /// Its id, its first written key, the gateway's clock now.
+    /// The transaction's id, its first written key, and the gateway's clock now.
     pub txn: TxnMeta,
     /// At least one; each key once; the first is the anchor's.
     pub writes: Vec<pb::Write>,
     /// What was read and must not have changed (P9).
     pub checks: Vec<pb::ReadCheck>,
-    /// Whose row locks are its own, if it may have any.
+    /// The owner of the transaction's row locks, if it may have any.
     pub lock_owner: Option<TxnId>,
-    /// Who writes, for people.
+    /// The writer, for diagnostics.
     pub who: Option<Box<pb::LockOwner>>,
 }
 
 /// Why nothing was committed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum AbortReason {
-    /// A range said so.
+    /// A range returned this error.
     Error(Box<pb::RangeError>),
-    /// Others took the coordinator for dead and aborted it.
+    /// A recovery considered the coordinator dead and aborted the transaction.
     Recovered,
-    /// It took too long.
+    /// The deadline passed.
     Deadline,
 }
 
-/// What the client is told.
+/// The outcome that the client receives.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
     /// All writes happened.
     Committed(Timestamp),
-    /// None did, and none will under this id.
+    /// No write happened, and none will under this id.
     Aborted(AbortReason),
-    /// Neither is known (`40003`).
+    /// The outcome is unknown (`40003`).
     Unknown,
 }
 
@@ -126,10 +126,10 @@ pub struct Coordinator {
     /// Prepares were sent: many-range for ever (P12).
     many: bool,
     answered: bool,
-    /// The client was told that it is committed.
+    /// The commit was acknowledged to the client.
     acknowledged: bool,
     parts: Parts,
-    /// It commits in parts.
+    /// The transaction commits in parts.
     is_large: bool,
     /// The keys without a lock, and where they are in the plan.
     unlocked: BTreeMap<Bytes, usize>,
@@ -137,11 +137,11 @@ pub struct Coordinator {
     locked: Vec<Vec<Bytes>>,
     /// Keys in the anchor's range: resolved with the verdict, in one command.
     beside_anchor: Vec<Bytes>,
-    /// They are.
+    /// The keys in the anchor's range are resolved.
     resolved_beside: bool,
     max_min_commit_ts: Timestamp,
     /// Staging prepares, one-range commits and verdicts of commit that may have arrived: without
-    /// any, nobody can commit this id (P8).
+    /// any, this id cannot commit (P8).
     decisive: bool,
     /// Calls that wait for a lock to be cleared, the error they got, whether it may take long.
     clearing: BTreeMap<CallId, (pb::RangeError, bool)>,
@@ -197,7 +197,7 @@ impl Coordinator {
         !self.many
     }
 
-    /// Takes an input at monotonic time `now`; what is to be done next.
+    /// Takes an input at monotonic time `now` and returns the next actions.
     pub fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
         let mut out = Vec::new();
         if self.phase == Phase::Done {
@@ -284,7 +284,7 @@ impl Coordinator {
             Work::Verdict(_) => {
                 let anchor = &self.plan.txn.anchor;
                 let group = groups.into_iter().find(|group| group.keys.contains(anchor));
-                // It never grows: an answer may be to an earlier copy.
+                // The set never grows: a reply may belong to an earlier copy.
                 let there: BTreeSet<Bytes> =
                     group.map(|group| group.keys).unwrap_or_default().into_iter().collect();
                 self.beside_anchor.retain(|key| there.contains(key));
@@ -344,7 +344,7 @@ impl Coordinator {
                 self.calls.remove(call);
                 self.resolved(out);
             }
-            // An answer of another kind answers nothing.
+            // A reply of another kind counts as no reply.
             (_, _) => out.extend(self.calls.pause(call, now)),
         }
     }
@@ -372,7 +372,7 @@ impl Coordinator {
             if Bug::ResolvedBeforeVerdict.is_injected() {
                 return self.settled(now, Verdict::Committed(ts), out);
             }
-            // Should it never hear of the verdict, it must not look alive for ever.
+            // If the coordinator never learns the verdict, it must not look alive for ever.
             out.push(Action::SetTimer { timer: TimerId::GiveUp, at: now + FINISH_DEADLINE });
             self.add_and_send(Work::Verdict(Verdict::Committed(ts)), out);
             if now < self.prepared_since + HINT_TIME {
@@ -440,7 +440,7 @@ impl Coordinator {
         }
     }
 
-    /// A lost answer to a one-range commit is taken for a refusal: a mistake (P8).
+    /// Injected bug (P8): a lost reply to a one-range commit is treated as a refusal.
     fn guesses(&self, call: CallId) -> bool {
         let commits = matches!(self.calls.get(call), Some(Work::Commit));
         commits && !self.many && !self.answered && Bug::AbortGuessed.is_injected()

@@ -1,4 +1,4 @@
-//! A transaction with many writes commits in parts, so that its range goes on serving others
+//! A transaction with many writes commits in parts, so that its range keeps serving other requests
 //! between them (rule B1).
 
 use bytes::Bytes;
@@ -11,15 +11,15 @@ use crate::config::{
 /// How much one request may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Parts {
-    /// A transaction of so many keys
+    /// The most keys of a transaction that is sent in one request per range.
     pub whole_keys: usize,
-    /// and bytes is asked for in one request a range.
+    /// The most bytes of such a transaction.
     pub whole_bytes: usize,
-    /// Else one request has so many keys,
+    /// The most keys in one part of a larger transaction.
     pub keys: usize,
-    /// and no key more when it has so many bytes,
+    /// A part of this many bytes gets no more keys.
     pub bytes: usize,
-    /// and so many are on their way at a time.
+    /// The parts in flight at a time.
     pub at_once: usize,
 }
 

@@ -13,7 +13,7 @@ impl Coordinator {
         self.plan.writes.iter().map(|w| w.key.clone()).collect()
     }
 
-    /// A mistake (P12).
+    /// An injected bug (P12).
     pub(super) fn move_anchor(&mut self, groups: &[Group]) {
         if let Some(key) = groups.last().and_then(|group| group.keys.first()) {
             self.plan.txn.anchor = key.clone();

@@ -1,10 +1,10 @@
 //! Prepare and one-range commit at the leader: from the request to the command that is proposed.
 //!
-//! 1. The keys enter the lock table, all or none; what is in the way is waited for or refused
-//!    (P1, P13). A row lock in the way is never waited for here, where nobody can be told of it:
-//!    who is refused comes again and asks for locks of its own.
-//! 2. The state is looked at in the order apply keeps: what stands under the id, floors, events.
-//!    An answer that apply could only repeat is given at once; absence is vouched for (R5).
+//! 1. The keys enter the lock table, all or none; what is in the way is waited for or refused (P1,
+//!    P13). A row lock in the way is never waited for here, where the wait could not be reported: a
+//!    refused transaction retries and requests its own locks.
+//! 2. The state is checked in the order apply keeps: what stands under the id, floors, events. An
+//!    answer that apply could only repeat is given at once; absence is vouched for (R5).
 //! 3. The clock is read; the timestamp must be above `max_read_ts` and the keys' events.
 //! 4. What was read and not written is checked up to it, after `max_read_ts` was raised (P9).
 
@@ -27,7 +27,7 @@ pub enum Admission {
     /// Propose this. The keys are in the table until [`LeaderState::applied`] or
     /// [`LeaderState::release`] gets the ticket.
     Propose {
-        /// Its place in the table.
+        /// The command's place in the table.
         ticket: Ticket,
         /// The command.
         body: pb::command::Body,
@@ -50,7 +50,7 @@ struct Candidate<'a> {
     checks: &'a [pb::ReadCheck],
     lock_owner: Option<TxnId>,
     who: Option<&'a pb::LockOwner>,
-    /// It is a prepare: there are others.
+    /// The request is a prepare: the transaction has keys in other ranges too.
     prepares: bool,
 }
 
@@ -179,7 +179,7 @@ impl LeaderState {
             return Ok(error(why));
         }
         let keys = candidate.writes.iter().map(|w| &w.key);
-        // Before waiting: a retry whose verdict is known waits for nobody.
+        // Before waiting: a retry whose verdict is known does not wait.
         match checks::standing(&candidate.txn, keys, view)? {
             Standing::Decided(_) if !candidate.prepares && Bug::VerdictOverlooked.is_injected() => {
             }
@@ -217,8 +217,8 @@ impl LeaderState {
             })
     }
 
-    /// A row lock against a write, unless the write was prepared before: it is not taken back. (A
-    /// new row has no lock; if there is one already, that is what is said.)
+    /// The row lock that blocks a write, unless the write was prepared before: a prepare is not
+    /// taken back. (A new row has no lock; if the row already exists, that is the error.)
     fn row_in_the_way(&self, candidate: &Candidate<'_>) -> Option<pb::RangeError> {
         candidate.writes.iter().filter(|write| !write.must_be_absent).find_map(|write| {
             let mode = Mode::of_write(write);
@@ -230,7 +230,7 @@ impl LeaderState {
         })
     }
 
-    /// The keys are in the table: no write of anybody else can be applied to them any more.
+    /// The keys are in the table: no other transaction's write can be applied to them any more.
     fn propose(
         &mut self,
         ticket: Ticket,
@@ -266,8 +266,8 @@ impl LeaderState {
         Ok(Admission::Propose { ticket, body: command(passed, ts) })
     }
 
-    /// What apply would ask, asked before; keys that hold the transaction's own lock are not
-    /// asked again (P2).
+    /// Runs the checks of apply in advance. Keys that hold the transaction's own lock are not
+    /// checked again (P2).
     fn look(
         &self,
         candidate: &Candidate<'_>,
@@ -306,7 +306,7 @@ impl LeaderState {
 }
 
 /// P13: only the older of two waits for the lock of the other. A write in flight and the lock of a
-/// decided transaction end by themselves and are waited for by everybody.
+/// decided transaction end by themselves and every transaction waits for them.
 fn wait_or_refuse(candidate: &Candidate<'_>, waiting: Waiting) -> Admission {
     match &waiting.on {
         WaitOn::Lock(holder, _)

@@ -1,12 +1,12 @@
 //! What the leader does with a hint (rule P10): the coordinator knows its transaction committed
-//! before the verdict is replicated, and tells the leaders of its keys. Readers see through such a
-//! lock at once; whoever writes waits for the resolve, which is on its way.
+//! before the verdict is replicated, and notifies the leaders of its keys. Readers see through such
+//! a lock at once; writers wait for the resolve, which is on its way.
 //!
 //! # Invariants
-//! * *A hint tells the verdict.* Only a coordinator gives one, after every key was answered with
-//!   its lock under a staging record and before anybody can have begun a recovery (P11): from then
-//!   on recovery can only commit, at the same timestamp (P2, P3), whether or not coordinator, hint
-//!   or leader survive.
+//! * *A hint equals the verdict.* Only a coordinator sends one, after every key was answered with
+//!   its lock under a staging record and before any recovery can have begun (P11): from then on
+//!   recovery can only commit, at the same timestamp (P2, P3), whether or not coordinator, hint or
+//!   leader survive.
 //! * *A hint says nothing of a lock with a later minimum*: that is a late copy of a write that was
 //!   resolved before, and perhaps overwritten.
 //! * *A hint changes nothing that is replicated*: the key stays locked until its resolve is
@@ -27,11 +27,11 @@ pub(crate) const SEEN_THROUGH_MAX: usize = 256;
 /// resolved in between, and the row is there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DecidedLock {
-    /// Its key.
+    /// The lock's key.
     pub key: Bytes,
-    /// Its transaction.
+    /// The lock's transaction.
     pub txn: TxnId,
-    /// When that committed.
+    /// The transaction's commit timestamp.
     pub commit_ts: Timestamp,
 }
 

@@ -52,7 +52,7 @@ impl Entry {
 struct Ride {
     keys: Vec<Bytes>,
     ts: Option<Timestamp>,
-    /// Whose row locks end when it is applied.
+    /// The owner whose row locks end when the command is applied.
     row_locks_end: Option<TxnId>,
 }
 
@@ -117,14 +117,14 @@ impl LockTable {
         Some((&held.txn, held.min_commit_ts))
     }
 
-    /// What a writer meets at a key: any flight, or a lock of somebody else.
+    /// What a writer meets at a key: any flight, or a lock of another transaction.
     pub fn in_writers_way(&self, key: &Bytes, own: TxnId) -> Option<Waiting> {
         let entry = self.entries.get(key)?;
         entry.in_writers_way(key, own)
     }
 
-    /// What a checker meets in a span: a flight or a lock of somebody else.
-    /// If the key only has to be there, one that deletes it (K1).
+    /// What a checker meets in a span: a flight or a lock of another transaction. If the key only
+    /// has to be there, one that deletes it (K1).
     pub fn in_checkers_way(&self, check: &pb::ReadCheck, own: TxnId) -> Option<Waiting> {
         self.span(&KeySpan::of_check(check))
             .filter(|(_, entry)| !check.present || entry.deletes())
@@ -168,7 +168,7 @@ impl LockTable {
             && !Bug::FlightsOverlooked.is_injected()
         {
             let ts = self.rides.get(&flight.ticket).and_then(|ride| ride.ts);
-            // It was chosen by this leader's clock: that is its local time too.
+            // This leader's clock chose the timestamp, so it is the local time too.
             if ts.is_none_or(|ts| window.concerns(ts, ts)) {
                 return Some(InTheWay::Flight(Waiting {
                     key: key.clone(),
@@ -237,12 +237,12 @@ impl LockTable {
         }
     }
 
-    /// Whose row locks end when the command of a ticket is applied.
+    /// The owner whose row locks end when the command of a ticket is applied.
     pub fn row_locks_end(&self, ticket: Ticket) -> Option<TxnId> {
         self.rides.get(&ticket)?.row_locks_end
     }
 
-    /// Frees the keys of a ticket; whether there were any.
+    /// Frees the keys of a ticket. Returns whether there were any.
     pub fn release(&mut self, ticket: Ticket) -> bool {
         let Some(ride) = self.rides.remove(&ticket) else {
             return false;

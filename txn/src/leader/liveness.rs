@@ -1,4 +1,4 @@
-//! Which coordinators are taken for dead (rule P11), on the monotonic clock.
+//! Tracks which coordinators are considered dead (rule P11), on the monotonic clock.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ impl LastSign {
     }
 }
 
-/// When each coordinator was last heard of, and first asked about.
+/// When each coordinator last sent a message, and when it was first looked up.
 #[derive(Debug)]
 pub struct CoordinatorLiveness {
     began: Duration,
@@ -31,19 +31,19 @@ pub struct CoordinatorLiveness {
 }
 
 impl CoordinatorLiveness {
-    /// Of a leader that began to lead at `began`.
+    /// Creates the tracker of a leader that began to lead at `began`.
     pub fn new(began: Duration) -> Self {
         Self { began, signs: HashMap::new() }
     }
 
-    /// The coordinator sent something.
+    /// Records a message from the coordinator.
     pub fn touch(&mut self, id: TxnId, now: Duration) {
         self.make_room(now);
         let sign = self.signs.entry(id).or_insert(LastSign { last_seen: now, first_asked: None });
         sign.last_seen = sign.last_seen.max(now);
     }
 
-    /// Somebody asks: whether the coordinator is taken for dead.
+    /// Records a look-up, and returns whether the coordinator is considered dead.
     pub fn expired(&mut self, id: TxnId, now: Duration) -> bool {
         self.make_room(now);
         let began = self.began;
@@ -52,13 +52,13 @@ impl CoordinatorLiveness {
         now >= self.expires_at(id) || Bug::LivingExpired.is_injected()
     }
 
-    /// When it will be taken for dead, as known now.
+    /// When the coordinator will be considered dead, as known now.
     pub fn expires_at(&self, id: TxnId) -> Duration {
         let latest = self.signs.get(&id).map(LastSign::latest).unwrap_or_default();
         latest.max(self.began) + TXN_TTL
     }
 
-    /// It is decided.
+    /// Forgets a decided transaction.
     pub fn forget(&mut self, id: TxnId) {
         self.signs.remove(&id);
     }

@@ -1,13 +1,13 @@
 //! What the leader of a range keeps in memory to order reads and writes, as pure state: the lock
-//! table, the greatest read timestamp, and when each coordinator was last heard of.
+//! table, the greatest read timestamp, and when each coordinator last sent a message.
 //!
 //! * [`intent_table`]: writes in flight and replicated locks, by key (P1).
 //! * [`admission`]: prepare and one-range commit, from request to command (P1, P9, P13).
 //! * [`reading`]: reads and checks against the table (P1, P9, R2).
 //! * [`commit_hints`]: locks known to be committed before their verdict is replicated (P10).
-//! * [`liveness`]: which coordinators are taken for dead (P11).
+//! * [`liveness`]: which coordinators are considered dead (P11).
 //! * [`row_locks`]: row locks and their queues; [`row_lock_requests`]: requests for them.
-//! * [`recent`]: who wrote keys lately, for those who come too late.
+//! * [`recent`]: the recent writers of keys, to name them in conflict errors.
 //!
 //! The owner calls every method under one lock (or on one worker) and, per request, in this order:
 //! lease check, method, engine, lease check (L1).
@@ -19,8 +19,8 @@
 //!   reading of the clock: if the clock is not there yet, the caller waits for it (T1).
 //! * *A read raises `max_read_ts` before it looks at the table* (P1).
 //! * *One write in flight a key*: others wait for it, which ends by itself.
-//! * *Whoever waits for a replicated lock is older than its holder* (P13), or that is decided and
-//!   waits for nobody (P10), so waiting has no cycle.
+//! * *A transaction that waits for a replicated lock is older than its holder* (P13), or the holder
+//!   is decided and waits for nothing (P10), so waiting has no cycle.
 //! * *Nothing is answered before the leader is ready* (L2): not even a look-up.
 
 pub mod admission;
@@ -67,7 +67,8 @@ pub enum WaitOn {
     InFlight(TxnId),
     /// A replicated lock of a younger transaction. After a while ask for its verdict (P11).
     Lock(Box<TxnMeta>, Timestamp),
-    /// The same of a transaction that is known to be committed (P10): its resolve is on its way.
+    /// A replicated lock of a transaction that is known to be committed (P10); its resolve is on
+    /// its way.
     Resolve(Box<TxnMeta>, Timestamp),
 }
 
@@ -76,7 +77,7 @@ pub enum WaitOn {
 pub struct Waiting {
     /// The key in the way.
     pub key: Bytes,
-    /// What has it.
+    /// What holds the key.
     pub on: WaitOn,
 }
 
@@ -91,7 +92,8 @@ impl Waiting {
         }
     }
 
-    /// Nobody who waits can keep it from ending: even who may not wait for others waits for it.
+    /// Whether the wait ends regardless of any waiter. Even a request that may not wait for other
+    /// transactions waits for this.
     pub fn ends_by_itself(&self) -> bool {
         !matches!(self.on, WaitOn::Lock(..))
     }
@@ -117,7 +119,7 @@ enum Phase {
     GaveUp,
 }
 
-/// Row locks that travel to the next leader take so many bytes at most, about.
+/// The approximate byte limit of the row locks that are handed to the next leader.
 const ROW_LOCKS_BYTES_MAX: usize = 256 << 10;
 
 /// The leader's memory of one range and term. See the module for its invariants.
@@ -126,12 +128,12 @@ pub struct LeaderState {
     term: u64,
     phase: Phase,
     max_read_ts: Timestamp,
-    /// No event told by the clock of an earlier leader has a later local time.
+    /// No event timestamped by an earlier leader's clock has a later local time.
     others_upto: Timestamp,
     table: LockTable,
-    /// Row locks. They decide who waits, never what is right.
+    /// Row locks. They only decide which request waits; correctness does not depend on them.
     pub rows: RowLocks,
-    /// Until then only those get advisory locks who had them at the leader before.
+    /// Until this time, advisory locks go only to owners that held them under the previous leader.
     advisory_from: Duration,
     recent: RecentWriters,
     liveness: CoordinatorLiveness,
@@ -149,7 +151,7 @@ pub(crate) fn locked(key: &Bytes, txn: &TxnMeta, min_commit_ts: Timestamp) -> pb
     )
 }
 
-/// A commit that may have been before who reads (rule R2), and who made it, where that is known.
+/// The error for a commit that may have preceded the reader (rule R2), naming the writer if known.
 pub fn uncertain(key: &[u8], event: Timestamp, writer: Option<pb::LockOwner>) -> pb::RangeError {
     pb::RangeError::new(
         Kind::Uncertain(pb::Uncertain {
@@ -210,8 +212,8 @@ impl LeaderState {
     /// handed over (L2), with that leader's clock then. Nothing is proposed until the clock has
     /// passed it.
     ///
-    /// No earlier leader told a later time for an event than the greater of the two (R3). Without
-    /// a hand-over: every event of theirs was chosen before we were elected, by a clock that a
+    /// No earlier leader gave an event a later time than the greater of the two (R3). Without a
+    /// hand-over: every event of theirs was chosen before we were elected, by a clock that a
     /// majority's did not refuse as further ahead than the greatest offset, and we have waited for
     /// a lease since. With one: its own events are before the clock it handed; and it had proposed
     /// nothing before its own clock had passed its own bound, which its `max_read_ts` is not below.
@@ -226,21 +228,21 @@ impl LeaderState {
         }
     }
 
-    /// The leader before has handed over no row locks, perhaps because it died. Nothing checks
-    /// advisory locks at a commit, so whoever held one must be able to ask for it again before
-    /// others do.
+    /// Records that the previous leader handed over no row locks, perhaps because it died. Nothing
+    /// checks advisory locks at a commit, so a former holder must be able to request its lock again
+    /// before others do.
     pub fn row_locks_are_lost(&mut self, now: Duration) {
         self.advisory_from = now + LOCK_TTL;
     }
 
-    /// Gives up serving for the rest of the term and says what the next leader must know (L2).
+    /// Gives up serving for the rest of the term and returns what the next leader must know (L2).
     pub fn give_up(&mut self) -> Timestamp {
         self.phase = Phase::GaveUp;
         self.max_read_ts
     }
 
-    /// The row locks that the next leader may go on with: not those that end with what is in the
-    /// log already, by its tickets.
+    /// The row locks that the next leader takes over: all except those that end with a command
+    /// already in the log, identified by its ticket.
     pub fn hand_over_row_locks(
         &self,
         logged: impl Iterator<Item = Ticket>,
@@ -250,11 +252,11 @@ impl LeaderState {
         self.rows.hand_over(ROW_LOCKS_BYTES_MAX, &ending, now)
     }
 
-    /// Gives up row locks; who got rows by it.
+    /// Releases row locks, and returns the owners that were granted rows as a result.
     ///
     /// # Errors
-    /// It does not serve: what it hands over may be handed over already, so the next leader must
-    /// hear this.
+    /// The leader is not serving. It may have handed the locks over already, so the request must go
+    /// to the next leader.
     pub fn unlock(
         &mut self,
         owner: TxnId,
@@ -271,12 +273,12 @@ impl LeaderState {
         self.term
     }
 
-    /// Whether it is ready.
+    /// Whether the leader is ready.
     pub fn serves(&self) -> bool {
         self.phase == Phase::Serving
     }
 
-    /// No write will be committed at or below it.
+    /// No write will be committed at or below this timestamp.
     pub fn max_read_ts(&self) -> Timestamp {
         self.max_read_ts
     }
@@ -286,12 +288,12 @@ impl LeaderState {
         self.table.least_in_flight()
     }
 
-    /// Who made the event of a key, where that is still known.
+    /// The writer of a key's event, if still known.
     pub fn writer_of(&self, key: &[u8], event: Timestamp) -> Option<&pb::LockOwner> {
         self.recent.writer(key, event)
     }
 
-    /// Adds to a conflict who caused it.
+    /// Adds the writer that caused a conflict to the error.
     fn named(&self, mut error: pb::RangeError) -> pb::RangeError {
         if let Some(Kind::Conflict(conflict)) = &mut error.kind {
             let event = Timestamp(conflict.event_ts);
@@ -309,8 +311,8 @@ impl LeaderState {
     }
 
     /// A batch has become visible: `ticket` is what it was admitted with, if it was admitted here.
-    /// To be called for every applied command, with its mutations. Whoever waits tries again.
-    /// Answers who got row locks by it.
+    /// To be called for every applied command, with its mutations. Waiting requests then retry.
+    /// Returns the owners that were granted row locks as a result.
     pub fn applied(
         &mut self,
         ticket: Option<Ticket>,
@@ -348,7 +350,7 @@ impl LeaderState {
     }
 
     /// The proposal was not made, or is known to be lost: its keys are free again. Never call it
-    /// for a proposal that may still be applied. Answers whether the ticket held anything.
+    /// for a proposal that may still be applied. Returns whether the ticket held anything.
     pub fn release(&mut self, ticket: Ticket) -> bool {
         self.table.release(ticket)
     }
@@ -359,9 +361,9 @@ impl LeaderState {
         self.rows.truncate(key);
     }
 
-    /// Another range's keys have come (L5), with their locks. It was read up to `read_upto`, and
-    /// its leader's clock was `clock` after that. What was heard of this node's clock before says
-    /// nothing of them (R3), so from here on it says nothing of any key.
+    /// Adds the keys of a merged range (L5), with their locks. That range was read up to
+    /// `read_upto`, and its leader's clock was `clock` after that. Earlier observations of this
+    /// node's clock do not apply to those keys (R3), so from here on they apply to no key.
     pub fn take_over(
         &mut self,
         locks: impl IntoIterator<Item = (Bytes, Lock)>,

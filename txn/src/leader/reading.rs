@@ -33,12 +33,12 @@ pub struct Window {
 }
 
 impl Window {
-    /// Of a reader for whom nothing is uncertain.
+    /// The window of a reader for which nothing is uncertain.
     pub fn exactly(read_ts: Timestamp) -> Self {
         Self { read_ts, upto: read_ts, observed: Timestamp::MAX }
     }
 
-    /// As a request tells it; `observed` 0: nothing was.
+    /// The window that a request specifies; an `observed` of 0 means no observation.
     pub fn asked(read_ts: u64, upto: u64, observed: u64) -> Self {
         let (read_ts, upto) = (Timestamp(read_ts), Timestamp(upto));
         Self { read_ts, upto, observed: Timestamp(observed) }
@@ -68,7 +68,7 @@ pub enum ReadStart {
 
 impl LeaderState {
     /// The window of a reader here. Its observation counts only if it is from after this leader
-    /// began: before, another clock told the times of events (R3).
+    /// began: before, another clock timestamped the events (R3).
     pub fn window(&self, asked: Window) -> Window {
         let upto = asked.upto.max(asked.read_ts);
         let counts = !asked.observed.is_zero()
@@ -89,7 +89,7 @@ impl LeaderState {
         }
         let window = self.window(asked);
         self.max_read_ts = self.max_read_ts.max(window.read_ts);
-        // Id 0 is nobody's.
+        // No transaction has id 0.
         let own = own.unwrap_or_default();
         let (mut through, table) = (Vec::new(), &self.table);
         let found = match what {
@@ -109,12 +109,12 @@ impl LeaderState {
         }
     }
 
-    /// Closes the range at a moment of the past (rule R6): `false` while a write with a timestamp
-    /// at or below it is in flight. Once it is `true`, every such version or its lock is applied
-    /// here, and nothing that is proposed later has such a timestamp.
+    /// Closes the range at a past timestamp (rule R6): `false` while a write with a timestamp at or
+    /// below it is in flight. Once it is `true`, every such version or its lock is applied here,
+    /// and nothing that is proposed later has such a timestamp.
     ///
     /// # Errors
-    /// It serves nothing.
+    /// The leader is not serving.
     pub fn close_at(&mut self, ts: Timestamp) -> Result<bool, pb::RangeError> {
         self.check_serves()?;
         if Bug::ClosedTooEarly.is_injected() {

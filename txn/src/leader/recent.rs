@@ -1,5 +1,5 @@
-//! Who wrote keys lately, so that whoever comes too late can be told by whom. For people: it
-//! decides nothing, and is forgotten with the leader.
+//! The recent writers of keys, so that a conflict error can name the writer. This is only
+//! diagnostic: it decides nothing, and is lost with the leader.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ const WRITES_MAX: usize = 1_024;
 ///
 /// # Invariants
 /// * Each key in `by_key` is in `order` with the same timestamp, so old ones are found by age.
-/// * Nobody else has written a key in `by_key` since.
+/// * No other transaction has written a key in `by_key` since.
 #[derive(Debug, Default)]
 pub struct RecentWriters {
     by_key: HashMap<Bytes, (Timestamp, Arc<pb::LockOwner>)>,
@@ -22,8 +22,8 @@ pub struct RecentWriters {
 }
 
 impl RecentWriters {
-    /// Somebody writes these keys, at this time or later. One that is not known makes them
-    /// forgotten: nobody is named for what another did.
+    /// Records a write of these keys at this time or later. An unknown writer clears the entries,
+    /// so that no transaction is named for another's write.
     pub fn note<'a>(
         &mut self,
         who: Option<&pb::LockOwner>,
@@ -40,7 +40,7 @@ impl RecentWriters {
             return;
         };
         for key in keys {
-            // A part of the request would keep all of it.
+            // Copy the key: a slice would keep the whole request alive.
             let key = Bytes::copy_from_slice(key);
             self.by_key.insert(key.clone(), (ts, who.clone()));
             self.order.push_back((key, ts));
@@ -53,7 +53,7 @@ impl RecentWriters {
         }
     }
 
-    /// Who made the event of a key, if that is known.
+    /// The writer of a key's event, if known.
     pub fn writer(&self, key: &[u8], event: Timestamp) -> Option<&pb::LockOwner> {
         let (ts, who) = self.by_key.get(key)?;
         (*ts <= event).then_some(&**who)
@@ -79,7 +79,7 @@ mod tests {
         recent.note(Some(&who("first")), [&a, &b].into_iter(), Timestamp(5));
         recent.note(Some(&who("second")), [&a].into_iter(), Timestamp(7));
         assert_eq!(writer(&recent, "a", 8).as_deref(), Some("second"));
-        // An event before it was somebody else's.
+        // An earlier event belongs to another writer.
         assert_eq!(writer(&recent, "a", 6), None);
         assert_eq!(writer(&recent, "b", 5).as_deref(), Some("first"));
         let others: Vec<Bytes> =

@@ -4,7 +4,7 @@
 //! # Invariants
 //! * A row is looked at only while its lock is held and nothing else is in flight on it: what is
 //!   reported unchanged stays so for as long as the lock does.
-//! * Only who asked with `BLOCK` waits for row locks, or for a replicated lock to go.
+//! * Only a request with `BLOCK` waits for row locks, or for a replicated lock to be resolved.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::{LeaderState, Waiting, busy, unavailable};
 use crate::apply::{StateView, ViewError, invalid};
 use crate::keys;
 
-/// Who is told to those who must wait, of many.
+/// The most blockers that are reported to a waiter.
 const BLOCKERS_REPORTED_MAX: usize = 4;
 
 /// How far a request has come.
@@ -27,27 +27,28 @@ pub struct Progress {
     skipped: BTreeSet<Bytes>,
 }
 
-/// What a step came to.
+/// The result of a step.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Locking {
     /// All rows are locked, but those it skipped.
     Done(pb::LockResponse),
-    /// Others hold this row, or queue before: go on when the owner is woken, or answer Busy.
+    /// Other owners hold this row or are ahead in its queue: continue when the owner is woken, or
+    /// return Busy.
     Queued {
         /// The row.
         key: Bytes,
-        /// Who.
+        /// The blocking owners.
         blockers: Vec<pb::LockOwner>,
     },
-    /// A write is being replicated or resolved: go on when anything was applied.
+    /// A write is being replicated or resolved: continue when anything was applied.
     Wait(Waiting),
     /// The answer.
     Refuse(pb::RangeError),
 }
 
 impl LeaderState {
-    /// Goes on locking the rows of a request. Whoever got row locks of the dead is added to
-    /// `woken`.
+    /// Continues locking the rows of a request. Owners that were granted the rows of dead owners
+    /// are added to `woken`.
     ///
     /// # Errors
     /// [`ViewError`].
@@ -74,7 +75,8 @@ impl LeaderState {
         let (mode, wait) = (Mode::from_pb(request.mode()), request.wait());
         let block = wait == pb::LockWait::Block;
         while let Some(key) = request.keys.get(progress.next) {
-            // Somebody may commit it just now; only who may wait waits for that.
+            // Another transaction may be committing the row right now; only a blocking request
+            // waits for that.
             let committing = !block && self.table.in_writers_way(key, TxnId::default()).is_some();
             let mut blockers = Vec::new();
             let taken = committing || {

@@ -1,18 +1,19 @@
-//! Row locks: who holds a row for the rest of its transaction, and who queues for it. They are in
-//! the leader's memory alone and lost with it, but for those it hands over to the next; what keeps
-//! data right is the check at commit (P14). They are there so that contenders wait for their turn,
-//! as in PostgreSQL.
+//! Row locks: the holders of each row, which keep it for the rest of their transaction, and its
+//! queue. The locks are only in the leader's memory and are lost with it, except for those handed
+//! to the next leader. Correctness depends only on the check at commit (P14); the locks make
+//! contenders wait for their turn, as in PostgreSQL.
 //!
 //! # Invariants
 //! * *No two holders of a row conflict.*
-//! * *Nobody overtakes*: a request is granted past those who queue only if its owner holds the row
-//!   already. Else those who lock one row in turns would starve who wants it for itself.
+//! * *No request overtakes*: a request is granted ahead of the queue only if its owner already
+//!   holds the row. Otherwise owners that take turns sharing a row would starve an exclusive
+//!   request.
 //! * The first in a queue conflicts with a holder; rows without holders are not kept.
 //! * An owner's requests are numbered; giving up takes back what was asked for before it, never
 //!   what was asked for later: it may have been on its way for long.
 //! * An owner is known exactly while it holds a row or queues for one.
-//! * An owner that was not heard of for [`LOCK_TTL`] is taken for dead when it is in the way, and
-//!   loses all it has here.
+//! * An owner without a keepalive for [`LOCK_TTL`] is considered dead when it blocks a request, and
+//!   loses all its locks here.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -40,7 +41,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// As it travels.
+    /// Converts from the wire form.
     pub fn from_pb(mode: pb::LockMode) -> Self {
         match mode {
             pb::LockMode::KeyShare => Self::KeyShare,
@@ -50,7 +51,7 @@ impl Mode {
         }
     }
 
-    /// As it travels.
+    /// Converts to the wire form.
     pub fn to_pb(self) -> pb::LockMode {
         match self {
             Self::KeyShare => pb::LockMode::KeyShare,
@@ -95,7 +96,7 @@ impl Row {
         self.holders.iter().find(|claim| claim.owner == owner).map(|claim| claim.mode)
     }
 
-    /// Who else holds it in a mode that conflicts.
+    /// The other owners that hold the row in a conflicting mode.
     fn against(&self, owner: TxnId, mode: Mode) -> impl Iterator<Item = TxnId> + '_ {
         let others = self.holders.iter().filter(move |claim| claim.owner != owner);
         others.filter(move |claim| claim.mode.conflicts(mode)).map(|claim| claim.owner)
@@ -131,15 +132,15 @@ struct Known {
     keys: BTreeSet<Bytes>,
 }
 
-/// Holders that stand for all of many who share a row.
+/// The most holders of a shared row that are reported as blockers.
 const BLOCKERS_MAX: usize = 16;
 
-/// What asking for a row came to.
+/// The result of a request for a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Asked {
-    /// It is held.
+    /// The owner holds the row.
     Held,
-    /// These hold it or queue right before (not all of many).
+    /// Owners that hold the row or are right ahead in its queue; only some if there are many.
     Busy(Vec<TxnId>),
 }
 
@@ -147,14 +148,15 @@ pub enum Asked {
 #[derive(Debug, Default)]
 pub struct RowLocks {
     rows: BTreeMap<Bytes, Row>,
-    /// The rows somebody queues for.
+    /// The rows that have a queue.
     contended: BTreeSet<Bytes>,
     owners: BTreeMap<TxnId, Known>,
 }
 
 impl RowLocks {
     /// Asks for a row; `queue`: takes a place in its queue if others are in the way. Asking again
-    /// changes no place. Whoever got a row because dead owners were in the way is added to `woken`.
+    /// changes no place. Owners that were granted a row because dead owners were dropped are added
+    /// to `woken`.
     pub fn ask(
         &mut self,
         key: &Bytes,
@@ -186,14 +188,15 @@ impl RowLocks {
             let claim = Claim { owner: id, mode, since: now, sequence };
             if held {
                 row.hold(claim);
-                // It may have queued for more before.
+                // The owner may have queued for a stronger mode before.
                 row.queue.retain(|waiting| waiting.owner != id);
                 row.promote(now, woken);
             } else if let Some(waiting) = row.queue.iter_mut().find(|claim| claim.owner == id) {
                 waiting.mode = waiting.mode.max(mode);
                 waiting.sequence = waiting.sequence.max(sequence);
             } else if row.held_by(id).is_some() {
-                // It cannot let go before it has more: whoever is before it waits for it anyway.
+                // An upgrade goes to the front: the owner keeps its weaker lock, so the waiters
+                // wait for it anyway.
                 row.queue.push_front(claim);
             } else {
                 row.queue.push_back(claim);
@@ -203,8 +206,8 @@ impl RowLocks {
         if held { Asked::Held } else { Asked::Busy(in_the_way) }
     }
 
-    /// Who holds a row in a way that conflicts, and who queues for that right before the owner:
-    /// those before wait for each other, so from one to the next all are found.
+    /// The conflicting holders of a row, and the conflicting waiter right ahead of the owner.
+    /// Earlier waiters wait for each other, so following the chain finds them all.
     fn in_the_way(&self, key: &[u8], owner: TxnId, mode: Mode) -> Vec<TxnId> {
         let Some(row) = self.rows.get(key) else { return Vec::new() };
         let own = row.held_by(owner);
@@ -220,7 +223,7 @@ impl RowLocks {
         found
     }
 
-    /// Keeps `contended` right.
+    /// Keeps `contended` up to date.
     fn note_queue(&mut self, key: &Bytes) {
         match self.rows.get(key).is_some_and(|row| !row.queue.is_empty()) {
             true => self.contended.insert(key.clone()),
@@ -228,14 +231,15 @@ impl RowLocks {
         };
     }
 
-    /// Somebody else whose lock stands against a write.
+    /// Another owner whose lock conflicts with a write.
     pub fn against_write(&self, key: &[u8], owner: Option<TxnId>, mode: Mode) -> Option<TxnId> {
-        // Id 0 is nobody's.
+        // No transaction has id 0.
         let owner = owner.unwrap_or_default();
         self.rows.get(key)?.against(owner, mode).next()
     }
 
-    /// Gives up what an owner has of these keys by requests before `sequence`; who got a row by it.
+    /// Releases an owner's claims on these keys from requests before `sequence`. Returns the owners
+    /// that were granted a row as a result.
     pub fn give_up(
         &mut self,
         owner: TxnId,
@@ -248,7 +252,7 @@ impl RowLocks {
         self.drop_claims(owner, keys, now, |claim| claim.sequence < sequence)
     }
 
-    /// Takes everything from an owner; who got a row by it.
+    /// Releases all claims of an owner. Returns the owners that were granted a row as a result.
     pub fn release(&mut self, owner: TxnId, now: Duration) -> Vec<TxnId> {
         let Some(known) = self.owners.get(&owner) else { return Vec::new() };
         let keys = known.keys.iter().cloned().collect();
@@ -287,7 +291,7 @@ impl RowLocks {
         woken
     }
 
-    /// An owner is alive.
+    /// Records that an owner is alive.
     pub fn touch(&mut self, owner: TxnId, now: Duration) {
         if let Some(known) = self.owners.get_mut(&owner) {
             known.last_seen = known.last_seen.max(now);
@@ -298,14 +302,14 @@ impl RowLocks {
         self.owners.get(&owner).is_some_and(|known| now > known.last_seen + LOCK_TTL)
     }
 
-    /// Forgets owners that were not heard of; who got rows by it is added to `woken`.
+    /// Drops expired owners. Owners that were granted rows as a result are added to `woken`.
     pub fn drop_dead(&mut self, now: Duration, woken: &mut Vec<TxnId>) {
         let dead: Vec<TxnId> =
             self.owners.keys().copied().filter(|id| self.is_dead(*id, now)).collect();
         for id in &dead {
             woken.extend(self.release(*id, now));
         }
-        // One that got what another has left was dead itself.
+        // An owner that was granted a dead owner's row may be dead itself.
         woken.retain(|id| !dead.contains(id));
     }
 
@@ -319,8 +323,9 @@ impl RowLocks {
         });
     }
 
-    /// What is held, for the next leader, within about so many bytes, those first who hold little;
-    /// and nothing of these owners, whose commit ends their locks. Who queues asks there again.
+    /// The held locks for the next leader, up to an approximate byte limit, starting with the
+    /// owners that hold few. Omits the given owners, whose commit ends their locks. Waiters repeat
+    /// their request at the next leader.
     pub fn hand_over(
         &self,
         bytes_max: usize,
@@ -351,8 +356,8 @@ impl RowLocks {
         handed
     }
 
-    /// Takes over what the leader before has handed over. It may have ended since: then its gateway
-    /// says so, or speaks of its owner no more.
+    /// Adopts the locks that the previous leader handed over. A lock may have ended since: its
+    /// gateway then releases it, or stops sending keepalives for its owner.
     pub fn take_over(&mut self, handed: &[pb::OwnerRowLocks], now: Duration) {
         for pb::OwnerRowLocks { owner, held } in handed {
             let who = owner.as_ref();
@@ -367,17 +372,17 @@ impl RowLocks {
         }
     }
 
-    /// Whether nobody has anything here.
+    /// Whether no row is held or waited for.
     pub fn is_empty(&self) -> bool {
         self.owners.is_empty()
     }
 
-    /// Who somebody is, if it holds or queues here.
+    /// The description of an owner that holds or waits for a row here.
     pub fn who(&self, owner: TxnId) -> Option<&pb::LockOwner> {
         self.owners.get(&owner).map(|known| &known.who)
     }
 
-    /// Every lock as it is told to people: of each row holders, then the queue.
+    /// Lists every lock for diagnostics: for each row its holders, then its queue.
     pub fn list(&self, limit: usize, now: Duration) -> Vec<pb::RowLock> {
         let of_row = |(key, row): (&Bytes, &Row)| {
             let holders = row.holders.iter().map(|claim| self.told(key, claim, true, now));
@@ -387,7 +392,7 @@ impl RowLocks {
         self.rows.iter().flat_map(of_row).take(limit).collect()
     }
 
-    /// Who waits for whom, in as few words as finding a circle takes.
+    /// Lists which owner waits for which, with only the detail that deadlock detection needs.
     pub fn list_waits(&self, limit: usize, now: Duration) -> Vec<pb::RowLock> {
         let rows = self.contended.iter().filter_map(|key| Some((key, self.rows.get(key)?)));
         let waits = rows.flat_map(|(key, row)| row.queue.iter().map(move |claim| (key, claim)));
@@ -399,7 +404,7 @@ impl RowLocks {
             true => Vec::new(),
             false => self.in_the_way(key, claim.owner, claim.mode),
         };
-        // Of the first it is told who that is: a waiter that is cut off says so.
+        // The first blocker is described in full, so that a waiter that times out can name it.
         let told = |(place, id): (usize, &TxnId)| match (place, self.who(*id)) {
             (0, Some(who)) => who.clone(),
             _ => pb::LockOwner { id: id.to_bytes(), ..pb::LockOwner::default() },

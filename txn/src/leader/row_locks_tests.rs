@@ -51,7 +51,7 @@ fn those_who_come_first_are_served_first() {
     let mut locks = Locks::new();
     assert_eq!(locks.ask(1, "a", Mode::Share), Asked::Held);
     assert_eq!(locks.ask(2, "a", Mode::Update), busy(&[1]));
-    // It would fit beside the holder, and waits all the same.
+    // The request is compatible with the holder, and still waits.
     assert_eq!(locks.ask(3, "a", Mode::Share), busy(&[2]));
     assert_eq!(locks.ask(4, "a", Mode::Share), busy(&[2]));
     assert_eq!(locks.ask(2, "a", Mode::Update), busy(&[1]), "asking again keeps the place");
@@ -111,7 +111,7 @@ fn giving_up_takes_back_only_what_was_asked_for_before() {
     assert!(locks.rows.is_empty());
 }
 
-/// However many queue, each tells of the one before it, and nobody of all.
+/// However long the queue is, each waiter reports only the one ahead of it.
 #[test]
 fn a_long_queue_is_told_in_few_words() {
     let mut locks = Locks::new();
@@ -146,7 +146,7 @@ fn a_write_meets_holders_and_not_those_who_queue() {
 }
 
 impl RowLocks {
-    /// Who holds what.
+    /// The held locks, by row and owner.
     fn held(&self) -> BTreeSet<(Bytes, TxnId, Mode)> {
         let of_row = |(key, row): (&Bytes, &Row)| {
             let held = row.holders.iter().map(|claim| (key.clone(), claim.owner, claim.mode));
@@ -181,7 +181,7 @@ impl RowLocks {
     }
 }
 
-/// What is held goes on; who queues asks again; a commit that is under way ends its locks.
+/// Held locks carry over; waiters ask again; a commit that is under way ends its locks.
 #[test]
 fn the_next_leader_goes_on_with_what_is_held() {
     let mut old = Locks::new();
@@ -210,8 +210,8 @@ fn the_next_leader_goes_on_with_what_is_held() {
 }
 
 proptest! {
-    /// Random requests, releases, splits and deaths keep the invariants, and whoever was told that
-    /// it got a row has it.
+    /// Random requests, releases, splits and deaths keep the invariants, and every owner reported
+    /// as granted a row holds it.
     #[test]
     fn requests_in_any_order_keep_the_invariants(
         steps in prop::collection::vec((0..9u8, 1..6u128, 0..4usize, 0..4usize), 1..200)

@@ -301,7 +301,7 @@ impl LeaderRunner {
     }
 }
 
-/// Who is named for a conflict.
+/// The writer that a conflict names.
 fn show_writer(answer: &pb::range_response::Body) -> String {
     use pb::range_error::Kind;
     let pb::range_response::Body::Error(error) = answer else { return String::new() };

@@ -1,6 +1,6 @@
 //! What a coordinator that died left in a range, as its leader finds it when it sweeps: records
 //! without a verdict, committed records whose locks were not all confirmed resolved, and locks that
-//! nobody has met.
+//! no request has run into.
 //!
 //! # Invariants
 //! * *Nothing of a live transaction is decided because it was found*: what has no verdict is asked
@@ -13,21 +13,21 @@ use quorate_proto::{Timestamp, TxnId};
 use super::Recovery;
 use crate::state::{Lock, Record, RecordState, TxnMeta, Verdict};
 
-/// Something to finish for somebody who does not.
+/// A transaction that its coordinator did not finish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AbandonedTxn {
     /// A lock, or the anchor of a record without a verdict.
     Undecided {
-        /// Whose.
+        /// The transaction.
         txn: TxnMeta,
-        /// Where.
+        /// The key of the lock or the anchor.
         met: Bytes,
     },
     /// A committed record that still lists keys.
     Unresolved {
-        /// Whose.
+        /// The transaction.
         txn: TxnMeta,
-        /// When it was committed.
+        /// The commit timestamp.
         ts: Timestamp,
         /// Where its locks may stand.
         keys: Vec<Bytes>,
@@ -61,13 +61,13 @@ impl AbandonedTxn {
         }
     }
 
-    /// The same for a lock.
+    /// Like `of_record`, for a lock.
     pub fn of_lock(key: &Bytes, lock: &Lock, before: Timestamp) -> Option<Self> {
         let old = lock.txn.commit_start < before;
         old.then(|| Self::Undecided { txn: lock.txn.clone(), met: key.clone() })
     }
 
-    /// Whose it is.
+    /// The transaction's id.
     pub fn id(&self) -> TxnId {
         match self {
             Self::Undecided { txn, .. } | Self::Unresolved { txn, .. } => txn.id,

@@ -1,18 +1,18 @@
-//! Finds the verdict of a transaction whose lock somebody met, and makes one if its coordinator
-//! is dead (P3, P11); then has the lock resolved. Many may recover one transaction at a time: the
-//! anchor's record decides between them.
+//! Finds the verdict of a transaction whose lock a request ran into, and makes one if its
+//! coordinator is dead (P3, P11); then has the lock resolved. Several recoveries of one transaction
+//! may run at a time: the anchor's record decides between them.
 //!
-//! 1. *Look-up* at the anchor. Decided: go to 4. Not expired: wait, or say "undecided".
+//! 1. *Look-up* at the anchor. Decided: go to 4. Not expired: wait, or report "undecided".
 //! 2. *Close*: a missing record is closed as aborted; of a staging one every key is closed.
 //! 3. *Verdict*: committed at the greatest lock if all keys hold theirs, aborted if one is
 //!    refused or the record was preparing. What stands at the anchor counts, not what was asked.
-//! 4. *Resolve* the lock that was met, tell the asker; then the other keys of the record, and drop
-//!    the record if all of them are confirmed.
+//! 4. *Resolve* the lock that was met, answer the caller; then the other keys of the record, and
+//!    drop the record if all of them are confirmed.
 //!
 //! # Invariants
 //! * *Nothing is closed before the leader of the anchor has called the transaction expired* (P11).
 //! * *A staging transaction is committed only if every key it lists holds its lock* (P2, P3).
-//! * *Only a verdict read from the anchor is told or resolved with* (P4).
+//! * *Only a verdict read from the anchor is reported or used to resolve locks* (P4).
 //! * *The record is dropped only after every key it lists was confirmed resolved* (P4).
 
 mod abandoned_txn;
@@ -70,9 +70,9 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// For a lock of `txn` met at `key`. With `wait` it goes on until the transaction is decided
+    /// For a lock of `txn` met at `key`. With `wait` it continues until the transaction is decided
     /// (for at most [`COMMIT_RETRY_DEADLINE`]); without, an undecided one that is not expired is
-    /// told at once.
+    /// reported at once.
     pub fn new(txn: TxnMeta, key: Bytes, wait: bool) -> Self {
         Self {
             txn,
@@ -101,7 +101,7 @@ impl Recovery {
         }
     }
 
-    /// Takes an input at monotonic time `now`; what is to be done next.
+    /// Takes an input at monotonic time `now` and returns the next actions.
     pub fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
         let mut out = Vec::new();
         if self.phase == Phase::Done {
@@ -189,7 +189,7 @@ impl Recovery {
                 }
             }
             (Work::DropRecord, Answer::DropRecord(_)) => self.done(out),
-            // An answer of another kind answers nothing.
+            // A reply of another kind counts as no reply.
             (_, _) => out.extend(self.calls.pause(call, now)),
         }
     }
@@ -303,7 +303,7 @@ impl Recovery {
         out: &mut Vec<Action>,
     ) {
         match (repeat_after(error), self.calls.get(call)) {
-            // At once, for the error brought the cure; but not again and again.
+            // Retry at once, since the error carried a better route; but not repeatedly.
             (Some(Repeat::Route), Some(Work::Resolve(keys, _)))
                 if self.rerouted_at.is_none_or(|at| at + RETRY_PAUSE_MIN <= now) =>
             {
@@ -311,9 +311,10 @@ impl Recovery {
                 let (keys, checks) = (keys.clone(), Vec::new());
                 out.push(Action::Route { call, keys, checks });
             }
-            // The driver has taken the better route in.
+            // The driver has cached the better route.
             (Some(Repeat::Route | Repeat::Pause), _) => out.extend(self.calls.pause(call, now)),
-            // Somebody else decided it, and the floor has passed the record: ask what stands.
+            // Another party decided the transaction, and the floor has passed the record: look up
+            // the verdict.
             (None, Some(Work::Verdict(_))) => self.ask_again(now, call, out),
             (None, _) => self.give_up(out),
         }
@@ -378,7 +379,7 @@ impl Recovery {
     }
 
     fn give_up(&mut self, out: &mut Vec<Action>) {
-        // The deadline is for the asker; what is left to clean up has its own.
+        // The deadline is for the caller; what is left to clean up has its own.
         self.report(None, out);
         self.done(out);
     }
