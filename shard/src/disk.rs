@@ -20,14 +20,14 @@ use quorate_txn::keys::DB_START;
 pub const RESERVE_BYTES_MIN: u64 = 1 << 30;
 /// The default reserve is at least this part of the disk, in percent.
 pub const RESERVE_PERCENT: u64 = 5;
-/// Writes are taken again only when free space is above the reserve by this part of the reserve,
-/// in percent: not once per deleted row.
+/// Writes resume only when free space exceeds the reserve by this percentage of the reserve, so
+/// that the state does not flip with each deleted row.
 pub const RESUME_PERCENT: u64 = 10;
-/// A follower accepts no entries once only this part of the reserve is left, in percent,
+/// A follower accepts no entries once only this percentage of the reserve is left.
 const FLOOR_PERCENT: u64 = 25;
-/// or this many bytes, if that is less.
+/// The upper limit of that floor, in bytes.
 const FLOOR_BYTES_MAX: u64 = 256 << 20;
-/// A node checks its disk again after so many bytes of writes.
+/// A node checks its disk again after this many bytes of writes.
 const POLL_EVERY_BYTES: u64 = 1 << 20;
 
 /// A disk's space, in bytes, as an unprivileged process may use it.
@@ -39,12 +39,12 @@ pub struct Space {
     pub total: u64,
 }
 
-/// Where free space is asked; tests and the simulator have their own.
+/// The source of free-space readings; tests and the simulator have their own.
 pub trait FreeSpace: Send + Sync + fmt::Debug {
     /// The space now.
     ///
     /// # Errors
-    /// From the system.
+    /// An I/O error.
     fn space(&self) -> io::Result<Space>;
 }
 
@@ -79,7 +79,7 @@ impl FreeSpace for SetSpace {
 pub struct FolderSpace(PathBuf);
 
 impl FolderSpace {
-    /// Of this folder.
+    /// The file system of this folder.
     pub fn new(dir: &Path) -> Self {
         Self(dir.to_owned())
     }
@@ -100,27 +100,27 @@ impl FreeSpace for FolderSpace {
 pub enum Reserve {
     /// The larger of [`RESERVE_BYTES_MIN`] and [`RESERVE_PERCENT`].
     Default,
-    /// So many bytes.
+    /// A fixed number of bytes.
     Bytes(u64),
-    /// A file of so many bytes that is held on the disk, so that other programs cannot use the
-    /// reserve up; it is given back to the disk when the rest is full.
+    /// A ballast file that occupies the reserve, so that other programs cannot use it up. The file
+    /// is deleted when the rest of the disk is full.
     Ballast {
         /// The file.
         path: PathBuf,
-        /// Its length.
+        /// The file's length.
         bytes: u64,
     },
 }
 
-/// Whether writes are taken.
+/// Whether writes are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskState {
-    /// Yes.
+    /// Writes are accepted.
     Ok,
-    /// No: refuse writing proposals with `53100`; reads, deletes by TRUNCATE or DROP, log,
-    /// flushes and compactions go on.
+    /// Write proposals are refused with `53100`; reads, deletes by TRUNCATE or DROP, log, flushes
+    /// and compactions continue.
     ReserveReached {
-        /// Bytes free when last looked.
+        /// Free bytes at the last poll.
         free: u64,
         /// Bytes that must stay free.
         reserve: u64,
@@ -144,7 +144,7 @@ impl DiskState {
 pub struct DiskView {
     /// Nodes below their reserve.
     pub full: BTreeMap<NodeId, pb::DiskFull>,
-    /// Nodes above it.
+    /// Nodes above their reserve.
     pub with_room: BTreeSet<NodeId>,
 }
 
@@ -206,10 +206,10 @@ struct Inner {
 }
 
 impl DiskGuard {
-    /// Looks at the disk for the first time and sets the ballast up.
+    /// Polls the disk for the first time and sets up the ballast.
     ///
     /// # Errors
-    /// From the system.
+    /// An I/O error.
     pub fn new(source: Arc<dyn FreeSpace>, reserve: Reserve) -> io::Result<Self> {
         let ballast_held = match &reserve {
             Reserve::Ballast { path, bytes } => {
@@ -223,20 +223,20 @@ impl DiskGuard {
         Ok(guard)
     }
 
-    /// The state when last looked; cheap.
+    /// The state at the last poll; cheap.
     pub fn state(&self) -> DiskState {
         self.inner.lock().state
     }
 
-    /// Looks at the disk. Call it about once a second and after a flush.
+    /// Polls the disk. Call it about once a second and after a flush.
     ///
     /// # Errors
-    /// From the system; the state stays as it was.
+    /// An I/O error; the state is unchanged.
     pub fn poll(&self) -> io::Result<DiskState> {
         let mut inner = self.inner.lock();
         let space = self.source.space()?;
         let reserve = self.reserve_bytes(space);
-        // What the ballast holds is free for us.
+        // The ballast's bytes count as free.
         let held = if inner.ballast_held { reserve } else { 0 };
         let free = match self.reserve {
             Reserve::Ballast { .. } => space.free.saturating_add(held),
@@ -253,8 +253,8 @@ impl DiskGuard {
         Ok(inner.state)
     }
 
-    /// The state for a write of so many bytes. It polls when enough bytes have added up: fast
-    /// writers could use up a small reserve between two periodic polls.
+    /// The state for a write of `bytes` bytes. Polls when enough bytes have added up: fast writers
+    /// could use up a small reserve between two periodic polls.
     pub fn state_before_writing(&self, bytes: u64) -> DiskState {
         if self.unpolled_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= POLL_EVERY_BYTES {
             self.unpolled_bytes.store(0, Ordering::Relaxed);
@@ -264,7 +264,7 @@ impl DiskGuard {
         self.state()
     }
 
-    /// Whether a follower has room for so many bytes of entries. Leaders usually stop sending
+    /// Whether a follower has room for `bytes` bytes of entries. Leaders usually stop sending
     /// earlier. This check covers the time until they know, leaders of older releases, and a
     /// follower that catches up. `unflushed` returns the bytes that the next flush will write.
     pub fn accepts_entries(&self, bytes: u64, unflushed: impl FnOnce() -> u64) -> bool {
@@ -373,7 +373,7 @@ mod tests {
         source.set(0);
         assert_ne!(guard.poll().expect("fake"), DiskState::Ok);
         assert!(!path.exists());
-        // Its own blocks coming back do not end the shortage.
+        // Freeing the ballast's own blocks does not end the shortage.
         source.set(1 << 16);
         assert_ne!(guard.poll().expect("fake"), DiskState::Ok);
         source.set(1 << 17);

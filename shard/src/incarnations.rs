@@ -1,8 +1,9 @@
-//! The lives of nodes (rule N1): which starts a data folder has seen, how far each got, and what is
-//! heard of those of other nodes. A folder that lacks what others have heard is an older copy.
+//! Node incarnations (rule N1): the starts of this data folder, how far each got, and what this
+//! node knows of the incarnations of its peers. A folder that lacks progress that a peer has seen
+//! is an older copy.
 //!
-//! Synced appends to the Raft log are numbered, and the last durable number leaves with every frame
-//! of Raft traffic. So whoever was promised that an entry is kept knows how far the folder got.
+//! Synced appends to the Raft log are numbered, and every frame of Raft traffic carries the last
+//! durable number. So a peer that received an acknowledgement knows how far the folder got.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,26 +20,27 @@ const OWN_KEY: &[u8] = b"node/lives";
 const BATCHES_PREFIX: &[u8] = b"node/batches/";
 const PEERS_PREFIX: &[u8] = b"node/heard/";
 
-/// A folder remembers so many lives; of those before it knows that they got no further.
+/// The number of incarnations that a folder remembers. Earlier ones got no further than the oldest
+/// of these.
 const INCARNATIONS_MAX: usize = 64;
 
-/// What is wrong with the lives that a node tells.
+/// Why the incarnations that a node reports are rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missing {
-    /// It lacks a life, or a part of one, that was heard of: its folder is an older copy.
+    /// The node lacks all or part of a known incarnation: its folder is an older copy.
     Later,
-    /// It is an earlier life of a node that has a later one by now.
+    /// The report comes from an earlier incarnation of a node that now has a later one.
     Replaced,
 }
 
-/// A node's own lives, and those of others as far as it has heard of them.
+/// A node's own incarnations, and those that it has seen of its peers.
 ///
 /// # Invariants
-/// * The own lives that were told are durable, and each got as far as it says.
-/// * What was heard of a node only grows, or goes on in a life that contains it.
+/// * Every own incarnation that was reported is durable, and got as far as it states.
+/// * The known progress of a peer only grows, or continues in an incarnation that contains it.
 #[derive(Debug)]
 pub struct Incarnations {
-    /// Oldest first; the last one is the current life, with the number it began at.
+    /// Oldest first. The last one is the current incarnation, with the number at which it began.
     own: Vec<pb::FolderLife>,
     numbered: AtomicU64,
     durable: AtomicU64,
@@ -52,7 +54,7 @@ struct Peer {
 }
 
 impl Incarnations {
-    /// Begins another life of the folder and writes that down. `nonce` is drawn anew each time.
+    /// Begins a new incarnation of the folder and persists it. `nonce` is drawn anew each time.
     ///
     /// # Errors
     /// [`LogError`].
@@ -94,18 +96,18 @@ impl Incarnations {
         number
     }
 
-    /// The batch of this number was appended and synced.
+    /// Records that the batch with this number was appended and synced.
     pub fn synced(&self, number: u64) {
         self.durable.fetch_max(number, Ordering::SeqCst);
     }
 
-    /// The current life, up to now.
+    /// The current incarnation, with its progress so far.
     pub fn current(&self) -> pb::FolderLife {
         let life = self.own.last().copied().unwrap_or_default();
         pb::FolderLife { batches: self.durable.load(Ordering::SeqCst), ..life }
     }
 
-    /// All lives, to be told to others.
+    /// All incarnations, to be reported to peers.
     pub fn all(&self) -> Vec<pb::FolderLife> {
         let mut all = self.own.clone();
         all.pop();
@@ -113,11 +115,11 @@ impl Incarnations {
         all
     }
 
-    /// Another node tells its lives; an older release tells none. One that only asks is answered,
-    /// and leaves no trace.
+    /// Records the incarnations that a peer reports; an older release reports none. A report with
+    /// `only_asks` is checked but not recorded.
     ///
     /// # Errors
-    /// It is not who was heard of: nothing that it says counts.
+    /// The report contradicts what is known of the node, so its messages must be ignored.
     pub fn observe(&self, node: NodeId, reported: &pb::FolderLives) -> Result<(), Missing> {
         let (reported, only_asks) = (&reported.lives, reported.only_asks);
         let Some(current) = reported.last() else { return Ok(()) };
@@ -142,8 +144,8 @@ impl Incarnations {
         Ok(())
     }
 
-    /// A frame came from a node: whether it counts. Who is in a life that is not known yet tells
-    /// it to the node first, not to its replicas.
+    /// Records the progress in a frame from a node, and returns whether to accept the frame. A new
+    /// incarnation must be reported to this node before its frames reach the replicas.
     pub fn observe_frame(&self, node: NodeId, life: Option<pb::FolderLife>) -> bool {
         let Some(life) = life else { return true };
         let mut peers = self.peers.lock();
@@ -158,20 +160,20 @@ impl Incarnations {
         }
     }
 
-    /// How far a node has got, as far as it was heard here.
+    /// The last append number seen from a node.
     pub fn progress_of(&self, node: NodeId) -> u64 {
         let peers = self.peers.lock();
         peers.get(&node).and_then(|peer| peer.lives.last()).map_or(0, |last| last.batches)
     }
 
-    /// Whether another life of the node is known than the one that it tells.
+    /// Whether the node reports another incarnation than the known one.
     pub fn is_new(&self, node: NodeId, reported: &[pb::FolderLife]) -> bool {
         let peers = self.peers.lock();
         let known = peers.get(&node).and_then(|peer| peer.lives.last());
         known.is_some_and(|known| reported.last().is_some_and(|life| life.nonce != known.nonce))
     }
 
-    /// Adds what was heard since the last call.
+    /// Adds to the batch what was observed since the last call.
     pub fn save(&self, batch: &mut LogBatch) {
         for (node, peer) in self.peers.lock().iter_mut().filter(|(_, peer)| peer.unsaved) {
             let key = [PEERS_PREFIX, &node.0.to_be_bytes()].concat();
@@ -189,14 +191,14 @@ pub fn reached(log: &dyn LogStore) -> u64 {
     numbers.map(u64::from_be_bytes).max().unwrap_or_default()
 }
 
-/// Whether a folder with these lives has all that was heard of it.
+/// Whether a folder with these incarnations contains all its known progress.
 fn contains(reported: &[pb::FolderLife], known: pb::FolderLife) -> bool {
     if known.nonce == 0 {
         return true;
     }
     match reported.iter().find(|life| life.nonce == known.nonce) {
         Some(life) => life.batches >= known.batches,
-        // Forgotten by now, if it has had that many since.
+        // The folder has forgotten that incarnation if it has had this many since.
         None => {
             reported.len() == INCARNATIONS_MAX
                 && reported.first().is_some_and(|l| known.batches <= l.batches)
@@ -242,7 +244,7 @@ mod tests {
         assert!(!peer.observe_frame(NODE, Some(second.current())));
         assert_eq!(peer.observe(NODE, &reported(&second)), Ok(()));
         assert!(peer.observe_frame(NODE, Some(second.current())));
-        // What was delayed on its way, or a process that was taken for dead.
+        // A delayed frame, or one from a process that was presumed dead.
         assert!(!peer.observe_frame(NODE, Some(first.current())));
         assert_eq!(peer.observe(NODE, &reported(&first)), Err(Missing::Replaced));
     }
@@ -260,18 +262,18 @@ mod tests {
         let restored = Incarnations::begin(&copy, 2).expect("in memory");
         assert_eq!(peer.observe(NODE, &reported(&restored)), Err(Missing::Later));
         assert_eq!(knows_less.observe(NODE, &reported(&restored)), Ok(()));
-        // However far it gets by itself.
+        // The copy stays rejected however far it gets by itself.
         for _ in 0..9 {
             append(&restored, &copy, 0);
         }
         assert_eq!(peer.observe(NODE, &reported(&restored)), Err(Missing::Later));
-        // The one that goes on is no copy of it either.
+        // The original folder does not continue the copy either.
         let second = Incarnations::begin(&log, 3).expect("in memory");
         assert_eq!(peer.observe(NODE, &reported(&second)), Ok(()));
         assert_eq!(knows_less.observe(NODE, &reported(&second)), Err(Missing::Later));
     }
 
-    /// The witness may have missed the last life of the true folder.
+    /// The witness may have missed the last incarnation of the true folder.
     #[test]
     fn a_copy_that_only_asked_does_not_shut_the_true_folder_out() {
         let log = MemLog::new();
@@ -285,7 +287,7 @@ mod tests {
         let asks = |lives| pb::FolderLives { only_asks: true, ..reported(lives) };
         assert_eq!(peer.observe(NODE, &asks(&restored)), Ok(()));
         assert_eq!(peer.observe(NODE, &asks(&second)), Ok(()));
-        // The first one that takes part does.
+        // The first incarnation that participates does shut the other out.
         assert_eq!(peer.observe(NODE, &reported(&restored)), Ok(()));
         assert_eq!(peer.observe(NODE, &asks(&second)), Err(Missing::Later));
     }
@@ -323,7 +325,7 @@ mod tests {
         }
         assert_eq!(last.all().len(), INCARNATIONS_MAX);
         assert_eq!(peer.observe(NODE, &reported(&last)), Ok(()));
-        // An older release says nothing of its lives.
+        // An older release reports no incarnations.
         assert_eq!(peer.observe(NODE, &pb::FolderLives::default()), Ok(()));
         assert!(peer.observe_frame(NODE, None));
     }

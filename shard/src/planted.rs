@@ -5,7 +5,7 @@ use std::panic::catch_unwind;
 
 use quorate_txn::injected_bugs::Bug;
 
-/// The test passes, and fails once the mistake is made.
+/// The test passes, and fails once the bug is injected.
 pub(crate) fn assert_found(rule: &str, mistake: Bug, test: fn()) {
     let fails = |planted: bool| {
         let run = move || {

@@ -7,23 +7,23 @@ use super::{Cf, KeySpan};
 pub enum BatchOp<'a> {
     /// Sets a value.
     Put {
-        /// Where.
+        /// The column family.
         cf: Cf,
         /// The key.
         key: &'a [u8],
-        /// Its new value.
+        /// The new value.
         value: &'a [u8],
     },
     /// Removes a key, which need not exist.
     Delete {
-        /// Where.
+        /// The column family.
         cf: Cf,
         /// The key.
         key: &'a [u8],
     },
     /// Removes all keys of `[start, end)`.
     DeleteRange {
-        /// Where.
+        /// The column family.
         cf: Cf,
         /// Inclusive.
         start: &'a [u8],
@@ -58,7 +58,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// An empty one.
+    /// An empty batch.
     pub fn new() -> Self {
         Self::default()
     }

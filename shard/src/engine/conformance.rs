@@ -1,5 +1,5 @@
-//! What every [`Engine`] must do, as checks that panic where it does not; run on each of them.
-//! Each check is named after what must hold.
+//! The conformance checks that every [`Engine`] must pass. Each check panics on a violation and is
+//! named after the property that it tests.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Installing a range's snapshot (rule S4), so that a crash at any moment leaves either the old
+//! Installing a range's snapshot (rule S4), so that a crash at any point leaves either the old
 //! range or, after [`resume_installs`] at the next start, the whole new one.
 //!
 //! sync the files' folder → durable mark in the Raft log → delete the range's rows → ingest
@@ -17,13 +17,13 @@ use raft::eraftpb::HardState;
 use super::{Batch, Cf, Engine, EngineError, KeySpan, local};
 use crate::log::{LogBatch, LogError, LogStore, Truncated};
 
-/// Marks in the log's node-local facts begin with this.
+/// The prefix of marks in the log's node-local metadata.
 const MARK_PREFIX: &[u8] = b"install/";
 
 /// A snapshot whose files are here, complete, checked and synced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Install {
-    /// Which range.
+    /// The range.
     pub range: RangeId,
     /// The rows that are replaced: those of the snapshot's bounds and of what this replica had.
     pub span: KeySpan,
@@ -31,11 +31,11 @@ pub struct Install {
     pub files: Vec<(Cf, PathBuf)>,
     /// The encoded `RangeState` that goes with the rows.
     pub state: Bytes,
-    /// The snapshot's index and term: where the Raft log goes on.
+    /// The snapshot's index and term: the Raft log continues from there.
     pub at: Truncated,
 }
 
-/// A step of an installation, told after it is done; for crash tests.
+/// A step of an installation, reported after it is done; for crash tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InstallStep {
     /// The mark is durable.
@@ -46,7 +46,7 @@ pub enum InstallStep {
     Ingested,
     /// The state is written.
     Written,
-    /// All of it is durable.
+    /// The rows and the state are durable.
     Flushed,
     /// The mark is cleared and the log set.
     Cleared,
@@ -67,7 +67,7 @@ pub enum InstallError {
 /// with the end of it.
 ///
 /// # Errors
-/// [`InstallError`]: stop the node; the next start does it again.
+/// [`InstallError`]: stop the node; the next start repeats the installation.
 pub fn install(
     engine: &dyn Engine,
     log: &dyn LogStore,
@@ -76,8 +76,8 @@ pub fn install(
     on_step: &mut dyn FnMut(InstallStep),
 ) -> Result<(), InstallError> {
     sync_folders(&install.files)?;
-    // The mark makes the next start go on with the installation, whatever the engine has fallen
-    // back to: what was applied before, perhaps a split that made another range here, is not
+    // The mark makes the next start resume the installation, whatever state the engine has fallen
+    // back to. So entries applied before, perhaps a split that made another range here, are not
     // applied again (rule S3).
     engine.flush()?;
     let mut batch = LogBatch::new();
@@ -102,8 +102,8 @@ fn sync_folders(files: &[(Cf, PathBuf)]) -> Result<(), EngineError> {
     })
 }
 
-/// Does again what a crash interrupted; call it at the start before anything is read. The ranges
-/// it was done for.
+/// Repeats the installations that a crash interrupted, and returns their ranges. Call it at startup
+/// before anything is read.
 ///
 /// # Errors
 /// [`InstallError`]: the node cannot start.

@@ -1,6 +1,6 @@
-//! Crash tests of rules S2, S3 and S4: a snapshot's installation cut at each step, on the twins;
-//! and a real process killed with signal 9 between any two of append, apply, flush, truncate,
-//! mark, delete, ingest and clear, on RocksDB and raft-engine.
+//! Crash tests of rules S2, S3 and S4: a snapshot's installation cut at each step, on the in-memory
+//! implementations; and a real process killed with signal 9 between any two of append, apply,
+//! flush, truncate, mark, delete, ingest and clear, on RocksDB and raft-engine.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -199,7 +199,8 @@ fn durable_applied(engine: &dyn Engine) -> u64 {
     state.map_or(0, |bytes| pb::RangeState::decode(bytes).expect("decodes").applied_index)
 }
 
-/// Is the child: works in small steps, telling each; waits for leave after each, or does not.
+/// The child process: works in small steps and reports each. Optionally waits for permission after
+/// each step.
 #[test]
 #[ignore = "is the process that the next test kills"]
 fn crash_child() {
@@ -261,7 +262,7 @@ fn spawn(dir: &Path, free: bool) -> Child {
     command.spawn().expect("starts")
 }
 
-/// Lets the child go `steps` steps and kills it; the steps it told, in order.
+/// Lets the child run `steps` steps and kills it. Returns the steps that it reported, in order.
 fn killed_after(dir: &Path, steps: usize, free: bool) -> Vec<(String, u64)> {
     let mut child = spawn(dir, free);
     let mut stdin = child.stdin.take().expect("piped");

@@ -1,4 +1,4 @@
-//! The keys of [`Cf::Local`](super::Cf::Local): what a node knows and no range's keyspace holds.
+//! The keys of [`Cf::Local`](super::Cf::Local): node-local data outside every range's keyspace.
 
 use quorate_proto::RangeId;
 

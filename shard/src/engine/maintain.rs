@@ -36,8 +36,8 @@ pub fn visible_states(engine: &dyn Engine) -> Result<Vec<(RangeId, pb::RangeStat
     Ok(states)
 }
 
-/// Tells garbage collection the safe points of these durable states (rule S1); ranges that are
-/// not among them are forgotten. Give it what [`durable_states`] returned, nothing newer.
+/// Publishes the safe points of these durable states to garbage collection (rule S1); ranges that
+/// are not among them are forgotten. Pass what [`durable_states`] returned, nothing newer.
 pub fn publish_safe_points(engine: &dyn Engine, durable: &[(RangeId, pb::RangeState)]) {
     let ranges = durable.iter().filter_map(|(range, state)| {
         let descriptor = state.descriptor.as_ref()?;

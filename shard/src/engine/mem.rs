@@ -1,4 +1,4 @@
-//! [`MemEngine`]: the in-memory twin, which a crash drops back to its last flush (rule X2).
+//! [`MemEngine`]: the in-memory engine, which a crash rolls back to its last flush (rule X2).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,8 +20,8 @@ use super::{
 type Map = BTreeMap<Bytes, Bytes>;
 type Families = [Arc<Map>; 5];
 
-/// An engine in memory. The object is the disk: after [`crash`](MemEngine::crash) it is opened
-/// again by going on with it.
+/// An engine in memory. The object is the disk: after [`crash`](MemEngine::crash) the caller
+/// reopens it simply by using it again.
 #[derive(Debug, Default)]
 pub struct MemEngine {
     state: Mutex<State>,
@@ -37,7 +37,7 @@ struct State {
 }
 
 impl MemEngine {
-    /// An empty one.
+    /// An empty engine.
     pub fn new() -> Self {
         Self::default()
     }
@@ -48,7 +48,7 @@ impl MemEngine {
         state.now = state.flushed.clone();
     }
 
-    /// What a crash at this moment leaves, as an engine of its own.
+    /// Returns, as a separate engine, what a crash now would leave.
     pub fn after_crash(&self) -> Self {
         let flushed = self.state.lock().flushed.clone();
         let state = State { now: flushed.clone(), flushed, ..State::default() };

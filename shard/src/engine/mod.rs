@@ -1,6 +1,6 @@
 //! A node's ordered storage: one key-value engine with five column families, behind the narrow
-//! trait [`Engine`], with two implementations: [`RocksEngine`] and the
-//! in-memory twin [`MemEngine`]. Both pass one conformance suite.
+//! trait [`Engine`], with two implementations: [`RocksEngine`] and the in-memory [`MemEngine`].
+//! Both pass one conformance suite.
 //!
 //! The engine has no log of its own: the Raft log is the write-ahead log. What
 //! [`write`](Engine::write) put there is visible at once and durable after the next
@@ -41,9 +41,9 @@ pub enum Cf {
 }
 
 impl Cf {
-    /// All of them, in the order in which they are numbered.
+    /// All column families, in the order of their numbers.
     pub const ALL: [Self; 5] = [Self::Latest, Self::History, Self::Locks, Self::Txns, Self::Local];
-    /// Those that hold a range's rows and move with it.
+    /// The families that hold a range's rows and move with it.
     pub const DATA: [Self; 4] = [Self::Latest, Self::History, Self::Locks, Self::Txns];
 
     /// The name on disk; never changed.
@@ -57,7 +57,7 @@ impl Cf {
         }
     }
 
-    /// Its place in [`Cf::ALL`].
+    /// The family's index in [`Cf::ALL`].
     pub const fn number(self) -> usize {
         self as usize
     }
@@ -78,8 +78,8 @@ impl fmt::Display for Cf {
     }
 }
 
-/// What went wrong in the engine. All of it means: stop the node (or, from
-/// [`Engine::ingest`] of files that were received, fetch them again).
+/// An engine error. The caller must stop the node (or, after [`Engine::ingest`] of files that were
+/// received, fetch them again).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
     /// The storage below failed: an I/O error, a checksum that is wrong.
@@ -99,11 +99,11 @@ pub enum EngineError {
         /// The newest this release knows.
         known: u32,
     },
-    /// A folder that is no engine's.
+    /// The folder does not belong to an engine.
     #[error("{0}")]
     WrongFolder(String),
-    /// Garbage collection has been where an export was to begin: take a new snapshot. The only one
-    /// that stops no node.
+    /// Garbage collection has passed the start of an export; the caller takes a new snapshot. This
+    /// is the only error that does not stop the node.
     #[error("garbage collection may have dropped what was to be exported")]
     Collected,
 }
@@ -111,15 +111,15 @@ pub enum EngineError {
 /// A file that [`Engine::export`] wrote: rows of one column family in key order, with checksums.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExportedFile {
-    /// Whose rows.
+    /// The column family of the rows.
     pub cf: Cf,
-    /// Where.
+    /// The file's path.
     pub path: PathBuf,
-    /// Its length.
+    /// The file's length.
     pub bytes: u64,
     /// Rows in it, at least one.
     pub rows: u64,
-    /// Of the whole file, as [`checksum_file`] computes it: to be compared where it arrives.
+    /// The checksum of the whole file, as [`checksum_file`] computes it. The receiver compares it.
     pub crc32: u32,
 }
 
@@ -157,9 +157,10 @@ pub struct EngineMetrics {
     pub flushes: u64,
 }
 
-/// A consistent view of all column families at one moment, hence at one applied index (rule R1).
+/// A consistent view of all column families at one point in time, hence at one applied index (rule
+/// R1).
 pub trait EngineSnapshot: Send + Sync {
-    /// Hands the value of `key` to `read` without copying it, if there is one; whether there was.
+    /// Passes the value of `key` to `read` without copying it. Returns whether the key exists.
     ///
     /// # Errors
     /// [`EngineError`].
@@ -175,29 +176,29 @@ pub trait EngineSnapshot: Send + Sync {
         Ok(value)
     }
 
-    /// An iterator over the rows of `[lower, upper)`; an empty `upper` is unbounded. It stands
-    /// nowhere until it is told to seek.
+    /// An iterator over the rows of `[lower, upper)`; an empty `upper` is unbounded. The iterator
+    /// has no position until the first seek.
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_>;
 }
 
 /// Walks over rows of one column family, in both directions, within the bounds it was made with.
 pub trait EngineIter: Send {
-    /// To the first row at or above `key`.
+    /// Moves to the first row at or above `key`.
     fn seek(&mut self, key: &[u8]);
-    /// To the last row *below* `key`.
+    /// Moves to the last row *below* `key`.
     fn seek_before(&mut self, key: &[u8]);
-    /// To the first row.
+    /// Moves to the first row.
     fn seek_first(&mut self);
-    /// To the last row.
+    /// Moves to the last row.
     fn seek_last(&mut self);
-    /// One row up. Only when it stands on a row.
+    /// Moves one row up. The iterator must be on a row.
     fn next(&mut self);
-    /// One row down. Only when it stands on a row.
+    /// Moves one row down. The iterator must be on a row.
     fn prev(&mut self);
-    /// The row it stands on; `None` beyond either bound, or after an error: ask
+    /// The current row; `None` beyond either bound, or after an error: check
     /// [`status`](Self::status) then.
     fn item(&self) -> Option<(&[u8], &[u8])>;
-    /// Goes on in one direction for as long as `take` takes the row it stands on.
+    /// Advances in one direction while `take` accepts the current row.
     fn take_while(&mut self, reverse: bool, take: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
         while self.item().is_some_and(|(key, value)| take(key, value)) {
             if reverse { self.prev() } else { self.next() }
@@ -253,10 +254,10 @@ pub trait Engine: Send + Sync + fmt::Debug {
         dir: &Path,
     ) -> Result<Vec<ExportedFile>, EngineError>;
 
-    /// Adds the rows of files that `export` of the same kind of engine wrote; they replace rows
-    /// of the same keys. Visible when this returns; across families not atomic, so only used
-    /// under a mark (rule S4). Leaves the files as they are, so that it can be done again. Whoever
-    /// received them has compared [`checksum_file`].
+    /// Adds the rows of files that `export` of the same kind of engine wrote; they replace rows of
+    /// the same keys. Visible when this returns; across families not atomic, so only used under a
+    /// mark (rule S4). Leaves the files as they are, so that the call can be repeated. The caller
+    /// has verified them with [`checksum_file`].
     ///
     /// # Errors
     /// [`EngineError`].
@@ -278,7 +279,7 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// [`EngineError`].
     fn compact(&self, span: &KeySpan) -> Result<(), EngineError>;
 
-    /// Figures.
+    /// The engine's metrics.
     fn metrics(&self) -> EngineMetrics;
 }
 

@@ -45,13 +45,13 @@ pub const CACHE_BYTES: usize = 64 << 20;
 /// A memtable of `latest` or `history` is flushed (with all others) at this size: small, so that
 /// three nodes in one process stay small and the Raft log can be cut often.
 pub const WRITE_BUFFER_BYTES: usize = 32 << 20;
-/// The same for the families with small content.
+/// The memtable size of the families with little content.
 pub const SMALL_WRITE_BUFFER_BYTES: usize = 8 << 20;
 /// All memtables of a node together.
 pub const WRITE_BUFFERS_BYTES_MAX: usize = 96 << 20;
-/// RocksDB may keep at least this many files open,
+/// The least number of files that RocksDB may keep open.
 const OPEN_FILES_MIN: u64 = 512;
-/// and at most this many: 4 TiB in files of 64 MiB.
+/// The greatest number of open files: 4 TiB in files of 64 MiB.
 const OPEN_FILES_MAX: u64 = 65_536;
 /// The least size of a shard of the block cache. A shard cannot hold a larger block, and RocksDB's
 /// own 512 KiB is less than one large row.
@@ -68,9 +68,9 @@ const LEVEL_ZERO_FILES: i32 = 8;
 /// The share of a memtable for its Bloom filter.
 const MEMTABLE_BLOOM_SHARE: f64 = 0.02;
 
-/// After so many bytes of rows an export rests
+/// An export pauses after this many bytes of rows.
 const EXPORT_STEP_BYTES: usize = 256 << 10;
-/// for so long.
+/// The length of that pause.
 const EXPORT_REST: Duration = Duration::from_millis(5);
 
 const BLOCK_BYTES: usize = 16 << 10;
@@ -104,7 +104,7 @@ impl fmt::Debug for BlockCache {
     }
 }
 
-/// What can be set.
+/// The settings.
 #[derive(Debug, Clone)]
 pub struct RocksConfig {
     /// The block cache to use.
@@ -180,7 +180,7 @@ impl RocksEngine {
                 )));
             }
             let mut batch = Batch::new();
-            // A newer one is said by the node's identity.
+            // A newer format is recorded in the node's identity.
             batch.put(Cf::Local, local::FORMAT_KEY, &OLDEST_FORMAT.to_be_bytes());
             self.write(&batch)?;
             return self.flush();
@@ -234,7 +234,7 @@ impl RocksEngine {
     }
 }
 
-/// Refuses folders that are not ours before RocksDB writes into them; whether it is new.
+/// Refuses a foreign folder before RocksDB writes into it. Returns whether the folder is new.
 fn check_folder(dir: &Path) -> Result<bool, EngineError> {
     let failed = |e: std::io::Error| EngineError::Storage(format!("{}: {e}", dir.display()));
     fs::create_dir_all(dir).map_err(failed)?;
@@ -263,7 +263,7 @@ fn check_folder(dir: &Path) -> Result<bool, EngineError> {
     };
     let families = DB::list_cf(&Options::default(), dir).map_err(storage)?;
     if families == [rocksdb::DEFAULT_COLUMN_FAMILY_NAME] {
-        // Somebody else's, or ours if a crash came before the families were made.
+        // A foreign database, or ours if a crash came before the families were created.
         let db = DB::open_for_read_only(&Options::default(), dir, false).map_err(storage)?;
         let mut rows = db.raw_iterator();
         rows.seek_to_first();
@@ -456,7 +456,7 @@ impl Engine for RocksEngine {
     fn ingest(&self, files: &[(Cf, PathBuf)]) -> Result<(), EngineError> {
         for (cf, path) in files {
             let mut options = IngestExternalFileOptions::default();
-            // A mark found at the start does it again, so the files must stay.
+            // A mark found at startup repeats the ingestion, so the files must stay.
             options.set_move_files(false);
             self.db
                 .ingest_external_file_cf_opts(self.family(*cf), &options, vec![path])

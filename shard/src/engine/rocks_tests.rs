@@ -1,4 +1,5 @@
-//! Tests of the engine on RocksDB: conformance, the same as its twin, formats and folders.
+//! Tests of the engine on RocksDB: conformance, equivalence with the in-memory engine, formats and
+//! folders.
 
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -143,7 +144,7 @@ fn automatic_flush_keeps_the_applied_index_with_its_rows() {
     assert!(persisted(Cf::Latest, &applied.to_be_bytes()));
 }
 
-/// The filter of so many keys is larger than [`SMALL_CACHE_BYTES`].
+/// The filter of this many keys is larger than [`SMALL_CACHE_BYTES`].
 const MANY_KEYS: u64 = 250_000;
 const SMALL_CACHE_BYTES: usize = 256 << 10;
 
@@ -233,7 +234,7 @@ enum Op {
 
 fn ops() -> impl Strategy<Value = Vec<Op>> {
     let cf = || prop::sample::select(&Cf::ALL[..]);
-    // Few letters, so that keys meet; the empty key is nobody's.
+    // Few letters, so that keys collide; the empty key is never used.
     let key = || prop::collection::vec(prop::sample::select(&[0u8, 1, 97, 255][..]), 1..4);
     let bound = || prop_oneof![1 => Just(Vec::new()), 4 => key()];
     let value = || prop::collection::vec(any::<u8>(), 0..8);
@@ -279,7 +280,7 @@ proptest! {
         let folders = Folders::new();
         let engines: [Box<dyn Engine>; 2] =
             [Box::new(open(&folders.next())), Box::new(MemEngine::new())];
-        // The format version is what only one of them keeps.
+        // Only one of the engines stores the format version.
         let mut batch = Batch::new();
         batch.delete(Cf::Local, local::FORMAT_KEY);
         engines[0].write(&batch).expect("writes");

@@ -9,10 +9,10 @@ use quorate_proto::{RangeId, Timestamp};
 
 use super::{Cf, KeySpan};
 
-/// The *flushed* safe points of the ranges on this node. Whoever flushes publishes here what
-/// [`Engine::durable`](super::Engine::durable) then says, never anything newer: replicas, and a
-/// replay after a crash, would decide differently (rule S1). Where ranges overlap, as during a
-/// split, the lowest safe point counts; outside all ranges nothing is dropped.
+/// The *flushed* safe points of the ranges on this node. After a flush the caller publishes here
+/// what [`Engine::durable`](super::Engine::durable) then returns, never anything newer: replicas,
+/// and a replay after a crash, would decide differently (rule S1). Where ranges overlap, as during
+/// a split, the lowest safe point counts; outside all ranges nothing is dropped.
 #[derive(Debug, Default)]
 pub struct SafePoints {
     state: Mutex<State>,
@@ -35,7 +35,7 @@ impl SafePoints {
         }
     }
 
-    /// Sets all of them at once; ranges that are not named are forgotten.
+    /// Sets all safe points at once; ranges that are not named are forgotten.
     pub fn replace(&self, ranges: impl IntoIterator<Item = (RangeId, KeySpan, Timestamp)>) {
         let new = ranges
             .into_iter()
@@ -55,7 +55,7 @@ impl SafePoints {
         }
     }
 
-    /// What holds now, for one compaction.
+    /// The current safe points, for one compaction.
     pub fn table(&self) -> Arc<SafePointTable> {
         let mut state = self.state.lock();
         if let Some(table) = &state.table {

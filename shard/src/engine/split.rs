@@ -5,7 +5,7 @@ use quorate_txn::state::decode_history_key;
 
 use super::{Cf, EngineError, EngineSnapshot, KeySpan};
 
-/// A sample is taken every so many bytes: how exact the cut is.
+/// The bytes between two samples, which determines how exact the split point is.
 const SAMPLE_BYTES: u64 = 32 << 10;
 
 /// A user key strictly inside the span such that about half of the bytes in `latest` and

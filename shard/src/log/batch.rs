@@ -11,47 +11,47 @@ use super::Truncated;
 pub enum LogOp {
     /// Appends entries without holes, after cutting off everything from the first one's index.
     Append {
-        /// Whose log.
+        /// The range.
         range: RangeId,
         /// At least one.
         entries: Vec<Entry>,
     },
     /// Sets the hard state.
     HardState {
-        /// Whose.
+        /// The range.
         range: RangeId,
         /// Term, vote, commit.
         state: HardState,
     },
     /// Takes entries up to and including `upto` off the front.
     Compact {
-        /// Whose log.
+        /// The range.
         range: RangeId,
-        /// The last one to go.
+        /// The last entry to remove.
         upto: Truncated,
     },
     /// Drops all entries: the log begins after `to` (a snapshot was installed).
     Reset {
-        /// Whose log.
+        /// The range.
         range: RangeId,
         /// The last entry the snapshot contains.
         to: Truncated,
     },
     /// Forgets a group: entries, hard state, everything.
     Remove {
-        /// Which.
+        /// The range.
         range: RangeId,
     },
-    /// Sets a small fact of the node.
+    /// Sets an item of node metadata.
     PutMeta {
-        /// Its name.
+        /// The item's key.
         key: Bytes,
-        /// Its value.
+        /// The item's value.
         value: Bytes,
     },
-    /// Removes a small fact of the node.
+    /// Removes an item of node metadata.
     DeleteMeta {
-        /// Its name.
+        /// The item's key.
         key: Bytes,
     },
 }
@@ -74,7 +74,7 @@ pub struct LogBatch {
 }
 
 impl LogBatch {
-    /// An empty one.
+    /// An empty batch.
     pub fn new() -> Self {
         Self::default()
     }
@@ -108,13 +108,13 @@ impl LogBatch {
         self.ops.push(LogOp::Remove { range });
     }
 
-    /// Sets a small fact of the node.
+    /// Sets an item of node metadata.
     pub fn put_meta(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         let (key, value) = (key.into(), value.into());
         self.ops.push(LogOp::PutMeta { key, value });
     }
 
-    /// Removes a small fact of the node.
+    /// Removes an item of node metadata.
     pub fn delete_meta(&mut self, key: impl Into<Bytes>) {
         self.ops.push(LogOp::DeleteMeta { key: key.into() });
     }

@@ -1,14 +1,15 @@
-//! Looks at a log's files before raft-engine opens them.
+//! Checks a log's files before raft-engine opens them.
 //!
 //! A crash leaves a file that ends in zeros, in records from its earlier use, or in a write that
-//! was cut off: none of it was synced, and it goes. Anything else that is broken is damage, and
-//! then nothing is opened and nothing changed: raft-engine would cut the file off there, and the
-//! node would vote, or serve, without what it has acknowledged.
+//! was cut off: none of it was synced, and it is truncated. Anything else that is broken is damage,
+//! and then nothing is opened and nothing changed: raft-engine would cut the file off there, and
+//! the node would vote, or serve, without what it has acknowledged.
 //!
 //! A write that was cut off can leave whole records behind broken ones if the machine goes down: a
-//! disk writes in any order what was not synced. So what counts is not whether anything lies behind
-//! the break, but whether the break lies where the log had been synced (`synced`). Older releases
-//! did not say how far that was: behind their records, whatever is whole counts.
+//! disk writes in any order what was not synced. So the question is not whether anything lies
+//! behind the break, but whether the break lies where the log had been synced (`synced`). Older
+//! releases did not record that position: in their files, any whole record after a break means
+//! damage.
 
 use std::fs::{self, File};
 use std::io;
@@ -24,7 +25,7 @@ const CURE: &str = "Nothing was changed; going on would forget what was acknowle
     and --join: it comes back as a new node. If it has the only replicas, keep the folder: what \
     was acknowledged behind that place may be lost";
 
-/// Looks at every file of a log and cuts off what was never synced; whether there is a log.
+/// Checks every file of a log and truncates what was never synced. Returns whether there is a log.
 ///
 /// # Errors
 /// [`LogError::Damaged`] with file and place, [`LogError::Failed`].
@@ -81,7 +82,7 @@ fn live_files(dir: &Path, queue: Queue) -> io::Result<Vec<u64>> {
     Ok(files)
 }
 
-/// Cuts a file off; one that was only begun goes altogether.
+/// Truncates a file; a file that was only begun is removed.
 fn cut(path: &Path, end: usize) -> io::Result<()> {
     if end > 0 {
         let file = File::options().write(true).open(path)?;
@@ -97,7 +98,7 @@ fn cut(path: &Path, end: usize) -> io::Result<()> {
 struct Known {
     queue: Queue,
     number: u64,
-    /// It is the one that was written to.
+    /// The file is the one that was being written.
     last: bool,
     /// How far its queue was synced, at least.
     synced: Position,

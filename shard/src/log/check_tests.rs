@@ -1,4 +1,5 @@
-//! Tests of the look at a log before it is opened: every place of real files is cut off or flipped.
+//! Tests of the check before a log is opened: real files are truncated or corrupted at every
+//! position.
 
 use quorate_proto::RangeId;
 use raft::eraftpb::Entry;
@@ -71,8 +72,8 @@ fn last_of(queue: Queue, synced: Position) -> Known {
 fn a_bit_flipped_anywhere_below_the_last_sync_is_damage() {
     let Sample { mut file, synced, ends } = sample();
     let end = ends[12];
-    // When the machine went down, what is written down beside the log may be of earlier; then the
-    // records tell it, but for the last one.
+    // After a power failure the `SYNCED` file may be out of date. The records then give the synced
+    // position, except for the last one.
     let earlier = Position { file: 1, offset: ends[4] as u64 };
     for at in 0..file.len() {
         file[at] ^= 1 << (at % 8);
@@ -108,7 +109,7 @@ fn a_write_cut_off_anywhere_beyond_the_last_sync_is_none() {
 }
 
 /// A disk writes what was not synced in any order: when the machine goes down, whole records can
-/// lie behind broken ones that nobody was promised.
+/// lie behind broken ones that were never acknowledged.
 #[test]
 fn records_written_before_the_next_sync_may_be_lost_in_any_order() {
     let root = tempfile::tempdir().expect("a temporary folder");
@@ -220,7 +221,7 @@ fn damage_in_any_file_is_refused_by_name_and_changes_nothing() {
     assert_eq!(again.meta(b"fact").as_deref(), Some(&b"kept"[..]));
 }
 
-/// The machine may go down while the next file is begun: nothing was promised in it.
+/// The machine may go down while the next file is begun: nothing was acknowledged in it.
 #[test]
 fn a_file_that_was_only_begun_goes() {
     let root = tempfile::tempdir().expect("a temporary folder");
@@ -231,7 +232,7 @@ fn a_file_that_was_only_begun_goes() {
     for begun in [Vec::new(), vec![0; 8 << 10], used_before] {
         let copy = killed(&log, root.path());
         let last = File::options().write(true).open(path(copy.path(), synced.file));
-        // It is closed before the next is begun.
+        // A file is closed before the next is begun.
         last.expect("opens").set_len(synced.offset).expect("cuts");
         fs::write(path(copy.path(), synced.file + 1), &begun).expect("writes");
         let log = RaftEngineLog::open(copy.path(), CONFIG).expect("it opens");

@@ -1,4 +1,4 @@
-//! What every [`LogStore`] must do, as checks that panic where it does not; run on each of them.
+//! The conformance checks that every [`LogStore`] must pass. Each check panics on a violation.
 
 use quorate_proto::RangeId;
 use raft::eraftpb::{Entry, HardState};
@@ -24,7 +24,7 @@ pub fn check(open: &mut dyn FnMut() -> Box<dyn LogStore>) {
     truncate_is_bounded_by_what_is_durable(&*open());
 }
 
-/// Entries `first..first + count` of a term, telling which they are.
+/// Entries `first..first + count` of a term, with data that identifies them.
 pub fn entries(first: u64, count: u64, term: u64) -> Vec<Entry> {
     (first..first + count)
         .map(|index| Entry {

@@ -1,14 +1,14 @@
-//! The log's files as raft-engine is given them: it notes how far each queue is synced, and ends
-//! the process when a sync fails.
+//! The file system that raft-engine uses. It records how far each queue is synced, and ends the
+//! process when a sync fails.
 //!
 //! # Invariants
 //! * Nothing happens in this process after a failed sync (rule S5). The system may have dropped
 //!   what it could not write, so another sync would succeed without it. And raft-engine counts a
 //!   write as done before the sync of its group: a panic here would wake the other writers of the
 //!   group, and they would acknowledge what is lost.
-//! * Before a file goes, all that was written is synced: what says that the file is not needed any
-//!   more (a cut, or a copy in a newer file) may have been written without a sync.
-//! * A file is in its folder for good, or gone for good, before anything else happens.
+//! * Before a file is deleted, all writes are synced: the record that makes the file obsolete (a
+//!   cut, or a copy in a newer file) may have been written without a sync.
+//! * The creation or deletion of a file is durable before anything else happens.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
@@ -35,10 +35,10 @@ pub(super) struct LogFiles {
 }
 
 impl LogFiles {
-    /// Of a folder that is there.
+    /// The files in an existing folder.
     ///
     /// # Errors
-    /// From the system.
+    /// An I/O error.
     pub fn new(dir: &Path) -> io::Result<Self> {
         Ok(Self { synced: Arc::new(SyncedFile::open(dir)?), written: Mutex::default() })
     }
@@ -48,7 +48,7 @@ impl LogFiles {
         self.synced.get(Queue::Append)
     }
 
-    /// What comes before a file goes.
+    /// Syncs all writes; required before a file is deleted.
     fn sync_all(&self) -> io::Result<()> {
         let written = self.written.lock().clone();
         written.iter().filter_map(Weak::upgrade).try_for_each(|file| file.sync())?;
@@ -126,10 +126,10 @@ fn stop(path: &Path, error: &io::Error) -> ! {
 /// One file.
 pub(super) struct LogFile {
     path: PathBuf,
-    /// Its queue and number, unless it is kept for later.
+    /// The file's queue and number, unless it is kept for reuse.
     place: Option<(Queue, u64)>,
     file: Arc<PlainFile>,
-    /// Where what is written ends.
+    /// The end of the written data.
     written: AtomicU64,
     synced: Arc<SyncedFile>,
 }
@@ -153,15 +153,15 @@ impl Handle for LogFile {
     }
 }
 
-/// Writes one file from its beginning or its end on; nothing behind the place where it stands is
-/// of the log.
+/// Writes one file from its beginning or its end. Nothing after the writer's position belongs to
+/// the log.
 pub(super) struct LogWriter {
     writer: PlainWriter,
     file: Arc<LogFile>,
 }
 
 impl LogWriter {
-    /// Notes where it stands.
+    /// Records the writer's position.
     fn stands(&mut self) -> io::Result<u64> {
         let offset = self.writer.stream_position()?;
         self.file.written.store(offset, Ordering::SeqCst);

@@ -1,4 +1,4 @@
-//! [`MemLog`]: the in-memory twin, which a crash drops back to its last sync (rule X2).
+//! [`MemLog`]: the in-memory log, which a crash rolls back to its last sync (rule X2).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,8 +10,8 @@ use raft::eraftpb::{Entry, HardState};
 
 use super::{LogBatch, LogError, LogOp, LogStore, Truncated};
 
-/// A log in memory. The object is the disk: after [`crash`](MemLog::crash) it is opened again by
-/// going on with it.
+/// A log in memory. The object is the disk: after [`crash`](MemLog::crash) the caller reopens it
+/// simply by using it again.
 #[derive(Debug, Default)]
 pub struct MemLog {
     state: Mutex<State>,
@@ -108,7 +108,7 @@ impl Content {
 }
 
 impl MemLog {
-    /// An empty one.
+    /// An empty log.
     pub fn new() -> Self {
         Self::default()
     }
@@ -120,7 +120,7 @@ impl MemLog {
         state.now = state.synced.clone();
     }
 
-    /// What a crash at this moment leaves, as a log of its own.
+    /// Returns, as a separate log, what a crash now would leave.
     pub fn after_crash(&self) -> Self {
         let synced = self.state.lock().synced.clone();
         let state = State { now: synced.clone(), synced, ..State::default() };

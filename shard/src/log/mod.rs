@@ -1,9 +1,9 @@
 //! A node's Raft log: entries and hard states of all its groups in one log, behind [`LogStore`],
 //! with two implementations: [[`RaftEngineLog`]](store::RaftEngineLog) on raft-engine and the
-//! in-memory twin [`MemLog`]. Both pass one conformance suite.
+//! in-memory [`MemLog`]. Both pass one conformance suite.
 //!
-//! The log is also where a node keeps the few small facts that must be durable before anything in
-//! the engine is (marks of rule S4, the clock's bound of rule T3, its identity).
+//! The log is also where a node keeps the metadata that must be durable before anything in the
+//! engine is (marks of rule S4, the clock's bound of rule T3, its identity).
 
 pub mod batch;
 mod cache;
@@ -26,7 +26,7 @@ pub use batch::{LogBatch, LogOp};
 pub use mem::MemLog;
 pub use store::{LogConfig, RaftEngineLog};
 
-/// What went wrong in the log.
+/// A log error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
     /// A write or sync failed: nothing is known about what is durable. Stop the node (rule S5).
@@ -46,9 +46,9 @@ pub enum LogError {
 /// The last entry that was taken off the front of a group's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Truncated {
-    /// Its index; the log begins right after it.
+    /// The entry's index; the log begins right after it.
     pub index: u64,
-    /// Its term.
+    /// The entry's term.
     pub term: u64,
 }
 
@@ -66,8 +66,8 @@ pub trait LogStore: Send + Sync + fmt::Debug {
     /// not be durable, and other threads may hang in this call.
     fn append(&self, batch: &mut LogBatch) -> Result<(), LogError>;
 
-    /// The same without the sync: durable with the next `append`. Only for what may be lost
-    /// (compaction).
+    /// Like `append` without the sync: durable with the next `append`. Only for changes that may be
+    /// lost (compaction).
     ///
     /// # Errors
     /// [`LogError::Failed`].
@@ -119,10 +119,10 @@ pub trait LogStore: Send + Sync + fmt::Debug {
     /// The groups that have anything here, in order.
     fn groups(&self) -> Vec<RangeId>;
 
-    /// A small fact of the node, by key.
+    /// An item of node metadata, by key.
     fn meta(&self, key: &[u8]) -> Option<Bytes>;
 
-    /// All small facts whose key begins with `prefix`, in order.
+    /// All metadata items whose key begins with `prefix`, in order.
     fn meta_with_prefix(&self, prefix: &[u8]) -> Vec<(Bytes, Bytes)>;
 
     /// Drops files that hold nothing needed any more, and names the groups whose old entries keep

@@ -1,10 +1,11 @@
-//! What raft-engine's log files look like, for reading only: enough to tell a whole record from a
-//! broken one without opening the engine, which cuts a file off where it cannot go on.
+//! What raft-engine's log files look like, for reading only: enough to distinguish a whole record
+//! from a broken one without opening the engine, which truncates a file at the first record that it
+//! cannot read.
 //!
 //! A file is a header and records back to back. A record is its length and the place of its items
 //! (16 bytes), then entries with a checksum, then items with another one. Files are used again, so
 //! behind the newest record there may lie old ones: the checksum of the items is mixed with the
-//! file's number, which tells them apart.
+//! file's number, which distinguishes them.
 
 use super::synced::{Position, Queue};
 
@@ -13,7 +14,7 @@ const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
 const NUMBER_DIGITS: usize = 16;
 /// A record's length and the place of its items.
 const HEAD_BYTES: usize = 16;
-/// A record's length has 56 bits, most of them zero: of its first bytes, so many may be.
+/// A record's length has 56 bits, most of them zero: this many of its first bytes may be zero.
 const ZEROS_AHEAD: usize = 6;
 
 const ENTRIES: u8 = 1;
@@ -39,7 +40,7 @@ pub(super) fn file_name(queue: Queue, number: u64) -> String {
 /// What a file's header says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
-    /// Its length.
+    /// The header's length.
     pub bytes: usize,
     /// What the checksums of items are mixed with.
     pub signature: u32,
@@ -66,11 +67,11 @@ pub(super) fn signature(number: u64) -> u32 {
 /// A record in which nothing is broken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Record {
-    /// Its length.
+    /// The record's length.
     pub bytes: usize,
-    /// It was written into an earlier file, which was used again.
+    /// The record belongs to an earlier use of this recycled file.
     pub old: bool,
-    /// How far the log was synced when this was written; older releases did not say.
+    /// How far the log was synced when this was written; older releases did not record it.
     pub synced: Option<Position>,
 }
 
@@ -134,11 +135,11 @@ fn leading_zeros(bytes: &[u8]) -> usize {
     at + bytes[at..].iter().take_while(|byte| **byte == 0).count()
 }
 
-/// A record's items: which entries it has, commands, small facts.
+/// A record's items: which entries it has, commands, metadata.
 struct Items<'a>(&'a [u8]);
 
 impl<'a> Items<'a> {
-    /// What they say of how far the log was synced; `None` if they do not decode.
+    /// Reads the synced position that the items record; `None` if they do not decode.
     fn read(mut self) -> Option<Option<Position>> {
         let mut synced = None;
         for _ in 0..self.number()? {

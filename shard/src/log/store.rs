@@ -8,8 +8,8 @@
 //! * S6: [`purge`](LogStore::purge) passes on which groups pin old files.
 //!
 //! # Damage
-//! Before raft-engine opens the files, `check` tells what a crash cut off from what is damaged, and
-//! refuses the latter. For that every record says how far the log was synced before it.
+//! Before raft-engine opens the files, `check` distinguishes a tail torn by a crash from damage,
+//! and refuses the latter. For that every record states how far the log was synced before it.
 //!
 //! # One thread, one log
 //! raft-engine keeps the block of entries that a thread read last, and knows it by its place in a
@@ -53,12 +53,12 @@ const _: () = assert!(
     "prefilled files fit into the log, and there is at least one"
 );
 
-/// raft-engine's group for the node's own facts; no range has this id.
+/// raft-engine's group for the node's metadata; no range has this id.
 const META_GROUP: u64 = SYNCED.0;
 const HARD_STATE_KEY: &[u8] = b"h";
 const TRUNCATED_KEY: &[u8] = b"t";
 
-/// What can be set.
+/// The settings.
 #[derive(Debug, Clone, Copy)]
 pub struct LogConfig {
     /// See [`FILE_BYTES`].
@@ -100,7 +100,7 @@ impl MessageExt for EntryCodec {
 /// * The stored `Truncated` of a group decides where its log begins; entries at or below it do
 ///   not exist, whatever raft-engine still has.
 pub struct RaftEngineLog {
-    /// Which of the process's logs it is, counted from 1.
+    /// The log's number within the process, counted from 1.
     id: u64,
     engine: Engine<LogFiles>,
     files: Arc<LogFiles>,
@@ -132,7 +132,7 @@ impl RaftEngineLog {
         let lock = lock(dir)?;
         let begun = check(dir)?;
         let files = Arc::new(LogFiles::new(dir).map_err(system)?);
-        // raft-engine takes it itself. Closing the file is not enough: a child that is being
+        // raft-engine takes the lock itself. Closing the file is not enough: a child that is being
         // started has it, too.
         lock.unlock().map_err(system)?;
         let dir = dir
@@ -206,8 +206,8 @@ impl RaftEngineLog {
             || self.engine.get(group, TRUNCATED_KEY).is_some()
     }
 
-    /// Writes a record, which says how far the log is synced now: whoever finds it whole knows
-    /// that nothing before that place was cut off by a crash.
+    /// Writes a record that states how far the log is synced now. If the record is later found
+    /// whole, no crash tore anything before that position.
     fn write_out(&self, out: &mut raft_engine::LogBatch, sync: bool) -> Result<(), LogError> {
         let (group, key) = SYNCED;
         out.put(group, key.to_vec(), self.files.synced().encode().to_vec()).map_err(failed)?;
@@ -301,7 +301,7 @@ impl RaftEngineLog {
     }
 }
 
-/// Makes the log's folder, for good.
+/// Creates the log's folder durably.
 fn make_folder(dir: &Path) -> std::io::Result<()> {
     if !dir.exists() {
         fs::create_dir_all(dir)?;
@@ -456,7 +456,7 @@ impl LogStore for RaftEngineLog {
     }
 
     fn purge(&self) -> Result<Vec<RangeId>, LogError> {
-        // It reads what it moves to newer files.
+        // A purge reads the entries that it moves to newer files.
         let purged =
             self.alone(|| catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files())))?;
         let mut groups = match purged {

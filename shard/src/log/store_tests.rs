@@ -1,4 +1,5 @@
-//! Tests of the log on raft-engine: conformance, the same as its twin also after reopening, files.
+//! Tests of the log on raft-engine: conformance, equivalence with the in-memory log also after
+//! reopening, files.
 
 use std::time::{Duration, Instant};
 

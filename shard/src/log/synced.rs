@@ -1,12 +1,12 @@
-//! How far a log is synced, written down beside it.
+//! How far a log is synced, recorded in a file beside it.
 //!
 //! A file that ends in a broken record looks the same whether a crash cut the last write off or
-//! something that was acknowledged is damaged. What tells them apart is where the last sync ended.
-//! That is kept twice: in the file `SYNCED`, written after each sync but not synced itself, which
-//! is exact unless the machine went down; and in every record, which names the last sync before it.
+//! something that was acknowledged is damaged. The position of the last sync distinguishes the two.
+//! It is kept twice: in the file `SYNCED`, written after each sync but not synced itself, which is
+//! exact unless the machine went down; and in every record, which names the last sync before it.
 //!
 //! # Invariants
-//! * Whatever is written down here as synced is synced.
+//! * Every position recorded here as synced is synced.
 
 use std::fs::File;
 use std::io;
@@ -16,8 +16,8 @@ use std::path::Path;
 use parking_lot::Mutex;
 
 const FILE: &str = "SYNCED";
-/// Two places take turns, so that one is whole when the machine goes down while the other is
-/// written. A disk writes so many bytes at once or not at all.
+/// Two slots alternate, so that one is whole if power fails while the other is written. A disk
+/// writes this many bytes atomically.
 const PLACE_BYTES: u64 = 512;
 const PLACES: u64 = 2;
 
@@ -33,7 +33,7 @@ pub(super) enum Queue {
 impl Queue {
     pub const ALL: [Self; 2] = [Self::Append, Self::Rewrite];
 
-    /// How the names of its files end.
+    /// The suffix of the queue's file names.
     pub fn suffix(self) -> &'static str {
         match self {
             Self::Append => ".raftlog",
@@ -47,7 +47,7 @@ impl Queue {
 pub(super) struct Position {
     /// The file's number; 0 before the first.
     pub file: u64,
-    /// Bytes from its beginning.
+    /// The offset in the file.
     pub offset: u64,
 }
 
@@ -74,10 +74,10 @@ pub(super) struct Synced {
 }
 
 impl Synced {
-    /// What is written down in a folder; nothing if an older release was the last to use it.
+    /// Loads the positions recorded in a folder; none if an older release used it last.
     ///
     /// # Errors
-    /// From the system.
+    /// An I/O error.
     pub fn load(dir: &Path) -> io::Result<Self> {
         let bytes = match std::fs::read(dir.join(FILE)) {
             Ok(bytes) => bytes,
@@ -124,7 +124,7 @@ impl Synced {
     }
 }
 
-/// The file in which it is written down.
+/// The file that records the positions.
 #[derive(Debug)]
 pub(super) struct SyncedFile {
     file: File,
@@ -138,10 +138,10 @@ struct State {
 }
 
 impl SyncedFile {
-    /// Opens it, or makes it.
+    /// Opens or creates the file.
     ///
     /// # Errors
-    /// From the system.
+    /// An I/O error.
     pub fn open(dir: &Path) -> io::Result<Self> {
         let synced = Synced::load(dir)?;
         let file = File::options().create(true).truncate(false).write(true).open(dir.join(FILE))?;
@@ -161,7 +161,7 @@ impl SyncedFile {
     /// The queue has been synced up to here.
     ///
     /// # Errors
-    /// From the system.
+    /// An I/O error.
     pub fn advance(&self, queue: Queue, to: Position) -> io::Result<()> {
         let mut state = self.state.lock();
         let before = state.synced.of(queue);
@@ -170,7 +170,7 @@ impl SyncedFile {
         }
         *state.synced.of_mut(queue) = to;
         self.write(&mut state)?;
-        // Once a file: after the machine went down, it is known at least which one was the last.
+        // Synced once per log file, so that at least the last file is known after a power failure.
         if to.file > before.file { self.sync() } else { Ok(()) }
     }
 
@@ -179,10 +179,10 @@ impl SyncedFile {
         self.file.write_all_at(&state.synced.encode(), state.writes % PLACES * PLACE_BYTES)
     }
 
-    /// Makes what is written down so far durable.
+    /// Makes the recorded positions durable.
     ///
     /// # Errors
-    /// From the system.
+    /// An I/O error.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }

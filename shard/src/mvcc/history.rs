@@ -1,5 +1,5 @@
-//! [`history`]: what happened to the keys of a span between two moments, for backups that can be
-//! restored to any moment between them (rule Z2).
+//! [`history`]: the changes to the keys of a span between two timestamps, for backups that can be
+//! restored to any timestamp between them (rule Z2).
 
 use bytes::Bytes;
 use quorate_proto::Timestamp;
@@ -12,12 +12,12 @@ use super::read::{interval_at, value_of};
 use super::version::read_version;
 use crate::engine::{Cf, EngineSnapshot, KeySpan};
 
-/// From a moment on a key had this value, or none.
+/// From a timestamp on, a key had this value, or none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     /// The key.
     pub key: Bytes,
-    /// The moment.
+    /// The timestamp.
     pub ts: Timestamp,
     /// The value.
     pub value: Option<Bytes>,
@@ -26,12 +26,12 @@ pub struct Event {
 /// What [`history`] found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct History {
-    /// By key and time. For each key that something happened to, the first says what it was at
-    /// `since`, unless it did not exist.
+    /// Ordered by key and time. The first event of each changed key gives its value at `since`,
+    /// unless it did not exist then.
     pub events: Vec<Event>,
-    /// From when on they tell everything.
+    /// The events are complete from this timestamp on.
     pub since: Timestamp,
-    /// The first key that was not looked at any more.
+    /// The first key that was not read.
     pub rest: Option<Bytes>,
 }
 

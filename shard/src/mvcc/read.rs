@@ -11,7 +11,7 @@ use super::version::read_version;
 use super::{Blocked, Locks, Read, ReadAt, damaged, engine_failed};
 use crate::engine::{Cf, EngineIter, EngineSnapshot};
 
-/// What `key` is at `at`.
+/// Reads `key` at `at`.
 ///
 /// # Errors
 /// [`ViewError`]: stop the node.
@@ -60,8 +60,8 @@ fn lock_at(view: &dyn EngineSnapshot, key: &[u8]) -> Result<Option<Lock>, ViewEr
     lock.map(|lock| Lock::decode(&lock).map_err(damaged("locks"))).transpose()
 }
 
-/// The row that a decided lock is (rule P10), or its absence; `None` if it was resolved before the
-/// snapshot: then the row is where rows are.
+/// The row that a decided lock stands for (rule P10), or its absence. `None` if the lock was
+/// resolved before the snapshot; the row is then read as usual.
 pub(super) fn value_of(
     view: &dyn EngineSnapshot,
     decided: &DecidedLock,
@@ -72,11 +72,11 @@ pub(super) fn value_of(
 
 enum Current {
     Seen(Bytes),
-    /// It starts after the read timestamp: start and local time.
+    /// The version starts after the read timestamp: its start and local time.
     Later(Timestamp, Timestamp),
 }
 
-/// What a key is whose current version, if any, starts after the read timestamp; `first` is its
+/// Reads a key whose current version, if any, starts after the read timestamp; `first` is its
 /// interval with the least end after the read timestamp.
 pub(super) fn judge(
     at: &ReadAt,
@@ -125,7 +125,7 @@ pub(super) fn last_interval(
     interval_at(&*iter).map(|found| found.map(|(_, interval)| interval))
 }
 
-/// The user key and interval an iterator over `history` stands on.
+/// The user key and interval at the position of an iterator over `history`.
 pub(super) fn interval_at(iter: &dyn EngineIter) -> Result<Option<(Bytes, Interval)>, ViewError> {
     let Some((key, value)) = iter.item() else {
         iter.status().map_err(engine_failed)?;

@@ -18,16 +18,16 @@ use super::version::{VersionRef, read_version};
 use super::{Blocked, Locks, Read, ReadAt, damaged, engine_failed};
 use crate::engine::{Cf, EngineIter, EngineSnapshot, KeySpan};
 
-/// So many old intervals of one key are stepped over before seeking; few in tests, so that the
+/// This many old intervals of one key are stepped over before seeking; few in tests, so that the
 /// random ones seek too.
 const STEPS_BEFORE_SEEK: usize = if cfg!(test) { 2 } else { 8 };
 
-/// When a scan pauses, having given at least one row.
+/// When a scan pauses, having returned at least one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ScanLimits {
-    /// After so many rows; 0: no limit.
+    /// After this many rows; 0: no limit.
     pub rows: u64,
-    /// When keys and values of the rows have reached so many bytes; 0: no limit.
+    /// When keys and values of the rows have reached this many bytes; 0: no limit.
     pub bytes: u64,
 }
 
@@ -44,7 +44,7 @@ pub struct ScanRequest {
     pub span: KeySpan,
     /// From the greatest key down.
     pub reverse: bool,
-    /// As of when, for whom.
+    /// The read timestamp and the treatment of locks.
     pub at: ReadAt,
     /// Only rows that were changed later than this. Those left out count in `limits`, too.
     pub after: Timestamp,
@@ -52,25 +52,25 @@ pub struct ScanRequest {
     pub limits: ScanLimits,
 }
 
-/// How a scan ended. The rows given are right in each case.
+/// How a scan ended. The rows returned are correct in each case.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScanEnd {
-    /// All rows were given.
+    /// All rows were returned.
     Done,
-    /// A limit was reached or the receiver had enough; this is left.
+    /// A limit was reached or the receiver stopped; this span remains.
     More(KeySpan),
-    /// The row at `key` cannot be said yet.
+    /// The row at `key` cannot be determined yet.
     Blocked {
-        /// Where.
+        /// The key.
         key: Bytes,
-        /// Why.
+        /// The reason.
         why: Blocked,
         /// What is left, `key` included.
         rest: KeySpan,
     },
 }
 
-/// Gives each row to `row`, in order, until it answers `false`.
+/// Passes each row to `row`, in order, until it returns `false`.
 ///
 /// # Errors
 /// [`ViewError`]: stop the node.
@@ -82,8 +82,8 @@ pub fn scan(
     Scanner::new(view, request)?.run(row)
 }
 
-/// The keys of a span that had a version which ended after one moment and not after another, as far
-/// as `history` goes back.
+/// The keys of a span that had a version which ended in `(after, upto]`, as far as `history` goes
+/// back.
 ///
 /// # Errors
 /// [`ViewError`]: stop the node.
@@ -120,7 +120,7 @@ struct Scanner<'a> {
     given: ScanLimits,
 }
 
-/// What the next key asks for.
+/// The cursor that has the next key.
 enum Next {
     Row,
     Ended(Bytes),
@@ -182,7 +182,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// While `latest` is the only cursor left, gives its rows up to one that needs a closer look.
+    /// While `latest` is the only cursor left, returns its rows up to one that needs a closer look.
     fn plain_rows(&mut self, row: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Step {
         let has_ended_keys = self.history.as_ref().is_some_and(|history| history.key.is_some());
         if has_ended_keys || self.lock.is_some() || !self.decided.is_empty() {
@@ -230,12 +230,12 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// By which of two keys the scan comes first.
+    /// Compares two keys in the scan's direction.
     fn order(&self, a: &[u8], b: &[u8]) -> Ordering {
         if self.request.reverse { b.cmp(a) } else { a.cmp(b) }
     }
 
-    /// The row that a lock is; moves on, also past what it replaces.
+    /// Returns the row of a decided lock, and advances past it and what it replaces.
     fn decided_row(
         &mut self,
         row: &mut dyn FnMut(&[u8], &[u8]) -> bool,
@@ -255,7 +255,7 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// The row `latest` stands on; moves on.
+    /// Returns the row at the `latest` cursor, and advances.
     fn current_row(
         &mut self,
         row: &mut dyn FnMut(&[u8], &[u8]) -> bool,
@@ -473,7 +473,7 @@ fn decided_rows(
     Ok(rows)
 }
 
-/// The first lock that blocks the reader: where it stands the scan ends.
+/// The first lock that blocks the reader: the scan ends at its key.
 fn first_blocking_lock(
     view: &dyn EngineSnapshot,
     request: &ScanRequest,

@@ -22,7 +22,7 @@ use crate::engine::{
 
 const OWN: TxnId = TxnId(1);
 const OTHER: TxnId = TxnId(2);
-/// Whose locks are gone.
+/// The transactions whose locks are gone.
 const RESOLVED: TxnId = TxnId(3);
 
 /// Each key's events in order: when, and the value from then on.
@@ -83,7 +83,7 @@ impl Model {
         decided.collect()
     }
 
-    /// What a key was, for those who see through these locks.
+    /// The value of a key for a reader that sees through these locks.
     fn was(&self, key: &Bytes, ts: u64, decided: &[DecidedLock]) -> Option<Bytes> {
         let through =
             |txn, min| min <= ts && decided.iter().any(|lock| lock.key == *key && lock.txn == txn);
@@ -302,7 +302,8 @@ fn check_look(look: &Look, now: u64, model: &Model, snapshot: &dyn EngineSnapsho
     check_history((before, read_ts), look.limits.bytes, model, snapshot);
 }
 
-/// Rule Z2: what happened between two moments says what each key was at all moments between them.
+/// Rule Z2: the events between two timestamps give each key's value at every timestamp between
+/// them.
 fn check_history(
     (since, upto): (Timestamp, Timestamp),
     bytes_max: u64,
@@ -342,7 +343,7 @@ fn check_history(
     }
 }
 
-/// Rule Z2: what a moment held and what was changed since make the later moment.
+/// Rule Z2: the rows at one timestamp plus the changes since give the rows at the later one.
 fn check_changes(after: Timestamp, upto: Timestamp, model: &Model, snapshot: &dyn EngineSnapshot) {
     if below_safe_point(after, Timestamp(model.safe_point)) {
         return;

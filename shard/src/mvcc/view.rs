@@ -16,9 +16,10 @@ use super::version::{VersionRef, read_version};
 use super::{damaged, engine_failed};
 use crate::engine::{Batch, Cf, EngineSnapshot, KeySpan};
 
-/// Absent keys after which a view looks how far a family has none: a load asks for thousands.
+/// After this many absent keys, a view looks up how far the gap in the family extends: a bulk load
+/// reads thousands of absent keys.
 const MISSES_BEFORE_GAP: usize = 32;
-/// The same for the families whose filters tell quickly that a key is absent.
+/// The threshold for the families whose filters detect an absent key quickly.
 const FILTERED_MISSES_BEFORE_GAP: usize = 128;
 
 /// What a view has found of keys that a family does not have.
@@ -44,7 +45,7 @@ impl<'a> EngineView<'a> {
         Self { snapshot, span, refusals_stand: true, last_key: None, gaps: RefCell::default() }
     }
 
-    /// Says the greatest key of the command that looks at it.
+    /// Sets the greatest key of the command that reads this view.
     #[must_use]
     pub fn up_to(mut self, last_key: Option<&'a [u8]>) -> Self {
         self.last_key = last_key;
@@ -85,7 +86,7 @@ impl<'a> EngineView<'a> {
         Ok(None)
     }
 
-    /// Says, from a mirror in memory, whether any refusal stands in the range (rule P5).
+    /// Sets, from the mirror in memory, whether the range has any refusal (rule P5).
     #[must_use]
     pub fn with_refusals(mut self, stand: bool) -> Self {
         self.refusals_stand = stand;

@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate_proto::Timestamp;
 use quorate_txn::clock::PhysicalClock;
 
-/// The machine's wall clock, and `CLOCK_BOOTTIME`, which goes on while the machine sleeps: a lease
-/// on a clock that stops would still look valid after a suspension (rule L1).
+/// The machine's wall clock, and `CLOCK_BOOTTIME`, which keeps running while the machine sleeps: a
+/// lease on a clock that stops would still look valid after a suspension (rule L1).
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemClock;
 

@@ -1,4 +1,4 @@
-//! What a node is opened with, and every tunable of its house-keeping.
+//! What a node is opened with, and every tunable of its maintenance tasks.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,116 +18,116 @@ use crate::log::{LogStore, MemLog};
 use crate::range::ScanEngine;
 use crate::range::config::CALL_TIMEOUT_MAX;
 
-/// How often a node tells the meta range's leader what it leads, if nothing changed.
+/// How often a node reports the ranges it leads to the meta range's leader, if nothing changed.
 pub const REPORT_EVERY: Duration = Duration::from_secs(2);
-/// How often that includes the ranges it has told of before.
+/// How often a report includes the ranges that were reported before.
 pub const REPORT_ALL_EVERY: Duration = Duration::from_secs(10);
-/// A change is told after this at the earliest, so that several travel together.
+/// The least delay before a change is reported, so that several changes share a report.
 pub const REPORT_AFTER: Duration = Duration::from_millis(20);
-/// How often nodes ask each other for their clocks.
+/// How often nodes ping each other to compare clocks.
 pub const PING_EVERY: Duration = Duration::from_secs(1);
-/// How long one such question may take.
+/// The timeout of one ping.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// And how soon again after a reading was refused.
+/// The delay of the next ping after a clock reading was refused.
 pub const PING_AGAIN: Duration = Duration::from_millis(500);
-/// How long a node whose clock is off tries to hand its leads over before it gives them up.
+/// How long a node whose clock is off tries to transfer its leadership before it steps down.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A node that has not answered for so long gets no replicas and no leaders.
+/// A node that has not responded for this long gets no replicas and no leadership.
 pub const LIVE_FOR: Duration = Duration::from_secs(5);
-/// How often replicas are looked at.
+/// How often replica placement is checked.
 pub const PLACE_EVERY: Duration = Duration::from_millis(500);
 /// How often one leader may move for balance.
 pub const SPREAD_EVERY: Duration = Duration::from_secs(3);
-/// Leads that go to their users at a time.
+/// The most leaderships that move to the gateways using them in one round.
 pub const LEADS_AT_ONCE: usize = 8;
-/// Rounds for which a new lead stays where it is.
+/// The rounds for which a new leadership is not moved.
 pub const LEAD_SETTLES: u32 = 2;
-/// A range that is asked less often between two rounds has no favourite.
+/// A range with fewer requests between two rounds has no preferred node.
 pub const USES_MIN: u64 = 30;
-/// Nor has one of which nobody has so many percent of all uses.
+/// A range also has no preferred node unless one node makes this percentage of its requests.
 pub const USES_CLEAR_PERCENT: u64 = 70;
 /// How often floors of busy ranges rise.
 pub const FLOORS_EVERY: Duration = Duration::from_secs(10);
 /// Commands by which a range drops records each time: some 3,000 transactions a second. Each
 /// command looks at all records of the last seconds once more.
 pub const DROPS_MAX: usize = 8;
-/// For so long what a node has told of its running transactions is believed: one that is frozen or
-/// cut off may come back.
+/// How long a node's report of its running transactions stays valid: a frozen or partitioned node
+/// may come back.
 pub const READERS_REMEMBERED: Duration = Duration::from_secs(60);
-/// Requests are passed on to a leader that has answered this node within this time.
+/// Requests are forwarded to a leader that has responded to this node within this time.
 pub const RELAYED_TO: Duration = Duration::from_secs(3);
-/// Row locks told in one answer at most.
+/// The most row locks in one response.
 pub const LISTED_LOCKS_MAX: usize = 10_000;
-/// And about how many bytes they may have: far less than one message may.
+/// The approximate byte limit of those locks: far below the message limit.
 pub const LISTED_LOCKS_BYTES_MAX: usize = 8 << 20;
-/// Calls that a node made before a restart may be worked on elsewhere for so long.
+/// How long other nodes may still process calls that a node made before its restart.
 pub const OWN_CALLS_LIVE: Duration = Duration::from_secs(5);
 /// How often a range is swept for what dead coordinators have left.
 pub const SWEEP_EVERY: Duration = Duration::from_secs(10);
-/// Transactions that began to commit so long ago are swept: their coordinators have given up.
+/// Transactions that began to commit this long ago are swept: their coordinators have given up.
 pub const SWEEP_AGE: Duration = Duration::from_secs(45);
 /// How often a leader asks about locks that have stood for [`LOCKS_ASKED_AGE`].
 pub const LOCKS_ASKED_EVERY: Duration = Duration::from_secs(1);
-/// Locks of transactions that began to commit so long ago are asked about: most stand for
-/// milliseconds. Whose coordinator lives is left alone (P11).
+/// Locks of transactions that began to commit this long ago are looked up; most locks last
+/// milliseconds. A transaction with a live coordinator is left alone (P11).
 pub const LOCKS_ASKED_AGE: Duration = Duration::from_secs(1);
-/// How often it is looked whether the cluster's format can be raised.
+/// How often a node checks whether the cluster's format can be raised.
 pub const FORMATS_EVERY: Duration = Duration::from_secs(2);
-/// How often sizes are looked at.
+/// How often range sizes are checked.
 pub const SIZES_EVERY: Duration = Duration::from_secs(10);
-/// A range must be asked for too much in so many looks before it is split for that.
+/// A range is split for load only after it was overloaded in this many checks.
 pub const BUSY_LOOKS: u32 = 3;
-/// How often small neighbours are looked for,
+/// How often small neighbouring ranges are searched for.
 pub const MERGES_EVERY: Duration = Duration::from_secs(2);
-/// how many are merged then,
+/// The most merges started by one search.
 pub const MERGES_AT_ONCE: usize = 4;
-/// and how soon it is tried again where it did not come about.
+/// The delay before a failed merge is retried.
 pub const MERGE_AGAIN: Duration = Duration::from_secs(60);
-/// How often ranges that have stopped to be merged ask what became of that.
+/// How often frozen ranges check the outcome of their merge.
 pub const SETTLE_EVERY: Duration = Duration::from_secs(1);
-/// A replica that has had no leader for so long asks whether it still is one.
+/// A replica that has had no leader for this long checks whether it is still a member.
 pub const LONELY_AFTER: Duration = Duration::from_secs(10);
-/// How often the disk is looked at.
+/// How often the disk is polled.
 pub const DISK_EVERY: Duration = Duration::from_secs(1);
-/// How long one step of house-keeping may take.
+/// The timeout of one maintenance step.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node tries to join before it says that nobody answers.
+/// How long a node tries to join before it reports that no seed responds.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between attempts to reach the meta range's leader.
 pub const META_RETRY: Duration = Duration::from_millis(100);
-/// How often a node that starts looks whether the others let it in,
+/// How often a starting node checks whether its peers have admitted it.
 pub const REJOIN_EVERY: Duration = Duration::from_millis(20);
-/// how often it asks them until then,
+/// How often a starting node pings its peers until then.
 pub const REJOIN_PING_EVERY: Duration = Duration::from_millis(100);
-/// and how long it waits for those who do not answer.
+/// How long a starting node waits for peers that do not respond.
 pub const REJOIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a node that stops offers its leads,
+/// How many times a stopping node tries to transfer its leaderships.
 pub const HAND_ON_TRIES: usize = 5;
-/// and how long after who refused them.
+/// The pause after a refused transfer.
 pub const HAND_ON_PAUSE: Duration = Duration::from_millis(100);
 /// How long a drain waits for calls under way and for leaders to move.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the server waits for streams after the node has stopped.
 pub const SERVER_GRACE: Duration = Duration::from_millis(500);
-/// The mover rests for so many times as long as it worked.
+/// The mover pauses for this multiple of the time it worked.
 pub const MOVES_SHARE: u32 = 20;
 /// How long one move of a replica may take.
 pub const MOVE_TIMEOUT: Duration = CALL_TIMEOUT_MAX;
 /// Replicas that a node gets at a time.
 pub const MOVES_PER_NODE: usize = 2;
-/// After it has copied a replica from a node that leaves, a node rests for so many times as long,
+/// After copying a replica from a leaving node, a node pauses for this multiple of the copy time.
 pub const LEAVING_REST: u32 = 3;
-/// at most for so long.
+/// The upper limit of that pause.
 pub const LEAVING_REST_MAX: Duration = Duration::from_secs(10);
-/// Moves that are over and remembered.
+/// The number of finished moves that are remembered.
 pub const MOVED_REMEMBERED: usize = 1_000;
-/// Moves in one answer at most.
+/// The most moves in one response.
 pub const MOVES_LISTED_MAX: usize = 2_000;
-/// Replicas of a node that has not answered for so long are replaced.
+/// Replicas of a node that has not responded for this long are replaced.
 pub const REPLACE_AFTER_DEFAULT: Duration = Duration::from_secs(300);
 /// Ranges above this are split.
 pub const RANGE_BYTES_MAX_DEFAULT: u64 = 256 << 20;
-/// Ranges of which clients ask more in a second are split.
+/// Ranges with more client requests per second are split.
 pub const RANGE_REQUESTS_MAX_DEFAULT: u64 = 10_000;
 /// Replicas of a range.
 pub const REPLICATION_FACTOR_DEFAULT: usize = 3;
@@ -153,14 +153,14 @@ const _: () = assert!(
     "the default window is above the least one"
 );
 
-/// A disk in memory: the twins of engine and log. It outlives the node that is opened on it.
+/// A disk in memory: an in-memory engine and log. It outlives the node that is opened on it.
 #[derive(Debug, Clone)]
 pub struct MemoryDisk {
     /// The rows.
     pub engine: Arc<MemEngine>,
     /// The logs.
     pub log: Arc<MemLog>,
-    /// Where snapshots are put together, and nothing else.
+    /// The folder for assembling snapshots; it holds nothing else.
     pub dir: PathBuf,
 }
 
@@ -176,8 +176,8 @@ impl MemoryDisk {
         self.log.crash();
     }
 
-    /// What a crash at this moment leaves, as a disk of its own (rule X2): the node on this one
-    /// may go on for a while, and nobody will ever see what it still writes.
+    /// Returns, as a separate disk, what a crash now would leave (rule X2). The node may keep
+    /// running for a while; its later writes are never seen.
     pub fn after_crash(&self) -> Self {
         Self {
             engine: Arc::new(self.engine.after_crash()),
@@ -187,14 +187,14 @@ impl MemoryDisk {
     }
 }
 
-/// An engine and a log that are open already: a simulator's, which watch over the twins.
+/// An engine and a log that are open already: a simulator's, which wrap the in-memory ones.
 #[derive(Debug, Clone)]
 pub struct OpenDisk {
     /// The rows.
     pub engine: Arc<dyn Engine>,
     /// The logs.
     pub log: Arc<dyn LogStore>,
-    /// Where snapshots are put together, and nothing else.
+    /// The folder for assembling snapshots; it holds nothing else.
     pub dir: PathBuf,
 }
 
@@ -209,12 +209,13 @@ pub enum Storage {
     Open(OpenDisk),
 }
 
-/// What to do with an empty folder. A folder of a node goes on as that node, whatever is said.
+/// What to do with an empty folder. A folder that belongs to a node restarts as that node in every
+/// mode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Start {
-    /// Nothing: it must be a node's.
+    /// The folder must already belong to a node.
     Restart,
-    /// Begin a cluster.
+    /// Create a cluster.
     Bootstrap,
     /// Join the cluster of these nodes (`host:port` of their RPC servers).
     Join(Vec<String>),
@@ -232,9 +233,9 @@ pub enum Network {
 /// What a node is opened with.
 #[derive(Clone)]
 pub struct NodeConfig {
-    /// Where its data is.
+    /// Where the node's data is.
     pub storage: Storage,
-    /// What to do if there is none.
+    /// What to do if there is no data.
     pub start: Start,
     /// How nodes reach each other.
     pub network: Network,
@@ -244,24 +245,24 @@ pub struct NodeConfig {
     pub sql_addr: String,
     /// Advertised `host:port` of the HTTP port; may be empty.
     pub http_addr: String,
-    /// Its physical clock.
+    /// The node's physical clock.
     pub clock: Arc<dyn PhysicalClock>,
     /// Runs scan programs.
     pub programs: Arc<dyn ScanEngine>,
-    /// How far clocks may be apart; `None`: as the cluster has it. Another value than the
-    /// cluster's is refused.
+    /// The maximum clock offset; `None` uses the cluster's. Another value than the cluster's is
+    /// refused.
     pub max_clock_offset: Option<Duration>,
     /// Replicas of a range.
     pub replication_factor: usize,
-    /// Replicas of a node that has not answered for so long are replaced.
+    /// Replicas of a node that has not responded for this long are replaced.
     pub replace_after: Duration,
-    /// Where it stands, from the widest place to the narrowest.
+    /// The node's location, from the widest place to the narrowest.
     pub locality: Locality,
     /// How long ended versions can be read.
     pub gc_window: Duration,
     /// A range above this is split.
     pub range_bytes_max: u64,
-    /// A range of which clients ask more in a second is split, too.
+    /// Ranges with more client requests per second are split.
     pub range_requests_max: u64,
     /// How much of the disk stays free (rule S5).
     pub reserve: Reserve,

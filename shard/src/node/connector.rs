@@ -17,7 +17,7 @@ pub trait Fabric: Send + Sync {
     /// The Raft traffic of the node that uses this fabric, which is called `own`.
     fn transport(&self, own: NodeId) -> Arc<dyn RaftTransport>;
 
-    /// The way to another node; `None` if there is none of that name.
+    /// The service of another node; `None` if there is no such node.
     fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>>;
 
     /// The nodes that can be asked.
@@ -26,14 +26,14 @@ pub trait Fabric: Send + Sync {
     /// The node that uses this fabric takes calls from now on.
     fn add(&self, own: NodeId, service: Weak<dyn NodeService>);
 
-    /// It is gone, for calls and for Raft traffic.
+    /// Removes the node, for calls and for Raft traffic.
     fn remove(&self, own: NodeId);
 }
 
 /// The nodes of one process, which reach each other without a network.
 #[derive(Default)]
 pub struct LocalNetwork {
-    /// Their Raft traffic; links can be cut there.
+    /// The nodes' Raft traffic; links can be cut there.
     pub router: Arc<Router>,
     nodes: RwLock<BTreeMap<NodeId, Weak<dyn NodeService>>>,
 }
@@ -49,7 +49,7 @@ impl LocalNetwork {
         self.nodes.read().get(&node)?.upgrade()
     }
 
-    /// All of them.
+    /// All nodes of this process.
     pub fn nodes(&self) -> Vec<NodeId> {
         let nodes = self.nodes.read();
         nodes.iter().filter(|(_, node)| node.strong_count() > 0).map(|(id, _)| *id).collect()
@@ -112,7 +112,7 @@ impl NodeConnector {
         self.book.read().values().cloned().collect()
     }
 
-    /// Adopts addresses, and forgets who was removed; whether anything was new.
+    /// Adopts addresses and forgets removed nodes. Returns whether anything was new.
     pub(super) fn adopt(&self, nodes: &[pb::NodeInfo]) -> bool {
         let mut book = self.book.write();
         let mut news = false;
@@ -122,7 +122,7 @@ impl NodeConnector {
                 news |= book.remove(&id).is_some();
                 continue;
             }
-            // What the cluster has decided of a node is the meta range's to say.
+            // Only the meta range determines a node's standing.
             let addresses = pb::NodeInfo { standing: 0, ..node.clone() };
             if book.get(&id) != Some(&addresses) {
                 book.insert(id, addresses);
@@ -135,8 +135,8 @@ impl NodeConnector {
         news
     }
 
-    /// Adopts the addresses of nodes that are not known at all: from somebody who may know less of
-    /// the others.
+    /// Adopts only the addresses of unknown nodes, for a source that may be out of date about the
+    /// others.
     pub(super) fn adopt_unknown(&self, nodes: &[pb::NodeInfo]) {
         let unknown = |node: &&pb::NodeInfo| !self.book.read().contains_key(&NodeId(node.node_id));
         let unknown: Vec<_> = nodes.iter().filter(unknown).cloned().collect();

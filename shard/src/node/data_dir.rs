@@ -1,5 +1,5 @@
-//! What is refused about a data folder before anything is written into it or served from it: a
-//! folder that holds something else, and a folder of another cluster than the one named.
+//! Checks a data folder before it is written or served. Refuses a folder with foreign files, and
+//! one that belongs to another cluster than the one named.
 
 use std::fs;
 use std::io;
@@ -24,12 +24,12 @@ pub(super) const SNAPSHOTS: &str = "snapshots";
 /// demo's ballast, and what file systems put at their root.
 const NOT_FOREIGN: [&str; 5] = [ROWS, RAFT, SNAPSHOTS, "ballast", "lost+found"];
 
-/// How long the seeds may take to say which cluster they are of.
+/// The timeout for the seeds to report their cluster.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Whether a node is to begin in this folder; refuses one that holds something else, or no node to
-/// go on with. A folder in which a node has begun may hold other files too: somebody has put them
-/// beside it. Changes nothing.
+/// Whether a new node is to be created in this folder. Refuses a folder with foreign files, or
+/// without a node to restart. A folder that already belongs to a node may hold other files too.
+/// Changes nothing.
 ///
 /// # Errors
 /// [`OpenError::ForeignFiles`], [`OpenError::NoNode`], [`OpenError::System`].
@@ -54,7 +54,7 @@ pub(super) fn is_new(dir: &Path, start: &Start) -> Result<bool, OpenError> {
     Ok(true)
 }
 
-/// Makes what a node keeps its data in, for good, and for its own user alone.
+/// Creates the data folder durably, accessible only to the node's user.
 ///
 /// # Errors
 /// [`OpenError::System`].
@@ -63,7 +63,7 @@ pub(super) fn make(dir: &Path) -> Result<(), OpenError> {
     private.recursive(true).mode(0o700);
     let mut folders = [ROWS, RAFT, SNAPSHOTS].into_iter().map(|folder| dir.join(folder));
     let made = folders.try_for_each(|folder| private.create(folder)).and_then(|()| {
-        // Not all the way up: who made the folders above has seen to them.
+        // Not all the way up: the creator of the parent folders has synced them.
         fs::File::open(dir)?.sync_all()?;
         fs::File::open(fs::canonicalize(dir)?.parent().unwrap_or(dir))?.sync_all()
     });
@@ -101,10 +101,10 @@ async fn cluster_of(seed: &dyn NodeService) -> Option<bytes::Bytes> {
     }
 }
 
-/// Asks a node how it is: every node answers that, also to strangers.
+/// Requests a node's status, which every node returns even to callers outside its cluster.
 ///
 /// # Errors
-/// It cannot be reached.
+/// The node cannot be reached.
 pub(super) async fn ask(seed: &dyn NodeService) -> Result<pb::Reply, String> {
     let request = pb::StatusRequest { ranges: false };
     // Without a cluster's id and without a clock: neither is known to be of the same cluster.
@@ -142,7 +142,7 @@ mod tests {
         fs::remove_file(&file).unwrap();
         assert!(is_new(&dir).unwrap());
         make(&dir).unwrap();
-        // Beside a node it lies in nobody's way.
+        // A foreign file beside an existing node is accepted.
         fs::write(&file, "dear").unwrap();
         assert!(!is_new(&dir).unwrap());
     }

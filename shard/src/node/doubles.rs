@@ -1,4 +1,4 @@
-//! A node runs once: a copy of its folder is not started beside it.
+//! Detects a node that runs twice: a copy of its folder must not start beside it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use quorate_proto::{NodeId, RemoteNode, pb};
 use super::identity::Identity;
 use super::{OpenError, data_dir};
 
-/// How long one question may take.
+/// The timeout of one status request.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Asks the nodes that are known where this one is, and whoever answers there who it is.
+/// Asks the known nodes for this node's address, and checks which node responds there.
 ///
 /// # Errors
 /// [`OpenError::RunsElsewhere`].
@@ -39,14 +39,14 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Whether this node answers there.
+/// Whether `node` responds at this address.
 pub(super) async fn runs_at(cluster_id: &[u8], node: NodeId, addr: &str) -> bool {
     status(addr).await.is_some_and(|there| {
         there.cluster_id == cluster_id && there.node.is_some_and(|there| there.node_id == node.0)
     })
 }
 
-/// What a node says of itself.
+/// The status of the node at an address.
 async fn status(addr: &str) -> Option<pb::StatusResponse> {
     let node = RemoteNode::new(addr.to_owned());
     let reply = tokio::time::timeout(ASK_TIMEOUT, data_dir::ask(&node)).await.ok()?.ok()?;

@@ -1,5 +1,5 @@
-//! How the floors of ranges rise (rules S1 and P6): the safe point behind the windows of tables and
-//! the oldest moment that any running transaction reads.
+//! How the floors of ranges rise (rules S1 and P6): the safe point stays behind the GC windows of
+//! tables and behind the oldest read timestamp of any running transaction.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -69,13 +69,13 @@ impl Node {
         }
     }
 
-    /// What windows tables have; `None` while that is not known.
+    /// The GC windows of tables; `None` while they are not known.
     fn windows(&self) -> Option<Vec<(KeySpan, Duration)>> {
         self.gateway.get().map_or_else(|| Some(Vec::new()), |gateway| gateway.gc_windows())
     }
 
-    /// Up to when old versions of a span may go: nothing is given up while the windows are not
-    /// known.
+    /// The timestamp up to which old versions of a span may be dropped. Nothing is dropped while
+    /// the windows are not known.
     fn given_up(
         &self,
         span: &KeySpan,
@@ -88,7 +88,7 @@ impl Node {
         })
     }
 
-    /// The same now.
+    /// The current safe point for a span.
     pub(super) fn safe_point_for(&self, span: &KeySpan) -> Timestamp {
         let now = self.ranges.clock.now();
         self.given_up(span, self.windows().as_deref(), now, self.oldest_read())
@@ -100,7 +100,7 @@ impl Node {
         runtime::blocking(self.config.workers_as_tasks, look).await.unwrap_or(false)
     }
 
-    /// The oldest moment that a running transaction reads, as far as nodes have told.
+    /// The oldest read timestamp of a running transaction, as far as nodes have reported.
     fn oldest_read(&self) -> Option<Timestamp> {
         let own = self.gateway.get().and_then(|gateway| gateway.oldest_read());
         let others = oldest_of(&self.seen.lock(), self.ranges.clock.monotonic());
@@ -108,15 +108,15 @@ impl Node {
     }
 }
 
-/// The oldest moment that others have told lately. One that has not answered for a while may be
-/// dead, and then nobody reads there.
+/// The oldest read timestamp that other nodes reported recently. A node that has been silent for a
+/// while may be dead, and then has no readers.
 fn oldest_of(seen: &HashMap<NodeId, Seen>, now: Duration) -> Option<Timestamp> {
     let lately = seen.values().filter(|seen| now.saturating_sub(seen.at) < READERS_REMEMBERED);
     lately.filter_map(|seen| seen.oldest_read).min()
 }
 
-/// How long old versions in a span stay readable: as long as the longest of its windows asks, the
-/// node's own being that of whatever has none.
+/// How long old versions in a span stay readable: the longest of its windows, where keys without a
+/// window use the node's.
 fn longest_window(span: &KeySpan, windows: &[(KeySpan, Duration)], own: Duration) -> Duration {
     let ends_before = |end: &[u8]| !span.end.is_empty() && span.end.as_ref() <= end;
     let mut longest = Duration::ZERO;
@@ -138,7 +138,7 @@ fn longest_window(span: &KeySpan, windows: &[(KeySpan, Duration)], own: Duration
     }
 }
 
-/// Behind the window, and behind who reads; but nobody holds it for ever.
+/// The safe point stays behind the window and behind readers, but no reader holds it back for ever.
 fn safe_point(now: Timestamp, window: Duration, oldest_read: Option<Timestamp>) -> Timestamp {
     let behind = now.bound_before(window);
     let held = oldest_read.unwrap_or(behind).max(now.bound_before(READERS_HOLD_MAX.max(window)));

@@ -1,9 +1,9 @@
-//! The cluster's format (rule N3): what nodes write, on disk and on the wire, is what all of them
-//! know.
+//! The cluster's format (rule N3): nodes write, on disk and on the wire, only a format that all of
+//! them know.
 //!
-//! The leader of the meta range raises it by one when every node answers that its release knows the
-//! next. Before, each writes that into its folder, so that no older release opens it any more. Then
-//! the leaders of the other ranges follow, one range after the other.
+//! The leader of the meta range raises it by one when every node reports that its release knows the
+//! next. First each node writes the new format into its folder, so that no older release opens it
+//! any more. Then the leaders of the other ranges follow, one range after the other.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,14 +20,14 @@ use super::{Node, runtime};
 use crate::range::{META_RANGE, Replica, errors, format_of};
 
 impl Node {
-    /// The cluster's format, as far as this node has heard.
+    /// The cluster's format, as far as this node knows.
     pub fn format(&self) -> u32 {
         let known = self.format.load(Ordering::SeqCst);
         let meta = self.ranges.replica(META_RANGE).map(|replica| format_of(&replica.state()));
         known.max(meta.unwrap_or(OLDEST_FORMAT))
     }
 
-    /// What the leader of the meta range says.
+    /// Records the format that the leader of the meta range reported.
     pub(super) fn observe_format(&self, format: u32) {
         self.format.fetch_max(format, Ordering::SeqCst);
     }
@@ -93,7 +93,7 @@ impl Node {
         seen.get(&node).is_some_and(|seen| seen.fresh(now) && seen.newest_format >= format)
     }
 
-    /// Has older releases refuse the folder from now on. Durable when it returns.
+    /// Marks the folder so that older releases refuse it. Durable on return.
     pub(super) async fn write_format(&self, format: u32) -> Result<(), pb::RangeError> {
         if format > self.config.newest_format {
             let newest = self.config.newest_format;

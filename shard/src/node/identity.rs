@@ -1,5 +1,5 @@
-//! Who a node is and what it must not forget: kept in the Raft log's store, which is durable before
-//! the engine is.
+//! A node's identity and other facts that it must not forget. They are kept in the Raft log's
+//! store, which is durable before the engine is.
 
 use std::time::Duration;
 
@@ -15,19 +15,18 @@ const IDENTITY_KEY: &[u8] = b"node/identity";
 const CLOCK_KEY: &[u8] = b"node/clock-bound";
 const ADDRESSES_KEY: &[u8] = b"node/addresses";
 
-/// Who a node is.
+/// A node's identity.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Identity {
-    /// Only releases that know it may open the folder (rule N3).
+    /// Only releases that know this format may open the folder (rule N3).
     pub format: u32,
     /// 16 bytes.
     pub cluster_id: Vec<u8>,
-    /// Its number in the cluster.
+    /// The node's id.
     pub node_id: NodeId,
-    /// It began the cluster and has not finished that yet.
+    /// The node is creating the cluster and has not finished.
     pub bootstrapping: bool,
-    /// How far clocks may be apart in its cluster. Folders from before it was a setting have the
-    /// default.
+    /// The cluster's maximum clock offset. Folders from before it was a setting have the default.
     #[serde(default = "default_clock_offset_us")]
     pub max_clock_offset_us: u64,
 }
@@ -36,13 +35,13 @@ fn default_clock_offset_us() -> u64 {
     clock_offset_us(MAX_CLOCK_OFFSET)
 }
 
-/// In the unit in which it is written down and sent.
+/// Converts an offset to the unit in which it is stored and sent.
 pub fn clock_offset_us(offset: Duration) -> u64 {
     u64::try_from(offset.as_micros()).unwrap_or(u64::MAX)
 }
 
 impl Identity {
-    /// Of a new node.
+    /// The identity of a new node.
     pub fn new(
         format: u32,
         cluster_id: &[u8],
@@ -59,12 +58,12 @@ impl Identity {
         }
     }
 
-    /// How far clocks may be apart in its cluster.
+    /// The cluster's maximum clock offset.
     pub fn max_clock_offset(&self) -> Duration {
         Duration::from_micros(self.max_clock_offset_us)
     }
 
-    /// Reads it if this release knows its format; `None` in an empty folder.
+    /// Reads the identity if this release knows its format; `None` in an empty folder.
     ///
     /// # Errors
     /// Written by a newer release, or damaged.
@@ -82,7 +81,7 @@ impl Identity {
         serde_json::from_slice(&bytes).map(Some).map_err(damaged)
     }
 
-    /// The same for a node that has opened its folder.
+    /// Reads the identity of a node that has already opened its folder.
     ///
     /// # Errors
     /// Damaged.
@@ -90,7 +89,7 @@ impl Identity {
         Self::open(log, u32::MAX)
     }
 
-    /// Writes it down.
+    /// Persists the identity.
     ///
     /// # Errors
     /// [`LogError`].
@@ -113,7 +112,7 @@ pub fn load_clock_bound(log: &dyn LogStore) -> Timestamp {
     Timestamp(number.unwrap_or_default())
 }
 
-/// Writes it down, and with the same sync what was heard of other nodes (rule N1).
+/// Persists the clock bound and, with the same sync, the observed incarnations of peers (rule N1).
 ///
 /// # Errors
 /// [`LogError`].
@@ -128,13 +127,13 @@ pub fn store_clock_bound(
     log.append(&mut batch)
 }
 
-/// The addresses of nodes known last; none if they do not decode: they come again.
+/// The addresses of nodes known last; none if they do not decode: they are learnt again.
 pub fn load_addresses(log: &dyn LogStore) -> Vec<pb::NodeInfo> {
     let bytes = log.meta(ADDRESSES_KEY).unwrap_or_default();
     <pb::JoinResponse as prost::Message>::decode(bytes).map(|m| m.nodes).unwrap_or_default()
 }
 
-/// Writes them down.
+/// Persists the addresses.
 ///
 /// # Errors
 /// [`LogError`].

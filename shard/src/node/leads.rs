@@ -1,8 +1,9 @@
-//! Where leads are: with the gateway that uses a range, if one does so far more than the others;
-//! the rest is spread evenly. Each leader decides for the ranges it leads.
+//! Places leadership. A range that one gateway uses far more than the others is led on that
+//! gateway's node; the rest are spread evenly. Each leader decides for the ranges it leads.
 //!
-//! What is used from here stays here, however many leads that makes, so the two wishes do not move
-//! a lead to and fro. A lead that has just come is left alone until its use is known.
+//! A range that is used from this node stays here, however many leaderships that makes, so the two
+//! goals do not move a leadership back and forth. A new leadership is left alone until its use is
+//! known.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -13,12 +14,12 @@ use super::Node;
 use super::config::{LEAD_SETTLES, LEADS_AT_ONCE, STEP_TIMEOUT, USES_CLEAR_PERCENT, USES_MIN};
 use crate::range::Replica;
 
-/// Since how many rounds each range is led here.
+/// For how many rounds each range has been led here.
 #[derive(Debug, Default)]
 pub(super) struct Leads(HashMap<RangeId, u32>);
 
 impl Leads {
-    /// Another round; answers those that have been here for a while.
+    /// Counts a round, and returns the replicas that have led here for a while.
     fn settled(&mut self, led: Vec<Arc<Replica>>) -> Vec<Arc<Replica>> {
         let before = std::mem::take(&mut self.0);
         let rounds = |range| before.get(&range).map_or(0, |rounds| rounds + 1);
@@ -27,7 +28,7 @@ impl Leads {
     }
 }
 
-/// Who uses a range far more than all others, if anybody does.
+/// The node that uses a range far more than all others, if any.
 fn favourite(uses: &BTreeMap<NodeId, u64>) -> Option<NodeId> {
     let total: u64 = uses.values().sum();
     let (node, most) = uses.iter().max_by_key(|(_, count)| **count)?;
@@ -40,7 +41,8 @@ fn votes(replica: &Replica, node: NodeId) -> bool {
 }
 
 impl Node {
-    /// One round: some leads go to those who use them, or else to those who have few.
+    /// One round: moves some leaderships to the nodes that use them, or else to nodes that have
+    /// few.
     pub(super) async fn place_leads(&self, leads: &mut Leads) {
         let settled = leads.settled(self.led());
         let (mut wanted, mut free) = (Vec::new(), Vec::new());
@@ -69,7 +71,7 @@ impl Node {
         }
     }
 
-    /// Moves some of these leads to the live nodes that lead the fewest, while that makes the
+    /// Moves some of these leaderships to the live nodes that lead the fewest, while that makes the
     /// numbers more even.
     async fn spread(&self, mut free: Vec<Arc<Replica>>, live: &[NodeId]) {
         let mut leaders: BTreeMap<NodeId, u64> = live.iter().map(|node| (*node, 0)).collect();
@@ -80,7 +82,8 @@ impl Node {
         }
         let mut given = 0;
         while given < LEADS_AT_ONCE as u64 {
-            // Others give to the same nodes meanwhile, so each further lead needs a wider gap.
+            // Other leaders transfer to the same nodes meanwhile, so each further transfer needs a
+            // wider gap.
             let led = (self.led().len() as u64).saturating_sub(given);
             let poorer = leaders.iter().filter(|(_, count)| **count + 1 < led);
             let offers = poorer.filter_map(|(node, count)| {
@@ -97,7 +100,7 @@ impl Node {
         }
     }
 
-    /// The first of these that takes it: one may have died a moment ago.
+    /// Transfers to the first of these nodes that accepts: one may just have died.
     pub(super) async fn move_lead_to_one(&self, range: RangeId, nodes: Vec<NodeId>) -> bool {
         for to in nodes {
             if self.move_lead(range, to).await {
@@ -107,7 +110,7 @@ impl Node {
         false
     }
 
-    /// Whether it was taken.
+    /// Transfers leadership and returns whether that succeeded.
     pub(super) async fn move_lead(&self, range: RangeId, to: NodeId) -> bool {
         let moved = tokio::time::timeout(STEP_TIMEOUT, self.raft.transfer(range, to)).await;
         match moved {

@@ -1,13 +1,12 @@
-//! House-keeping of a node: tasks that live as long as it does.
+//! The maintenance tasks of a node, which run as long as it does.
 //!
 //! * *keeper*: the clock's bound (T3) and the disk (S5). Nothing else may hold it up.
-//! * *reporter*: tells the meta range what is led here.
+//! * *reporter*: reports the ranges led here to the meta range.
 //! * *pinger*: asks the other nodes for their clocks (`pinger`).
-//! * *settler*: what merges have left (`merges`).
-//! * *placer*: for the ranges led here: leads that go elsewhere (`leads`), floors, splits by size
-//!   and load.
-//!   Each leader decides for its own ranges. Where replicas are is decided by the leader of the
-//!   meta range (`mover`).
+//! * *settler*: cleans up after merges (`merges`).
+//! * *placer*: for the ranges led here: leadership transfers (`leads`), floors, splits by size and
+//!   load. Each leader decides for its own ranges. Where replicas are is decided by the leader of
+//!   the meta range (`mover`).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -35,7 +34,7 @@ use crate::range::{META_RANGE, Replica, SweepCursor};
 pub(crate) struct Rounds(Arc<AtomicBool>);
 
 impl Rounds {
-    /// Begins one, unless another is on its way.
+    /// Begins a round, unless another is running.
     fn begin(&self) -> Option<Round> {
         (!self.0.swap(true, Ordering::SeqCst)).then(|| Round(self.clone()))
     }
@@ -98,7 +97,7 @@ impl Node {
             if bound.due(Instant::now()) {
                 self.write_clock_bound().await;
             }
-            // What the gateway has learnt.
+            // The addresses that the gateway has learnt.
             self.save_addresses().await;
         }
     }
@@ -128,7 +127,7 @@ impl Node {
         let mut told: BTreeMap<RangeId, pb::RangeRoute> = BTreeMap::new();
         let mut again = Every::new(REPORT_ALL_EVERY);
         loop {
-            // The report of a leader that was may have arrived after this node's.
+            // The report of a former leader may have arrived after this node's.
             if again.due(Instant::now()) {
                 told.clear();
             }
@@ -159,7 +158,7 @@ impl Node {
         self.led().into_iter().map(route).collect()
     }
 
-    /// Tells the meta range; whether it took it.
+    /// Sends a report to the meta range and returns whether it was accepted.
     async fn report(&self, routes: Vec<pb::RangeRoute>) -> bool {
         let size = |replica: &Arc<Replica>| pb::RangeSize {
             range_id: replica.range.0,
@@ -184,7 +183,7 @@ impl Node {
             Ok(_) => false,
             Err(error) => {
                 tracing::debug!(node = %self.id(), why = error.message, "a report was not taken");
-                // Not at once again: the reason may be everybody's.
+                // Do not retry at once: the cause may affect all nodes.
                 self.events.routes.notify_one();
                 tokio::time::sleep(META_RETRY).await;
                 false
@@ -192,8 +191,8 @@ impl Node {
         }
     }
 
-    /// Adopts addresses, and writes down what is new: a node that is killed and knows nobody when
-    /// it comes back cannot answer those who ask for its vote.
+    /// Adopts addresses and persists new ones: a node that restarts without addresses cannot reply
+    /// to vote requests.
     pub(super) async fn learn(&self, nodes: &[pb::NodeInfo]) {
         let others = nodes.iter().filter(|node| node.node_id != self.id().0);
         self.connector.adopt(&others.cloned().collect::<Vec<_>>());
@@ -232,7 +231,7 @@ impl Node {
             let now = Instant::now();
             if now >= move_again {
                 self.move_replicas().await;
-                // A cluster with very many ranges is looked at less often.
+                // A cluster with very many ranges is checked less often.
                 move_again = Instant::now() + now.elapsed() * MOVES_SHARE;
             }
             if self.leaves() {
@@ -268,8 +267,8 @@ impl Node {
         }
     }
 
-    /// Rules P3 and P4 for transactions nobody meets: one bounded step for each range led here.
-    /// What is found goes to the gateway, beside this loop; the next step waits for it.
+    /// Rules P3 and P4 for transactions that no request runs into: one bounded step for each range
+    /// led here. What is found goes to the gateway, beside this loop; the next step waits for it.
     pub(super) fn sweep(
         self: &Arc<Self>,
         age: Duration,
@@ -283,8 +282,8 @@ impl Node {
         });
     }
 
-    /// The same for locks alone, sooner: a coordinator that died left many, and who reads across
-    /// them would wait for each to expire after the other (P11 counts from the first question).
+    /// Like `sweep` for locks only, and sooner. A dead coordinator leaves many locks, and a reader
+    /// would wait for them to expire one after the other (P11 counts from the first lookup).
     pub(super) fn ask_about_locks(self: &Arc<Self>, age: Duration) {
         let before = self.ranges.clock.now().bound_before(age);
         self.finish_leftovers(&self.asking, |replica| replica.old_locks(before));
@@ -335,7 +334,7 @@ impl Node {
         }
     }
 
-    /// Ranges with tables whose replicas are placed in different ways.
+    /// Splits ranges that hold tables with different placements.
     async fn split_unlike(&self) {
         let placements = self.gateway.get().and_then(|gateway| gateway.placements());
         let bounds = placements.into_iter().flatten().flat_map(|(span, _)| [span.start, span.end]);
@@ -352,7 +351,7 @@ impl Node {
         }
     }
 
-    /// Ranges that clients ask more of than one leader shall answer.
+    /// Splits ranges with more client requests than one leader should serve.
     async fn split_busy(&self, busy: &mut HashMap<RangeId, u32>) {
         let now = self.ranges.clock.monotonic();
         let led = self.led().into_iter().filter(|replica| replica.range != META_RANGE);
@@ -398,12 +397,12 @@ impl Node {
                 break;
             }
         }
-        // What came meanwhile.
+        // Leaderships that arrived meanwhile.
         self.hand_leads_on(ends).await;
     }
 
-    /// Moves every lead away, as far as there is somebody to take it: who did not answer a moment
-    /// ago may do so now.
+    /// Transfers every leadership that another node can take. A node that just failed to respond
+    /// may respond now.
     pub(super) async fn hand_leads_on(&self, ends: Instant) {
         for _ in 0..HAND_ON_TRIES {
             let moves = self.moves_to(&self.live());

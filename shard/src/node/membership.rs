@@ -1,4 +1,4 @@
-//! What the cluster has decided of its nodes, as far as this one has heard (rule N4).
+//! The standings of the cluster's nodes, as far as this node knows (rule N4).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,11 +7,11 @@ use parking_lot::Mutex;
 use quorate_proto::{NodeId, pb};
 use tokio::sync::watch;
 
-/// As the leader of the meta range told it last.
+/// The membership as last reported by the leader of the meta range.
 #[derive(Debug)]
 pub(super) struct Membership {
     drained: AtomicBool,
-    /// Their gateways are refused.
+    /// Removed nodes; their gateways are refused.
     removed: Mutex<BTreeSet<NodeId>>,
     left: watch::Sender<bool>,
 }
@@ -24,7 +24,7 @@ impl Default for Membership {
 }
 
 impl Membership {
-    /// Takes over what is said of all nodes; `own` is this one.
+    /// Adopts the reported standings of all nodes; `own` is this node.
     pub fn update(&self, own: NodeId, nodes: &[pb::NodeInfo]) {
         let removed = nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Removed);
         let removed: BTreeSet<_> = removed.map(|node| NodeId(node.node_id)).collect();
@@ -38,17 +38,17 @@ impl Membership {
         }
     }
 
-    /// This node may be given leads.
+    /// Whether this node may be given leadership.
     pub fn takes_leads(&self) -> bool {
         !self.drained.load(Ordering::SeqCst)
     }
 
-    /// Whether a node is no member any more.
+    /// Whether a node was removed from the cluster.
     pub fn is_removed(&self, node: NodeId) -> bool {
         self.removed.lock().contains(&node)
     }
 
-    /// Waits until this node is none.
+    /// Waits until this node is removed.
     pub async fn left(&self) {
         // The sender lives as long as the node.
         let _ = self.left.subscribe().wait_for(|left| *left).await;

@@ -1,8 +1,8 @@
-//! Small neighbours become one range (rule L5), and replicas that are of no use any more go.
+//! Merges small neighbouring ranges (rule L5), and removes obsolete replicas.
 //!
-//! The leader of the meta range knows all sizes and says who takes whom over. What a merge leaves
-//! behind is each node's own affair: ranges that have stopped find out whether they were taken
-//! over, and a replica without a leader asks the meta range whether it is still one.
+//! The leader of the meta range knows all sizes and chooses the pairs to merge. Each node cleans up
+//! after merges itself: a frozen range finds out whether it was merged, and a replica without a
+//! leader asks the meta range whether it is still a member.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::{Node, runtime};
 use crate::range::config::MERGED_BYTES_MAX;
 use crate::range::{Cluster as _, META_RANGE, Replica, errors, meta, version_of};
 
-/// What is merged for its size is so much smaller than what is split for it.
+/// The merge threshold is smaller than the split threshold by this factor.
 const ROOM: u64 = 2;
 
 /// A range, as the leader of the meta range knows it.
@@ -28,7 +28,7 @@ const ROOM: u64 = 2;
 struct Neighbour {
     descriptor: pb::RangeDescriptor,
     leader: NodeId,
-    /// What its leader has told lately.
+    /// The size that its leader reported recently.
     size: Option<pb::RangeSize>,
     /// A table whose replicas are placed in its own way begins or ends where the range begins.
     bound: bool,
@@ -44,7 +44,7 @@ fn pairs(ranges: &[Neighbour], bytes_max: u64, requests_max: u64) -> Vec<(&Neigh
             continue;
         }
         let (Some(a), Some(b)) = (left.size, right.size) else { continue };
-        // Old versions take room as well, which is not told.
+        // Old versions take space too, and are not reported.
         let travels = b.bytes <= MERGED_BYTES_MAX as u64 / 2;
         let small = (a.bytes + b.bytes).saturating_mul(ROOM) <= bytes_max;
         let calm = (a.requests + b.requests).saturating_mul(ROOM) <= requests_max;
@@ -70,7 +70,7 @@ fn merged(left: &Neighbour, right: &Neighbour) -> pb::RangeMove {
 type Lonely = HashMap<RangeId, Instant>;
 
 impl Node {
-    /// At the leader of the meta range: has small neighbours merged.
+    /// At the leader of the meta range: starts merges of small neighbours.
     pub(super) fn merge_small(self: &Arc<Self>) {
         let paused = self.settings().is_ok_and(|settings| settings.moves_paused);
         if paused || self.meta_leader_here().is_none() {
@@ -123,7 +123,8 @@ impl Node {
 
     pub(super) async fn settle_on(self: &Arc<Self>) {
         let mut lonely = Lonely::new();
-        // Most merges are done before anybody looks: the mistake needs one that is under way.
+        // Most merges finish before the first check; the injected bug needs one that is in
+        // progress.
         let every = match Bug::ThawedUnasked.is_injected() {
             true => SETTLE_EVERY / 50,
             false => SETTLE_EVERY,
@@ -139,7 +140,8 @@ impl Node {
         let replicas = self.ranges.replicas();
         lonely.retain(|range, _| replicas.iter().any(|replica| replica.range == *range));
         for replica in replicas.iter().filter(|replica| replica.range != META_RANGE) {
-            // One that takes another over and has fallen behind may be gone like any other.
+            // A replica that is merging another range and has fallen behind may be obsolete like
+            // any other.
             let stopped = || replica.state().frozen.is_some();
             let settled = if replica.is_merging() && (replica.lead().is_ok() || stopped()) {
                 self.settle_merge(replica).await
@@ -169,7 +171,7 @@ impl Node {
         lease.is_some_and(|lease| lease.leader || lease.leader_node.is_some())
     }
 
-    /// A range that has stopped goes on if it is not taken over, and ends if it was.
+    /// A frozen range resumes if it will not be merged, and is removed if it was.
     async fn settle_frozen(
         &self,
         replica: &Arc<Replica>,
@@ -180,7 +182,8 @@ impl Node {
         if leads && Bug::ThawedUnasked.is_injected() {
             return replica.thaw(by, deadline).await.map(drop);
         }
-        // In this order: who has taken it over tells the meta range before it forgets.
+        // The order matters: the merging range reports to the meta range before it forgets the
+        // merge.
         if leads && self.is_being_taken(replica.range, &by).await? {
             return Ok(());
         }
@@ -191,7 +194,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the range that asked it to stop may still take it over, or has, untold.
+    /// Whether the range that froze this one may still merge it, or has done so without reporting
+    /// it.
     async fn is_being_taken(
         &self,
         range: RangeId,
@@ -200,8 +204,8 @@ impl Node {
         let left = self.owner(&by.start).await?;
         let descriptor = left.descriptor.unwrap_or_default();
         if descriptor.range_id != by.range_id {
-            // That one was taken over itself, which it is not while it takes over others. With an
-            // older version the meta range has not heard of it yet.
+            // The freezer was merged itself, which cannot happen while it merges others. An older
+            // version means that the meta range is not up to date yet.
             return match version_of(&descriptor) > by.version {
                 true => Ok(false),
                 false => Err(errors::unavailable("the range that stopped it is not known yet")),
@@ -217,12 +221,13 @@ impl Node {
         }
     }
 
-    /// Removes a replica if the range has ended, or has others instead; whether it did.
+    /// Removes a replica if its range has ended or has other members. Returns whether it was
+    /// removed.
     async fn remove_if_gone(&self, replica: &Arc<Replica>) -> Result<bool, pb::RangeError> {
         let own = replica.descriptor();
         let known = self.owner(&own.start).await?.descriptor.unwrap_or_default();
         let gone = is_gone(&own, &known, (self.id().0, replica.peer().0));
-        // Who has taken it over makes room for itself.
+        // The range that merged it removes it itself.
         let by = RangeId(known.range_id);
         if gone && (by == replica.range || self.ranges.replica(by).is_none()) {
             tracing::info!(range = %replica.range, "the range has no replica here any more");
@@ -231,7 +236,7 @@ impl Node {
         Ok(gone)
     }
 
-    /// Asks the leader of a range, who may be another by now.
+    /// Sends a request to the leader of a range, which may have changed.
     pub(super) async fn ask_leader(
         &self,
         hint: NodeId,
@@ -248,8 +253,8 @@ impl Node {
     }
 }
 
-/// What the meta range says of a replica's first key proves that the replica is none any more: the
-/// versions along a key only rise, and its range begins where it always has.
+/// Whether the meta range's descriptor for a replica's first key proves the replica obsolete: the
+/// versions along a key only rise, and a range's start never changes.
 fn is_gone(
     own: &pb::RangeDescriptor,
     known: &pb::RangeDescriptor,

@@ -71,7 +71,7 @@ fn other_answer() -> pb::RangeError {
 }
 
 impl Node {
-    /// Has the leader of the meta range answer. `direct`: only if that is this node.
+    /// Sends a request to the leader of the meta range. With `direct`, only if that is this node.
     pub(super) async fn at_meta(
         &self,
         request: Ask,
@@ -96,7 +96,7 @@ impl Node {
         }
     }
 
-    /// Here if this node leads it, else wherever the hints point, else everybody.
+    /// Tries this node if it leads the meta range, then the hinted nodes, then all nodes.
     async fn try_meta(&self, request: &Ask, deadline: Instant) -> Result<Answer, pb::RangeError> {
         if let Some(replica) = self.meta_leader_here() {
             return self.as_meta_leader(&replica, request.clone(), deadline).await;
@@ -121,7 +121,7 @@ impl Node {
                         _ => 0,
                     };
                     self.meta_leader.store(hint, Ordering::Relaxed);
-                    // What the leader refuses is not for others to say.
+                    // A refusal by the leader is final.
                     if passes(&last) {
                         last = error;
                     }
@@ -130,7 +130,7 @@ impl Node {
         }
     }
 
-    /// Has any other node that can answer it do so.
+    /// Sends the request to any other node that can answer it.
     pub(super) async fn ask_others(
         &self,
         request: Ask,
@@ -192,7 +192,7 @@ impl Node {
         }
     }
 
-    /// One call to another node, for itself: it must not ask on.
+    /// One direct call to another node, which must not forward it.
     async fn ask(
         &self,
         node: NodeId,
@@ -210,7 +210,7 @@ impl Node {
         Ok(reply)
     }
 
-    /// The same, as it was answered: it may be a refusal, and its clock is not looked at.
+    /// Like `ask`, but returns the raw reply: it may be a refusal, and its clock is not checked.
     pub(super) async fn call_node(
         &self,
         node: NodeId,
@@ -276,7 +276,7 @@ impl Node {
                 }
                 let node_id = self.register(replica, request.node, newest_format, deadline).await?;
                 // Not the stored ones alone: this node may not have registered itself yet, and a
-                // node that cannot reach the meta range's leader never hears of it again.
+                // node that cannot reach the meta range's leader would never learn its address.
                 let nodes = self.connector.book();
                 let cluster_id = self.cluster_id();
                 let max_clock_offset_us = self.identity.max_clock_offset_us;
@@ -302,7 +302,7 @@ impl Node {
         }
     }
 
-    /// As the rows are now: no newer descriptor was written down before this was asked.
+    /// Locates from the current rows: no newer descriptor was stored before this request.
     fn locate_exactly(
         &self,
         replica: &Arc<Replica>,
@@ -317,7 +317,7 @@ impl Node {
         Ok(pb::LocateResponse { routes, nodes: Vec::new() })
     }
 
-    /// Whether the rows say of a node what it says of itself.
+    /// Whether the stored row of a node matches what the node reports.
     fn is_registered(
         &self,
         replica: &Arc<Replica>,
@@ -333,7 +333,7 @@ impl Node {
         }))
     }
 
-    /// Writes down where a range is, if that is news.
+    /// Stores a range's route if it has changed.
     pub(super) async fn write_route(
         &self,
         replica: &Arc<Replica>,
@@ -372,8 +372,8 @@ impl Node {
         meta::nodes(&*self.ranges.engine.snapshot()).map_err(errors::unavailable)
     }
 
-    /// Writes down what is new in a report; nothing is proposed for what is known. The nodes that
-    /// are answered are those registered by now, not those of a leader that was.
+    /// Stores what is new in a report; nothing is proposed for what is known. The response lists
+    /// the nodes registered by now, not those that a former leader knew.
     async fn take_report(
         &self,
         replica: &Arc<Replica>,
@@ -384,7 +384,7 @@ impl Node {
             let full_at = request.disk_full.then(|| self.ranges.clock.monotonic());
             self.moves.lock().record_report(NodeId(node.node_id), &request.sizes, full_at);
             if !self.is_registered(replica, &node)? {
-                // It has a folder already, which its release can open.
+                // The node already has a folder that its release can open.
                 self.register(replica, Some(node), u32::MAX, deadline).await?;
             }
         }
@@ -401,7 +401,7 @@ impl Node {
     }
 }
 
-/// Whether it may be answered after a while.
+/// Whether the error is transient.
 fn passes(error: &pb::RangeError) -> bool {
     matches!(
         error.kind,

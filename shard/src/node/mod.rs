@@ -1,20 +1,20 @@
-//! A node: storage, replication and ranges put together, and its house-keeping.
+//! A node: storage, replication and ranges put together, and its maintenance tasks.
 //!
 //! ```text
 //! let node = Node::open(NodeConfig::new(storage, start, rpc_addr, clock, programs)).await?;
-//! node.set_gateway(hook);                         // optional: who answers barriers
+//! node.set_gateway(hook);                         // optional: handles barriers
 //! node::server::serve(listener, node.clone(), guests, shutdown).await?; // not in one process
 //! node.connector();                               // for the gateway: this node first
 //! node.shutdown().await;
 //! ```
 //!
 //! # The life of a node
-//! 1. [`Node::open`] opens the folder, finds out who it is (or bootstraps, or joins), waits until
-//!    the clock has passed the bound of its earlier life (T3), and starts replication.
+//! 1. [`Node::open`] opens the folder, loads its identity (or bootstraps, or joins), waits until
+//!    the clock has passed the bound of its previous incarnation (T3), and starts replication.
 //! 2. [`Node`] answers calls (`service`); requests to the meta range find its leader
 //!    (`meta_client`).
-//! 3. House-keeping (`house`, `pinger`): the clock's bound, reports to the meta range, comparing
-//!    clocks, placement, spreading leaders, floors, splits by size.
+//! 3. Maintenance (`maintenance`, `pinger`): the clock's bound, reports to the meta range,
+//!    comparing clocks, placement, spreading leaders, floors, splits by size.
 //! 4. [`Node::shutdown`] drains: leaders move away, no new calls, flush.
 
 #![expect(
@@ -78,13 +78,13 @@ pub use connector::{Fabric, LocalNetwork};
 /// Why a node could not be opened. The text says what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// Another process has it.
+    /// Another process has locked the folder.
     #[error("the data folder {0} is in use by another process")]
     Locked(PathBuf),
-    /// An empty folder, and nothing was said of a cluster.
+    /// The folder is empty, and neither bootstrap nor join was requested.
     #[error("the data folder {0} holds no node: say --bootstrap to begin a cluster or --join")]
     NoNode(String),
-    /// Of another release.
+    /// The folder was written by a newer release.
     #[error(
         "the data folder has format {found}, this release reads up to format {known}: \
          start it with the newer release"
@@ -95,15 +95,15 @@ pub enum OpenError {
         /// The newest this release knows.
         known: u32,
     },
-    /// Another process is the node already: the folder, or that one's, is a copy.
+    /// Another process already runs as this node: one of the two folders is a copy.
     #[error(
         "{node} runs already, at {addr}: one of the two folders is a copy of the other. Stop one \
          of them; to add a node, start it with an empty folder and --join"
     )]
     RunsElsewhere {
-        /// Its number.
+        /// The node's id.
         node: NodeId,
-        /// Where it answers.
+        /// The address of the other process.
         addr: String,
     },
     /// No node has begun in the folder, and it is not empty.
@@ -116,7 +116,7 @@ pub enum OpenError {
         /// One of the files.
         name: String,
     },
-    /// The folder is of another cluster than the one it is to join.
+    /// The folder belongs to another cluster than the one to join.
     #[error(
         "the data folder {dir} belongs to cluster {folder}, the nodes of --join are of cluster \
          {others}: start it without --join to go on in its own, or join with an empty folder"
@@ -135,7 +135,7 @@ pub enum OpenError {
          {cluster:?}: leave the setting out, or say {cluster:?}"
     )]
     OtherClockOffset {
-        /// What it was started with.
+        /// The value that the node was started with.
         asked: Duration,
         /// What the cluster has.
         cluster: Duration,
@@ -143,7 +143,7 @@ pub enum OpenError {
     /// No cluster may have this `max_clock_offset`.
     #[error("max-clock-offset: {0}")]
     ClockOffset(String),
-    /// No seed let it in.
+    /// No seed admitted the node.
     #[error("no node of the cluster could be joined: {0}")]
     NotJoined(String),
     /// What is on disk does not fit together.
@@ -155,7 +155,7 @@ pub enum OpenError {
     /// The Raft log.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// From the system.
+    /// An operating system error.
     #[error("{0}")]
     System(String),
 }
@@ -163,25 +163,25 @@ pub enum OpenError {
 /// How the replicas of some keys are placed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Placement {
-    /// How many there are; `None`: as many as of any range.
+    /// The number of replicas; `None` uses the cluster's default.
     pub copies: Option<usize>,
-    /// They are on nodes that stand there.
+    /// The replicas must be on nodes within this locality.
     pub within: Locality,
 }
 
-/// Who answers what concerns the SQL side of a node.
+/// Handles the requests that concern the SQL side of a node.
 #[async_trait::async_trait]
 pub trait GatewayHook: Send + Sync {
-    /// Adopts the catalog of at least this version; answers the version adopted once no
-    /// transaction that writes with an older one is in flight.
+    /// Adopts the catalog of at least this version. Returns the adopted version once no transaction
+    /// that writes with an older one is in flight.
     async fn barrier(&self, catalog_version: u64) -> u64;
 
-    /// Gives up values of sequences that were taken and not given yet.
+    /// Discards cached sequence values that were not handed out yet.
     fn forget_sequences(&self, ids: &[u64]) {
         let _ = ids;
     }
 
-    /// Reads what was said to its sessions that listen.
+    /// Reads pending notifications for the sessions that listen.
     async fn poll_notifications(&self) {}
 
     /// The tables whose indexes are being built by this node's gateway.
@@ -189,13 +189,14 @@ pub trait GatewayHook: Send + Sync {
         Vec::new()
     }
 
-    /// The jobs of this node's gateway, after one of them was told what the request says.
+    /// Applies the request's state change to one job, if any, and returns the jobs of this node's
+    /// gateway.
     fn jobs(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
         let _ = request;
         Vec::new()
     }
 
-    /// The oldest moment that a running transaction of this node's gateway reads.
+    /// The oldest read timestamp of the running transactions of this node's gateway.
     fn oldest_read(&self) -> Option<Timestamp> {
         None
     }
@@ -242,7 +243,7 @@ impl RangeEvents for Events {
 /// A node.
 ///
 /// # Invariants
-/// * After `stopping` is set no call is taken.
+/// * After `stopping` is set no call is accepted.
 /// * The clock's bound on disk is above every reading this node served with (T3).
 pub struct Node {
     pub(crate) config: NodeConfig,
@@ -255,32 +256,32 @@ pub struct Node {
     pub(crate) events: Arc<Events>,
     pub(crate) gateway: OnceLock<Arc<dyn GatewayHook>>,
     pub(crate) seen: Mutex<HashMap<NodeId, offsets::Seen>>,
-    /// Its own and those of others (N1),
+    /// The incarnations of this node and its peers (N1).
     pub(crate) incarnations: Arc<Incarnations>,
-    /// and what the others say of its own.
+    /// Which peers have admitted this incarnation.
     rejoin: rejoin::Rejoin,
     pub(crate) loads: Mutex<Vec<pb::NodeLoad>>,
     /// Replicas on their way, at the leader of the meta range.
     moves: Mutex<mover::Moves>,
     membership: membership::Membership,
     pub(crate) meta_leader: AtomicU64,
-    /// The cluster's format (N3), as the leader of the meta range has told it.
+    /// The cluster's format (N3), as the leader of the meta range reported it.
     format: AtomicU32,
     pub(crate) started: Duration,
-    /// It had an earlier life.
+    /// The node had an earlier incarnation.
     pub(crate) restarted: bool,
-    /// Rounds of finishing what coordinators left: all of it,
+    /// Rounds of cleaning up everything that coordinators left.
     pub(crate) sweeping: maintenance::Rounds,
-    /// and old locks alone.
+    /// Rounds of cleaning up old locks only.
     pub(crate) asking: maintenance::Rounds,
     pub(crate) stopping: AtomicBool,
-    /// It is about to stop, and shall get no leads any more.
+    /// The node is about to stop and must get no more leadership.
     pub(crate) leaving: AtomicBool,
     pub(crate) in_flight: AtomicUsize,
     pub(crate) idle: Notify,
     running: Mutex<Option<Running>>,
     tasks: Mutex<Vec<tokio::task::JoinHandle<()>>>,
-    /// Held while addresses are written down: the newest are written last.
+    /// Held while addresses are persisted: the newest are written last.
     saving: tokio::sync::Mutex<()>,
 }
 
@@ -291,7 +292,7 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Its number in the cluster.
+    /// The node's id.
     pub fn id(&self) -> NodeId {
         self.identity.node_id
     }
@@ -301,12 +302,12 @@ impl Node {
         Bytes::copy_from_slice(&self.identity.cluster_id)
     }
 
-    /// Its hybrid clock, to be shared with the gateway beside it.
+    /// The node's hybrid clock, shared with its gateway.
     pub fn clock(&self) -> Arc<NodeClock> {
         self.ranges.clock.clone()
     }
 
-    /// How it reaches all nodes, itself first.
+    /// The connector to all nodes, this one first.
     pub fn connector(&self) -> Arc<dyn Connector> {
         self.connector.clone()
     }
@@ -316,23 +317,23 @@ impl Node {
         &self.raft
     }
 
-    /// Its replicas.
+    /// The node's replicas.
     pub fn ranges(&self) -> &Arc<Ranges> {
         &self.ranges
     }
 
-    /// Its own lives, and what it has heard of those of others.
+    /// The incarnations of this node and its peers.
     pub fn incarnations(&self) -> &Incarnations {
         &self.incarnations
     }
 
-    /// Who answers barriers from now on; the first call counts.
+    /// Sets the gateway that handles barriers; only the first call has an effect.
     pub fn set_gateway(&self, hook: Arc<dyn GatewayHook>) {
         // The first one stays.
         let _ = self.gateway.set(hook);
     }
 
-    /// Waits until the node cannot go on, and says why.
+    /// Waits until the node has failed, and returns the reason.
     pub async fn failed(&self) -> String {
         let mut failed = self.events.failed.subscribe();
         loop {
@@ -350,7 +351,7 @@ impl Node {
         self.membership.left().await;
     }
 
-    /// What it tells others of itself.
+    /// The information that the node advertises.
     pub fn info(&self) -> pb::NodeInfo {
         pb::NodeInfo {
             node_id: self.identity.node_id.0,
@@ -362,7 +363,8 @@ impl Node {
         }
     }
 
-    /// Whether it shall get no leads any more: it stops, is drained, or its disk is full.
+    /// Whether the node must get no more leadership: it is stopping, is drained, or its disk is
+    /// full.
     pub(crate) fn leaves(&self) -> bool {
         self.leaving.load(Ordering::SeqCst) || !self.membership.takes_leads() || self.disk_is_full()
     }
@@ -380,7 +382,8 @@ impl Node {
         if self.leaving.swap(true, Ordering::SeqCst) {
             return;
         }
-        // Calls are taken until others lead: whoever is refused must have somebody to go to.
+        // Calls are accepted until other nodes lead, so that a refused caller has a leader to go
+        // to.
         let ends = tokio::time::Instant::now() + config::DRAIN_TIMEOUT;
         self.hand_leads_on(ends).await;
         self.stopping.store(true, Ordering::SeqCst);
@@ -393,7 +396,7 @@ impl Node {
         if let Some(Err(error)) = flushed {
             tracing::error!(%error, "the last flush failed");
         }
-        // No reading is given out any more: the next life need not wait.
+        // No more clock readings are issued, so the next incarnation need not wait.
         let last = self.ranges.clock.last();
         if let Err(error) = identity::store_clock_bound(&*self.log, &self.incarnations, last) {
             tracing::error!(%error, "the clock's bound was not written");

@@ -1,9 +1,9 @@
-//! The mover: at the leader of the meta range, it has `placement` say where replicas shall be, asks
-//! the leaders of the ranges for it, and remembers what became of it.
+//! The mover runs at the leader of the meta range. It gets moves from `placement`, requests them
+//! from the leaders of the ranges, and records their outcomes.
 //!
-//! What it knows beyond the meta range's rows (sizes, full disks, past moves) is told again by all
-//! nodes within seconds, or forgotten: another leader begins without it. A move that was cut off is
-//! found in the range's replicas and ended.
+//! Its state beyond the meta range's rows (sizes, full disks, past moves) is not replicated: a new
+//! leader starts without it, and all nodes report theirs again within seconds. An interrupted move
+//! is detected from the range's replicas and completed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::range::{META_RANGE, Replica, errors, format_of, meta, span_of};
 
 /// The first format that knows standings and localities.
 pub(super) const STANDINGS_FORMAT: u32 = 2;
-/// The first that knows settings of the cluster.
+/// The first format that knows cluster settings.
 const SETTINGS_FORMAT: u32 = 4;
 
 /// What the leader of the meta range knows of moves.
@@ -39,13 +39,13 @@ pub(crate) struct Moves {
     /// Since when each node has reported a full disk.
     full: BTreeMap<NodeId, Duration>,
     running: BTreeMap<RangeId, (Move, pb::RangeMove)>,
-    /// Ranges that take others over, and what is told of those.
+    /// Ranges that are merging others, with the move reported for each.
     merging: BTreeMap<RangeId, pb::RangeMove>,
     merged_until: BTreeMap<RangeId, Duration>,
     past: VecDeque<pb::RangeMove>,
-    /// Until when nodes take nothing more from those that leave.
+    /// Until when each node takes no more replicas from leaving nodes.
     resting: BTreeMap<NodeId, Instant>,
-    /// The keys that `REBALANCE` was said for, until nothing is left to be moved.
+    /// The span of a running `REBALANCE`, until nothing is left to move.
     rebalancing: Option<KeySpan>,
 }
 
@@ -65,23 +65,24 @@ impl Moves {
         }
     }
 
-    /// Bytes of a range, as far as its leader has told.
+    /// The bytes of a range, as reported by its leader.
     pub fn bytes(&self, range: RangeId) -> u64 {
         self.sizes.get(&range).map_or(0, |size| size.bytes)
     }
 
-    /// What its leader has told of a range.
+    /// The last size report of a range's leader.
     pub fn size(&self, range: RangeId) -> Option<pb::RangeSize> {
         self.sizes.get(&range).copied()
     }
 
-    /// Whether a new leader has yet to hear how large ranges are: it would take them for empty.
+    /// Whether a new leader is still waiting for size reports; without them it would treat ranges
+    /// as empty.
     fn awaits_sizes(&self, ranges: &[RangeView], now: Duration) -> bool {
         self.since.is_none_or(|since| now < since + LIVE_FOR)
             && ranges.iter().any(|range| !self.sizes.contains_key(&range.range))
     }
 
-    /// Ranges that have ended are not spoken of any more.
+    /// Forgets the ranges that no longer exist.
     pub fn forget_all_but(&mut self, stored: &[pb::RangeRoute], now: Duration) {
         let ids = stored.iter().filter_map(|route| route.descriptor.as_ref());
         let ids: BTreeSet<RangeId> = ids.map(|d| RangeId(d.range_id)).collect();
@@ -89,27 +90,27 @@ impl Moves {
         self.merged_until.retain(|_, until| *until > now);
     }
 
-    /// Whether it is moved or merged, or was not to be merged a while ago.
+    /// Whether the range is being moved or merged, or recently failed to merge.
     pub fn is_busy(&self, range: RangeId, now: Duration) -> bool {
         self.running.contains_key(&range)
             || self.merging.contains_key(&range)
             || self.merged_until.get(&range).is_some_and(|until| *until > now)
     }
 
-    /// A range takes another one over. If it does not, it is not asked again before `until`.
+    /// Records that a merge begins. If it fails, it is not retried before `until`.
     pub fn begin_merge(&mut self, left: RangeId, told: pb::RangeMove, until: Duration) {
         self.merged_until.insert(RangeId(told.range_id), until);
         self.merging.insert(left, told);
     }
 
-    /// It has, or has not.
+    /// Records the outcome of a merge.
     pub fn merge_over(&mut self, left: RangeId, took: Duration, error: Option<String>) {
         if let Some(told) = self.merging.remove(&left) {
             self.remember(told, took, error);
         }
     }
 
-    /// Whether a node copies a replica, or has a moment ago.
+    /// Whether a node is copying a replica, or just has.
     fn is_taking(&self, node: NodeId) -> bool {
         self.running.values().any(|(moved, _)| moved.to == Some(node))
             || self.resting.get(&node).is_some_and(|until| Instant::now() < *until)
@@ -182,8 +183,8 @@ impl Node {
         }
     }
 
-    /// Who gets the replica, if it is from a node that leaves and still answers: nothing is at risk
-    /// then, so clients come first.
+    /// The target of a move from a leaving node that still responds. No data is at risk then, so
+    /// the move yields to clients.
     fn paced_target(&self, moved: &Move) -> Option<NodeId> {
         let answers = |from| self.silent_for(from) < LIVE_FOR;
         moved.to.filter(|_| moved.why == Why::Gone(Gone::Leaves) && moved.from.is_some_and(answers))
@@ -210,8 +211,9 @@ impl Node {
         self.moves.lock().over(range, began.elapsed(), ended.err());
     }
 
-    /// Has the range's leader change its replicas, if they are still those that were looked at. If
-    /// it has to give its own away, another leads before that is done, and the next round ends it.
+    /// Asks the range's leader to change its replicas, if they are still those that the decision
+    /// saw. If the leader must remove its own replica, leadership moves first and the next round
+    /// completes the change.
     async fn ask_for(&self, moved: &Move) -> Result<(), String> {
         let node_ids = moved.wanted.iter().map(|node| node.0).collect();
         let change = pb::ChangeReplicasRequest { node_ids, conf: moved.conf };
@@ -235,7 +237,7 @@ impl Node {
         }
     }
 
-    /// Ends when a node has not answered for [`LIVE_FOR`].
+    /// Completes when a node has not responded for [`LIVE_FOR`].
     async fn falls_silent(&self, node: NodeId) {
         while let Some(left) = LIVE_FOR.checked_sub(self.silent_for(node)).filter(|l| !l.is_zero())
         {
@@ -243,7 +245,8 @@ impl Node {
         }
     }
 
-    /// Not left to the leader's next report: until then the range would be moved again.
+    /// Stores the new descriptor at once; until the leader's next report the range would be moved
+    /// again.
     async fn adopt_changed(
         &self,
         descriptor: Option<pb::RangeDescriptor>,
@@ -255,7 +258,7 @@ impl Node {
         adopted.map_err(|error| error.message)
     }
 
-    /// What is to be begun now.
+    /// The moves to start now.
     fn decide(&self) -> Result<Vec<Move>, pb::RangeError> {
         let view = self.view()?;
         let keys = self.moves.lock().rebalancing.clone();
@@ -283,7 +286,7 @@ impl Node {
         });
         let nodes: BTreeMap<_, _> = nodes.collect();
         let bytes = |range| self.moves.lock().bytes(range);
-        // With the cluster's own settings instead, replicas would go that a table wants to have.
+        // Falling back to the cluster's settings would remove replicas that a table requires.
         let placements = self.gateway.get().map_or_else(|| Some(Vec::new()), |g| g.placements());
         let placements =
             placements.ok_or_else(|| errors::unavailable("the tables' settings are not known"))?;
@@ -300,7 +303,7 @@ impl Node {
                     .iter()
                     .map(|r| (NodeId(r.node_id), voter(r)))
                     .collect(),
-                // One that does not answer will be followed by another.
+                // A leader that does not respond will be replaced.
                 leader: Some(NodeId(route.leader_node_id))
                     .filter(|leader| leader.0 != 0 && self.silent_for(*leader) < LIVE_FOR)?,
                 bytes: bytes(range),
@@ -336,7 +339,7 @@ impl Node {
         let full_since = self.moves.lock().full.get(&id).copied();
         let now = self.ranges.clock.monotonic();
         if full_since.is_some_and(|since| now.saturating_sub(since) > self.config.replace_after) {
-            // Its replicas have received no entries since then.
+            // The node's replicas have received no entries since then.
             return Health::Gone(Gone::Full);
         }
         match closed || !self.is_up(id) || full_since.is_some() {
@@ -366,7 +369,7 @@ impl Node {
         now.saturating_sub(heard.or(self.moves.lock().since).unwrap_or(now))
     }
 
-    /// What each node has, for those who report.
+    /// The load of each node, for the response to a report.
     pub(super) fn node_loads(&self) -> Result<Vec<pb::NodeLoad>, pb::RangeError> {
         let snapshot = self.ranges.engine.snapshot();
         let bytes = |range| self.moves.lock().bytes(range);
@@ -412,7 +415,7 @@ impl Node {
         meta.replicate_own(command, Instant::now() + STEP_TIMEOUT).await.map(drop)
     }
 
-    /// Changes what a node is to be, or says what that would do.
+    /// Changes a node's standing, or reports what the change would do.
     pub(super) async fn change_standing(
         &self,
         meta: &Arc<Replica>,
@@ -457,7 +460,7 @@ impl Node {
         Ok(Answer::Standing(pb::StandingResponse { moves, obstacles, warnings }))
     }
 
-    // ------------------------------------------------------------ for people
+    // ------------------------------------------------------------ reporting
 
     pub(super) fn settings(&self) -> Result<pb::ClusterSettings, pb::RangeError> {
         meta::settings(&*self.ranges.engine.snapshot()).map_err(errors::unavailable)

@@ -1,4 +1,5 @@
-//! How far other nodes' clocks are from this one's, and what that says of it (rule T3). Pure.
+//! How far other nodes' clocks are from this one's, and what that implies for this node's clock
+//! (rule T3). Pure.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(crate) struct Offset {
 
 impl Offset {
     /// As NTP measures it (RFC 5905, section 8), the answering node's two readings being one:
-    /// `remote` was read at some moment of the round trip that ended when our clock showed `own`.
+    /// `remote` was read at some point in the round trip that ended when our clock showed `own`.
     /// The round trip is measured on a clock that does not jump.
     pub fn measured(remote: Timestamp, own: Timestamp, round_trip: Duration) -> Self {
         let half = round_trip / 2;
@@ -43,22 +44,22 @@ impl Offset {
     }
 }
 
-/// What is known of another node from asking it.
+/// What the last ping revealed about another node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seen {
-    /// When it answered, on our monotonic clock.
+    /// When the node responded, on our monotonic clock.
     pub at: Duration,
     pub offset: Option<Offset>,
-    /// One of the two refuses the other's readings. They are hybrid: also when a physical clock is
-    /// right again and has not passed yet what was given out while it was ahead.
+    /// One of the two nodes refuses the other's readings. Readings are hybrid, so this also happens
+    /// while a corrected physical clock has not yet passed the readings issued when it was ahead.
     pub refused: bool,
-    /// It says that it may lead.
+    /// The node reports that it may lead.
     pub leads: bool,
-    /// The oldest moment its running transactions read.
+    /// The oldest read timestamp of the node's running transactions.
     pub oldest_read: Option<Timestamp>,
     /// The newest format that its release knows (rule N3).
     pub newest_format: u32,
-    /// Its disk, if that is below its reserve (rule S5).
+    /// The node's disk, if it is below its reserve (rule S5).
     pub disk_full: Option<quorate_proto::pb::DiskFull>,
 }
 
@@ -72,24 +73,24 @@ impl Seen {
         self.refused || self.offset.is_some_and(|offset| offset.beyond(limit))
     }
 
-    /// Whether it can be given replicas and leads.
+    /// Whether the node can be given replicas and leadership.
     pub fn usable(&self, now: Duration, limit: Duration) -> bool {
         self.fresh(now) && self.leads && !self.apart(limit)
     }
 }
 
-/// What all clocks together say of ours: how far it is from the middle one, our own counting as
-/// one of them, and from each other. With an even number the middle is anywhere between the two
-/// middle ones, so of two nodes neither is off. Whatever is wrong, the node in the middle agrees
-/// with itself: there is one left to lead. With no answer at all it stays as it was.
+/// Judges our clock by its distance from the median of all clocks, ours included, and from each of
+/// the others. With an even number the median is anywhere between the two middle clocks, so of two
+/// nodes neither is off. The node at the median always agrees with itself, so one node is left to
+/// lead. Without any response the standing is unchanged.
 ///
 /// Two that are both close enough to the middle may be too far from each other, on its two sides.
 /// What the one ahead commits by way of the node in the middle lies above the uncertainty window of
-/// the other, which would read past it in silence (rule R2). So the one further from the middle is
-/// off then: of an odd number, those that are not are pairwise within the limit.
+/// the other, which would silently miss it (rule R2). So the one further from the middle is off
+/// then: of an odd number, the clocks that are not off are pairwise within the limit.
 ///
 /// `ahead` is how far our hybrid clock is ahead of our wall clock: what we send is refused as long
-/// as that is more than the limit, though the wall clock be right again.
+/// as that is more than the limit, even if the wall clock is right again.
 pub(crate) fn judge(
     before: Standing,
     seen: &HashMap<NodeId, Seen>,
@@ -132,7 +133,7 @@ impl Middle {
         Self { below: all[(all.len() - 1) / 2], above: all[all.len() / 2] }
     }
 
-    /// The way to it from our clock.
+    /// The offset of the median from our clock.
     fn way(self) -> Offset {
         match (self.below.us > 0, self.above.us < 0) {
             (true, _) => self.below,
@@ -141,7 +142,7 @@ impl Middle {
         }
     }
 
-    /// The way from it to a clock: no further than `error_us` from the truth.
+    /// The offset of a clock from the median, accurate to `error_us`.
     fn to(self, clock: Offset) -> Offset {
         let (nearest, us) = match (clock.us < self.below.us, clock.us > self.above.us) {
             (true, _) => (self.below, clock.us.saturating_sub(self.below.us)),
@@ -151,7 +152,7 @@ impl Middle {
         Offset { us, error_us: clock.error_us.saturating_add(nearest.error_us) }
     }
 
-    /// The way to what our clock is certainly too far from: the middle, or a clock that is not
+    /// The offset of what our clock is certainly too far from: the middle, or a clock that is not
     /// certainly further from the middle than ours.
     fn away(self, fresh: &[&Seen], limit: Duration) -> Option<i64> {
         let way = self.way();
@@ -169,8 +170,8 @@ impl Middle {
     }
 }
 
-/// Who can take leads over from this node when its clock is apart: nodes that certainly still take
-/// its messages, and agree with most others.
+/// The nodes that can take over leadership when this node's clock is apart: those that certainly
+/// still accept its messages and agree with most others.
 pub(crate) fn heirs(seen: &HashMap<NodeId, Seen>, now: Duration, limit: Duration) -> Vec<NodeId> {
     let fresh: Vec<&Seen> = seen.values().filter(|seen| seen.fresh(now)).collect();
     let middle = Middle::of(&fresh).way().us;
@@ -252,7 +253,7 @@ mod tests {
         assert_eq!(judged(Standing::Agrees, &[off_by(-1000), off_by(-1000)]), off(1000));
         assert_eq!(judged(Standing::Agrees, &[off_by(2000), off_by(900)]), off(-900));
         assert_eq!(judged(Standing::Agrees, &[off_by(-1000), off_by(3)]), Standing::Agrees);
-        // Of two nobody can tell which is wrong; nor of four that are two and two.
+        // With two clocks, or two against two, the wrong side cannot be determined.
         assert_eq!(judged(Standing::Agrees, &[off_by(2000)]), Standing::Agrees);
         let two_and_two = [off_by(2000), off_by(2000), off_by(0)];
         assert_eq!(judged(Standing::Agrees, &two_and_two), Standing::Agrees);
@@ -277,7 +278,7 @@ mod tests {
         assert_eq!(judged(Standing::Agrees, &[off_by(230)]), Standing::Agrees);
     }
 
-    /// Rule R2: whoever is not off reads what any other that is not off has committed.
+    /// Rule R2: a node that is not off reads everything that any other such node has committed.
     #[test]
     fn of_two_on_both_sides_of_the_middle_the_further_one_is_off() {
         let off = |ms: i64| Standing::Off { ahead_us: Some(ms * 1000) };
@@ -288,7 +289,7 @@ mod tests {
         // Neither is certainly nearer.
         assert_eq!(judged(Standing::Agrees, &[off_by(200), off_by(399)]), off(-399));
         assert_eq!(judged(Standing::Agrees, &[off_by(-199), off_by(-399)]), off(399));
-        // Not before they are nearer again than what leads are given up at.
+        // Not until the clocks are back within the threshold at which leadership is given up.
         assert!(matches!(judged(off(-385), &[off_by(120), off_by(230)]), Standing::Off { .. }));
         assert!(!matches!(judged(off(-385), &[off_by(110), off_by(215)]), Standing::Off { .. }));
         for clocks in [[-300, -84, 85], [-240, 0, 20], [-130, 0, 130], [0, 249, 260]] {
@@ -331,7 +332,7 @@ mod tests {
         assert!(!judged(apart, &[off_by(200), off_by(200)]).leads());
         assert_eq!(judged(apart, &[off_by(150), off_by(150)]), Standing::Agrees);
         assert!(!apart.leads() && Standing::Unknown.leads());
-        // Statements are run again below what leads are given up at.
+        // Statements run again below the threshold at which leadership is given up.
         let off = Standing::Off { ahead_us: None };
         let refuses = |seen: &[Seen]| matches!(judged(off, seen), Standing::Off { .. });
         assert!(refuses(&[off_by(230), off_by(230)]) && !refuses(&[off_by(200), off_by(200)]));

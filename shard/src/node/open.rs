@@ -159,7 +159,8 @@ impl Node {
             }
             None => begin(&config, &opened, &clock).await?,
         };
-        // Who has just joined takes the cluster's limit over, and its own readings go on.
+        // A node that has just joined adopts the cluster's limit and continues from its own
+        // readings.
         let max_offset = identity.max_clock_offset();
         let clock = Arc::new(NodeClock::new(config.clock.clone(), clock.last(), max_offset));
         let node = Self::start(config, opened, identity, restarted, clock)?;
@@ -276,7 +277,7 @@ impl Node {
     }
 }
 
-/// Writes down that the folder has another life (N1), and the bound of its clock (T3).
+/// Persists the folder's new incarnation (N1) and its clock bound (T3).
 fn begin_incarnation(
     config: &NodeConfig,
     opened: &Opened,
@@ -335,8 +336,8 @@ fn start_driver(
     Ok(running)
 }
 
-/// How far clocks may be apart: the folder's cluster says, else the one who starts the node, and a
-/// node that joins goes by the default until it is told.
+/// The maximum clock offset: the one stored in the folder, else the configured one. A joining node
+/// uses the default until it receives the cluster's.
 fn clock_offset(config: &NodeConfig, known: Option<&Identity>) -> Result<Duration, OpenError> {
     match known {
         Some(identity) => agreed(config, identity.max_clock_offset()),
@@ -344,7 +345,7 @@ fn clock_offset(config: &NodeConfig, known: Option<&Identity>) -> Result<Duratio
     }
 }
 
-/// The cluster's, if the node was not started with another.
+/// Returns the cluster's offset, unless the node was started with another.
 fn agreed(config: &NodeConfig, cluster: Duration) -> Result<Duration, OpenError> {
     match config.max_clock_offset {
         Some(asked) if asked != cluster => Err(OpenError::OtherClockOffset { asked, cluster }),
@@ -406,7 +407,7 @@ pub(super) fn seed_nodes(
     }
 }
 
-/// Waits until one of the seeds answers at all: who names the wrong ones is left no folder.
+/// Waits until any seed responds, so that wrong seed addresses leave no folder behind.
 async fn reach(config: &NodeConfig, seeds: &[String]) -> Result<(), OpenError> {
     let ends = config.clock.monotonic() + JOIN_TIMEOUT;
     loop {

@@ -1,6 +1,6 @@
-//! The pinger: asks the other nodes for their clocks, and has this node lead or not (rule T3).
-//! Both sides learn where the other is. It goes on while the meta range has no leader: that may be
-//! what it cures.
+//! The pinger compares this node's clock with the others' and decides whether the node may lead
+//! (rule T3). Both sides of a ping learn each other's address. It keeps running while the meta
+//! range has no leader, because stale addresses may be the cause.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ impl Node {
             tokio::select! {
                 biased;
                 () = self.ping_all() => {}
-                // Who does not answer the question whether it may enter holds it up no longer.
+                // Do not let peers that did not answer the dry run delay the announcement.
                 () = self.rejoin.announced.notified() => continue,
             }
             if !self.raft.inside() {
@@ -32,7 +32,7 @@ impl Node {
             }
             let refusals = self.ranges.clock.refusals();
             let mut waited = Duration::ZERO;
-            // A refused reading is news of somebody's clock: that is not left for later.
+            // A refused reading means that some clock is off, so ping again early.
             while waited < PING_EVERY && self.ranges.clock.refusals() == refusals {
                 tokio::time::sleep(PING_AGAIN).await;
                 waited += PING_AGAIN;
@@ -40,11 +40,11 @@ impl Node {
         }
     }
 
-    /// Asks every other node for its clock: who answers lives, and whose clock is off is known.
+    /// Pings every other node, to learn which are alive and whose clock is off.
     async fn ping_all(&self) {
         let others = self.connector.nodes().into_iter().filter(|node| *node != self.id());
         let others: Vec<NodeId> = others.collect();
-        // Each answer counts when it comes: the slowest node holds nobody up.
+        // Each reply is processed on arrival, so the slowest node delays no other.
         join_all(others.iter().map(async |node| {
             if let Some((seen, known)) = self.ping(*node).await {
                 self.note(*node, seen);
@@ -59,7 +59,7 @@ impl Node {
         self.judge_clock().await;
     }
 
-    /// It has not answered for a while, or not since this node was started.
+    /// Whether the node has not responded for a while, or not since this node started.
     fn is_lost(&self, node: NodeId) -> bool {
         let now = self.ranges.clock.monotonic();
         match self.seen.lock().get(&node) {
@@ -68,8 +68,7 @@ impl Node {
         }
     }
 
-    /// Takes over where others say that nodes are, as long as those do not answer where this node
-    /// knows them to be.
+    /// Adopts the addresses that peers report for nodes that do not respond at their known address.
     fn adopt_reported(&self, known: &[pb::NodeInfo]) {
         self.connector.adopt_unknown(known);
         let moved = known.iter().filter(|told| {
@@ -85,8 +84,8 @@ impl Node {
         }
     }
 
-    /// All nodes may have other addresses since they were stopped: whoever is named at the start is
-    /// told where this node is, and tells who it is and whom it knows.
+    /// Pings the seeds, because all nodes may have new addresses after a restart. Each seed learns
+    /// this node's address, and returns its identity and the nodes it knows.
     async fn ask_seeds(&self) {
         let Start::Join(seeds) = &self.config.start else { return };
         for (addr, seed) in seed_nodes(&self.config, seeds) {
@@ -101,7 +100,7 @@ impl Node {
             }
             if let Some(Answer::Ping(answer)) = reply.node.and_then(|node| node.body) {
                 tracing::debug!(addr, node = reply.node_id, "a node answers where it was named");
-                // Of itself it knows best.
+                // A node is the authority on its own address.
                 let itself = answer.nodes.iter().filter(|node| node.node_id == reply.node_id);
                 self.connector.adopt(&itself.cloned().collect::<Vec<_>>());
                 self.adopt_reported(&answer.nodes);
@@ -109,7 +108,7 @@ impl Node {
         }
     }
 
-    /// Asks a node just before it is given a lead: it may be about to stop.
+    /// Pings a node just before it is given leadership, because it may be about to stop.
     pub(super) async fn still_takes_leads(&self, node: NodeId) -> bool {
         let Some((seen, _)) = self.ping(node).await else { return false };
         let clock = &self.ranges.clock;
@@ -118,7 +117,7 @@ impl Node {
         usable
     }
 
-    /// One question: what it says of the other node, and the nodes that one knows.
+    /// Pings a node. Returns its state and the nodes that it knows.
     async fn ping(&self, node: NodeId) -> Option<(Seen, Vec<pb::NodeInfo>)> {
         let clock = &self.ranges.clock;
         let told = self.own_incarnations();
@@ -127,7 +126,7 @@ impl Node {
         let sent = clock.monotonic();
         let reply = self.call_node(node, Some(request), PING_TIMEOUT).await.ok()?;
         if reply.node_id != node.0 {
-            // Its address is another's now: it is not there, whoever answers.
+            // Another node has taken the address, so the reply does not count.
             tracing::debug!(%node, found = reply.node_id, "another node answers at its address");
             return None;
         }
@@ -149,7 +148,7 @@ impl Node {
         if !refused {
             self.handle_rejoin_reply(node, &told, answer.refusal.as_ref());
         }
-        // One that does not tell has no say in where the middle of all clocks is.
+        // A node that reports no physical clock does not count for the median.
         let remote = Some(Timestamp(answer.physical)).filter(|remote| !remote.is_zero());
         let offset = remote.map(|remote| Offset::measured(remote, own, at.saturating_sub(sent)));
         let oldest_read = Some(Timestamp(answer.oldest_read)).filter(|oldest| !oldest.is_zero());
@@ -204,15 +203,16 @@ impl Node {
         self.raft.set_may_lead(!refuses(standing));
     }
 
-    /// Asks others to take the leads over, for a bounded time. What is left then stays while the
-    /// clock is within the limit, for there may be nobody else; beyond it, it is given up.
+    /// Transfers leadership to other nodes, for a bounded time. The remaining leaderships are kept
+    /// while the clock is within the limit, since no other node may be available; beyond the limit
+    /// they are given up.
     ///
-    /// Beyond the limit nobody takes this node's messages, a proposal of a hand-over neither: there
-    /// are no heirs, and the leads end at once. A transfer that is cut off in the middle has given
+    /// Beyond the limit no node accepts this node's messages, not even a hand-over: there are no
+    /// successors, and leadership ends at once. A transfer that is cut off in the middle has given
     /// its lease up for the rest of the term (rule L2), so stepping down in the same term is safe:
-    /// whoever is elected next either has the hand-over applied, and this was its preceding term,
-    /// or waits the lease out. It refuses a handed clock too far ahead of its own, and then waits
-    /// as well.
+    /// the next leader either has the hand-over applied, and this was its preceding term, or waits
+    /// the lease out. That leader refuses a handed-over clock too far ahead of its own, and then
+    /// waits as well.
     pub(super) async fn hand_over_all(&self) {
         let clock = &self.ranges.clock;
         let heirs = heirs(&self.seen.lock(), clock.monotonic(), clock.max_offset());
@@ -250,7 +250,7 @@ impl Node {
         live
     }
 
-    /// What is told to a node that asks for this one's clock. With `nodes`, also who is known.
+    /// The reply to a ping. With `nodes`, it includes the known nodes.
     pub(super) fn ping_answer(
         &self,
         nodes: Vec<pb::NodeInfo>,
@@ -271,7 +271,7 @@ impl Node {
         })
     }
 
-    /// This node's clock, for people.
+    /// This node's clock, for status output.
     pub(super) fn clock_state(&self) -> pb::ClockState {
         let clock = &self.ranges.clock;
         let standing = clock.standing();
@@ -283,7 +283,7 @@ impl Node {
         }
     }
 
-    /// The other nodes' clocks as seen from here, for people.
+    /// The other nodes' clocks as seen from here, for status output.
     pub(super) fn clock_offsets(&self) -> Vec<pb::ClockOffset> {
         let now = self.ranges.clock.monotonic();
         let seen = self.seen.lock();

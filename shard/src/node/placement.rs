@@ -1,11 +1,11 @@
-//! Where replicas shall be: a decision over a view of the whole cluster, without any I/O. The
-//! leader of the meta range takes it (`mover`), for all ranges: nobody else has to be agreed with.
+//! Replica placement: a decision over a view of the whole cluster, without any I/O. The leader of
+//! the meta range decides for all ranges (`mover`), so no coordination is needed.
 //!
 //! # What is asked for, the first that applies to a range
 //! 1. A change that was begun and not ended is ended.
 //! 2. Replicas on nodes that are lost or leave are replaced, and missing ones are added. If no open
 //!    node meets the table's constraints, the node that comes closest gets the replica.
-//! 3. Those that are too many go, and those that stand where the range's table does not want them.
+//! 3. Surplus replicas are removed, and so are those that violate the table's constraints.
 //! 4. Replicas are as far apart as the nodes' localities allow.
 //! 5. Nodes have about the same weight.
 //!
@@ -33,50 +33,51 @@ const TARGETS_TRIED: usize = 8;
 /// Why the replicas of a node go elsewhere.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gone {
-    /// It has not answered for too long.
+    /// The node has not responded for too long.
     Lost,
-    /// It was told to leave.
+    /// The node is being decommissioned.
     Leaves,
-    /// Its disk has been full for too long.
+    /// The node's disk has been full for too long.
     Full,
 }
 
-/// What a node is good for.
+/// Whether a node can hold replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Health {
-    /// It takes replicas.
+    /// The node accepts replicas.
     Open,
-    /// It keeps those it has: it does not answer at the moment, is drained, or its disk is full.
+    /// The node keeps its replicas but gets no new ones: it is not responding, is drained, or its
+    /// disk is full.
     Closed,
-    /// Its replicas do not count any more.
+    /// The node's replicas no longer count.
     Gone(Gone),
 }
 
 /// A node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeView {
-    /// Where it stands.
+    /// The node's location.
     pub locality: Locality,
-    /// What it is good for.
+    /// Whether the node can hold replicas.
     pub health: Health,
 }
 
 /// A range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeView {
-    /// Its id.
+    /// The range's id.
     pub range: RangeId,
-    /// Where it has replicas, and whether they vote.
+    /// The nodes with a replica, and whether each votes.
     pub replicas: Vec<(NodeId, bool)>,
-    /// The number that every change of them raises.
+    /// The configuration epoch, raised by every change of replicas.
     pub conf: u64,
-    /// Who can be asked to change them.
+    /// The range's leader.
     pub leader: NodeId,
     /// Bytes of its rows.
     pub bytes: u64,
-    /// How many replicas it shall have.
+    /// The wanted number of replicas.
     pub copies: usize,
-    /// Where they shall be.
+    /// The locality that the replicas must be within.
     pub within: Locality,
 }
 
@@ -87,30 +88,30 @@ pub struct View {
     pub nodes: BTreeMap<NodeId, NodeView>,
     /// All ranges that have a leader.
     pub ranges: Vec<RangeView>,
-    /// What is on its way already: those ranges are left alone.
+    /// Moves in progress; their ranges are left alone.
     pub running: Vec<Move>,
     /// Replicas that one node gets at a time.
     pub per_node: usize,
-    /// Nodes are made as even as the ranges allow, not only about so.
+    /// Balance the nodes as exactly as the ranges allow, without slack.
     pub exactly: bool,
-    /// Nothing moves but what is lost, leaves or is missing.
+    /// Only lost, leaving and missing replicas move.
     pub paused: bool,
 }
 
 /// Why replicas move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Why {
-    /// Its last change was cut off.
+    /// The range's last change was interrupted.
     Unfinished,
-    /// There are fewer than there shall be.
+    /// The range has too few replicas.
     TooFew,
-    /// There are more.
+    /// The range has too many replicas.
     TooMany,
-    /// One is on a node that is gone.
+    /// A replica is on a node that is gone.
     Gone(Gone),
-    /// Its table asks for other places.
+    /// The table's constraints require other locations.
     Misplaced,
-    /// Others stand further apart.
+    /// Other nodes are further apart.
     TooNear,
     /// One node has more than another.
     Balance,
@@ -137,25 +138,25 @@ impl fmt::Display for Why {
 pub struct Move {
     /// The range.
     pub range: RangeId,
-    /// What its replicas were when this was decided.
+    /// The configuration epoch that the decision saw.
     pub conf: u64,
-    /// Who leads it.
+    /// The range's leader.
     pub leader: NodeId,
-    /// Where its replicas shall be.
+    /// The nodes that shall have replicas.
     pub wanted: Vec<NodeId>,
-    /// Who loses one.
+    /// The node that loses a replica.
     pub from: Option<NodeId>,
-    /// Who gets one.
+    /// The node that gets a replica.
     pub to: Option<NodeId>,
-    /// What has to be copied.
+    /// The bytes to copy.
     pub bytes: u64,
-    /// Why.
+    /// The reason for the move.
     pub why: Why,
     /// The node that gets the replica does not meet the table's constraints.
     pub breaks_constraints: bool,
 }
 
-/// What is to be begun now.
+/// The moves to start now.
 pub fn decide(view: &View) -> Vec<Move> {
     let mut plan = Plan::new(view);
     for range in &view.ranges {
@@ -167,7 +168,7 @@ pub fn decide(view: &View) -> Vec<Move> {
     plan.moves
 }
 
-/// What is to be begun now so that these ranges are spread evenly, whatever else the nodes have.
+/// The moves to start now so that these ranges are spread evenly, whatever else the nodes have.
 /// Repairs of any range come first.
 pub fn spread(view: &View, ranges: &BTreeSet<RangeId>) -> Vec<Move> {
     let mut plan = Plan::new(view);
@@ -234,7 +235,7 @@ struct Load {
 struct Plan<'a> {
     view: &'a View,
     loads: BTreeMap<NodeId, Load>,
-    /// How near the replicas of a range of so many copies must stand.
+    /// The least possible nearness of a range's replicas, by number of replicas.
     nearness: BTreeMap<usize, u64>,
     busy: BTreeSet<RangeId>,
     moves: Vec<Move>,
@@ -286,7 +287,7 @@ impl<'a> Plan<'a> {
 
     fn begin(&mut self, range: &RangeView, from: Option<NodeId>, to: Option<NodeId>, why: Why) {
         let kept = range.replicas.iter().map(|(node, _)| *node).filter(|node| Some(*node) != from);
-        // Who leads after a leader that goes is the first that is named.
+        // If the leader is removed, the first node in the list succeeds it.
         let mut wanted: Vec<NodeId> = kept.chain(to).collect();
         wanted.sort_by_key(|node| (self.health(*node) != Health::Open, Some(*node) == to));
         let bytes = if to.is_some() { range.bytes } else { 0 };
@@ -311,7 +312,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// How near a node stands to others: the less, the better.
+    /// How near a node is to others: the less, the better.
     fn nearness_to(&self, node: NodeId, others: impl Iterator<Item = NodeId>) -> u64 {
         let locality = |node: NodeId| self.view.nodes.get(&node).map(|node| &node.locality);
         let Some(own) = locality(node) else { return 0 };
@@ -366,7 +367,7 @@ impl<'a> Plan<'a> {
         self.part(range);
     }
 
-    /// Whether a node stands where the range's replicas shall be.
+    /// Whether a node meets the range's locality constraints.
     fn fits(&self, range: &RangeView, node: NodeId) -> bool {
         self.view.nodes.get(&node).is_none_or(|node| node.locality.is_within(&range.within))
     }
@@ -430,7 +431,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// How near so many replicas must stand at least, counted for each pair: about.
+    /// An estimate of the least nearness per pair that `copies` replicas can have.
     fn least_nearness(&mut self, copies: usize) -> u64 {
         if let Some(known) = self.nearness.get(&copies) {
             return *known;
@@ -505,7 +506,7 @@ impl<'a> Plan<'a> {
         };
         let best = ranges.iter().filter(fits).min_by_key(|range| {
             let off = weight(range.bytes).abs_diff(gap / 2);
-            // Rather one that is led elsewhere: no lead has to move.
+            // Prefer a range that is led elsewhere, so that no leadership has to move.
             (off / REPLICA_WEIGHT, range.leader == from, range.range)
         });
         best.copied()

@@ -1,9 +1,9 @@
-//! A node that was stopped is let in again by the others (rules N1, N2): they have heard of no
-//! later life of it, and it does not run anywhere else. Until then its replicas are silent.
+//! A restarted node must be readmitted by its peers (rules N1, N2): they know no later incarnation
+//! of it, and it does not run anywhere else. Until then its replicas are silent.
 //!
-//! It asks first, which leaves no trace: an older copy that somebody refuses must not shut out the
-//! folder that it was copied from. Once most voters of a range would let it in, it tells its lives
-//! for good, and its replicas take part when most have written them down.
+//! The node first makes a dry run, which peers do not record: an older copy that some peer refuses
+//! must not shut out the original folder. Once most voters of a range would admit the node, it
+//! announces its incarnations, and its replicas participate when most voters have recorded them.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,14 +17,14 @@ use super::{Node, doubles};
 use crate::incarnations::Missing;
 use crate::transport::Resolver as _;
 
-/// What the others say of this node's own life.
+/// The peers' responses to this node's incarnation.
 #[derive(Debug, Default)]
 pub(super) struct Rejoin {
-    /// Who has heard of no later one.
+    /// The peers that know no later incarnation.
     agreed: Mutex<HashSet<NodeId>>,
-    /// They are told for good, not only asked any more.
+    /// The dry run is over, and peers now record the incarnations.
     announcing: AtomicBool,
-    /// That has just begun.
+    /// Signalled when the dry run ends.
     pub(super) announced: Notify,
 }
 
@@ -33,7 +33,7 @@ impl Rejoin {
         !self.announcing.load(Ordering::SeqCst)
     }
 
-    /// Those who would let this node in are told that it takes part: their agreement counts anew.
+    /// Ends the dry run. Peers must agree again, this time to the announcement.
     fn announce(&self) {
         let mut agreed = self.agreed.lock();
         agreed.clear();
@@ -41,10 +41,10 @@ impl Rejoin {
         self.announced.notify_one();
     }
 
-    /// A node was told these lives and has heard of no later one.
+    /// Records that a node received these incarnations and knows no later one.
     fn agree(&self, node: NodeId, reported: &pb::FolderLives) {
         let mut agreed = self.agreed.lock();
-        // An answer to the question alone comes too late once the others are told for good.
+        // A reply to the dry run does not count once the announcement has begun.
         if reported.only_asks == self.only_asks() {
             agreed.insert(node);
         }
@@ -52,8 +52,8 @@ impl Rejoin {
 }
 
 impl Node {
-    /// Lets the replicas here take part, each once most of its voters agree. For a while it waits
-    /// for all of them: one that knows more may be about to start, too.
+    /// Admits each local replica once most of its voters agree. At first it waits for all voters,
+    /// because one that knows more may be starting too.
     pub(super) async fn rejoin_loop(&self) {
         let since = self.ranges.clock.monotonic();
         loop {
@@ -77,7 +77,7 @@ impl Node {
             if self.raft.takes_part(replica.range) {
                 continue;
             }
-            // Who else has it may stand in what the replica has not applied again yet.
+            // The current members may be in entries that the replica has not replayed yet.
             if !self.raft.knows_its_range(replica.range) {
                 all = false;
                 continue;
@@ -98,7 +98,7 @@ impl Node {
         all
     }
 
-    /// Another node tells its lives; why it is not who it says, if so.
+    /// Checks the incarnations that a peer reports. Returns the reason if they are rejected.
     pub(super) fn check_peer(
         &self,
         node: NodeId,
@@ -115,7 +115,8 @@ impl Node {
         Some(pb::Refusal { replaced: missing == Missing::Replaced, runs_at: String::new() })
     }
 
-    /// The same of one that asks. One that begins elsewhere is refused while the former answers.
+    /// Like `check_peer`, for the sender of a ping. A new incarnation at another address is refused
+    /// while the former one responds.
     pub(super) async fn check_asking_peer(
         &self,
         info: &pb::NodeInfo,
@@ -131,7 +132,7 @@ impl Node {
         self.check_peer(node, reported)
     }
 
-    /// What another node has heard of this one, when it was told these lives.
+    /// Handles a peer's response to the incarnations that this node reported.
     pub(super) fn handle_rejoin_reply(
         &self,
         node: NodeId,
@@ -150,7 +151,7 @@ impl Node {
             pb::Refusal { replaced: true, .. } => {
                 format!("{own} was started again from the same data folder or a copy of it")
             }
-            // It stops itself: this node was let in, and others go on with it.
+            // The peer stops itself: this node was admitted, and others continue with it.
             _ if self.takes_part() => return,
             _ => format!(
                 "the data folder is older than what {node} has heard of it: it was put back from a \
@@ -161,7 +162,7 @@ impl Node {
         self.fail(&why);
     }
 
-    /// What is told to others.
+    /// The incarnations that this node reports to peers.
     pub(super) fn own_incarnations(&self) -> pb::FolderLives {
         pb::FolderLives {
             lives: self.incarnations.all(),
@@ -170,7 +171,7 @@ impl Node {
         }
     }
 
-    /// Whether any replica takes part in what others have, too.
+    /// Whether any replica participates in a range that has other replicas.
     fn takes_part(&self) -> bool {
         let mut replicas = self.ranges.replicas().into_iter();
         replicas.any(|r| self.raft.takes_part(r.range) && is_shared(&r.descriptor()))

@@ -1,4 +1,4 @@
-//! Where a node starts tasks: its house-keeping, and work that blocks.
+//! Where a node starts tasks: its maintenance, and work that blocks.
 
 #![expect(
     clippy::disallowed_methods,

@@ -62,7 +62,7 @@ impl NodeService for Node {
         };
         let mut reply = pb::Reply { node_id: self.id().0, ..pb::Reply::default() };
         if refused.is_some() {
-            // Rule T3: who is off learns it from the clocks of those who refuse it.
+            // Rule T3: a node whose clock is off learns that from the clocks in the refusals.
             let skewed = matches!(&refused, Some(e) if matches!(e.kind, Some(Kind::ClockSkew(_))));
             if let Some(pb::NodeRequest { body: Some(Ask::Ping(_)) }) = &call.node
                 && skewed
@@ -81,7 +81,7 @@ impl NodeService for Node {
         self.ranges.note_uses(&requests, call.from_node);
         let node = async {
             let body = call.node?.body;
-            // In a box, as all that is rare: every call moves what this holds.
+            // Boxed like all rare cases, to keep the future of every call small.
             Some(Box::pin(self.node_request(body, direct, deadline)).await)
         };
         let responses = async {
@@ -105,8 +105,8 @@ impl NodeService for Node {
 }
 
 impl Node {
-    /// For a gateway that does not reach the leader: answers, or has the leader answer. What it
-    /// tells of the clocks it has heard is of this node, so it counts for nothing there (R3).
+    /// For a gateway that cannot reach the leader: serves the request or forwards it to the leader.
+    /// The clock that the gateway observed is this node's, so the leader ignores it (R3).
     async fn serve_or_pass_on(
         &self,
         request: pb::RangeRequest,
@@ -119,7 +119,7 @@ impl Node {
             })) => NodeId(hint.leader_node_id),
             _ => return response,
         };
-        // One that is silent here, too, has most likely lost the lead.
+        // A leader that is silent towards this node too has most likely lost leadership.
         if leader.0 == 0 || leader == self.id() || self.silent_for(leader) > RELAYED_TO {
             return response;
         }
@@ -141,7 +141,7 @@ impl Node {
         }
         let from = NodeId(call.from_node);
         if self.membership.is_removed(from) {
-            // It goes by a catalog that nobody tells it to give up any more.
+            // A removed node's gateway uses a catalog that no barrier invalidates any more.
             return Some(errors::invalid(format!("{from} has left the cluster")));
         }
         let observed = self.ranges.clock.observe(Timestamp(call.clock));
@@ -157,7 +157,7 @@ impl Node {
         let outcome = match body {
             Some(Ask::Locate(request)) => self.locate(request, direct, deadline).await,
             Some(Ask::Join(request)) if self.differs(&request) => {
-                // Before it gets a number: one that nobody has counts as a node that is silent.
+                // Check before assigning an id: an unused id would count as a silent node.
                 let max_clock_offset_us = self.identity.max_clock_offset_us;
                 Ok(Answer::Join(pb::JoinResponse { max_clock_offset_us, ..Default::default() }))
             }
@@ -199,7 +199,7 @@ impl Node {
         pb::NodeResponse { body: Some(outcome.unwrap_or_else(Answer::Error)) }
     }
 
-    /// Whether it was started with another `max_clock_offset` than the cluster was begun with.
+    /// Whether the joining node has another `max_clock_offset` than the cluster.
     fn differs(&self, request: &pb::JoinRequest) -> bool {
         let asked = request.max_clock_offset_us;
         asked != 0 && asked != self.identity.max_clock_offset_us
@@ -232,8 +232,9 @@ impl Node {
         Answer::ListLocks(pb::ListLocksResponse { locks })
     }
 
-    /// Answers when no transaction of this node that goes by an older catalog can commit any more:
-    /// neither of its gateway, nor of an earlier life whose calls may still be worked on elsewhere.
+    /// Returns when no transaction of this node that uses an older catalog can commit any more:
+    /// neither of its gateway, nor of an earlier incarnation whose calls may still be processed
+    /// elsewhere.
     async fn barrier(&self, request: &pb::BarrierRequest) -> pb::BarrierResponse {
         let alive = self.ranges.clock.monotonic().saturating_sub(self.started);
         if self.restarted && request.catalog_version != 0 && alive < OWN_CALLS_LIVE {
@@ -252,7 +253,8 @@ impl Node {
         pb::BarrierResponse { catalog_version, building_tables: gateway.building_tables() }
     }
 
-    /// From the meta replica here, with what this node knows better; else from somebody's.
+    /// Locates from the local meta replica, corrected by what this node knows better; else asks
+    /// another node.
     async fn locate(
         &self,
         request: pb::LocateRequest,
@@ -356,7 +358,7 @@ impl Node {
         (used, space.flatten().map_or(0, |space| space.free))
     }
 
-    /// Figures for people and their tools.
+    /// The node's metrics, with their descriptions.
     fn described(&self, (disk_used, disk_free): (u64, u64)) -> Vec<pb::Metric> {
         let raft = self.raft.metrics().snapshot();
         let counters = raft.into_iter().chain(self.ranges.metrics.snapshot());
@@ -401,7 +403,7 @@ impl Node {
         all
     }
 
-    /// Whether fewer replicas of a range answer than there shall be.
+    /// Whether fewer replicas of a range respond than it should have.
     fn is_short(&self, replica: &Replica, placements: &[(KeySpan, Placement)]) -> bool {
         let range = replica.descriptor();
         let wanted = placement_of(&span_of(&range), placements).copies;

@@ -1,4 +1,4 @@
-//! Whole nodes in one process: clusters on the in-memory twins, and one on real files and sockets.
+//! Whole nodes in one process: clusters on in-memory storage, and one on real files and sockets.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -151,7 +151,7 @@ impl Cluster {
         }
     }
 
-    /// The range of a key and its leader, as the meta range tells.
+    /// The range of a key and its leader, as the meta range reports them.
     async fn locate(&self, key: &[u8]) -> Option<(pb::RangeDescriptor, NodeId)> {
         let end = quorate_txn::keys::next_key(key);
         let request =
@@ -168,7 +168,7 @@ impl Cluster {
         }
     }
 
-    /// Routes by the meta range and retries what passes by itself, as a gateway does.
+    /// Routes by the meta range and retries transient errors, as a gateway does.
     async fn send(&self, key: &[u8], body: Ask) -> Result<Answer, pb::RangeError> {
         until("an answer", || async {
             let (descriptor, leader) = self.locate(key).await?;
@@ -358,7 +358,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
             other => panic!("a prepare answered {other:?}"),
         }
     }
-    // A reader meets the lock and is told whose.
+    // A reader runs into the lock, and the error names its transaction.
     let met = cluster.read(&z).await.expect_err("locked");
     assert!(matches!(met.kind, Some(Kind::Locked(_))), "{met:?}");
     let verdict = Some(pb::Verdict { committed_ts: commit_ts });
@@ -382,7 +382,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
     cluster.stop().await;
 }
 
-/// P11: a coordinator that is never heard of again expires; P3: its anchor is closed.
+/// P11: a coordinator that sends no more heartbeats expires; P3: its anchor is closed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_coordinator_expires_and_its_anchor_is_closed() {
     let cluster = Cluster::start(1).await;
@@ -411,8 +411,8 @@ async fn silent_coordinator_expires_and_its_anchor_is_closed() {
     cluster.stop().await;
 }
 
-/// Splits while writers and readers go on: nothing acknowledged is lost, nobody sees an error
-/// that its retries do not cure, and the meta range tells both halves.
+/// Splits while writers and readers continue: nothing acknowledged is lost, every error is resolved
+/// by retries, and the meta range reports both halves.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn split_under_writes_loses_nothing() {
     let cluster = Arc::new(Cluster::start(3).await);
@@ -551,7 +551,7 @@ async fn write_without_a_majority_is_unknown() {
     })
     .await;
     network.router.heal();
-    // The same id again: whatever became of it, it happens once.
+    // Retry with the same id: whatever the first outcome was, the commit happens once.
     let answer = cluster.send(&key("a"), Ask::Commit(commit)).await;
     assert!(matches!(answer, Ok(Answer::Commit(_))), "{answer:?}");
     assert_eq!(cluster.read(&key("a")).await, Ok(Some(Bytes::from_static(b"2"))));
@@ -591,9 +591,9 @@ async fn keys_that_leave_by_a_split_are_not_read_meanwhile() {
     cluster.stop().await;
 }
 
-/// Real files, real sockets: bootstrap, join, replicate, commit, restart from the folder.
-/// Written down by every node, the leader of the meta range too: after a power cut each must reach
-/// the others before anybody leads anything.
+/// Real files, real sockets: bootstrap, join, replicate, commit, restart from the folder. Every
+/// node persists the addresses, the leader of the meta range too: after a power cut each must reach
+/// the others before any range has a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_writes_down_where_the_others_are() {
     let cluster = Cluster::start(3).await;
@@ -618,7 +618,7 @@ async fn a_node_learns_where_a_node_is_that_asks_for_its_clock() {
         rpc_addr: rpc_addr.into(),
         ..pb::NodeInfo::default()
     };
-    // What others say of the node itself is never news to it.
+    // A node ignores what others report about itself.
     for asking in [info(7, "seven:1"), info(1, "elsewhere:1")] {
         let ping =
             node_request::Body::Ping(pb::PingRequest { node: Some(asking), ..Default::default() });
@@ -769,8 +769,8 @@ async fn leftovers_go_to_the_gateway_and_the_meta_range_knows_every_node() {
     cluster.stop().await;
 }
 
-/// A node that was killed and is back at once knows nothing of the commits of its earlier life: a
-/// barrier waits until nobody works on their calls any more.
+/// A node that was killed and is back at once knows nothing of the commits of its previous
+/// incarnation: a barrier waits until their calls can no longer be in progress.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_node_answers_a_barrier_when_its_earlier_calls_have_ended() {
     let mut cluster = Cluster::start(1).await;

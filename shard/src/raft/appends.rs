@@ -12,7 +12,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::config::APPEND_BYTES_MAX;
 
-/// Where the next message must begin to go on where this one ends: index and term.
+/// Where the next message must begin to continue this one: index and term.
 fn end_of(message: &Message) -> (u64, u64) {
     match message.entries.last() {
         Some(entry) => (entry.index, entry.term),
@@ -24,10 +24,10 @@ fn bytes_of(message: &Message) -> u64 {
     message.entries.iter().map(|entry| entry.data.len() as u64).sum()
 }
 
-/// Joins each append to the one before it for the same peer, if it goes on where that one ends.
+/// Joins each append to the one before it for the same peer, if it continues that one.
 ///
 /// # Panics
-/// If entries do not follow the place that their message names: whoever took it would hold other
+/// If entries do not follow the place that their message names: the receiver would hold other
 /// entries than it acknowledges.
 pub(super) fn join(messages: Vec<Message>) -> Vec<Message> {
     let mut joined: Vec<Message> = Vec::with_capacity(messages.len());

@@ -21,7 +21,7 @@ pub(crate) struct Committed {
     pub entries: Vec<Entry>,
 }
 
-/// The batch of a round, and who has something in it.
+/// The batch of a round, and the ranges that have changes in it.
 #[derive(Default)]
 struct Unwritten {
     batch: Batch,
@@ -38,7 +38,7 @@ struct Born {
 }
 
 impl Worker {
-    /// Applies everything, writes it, and tells the machines.
+    /// Applies everything, writes it, and notifies the machines.
     pub(super) fn apply(&mut self, work: Vec<Committed>) {
         if work.is_empty() || self.failed.is_some() {
             return;
@@ -54,7 +54,7 @@ impl Worker {
         self.write(&mut unwritten);
     }
 
-    /// Goes on with entries that had to wait, if they need not any more.
+    /// Resumes entries that had to wait, if they no longer do.
     pub(super) fn resume(&mut self, range: RangeId) {
         let Some(group) = self.groups.get_mut(&range) else { return };
         let entries = std::mem::take(&mut group.held);
@@ -68,7 +68,7 @@ impl Worker {
         }
     }
 
-    /// Looks whether what entries wait for has happened, with each tick.
+    /// Checks on each tick whether held entries can be applied.
     pub(super) fn resume_held(&mut self) {
         let held = self.groups.iter().filter(|(_, group)| !group.held.is_empty());
         let held: Vec<RangeId> = held.map(|(range, _)| *range).collect();
@@ -79,10 +79,10 @@ impl Worker {
             if group.held_ticks < HELD_TICKS_MAX {
                 continue;
             }
-            // One that has just started is as far again as it will come by itself.
+            // A replica that has just started has now replayed as far as it can by itself.
             group.shared.replayed();
             if group.leading() {
-                // Others have applied it: whoever is newer has come from them.
+                // Other replicas have applied the entry: any newer range descends from them.
                 let term = group.term();
                 group.raw.raft.become_follower(term, 0);
             } else if group.raw.request_snapshot().is_ok() {
@@ -144,7 +144,7 @@ impl Worker {
         }
     }
 
-    /// Writes what is in the batch, then makes it known.
+    /// Writes the batch, then notifies the machines.
     fn write(&mut self, unwritten: &mut Unwritten) {
         let Unwritten { batch, ranges, born, replicas_changed } = std::mem::take(unwritten);
         let leaves = |range: &RangeId| self.groups.get(range).is_some_and(|group| group.destroy);
@@ -188,9 +188,9 @@ impl Worker {
 }
 
 /// Rule L5: keys that an entry takes over are reserved for its range before it is applied. `false`:
-/// another replica here still has some of them. That of the range which has ended is told to go;
-/// one that lags behind goes on by itself; and with one that is newer than the merge, this replica
-/// needs a snapshot of what its own range is by now ([`Worker::resume_held`]).
+/// another replica here still has some of them. A replica of the merged range is removed; one that
+/// lags behind catches up by itself; and with one that is newer than the merge, this replica needs
+/// a snapshot of what its own range is by now ([`Worker::resume_held`]).
 fn makes_room(node: &NodeShared, group: &mut Group, entry: &Entry) -> Result<bool, String> {
     let machine = group.machine.as_mut();
     let taken = machine.and_then(|machine| machine.takes_over(log_entry(entry), &group.state));
@@ -343,11 +343,11 @@ pub(crate) fn own_replica(descriptor: &pb::RangeDescriptor, node: NodeId) -> Opt
 ///   makes, it could neither go on nor forget them. So the left half's replica is not removed
 ///   before it knows its range again
 ///   ([`GroupShared::has_replayed`](super::GroupShared::has_replayed)).
-/// * Merges: else newer ranges could take the place of the keys until others tell of the merge.
+/// * Merges: else newer ranges could take the place of the keys until others report the merge.
 ///
-/// What Raft knows to be committed may lie beyond what is stored of the log in this moment. Without
-/// it a replica with such a commit index could not be opened again, or would take for committed
-/// what was stored there in an earlier term. (What is applied is stored.)
+/// What Raft knows to be committed may lie beyond what is stored of the log so far, so the index is
+/// capped. Otherwise a replica with such a commit index could not be opened again, or would take
+/// for committed what was stored there in an earlier term. (What is applied is stored.)
 fn remember_committed(node: &NodeShared, group: &Group, index: u64) -> Result<(), String> {
     let raft = &group.raw.raft;
     let mut hard_state = raft.hard_state();
@@ -364,7 +364,7 @@ fn apply_change(group: &mut Group, entry: &Entry) -> Result<bool, String> {
     let conf_state = match group.raw.apply_conf_change(&change) {
         Ok(conf_state) => conf_state,
         Err(error) => {
-            // The same on every replica: it was not possible after what came before it.
+            // Every replica rejects the change alike: earlier entries made it impossible.
             tracing::warn!(range = %group.range, %error, "a membership change did nothing");
             return Ok(false);
         }

@@ -1,4 +1,4 @@
-//! Every tunable of replication, and how they hang together.
+//! Every tunable of replication, and the relations between them.
 
 use std::time::Duration;
 
@@ -8,9 +8,10 @@ use quorate_proto::client::MESSAGE_BYTES_MAX;
 pub use quorate_txn::config::LEASE;
 /// A new leader waits that long after winning (rule L2).
 pub use quorate_txn::config::LEASE_WAIT as LEADER_WAIT;
-/// A follower refuses to vote within so many ticks after it heard of its leader.
+/// A follower refuses to vote for this many ticks after a message from its leader.
 pub use quorate_txn::config::RAFT_ELECTION_TICKS as ELECTION_TICKS;
-/// A leader sends heartbeats every so many ticks; so do pairs of nodes for their quiet groups.
+/// A leader sends heartbeats at this interval, in ticks; so do pairs of nodes for their quiet
+/// groups.
 pub use quorate_txn::config::RAFT_HEARTBEAT_TICKS as HEARTBEAT_TICKS;
 /// One step of Raft's logical clock. A worker never makes two steps less than this apart, however
 /// late it is: steps that were missed are skipped (a follower must not count faster than time).
@@ -19,7 +20,7 @@ pub use quorate_txn::config::RAFT_TICK as TICK;
 /// A follower campaigns after `ELECTION_TICKS ..= ELECTION_TICKS_MAX` silent ticks, drawn anew each
 /// time.
 pub const ELECTION_TICKS_MAX: u32 = 18;
-/// A replica that has not heard of any leader since it started campaigns within so many ticks.
+/// A replica that has seen no leader since it started campaigns within this many ticks.
 pub const FIRST_ELECTION_TICKS_MAX: u32 = 8;
 const _: () = assert!(
     LEASE.as_millis() * 10 <= (ELECTION_TICKS as u128 - 1) * TICK.as_millis() * 9,
@@ -31,9 +32,9 @@ const _: () = assert!(
 );
 const _: () = assert!(HEARTBEAT_TICKS * 3 < ELECTION_TICKS, "two lost heartbeats are no election");
 
-/// A group without traffic for so many ticks goes quiet (rule L6).
+/// A group without traffic for this many ticks goes quiet (rule L6).
 pub const QUIET_AFTER_TICKS: u32 = 15;
-/// A pair of nodes whose heartbeat was not answered, or not heard, for so long wakes its groups.
+/// A pair of nodes wakes its groups when no heartbeat or reply has arrived for this long.
 pub const PAIR_SILENCE: Duration = Duration::from_millis(700);
 /// Buckets of ranges: a bucket belongs to one worker on every node, however many it runs.
 pub const BUCKETS: usize = 16;
@@ -50,7 +51,7 @@ pub const INITIAL_TERM: u64 = 5;
 pub const APPEND_BYTES_MAX: u64 = 256 << 10;
 /// Messages in flight to one follower.
 pub const INFLIGHT_MESSAGES_MAX: usize = 64;
-/// Messages to one node leave in frames of so many bytes at most (at least one message).
+/// Messages to one node leave in frames of this many bytes at most (at least one message).
 pub const FRAME_BYTES_MAX: usize = 4 << 20;
 const _: () = assert!(
     INFLIGHT_MESSAGES_MAX as u64 * APPEND_BYTES_MAX <= 16 << 20,
@@ -71,7 +72,7 @@ pub const INPUTS_PER_PASS_MAX: usize = 4096;
 
 /// Requests for votes of ranges that are not here yet, kept for the split that makes them.
 pub const EARLY_VOTES_MAX: usize = 64;
-/// For so long.
+/// How long such a request is kept.
 pub const EARLY_VOTE_KEPT: Duration = Duration::from_secs(1);
 
 /// Snapshots that a node sends at a time; further ones are tried again by their followers'
@@ -84,27 +85,27 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
 /// Rate limit of all snapshots a node sends.
 pub const SNAPSHOT_BYTES_PER_SECOND: u64 = 32 << 20;
 
-/// Every so often the driver looks after its logs: reads back what is durable and cuts below it.
+/// How often the driver reads back what is durable and truncates its logs below it.
 pub const COMPACT_EVERY: Duration = Duration::from_secs(2);
 /// A flush is asked for when this many log entries of one group are applied but not durable.
 pub const UNFLUSHED_ENTRIES_MAX: u64 = 20_000;
-/// And at the latest after this, if anything was applied.
+/// The longest time between flushes, if anything was applied.
 pub const FLUSH_EVERY: Duration = Duration::from_secs(30);
 /// A replica this far behind no longer holds the log back: it will get a snapshot.
 pub const LOG_KEPT_ENTRIES_MAX: u64 = 50_000;
-/// Followers keep so many entries, for replicas that lag when they come to lead.
+/// Followers keep this many entries, to serve lagging replicas if they become leader.
 pub const FOLLOWER_TAIL_ENTRIES: u64 = 2_000;
-/// The log is cut once so many entries can go.
+/// The log is truncated once this many entries can be removed.
 pub const COMPACT_ENTRIES_MIN: u64 = 256;
 /// Groups named by a purge that are looked after in one go (rule S6).
 pub const PURGE_GROUPS_MAX: usize = 16;
 
 /// Learners that lack more than this many entries are not promoted yet.
 pub const PROMOTE_LAG_MAX: u64 = 1_000;
-/// A transfer that has not happened after so many ticks ends with a new term of the old leader.
+/// A transfer that has not happened after this many ticks ends with a new term of the old leader.
 pub const TRANSFER_TICKS_MAX: u32 = ELECTION_TICKS;
 
-/// A merge that cannot be applied for so many ticks never will be: the replica needs a snapshot.
+/// A merge that cannot be applied for this many ticks never will be: the replica needs a snapshot.
 pub const HELD_TICKS_MAX: u32 = 2 * ELECTION_TICKS;
 
 /// Frames waiting for one peer at most; more are dropped (Raft sends again).

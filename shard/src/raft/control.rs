@@ -32,8 +32,9 @@ impl Group {
         }
     }
 
-    /// The lease is given up before the other takes the lead: if it is not there, nobody serves
-    /// until another election. So it must have answered lately, and not been lost since.
+    /// The lease is given up before the target becomes leader. If the target is down, the range is
+    /// unavailable until another election. So the target must have responded recently, and not been
+    /// unreachable since.
     fn may_transfer(
         &self,
         to: NodeId,
@@ -285,7 +286,7 @@ impl Worker {
         }
         let log = GroupLog::open(log, range, &state)?;
         let group = Group::open(&self.node, log, peer, state, first_ticks)?;
-        // Whoever lets replicas in looks at those that are in the list after it says so.
+        // The rejoin loop checks the replicas that are in the list after it clears the flag.
         group.shared.wait_outside();
         self.node.groups.write().insert(range, group.shared.clone());
         if !self.node.outside.load(Ordering::SeqCst) {

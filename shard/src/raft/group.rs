@@ -1,4 +1,4 @@
-//! One replica: Raft's state machine, the range's state and machine, role, lease and clockwork.
+//! One replica: Raft's state machine, the range's state and machine, role, lease and timers.
 //! Everything here is driven by the worker that owns it.
 
 use std::collections::HashMap;
@@ -68,7 +68,7 @@ pub(crate) struct Arrived {
 ///
 /// # Invariants
 /// * `lead` is set exactly while Raft's role is leader, after `notice_role`.
-/// * A replica with a known leader campaigns only `ELECTION_TICKS` after it last heard of it.
+/// * A replica with a known leader campaigns only `ELECTION_TICKS` after the leader's last message.
 /// * Without a machine the replica has no state: it is not a voter of anything it knows of.
 pub(crate) struct Group {
     pub range: RangeId,
@@ -82,14 +82,14 @@ pub(crate) struct Group {
     pub handover: Option<(u64, Handover)>,
     pub change: Option<(u64, Answer<pb::RangeDescriptor>)>,
     pub quiet: Option<Quiet>,
-    /// Tell the members with the next heartbeats that the group is quiet.
+    /// The next heartbeats announce to the members that the group is quiet.
     pub quiet_announced: bool,
     pub idle_ticks: u32,
     pub arrived: Option<Arrived>,
-    /// Committed entries from one on that waits for keys of another range (rule L5), or all while
-    /// the replica has no state.
+    /// Committed entries that are held back: from the first that waits for keys of another range
+    /// (rule L5), or all while the replica has no state.
     pub held: Vec<Entry>,
-    /// For how long.
+    /// The ticks for which the entries have been held.
     pub held_ticks: u32,
     pub durable: u64,
     pub pinned: bool,
@@ -250,7 +250,7 @@ impl Group {
         self.raw.raft.raft_log.last_index()
     }
 
-    /// Tells Raft how far the machine is.
+    /// Reports the applied index to Raft.
     pub fn advance_applied(&mut self) {
         let applied = self.state.applied_index;
         if applied > self.raw.raft.raft_log.applied {
@@ -337,8 +337,8 @@ impl Group {
         self.node_of(self.peer.0)
     }
 
-    /// Looks whether Raft's role changed; must run before any message that Raft produced since is
-    /// sent, so that a lease ends before anybody hears of a newer term.
+    /// Checks whether Raft's role changed; must run before any message that Raft produced since is
+    /// sent, so that a lease ends before any peer learns of a newer term.
     pub fn notice_role(&mut self, node: &NodeShared, now: Duration, rng: &mut StdRng) {
         let term = self.term();
         let leads = self.leading();
@@ -378,7 +378,7 @@ impl Group {
         self.publish(now);
         if let Some(Transfer { answer: Some(answer), .. }) = lead.transfer {
             RaftMetrics::inc(&node.metrics.transfers);
-            // Whoever asked may have stopped waiting.
+            // The caller may have stopped waiting.
             let _ = answer.send(Ok(()));
         }
         if let Some((_, answer)) = self.change.take() {
@@ -411,7 +411,7 @@ impl Group {
             return;
         }
         let clock = &node.deps.clock;
-        // A clock too far ahead to be taken over spares nobody the wait.
+        // A clock too far ahead to be observed does not waive the wait.
         let spared = self
             .handover
             .filter(|(of_term, _)| *of_term + 1 == term)
@@ -500,8 +500,8 @@ impl Group {
         self.serve_if_due(node, now);
     }
 
-    /// Whether the leader may tell its members that the group is quiet (rule L6): all hold and
-    /// committed the last entry, nothing is under way, nothing happened lately.
+    /// Whether the leader may announce to its members that the group is quiet (rule L6): all hold
+    /// and committed the last entry, nothing is under way, nothing happened lately.
     pub fn may_quiet(&self) -> bool {
         let raft = &self.raw.raft;
         let last = self.last_index();
@@ -583,7 +583,7 @@ impl Group {
         self.state.encode_to_vec()
     }
 
-    /// Answers who waits for a change, if any.
+    /// Answers the caller that waits for a change, if any.
     pub fn answer_change(&mut self, index: u64) {
         if self.change.as_ref().is_some_and(|(at, _)| *at == index)
             && let Some((_, answer)) = self.change.take()
@@ -592,7 +592,7 @@ impl Group {
         }
     }
 
-    /// Drops whoever still waits: the outcome is unknown.
+    /// Drops the remaining waiters: the outcome is unknown.
     pub fn forget_waiters(&mut self) {
         self.change = None;
         if let Some(lead) = &mut self.lead {
@@ -611,7 +611,7 @@ fn logger() -> slog::Logger {
     slog::Logger::root(slog::Discard, slog::o!())
 }
 
-/// Tells a waiter without caring whether it still waits.
+/// Sends an outcome to a waiter, which may be gone.
 pub(crate) fn answer<T>(to: oneshot::Sender<T>, outcome: T) {
     let _ = to.send(outcome);
 }

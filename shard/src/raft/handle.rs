@@ -40,7 +40,7 @@ pub struct RaftConfig {
 
 /// Runs jobs that take long (building a snapshot) beside the workers.
 pub trait Background: Send + Sync {
-    /// Runs it some time, on another thread or at once.
+    /// Runs the job at some time, on another thread or at once.
     fn run(&self, job: Box<dyn FnOnce() + Send>);
 }
 
@@ -59,12 +59,12 @@ pub struct RaftDeps {
     pub factory: Arc<dyn MachineFactory>,
     /// For jobs that take long.
     pub background: Arc<dyn Background>,
-    /// With them, replicas that others know take part when they are let in (rule N1); without, at
-    /// once.
+    /// If set, replicas that peers know participate only once they are admitted (rule N1);
+    /// otherwise at once.
     pub incarnations: Option<Arc<Incarnations>>,
 }
 
-/// What a worker is told.
+/// A message to a worker.
 pub(crate) enum Input {
     /// Time has passed; the worker looks at the clock itself.
     Tick,
@@ -113,14 +113,15 @@ pub(crate) enum Input {
     Pinned {
         range: RangeId,
     },
-    /// The replica here is of no use any more: another range has its keys, or others its place.
+    /// The local replica is obsolete: another range has its keys, or other replicas have replaced
+    /// it.
     Remove {
         range: RangeId,
-        /// Who has the keys, and waits for that, as it will be then.
+        /// The future descriptor of the range that takes the keys and waits for the removal.
         awaited_by: Option<pb::RangeDescriptor>,
     },
-    /// The same, if this newer range has the replica's first key: the versions along a key only
-    /// rise.
+    /// Like `Remove`, if this newer range has the replica's first key: the versions along a key
+    /// only rise.
     RemoveIfEnded {
         range: RangeId,
         newer: Box<pb::RangeDescriptor>,
@@ -136,7 +137,7 @@ pub(crate) enum Input {
     Stop,
 }
 
-/// Where the outcome of a change is told.
+/// The channel for the outcome of a change.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, ChangeError>>;
 
 /// The bounds of the replicas on this node, so that none is made over another.
@@ -176,7 +177,7 @@ impl Bounds {
     /// Reserves what a range is about to have.
     ///
     /// # Errors
-    /// Another one still has some of it.
+    /// Another range still has some of the keys.
     pub fn grow(&mut self, to: &pb::RangeDescriptor) -> Result<(), RangeId> {
         let range = RangeId(to.range_id);
         match self.overlapping(&to.start, &to.end, range) {
@@ -202,7 +203,7 @@ pub(crate) struct NodeShared {
     pub groups: RwLock<HashMap<RangeId, Arc<GroupShared>>>,
     pub bounds: Mutex<Bounds>,
     pub may_lead: AtomicBool,
-    /// Replicas that start now wait until they are let in (rule N1).
+    /// Replicas that start now wait until they are admitted (rule N1).
     pub outside: AtomicBool,
     pub snapshots_sending: Mutex<usize>,
     pub last_flush: Mutex<Duration>,
@@ -248,14 +249,14 @@ impl NodeShared {
         self.worker_of_bucket(bucket_of(range))
     }
 
-    /// Puts it into the inbox of the range's worker; `false` once that has stopped.
+    /// Puts the input into the inbox of the range's worker; `false` once that has stopped.
     pub fn post(&self, range: RangeId, input: Input) -> bool {
         self.inboxes[self.worker_of(range)].send(input).is_ok()
     }
 
     pub fn post_to_all(&self, mut make: impl FnMut() -> Input) {
         for inbox in &self.inboxes {
-            // A worker that has stopped needs no telling.
+            // A stopped worker needs no message.
             let _ = inbox.send(make());
         }
     }
@@ -279,7 +280,7 @@ impl RaftHandle {
     /// with this token, in the order of the calls; the outcome comes through `apply`.
     ///
     /// # Errors
-    /// It certainly did not enter the log.
+    /// The command certainly did not enter the log.
     pub fn propose(
         &self,
         range: RangeId,
@@ -316,7 +317,7 @@ impl RaftHandle {
         self.group(range).is_none_or(|group| group.takes_part())
     }
 
-    /// Whether the replica here is as far again as it knew the range to be before it stopped.
+    /// Whether the local replica has replayed up to the state that it knew before it stopped.
     pub fn knows_its_range(&self, range: RangeId) -> bool {
         self.group(range).is_none_or(|group| group.has_replayed())
     }
@@ -326,12 +327,12 @@ impl RaftHandle {
         !self.shared.outside.load(Ordering::SeqCst)
     }
 
-    /// All replicas were let in: those that are made from now on need not wait.
+    /// Records that all replicas were admitted: those created from now on need not wait.
     pub fn enter(&self) {
         self.shared.outside.store(false, Ordering::SeqCst);
     }
 
-    /// It does from now on: most others know no later life of this node (rule N1).
+    /// Admits the local replica: most peers know no later incarnation of this node (rule N1).
     pub fn let_in(&self, range: RangeId) {
         if let Some(group) = self.group(range) {
             group.let_in();
@@ -350,8 +351,8 @@ impl RaftHandle {
         ranges
     }
 
-    /// Hands the lead over to the replica on that node (rule L2): gives up the lease for the rest
-    /// of the term, replicates the hand-over, then asks Raft for the transfer. Answers when this
+    /// Transfers leadership to the replica on that node (rule L2): gives up the lease for the rest
+    /// of the term, replicates the hand-over, then asks Raft for the transfer. Returns when this
     /// node no longer leads that term.
     ///
     /// # Errors
@@ -360,7 +361,7 @@ impl RaftHandle {
         self.ask(range, |answer| Input::Transfer { range, to, answer }).await
     }
 
-    /// Changes the replicas by one step; answers with the new descriptor once it is applied here.
+    /// Changes the replicas by one step; returns the new descriptor once it is applied here.
     ///
     /// # Errors
     /// [`ChangeError`]; after `NotNow` and `Invalid` nothing has changed.
@@ -373,7 +374,7 @@ impl RaftHandle {
     }
 
     /// Bootstrap: starts a range that exists nowhere yet, with this node's replica among those of
-    /// its descriptor. Durable when answered. Splits do this themselves.
+    /// its descriptor. Durable on return. Splits do this themselves.
     ///
     /// # Errors
     /// `Invalid` if there is one already, or the bounds overlap another.
@@ -383,8 +384,8 @@ impl RaftHandle {
         self.ask(range, |answer| Input::Create { state, answer }).await
     }
 
-    /// Removes the replica here for good. Only for one that is certainly no member of its range any
-    /// more, or whose range has ended.
+    /// Removes the replica here permanently. Only for one that is certainly no member of its range
+    /// any more, or whose range has ended.
     pub fn remove(&self, range: RangeId) {
         self.shared.post(range, Input::Remove { range, awaited_by: None });
     }
@@ -468,7 +469,7 @@ impl RaftHandle {
             return;
         }
         if let Err(error) = shared.deps.clock.observe(quorate_proto::Timestamp(frame.clock)) {
-            // Counted, and told once by whoever compares clocks: there are many frames.
+            // Frames are many, so this is only counted; the pinger logs it once.
             tracing::debug!(%from, %error, "a Raft frame was refused");
             return;
         }
@@ -494,7 +495,7 @@ impl RaftHandle {
         self.shared.post(range, Input::SnapshotArrived { message: Box::new(message), files });
     }
 
-    /// Nothing reaches that node at the moment: leaders probe instead of sending on.
+    /// Reports that a node is unreachable: leaders probe it instead of streaming entries.
     pub fn unreachable(&self, node: NodeId) {
         self.shared.post_to_all(|| Input::Unreachable { node });
     }

@@ -1,5 +1,5 @@
 //! The leader's lease (rule L1), without I/O: rounds of heartbeats that we number, the time at
-//! which each was sent, and who answered.
+//! which each was sent, and which peers responded.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -40,20 +40,20 @@ impl LeaseRounds {
         self.last_round
     }
 
-    /// A peer answered a round, in the current term.
+    /// Records that a peer responded to a round in the current term.
     pub fn answer(&mut self, peer: u64, round: u64) {
         if let Some((_, at)) = self.sent.iter().find(|(number, _)| *number == round) {
             self.answer_sent_at(peer, *at);
         }
     }
 
-    /// A peer answered something that was sent at this time, in the current term.
+    /// Records that a peer responded, in the current term, to a message sent at this time.
     pub fn answer_sent_at(&mut self, peer: u64, sent_at: Duration) {
         let newest = self.answered.entry(peer).or_insert(sent_at);
         *newest = (*newest).max(sent_at);
     }
 
-    /// When the newest that a peer answered in this term was sent.
+    /// The send time of the newest message that a peer responded to in this term.
     pub fn answered_at(&self, peer: u64) -> Option<Duration> {
         self.answered.get(&peer).copied()
     }

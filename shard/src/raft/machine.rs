@@ -1,5 +1,5 @@
-//! The border between replication and the range layer: what a range's state machine is told,
-//! when, and on which thread; and what it may ask of the driver.
+//! The interface between replication and the range layer: which calls a range's state machine
+//! receives, when, and on which thread; and what it may ask of the driver.
 //!
 //! # Threads
 //! A node runs a few workers. Each range belongs to exactly one of them (by its id), and *every*
@@ -39,7 +39,7 @@ use crate::engine::{Batch, KeySpan};
 /// membership changes are the driver's own and never reach the machine.
 #[derive(Debug, Clone, Copy)]
 pub struct LogEntry<'a> {
-    /// Its place in the log.
+    /// The entry's index in the log.
     pub index: u64,
     /// The term in which it was proposed: what `Command.term` must equal (rule L4).
     pub term: u64,
@@ -97,14 +97,14 @@ pub trait RangeMachine: Send {
     /// A membership change was applied: replicas and `epoch.conf` differ. Written already.
     fn replicas_changed(&mut self, state: &pb::RangeState);
 
-    /// Some of the range's rows are about to be deleted, for good or to be replaced by those of a
-    /// snapshot: nobody may read them without a lease until [`RangeMachine::snapshot_installed`]
-    /// or the next [`RangeMachine::committed_visible`].
+    /// Some of the range's rows are about to be deleted, permanently or to be replaced by those of
+    /// a snapshot: no request may read them without a lease until
+    /// [`RangeMachine::snapshot_installed`] or the next [`RangeMachine::committed_visible`].
     fn rows_leave(&mut self);
 
     /// The range's rows and state were replaced by a snapshot and are durable. Entries up to
-    /// `state.applied_index` will not be applied any more: whoever waits for one of them is told
-    /// *unknown*. The replica is a follower.
+    /// `state.applied_index` will not be applied any more: their waiters receive *unknown*. The
+    /// replica is a follower.
     fn snapshot_installed(&mut self, state: &pb::RangeState);
 
     /// Called on a leader that was serving, after its lease ended for the rest of `term` (no
@@ -120,9 +120,9 @@ pub trait RangeMachine: Send {
 /// Keys that change hands by a merge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakeOver {
-    /// Whose they were: it has ended, whatever its replica here still believes.
+    /// The range that had the keys. It has ended, whatever its local replica still believes.
     pub range: RangeId,
-    /// Which.
+    /// The keys.
     pub span: KeySpan,
 }
 
@@ -144,15 +144,15 @@ pub enum Effect {
     },
     /// A `LeaseHandoverCommand` of this entry's term was applied (on every replica).
     HandedOver(Handover),
-    /// The replica cannot go on (bytes that do not decode, an unknown command): the node stops.
-    /// Nothing of this round is written, so a release that knows the command can go on there.
+    /// The replica cannot continue (bytes that do not decode, an unknown command): the node stops.
+    /// Nothing of this round is written, so a release that knows the command can resume there.
     Fatal(String),
 }
 
 /// What a leader passes on to the next one (rule L2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Handover {
-    /// No read was served above it.
+    /// No read was served above this timestamp.
     pub max_read_ts: Timestamp,
     /// The old leader's clock, to be observed by the new one.
     pub clock: Timestamp,
@@ -215,7 +215,7 @@ pub trait MachineFactory: Send + Sync {
 /// Why a proposal did not enter the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// No replica of this range here.
+    /// There is no replica of this range here.
     #[error("no replica of this range on this node")]
     NoReplica,
     /// Not the leader, or not in that term.
@@ -240,9 +240,9 @@ pub enum ProposeError {
 pub struct LeaseState {
     /// The replica's current term.
     pub term: u64,
-    /// It leads that term.
+    /// The replica leads that term.
     pub leader: bool,
-    /// It leads, has finished the wait of rule L2 and has not surrendered.
+    /// The replica leads, has finished the wait of rule L2 and has not surrendered.
     pub serving: bool,
     /// The lease is valid while `PhysicalClock::monotonic` is *below* this; zero: no lease.
     pub lease_end: Duration,
@@ -255,8 +255,8 @@ pub struct LeaseState {
 }
 
 impl LeaseState {
-    /// Whether reads may be served at this reading of `PhysicalClock::monotonic`. Ask before
-    /// *and after* the read, with a fresh state and clock, and compare the terms (rule L1).
+    /// Whether reads may be served at this reading of `PhysicalClock::monotonic`. Check before *and
+    /// after* the read, with a fresh state and clock, and compare the terms (rule L1).
     pub fn valid_at(&self, monotonic: Duration) -> bool {
         self.serving && monotonic < self.lease_end
     }
@@ -267,7 +267,7 @@ impl LeaseState {
 pub enum ReplicaChange {
     /// Adds a learner; it gets a snapshot.
     AddLearner {
-        /// Where.
+        /// The learner's node.
         node: NodeId,
         /// A peer id that was never used before (rule L7).
         peer: PeerId,
@@ -297,10 +297,10 @@ pub enum ChangeError {
     /// Something else is under way, or the replica is not caught up: try again later.
     #[error("not now: {0}")]
     NotNow(String),
-    /// It can never be done as asked.
+    /// The request can never succeed.
     #[error("not possible: {0}")]
     Invalid(String),
-    /// The leader lost its term or the node stopped: it may or may not happen.
+    /// The leader lost its term or the node stopped: the change may or may not happen.
     #[error("outcome unknown")]
     Unknown,
 }
@@ -308,9 +308,9 @@ pub enum ChangeError {
 /// A replica as `status` shows it.
 #[derive(Debug, Clone, Default)]
 pub struct GroupStatus {
-    /// Its descriptor, floors, applied index.
+    /// The replica's descriptor, floors and applied index.
     pub state: pb::RangeState,
-    /// Its own peer id.
+    /// The replica's peer id.
     pub peer: PeerId,
     /// Role, term and lease.
     pub lease: LeaseState,

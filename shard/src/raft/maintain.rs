@@ -1,5 +1,5 @@
-//! Looking after the logs: what is durable is read back, the log is cut below it (rule S3), the
-//! engine is flushed in time, and groups that pin old log files are seen to (rule S6).
+//! Log maintenance: reads back what is durable, truncates the log below it (rule S3), flushes the
+//! engine in time, and compacts groups that pin old log files (rule S6).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl Worker {
         }
     }
 
-    /// Rule S6: names of groups that keep old log files alive go to their workers.
+    /// Rule S6: passes the groups that pin old log files to their workers.
     fn purge(&self) {
         let node = self.node.clone();
         self.node.deps.background.run(Box::new(move || match node.deps.log.purge() {
@@ -71,7 +71,7 @@ fn read_back(node: &NodeShared, group: &mut Group) -> Result<(), String> {
     };
     let durable = pb::RangeState::decode(&bytes[..]).map_err(|e| e.to_string())?;
     group.durable = group.durable.max(durable.applied_index);
-    // Garbage collection may go by what is flushed, never by anything newer (rule S1).
+    // Garbage collection may use only the flushed state, never a newer one (rule S1).
     let flushed = match Bug::CollectedTooSoon.is_injected() {
         true => group.state.clone(),
         false => durable,
@@ -113,7 +113,7 @@ fn cut(node: &NodeShared, group: &mut Group) -> Result<(), String> {
     Ok(())
 }
 
-/// Flushes beside the workers, one flush at a time.
+/// Flushes in the background, one flush at a time.
 fn flush_beside(node: &std::sync::Arc<NodeShared>, now: Duration) {
     if node.flushing.swap(true, Ordering::SeqCst) {
         return;

@@ -1,4 +1,4 @@
-//! What comes in from other nodes: messages of groups, messages for replicas that are not (or no
+//! Handles messages from other nodes: messages of groups, messages for replicas that are not (or no
 //! longer) here, and the heartbeats of pairs with the quiet groups they keep.
 
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl Worker {
         }
     }
 
-    /// Gives the files back if the message is not wanted.
+    /// Returns the files if the message is not wanted.
     fn handle(
         &mut self,
         envelope: pb::RaftMessage,
@@ -126,14 +126,14 @@ impl Worker {
         let awaited = bounds.has(range) || bounds.overlapping(start, end, range).is_some();
         drop(bounds);
         if awaited {
-            // A replica over another one waits: the split that cuts that one makes this one.
+            // A replica that would overlap another one waits: the split of that one creates it.
             if votes {
                 self.keep_vote(incoming, now);
             }
             return false;
         }
-        // With nobody here to be split off from, it begins empty, and votes: others may lack it,
-        // too.
+        // With no local replica to split off from, the replica starts empty and votes: other nodes
+        // may lack it too.
         if !from_leader && !votes {
             return false;
         }
@@ -148,7 +148,7 @@ impl Worker {
         self.early_votes.push_back((now, incoming.envelope.clone()));
     }
 
-    /// The right half of a split is there: candidates that were quicker are answered.
+    /// Once the right half of a split exists, answers the vote requests that came earlier.
     pub(super) fn replay_votes(&mut self, range: RangeId) {
         let now = self.now();
         let (for_it, others) = std::mem::take(&mut self.early_votes)
@@ -262,7 +262,8 @@ impl Worker {
         };
         let mut bounds = self.node.bounds.lock();
         if let Some(other) = bounds.overlapping(&reserved.start, &reserved.end, range) {
-            // One that a merge has taken over goes first; the leader sends another snapshot.
+            // A replica that a merge has absorbed is removed first; the leader sends another
+            // snapshot.
             let newer = Box::new(descriptor);
             self.node.post(other, Input::RemoveIfEnded { range: other, newer });
             return Err(Some(files));
@@ -282,8 +283,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Tells a sender that it was removed. Only a member knows who is none: the tombstone of one
-    /// that was removed says nothing of the sender, which may only not have heard of it yet.
+    /// Notifies a sender that it was removed. Only a member can know that: the tombstone of a
+    /// removed replica proves nothing about the sender, which may just not know of the removal yet.
     fn answer_stranger(&mut self, incoming: &Incoming) {
         let group = self.groups.get(&RangeId(incoming.envelope.range_id));
         let member = |group: &&Group| group.is_member(incoming.from.peer_id);
@@ -364,7 +365,7 @@ impl Worker {
         }
     }
 
-    /// Silence of a pair wakes its groups; leases of the others are shown anew.
+    /// Silence of a pair wakes its groups; leases of the others are published again.
     pub(super) fn tick_quiet(&mut self, now: Duration) {
         let mut silent = Vec::new();
         for (node, pair) in &self.pairs {
@@ -427,7 +428,8 @@ impl Worker {
         self.become_quiet(range, true, nodes, now);
     }
 
-    /// The leader says that nothing happens any more; true here only if all of it is applied.
+    /// The leader announces that the group is quiet. The follower accepts that only if it has
+    /// applied everything.
     fn become_quiet_follower(
         &mut self,
         range: RangeId,
@@ -467,8 +469,8 @@ impl Worker {
         RaftMetrics::inc(&self.node.metrics.groups_quieted);
     }
 
-    /// Ends a group's quiet, if it is quiet. Whoever counts silence begins anew: a follower may
-    /// have answered for this group until now, so it must not vote for a whole timeout.
+    /// Wakes a group if it is quiet. The election timer restarts: a follower may have responded for
+    /// this group until now, so it must not vote for a whole timeout.
     pub(super) fn wake(&mut self, range: RangeId, _now: Duration) {
         let Some(group) = self.groups.get_mut(&range) else { return };
         let Some(quiet) = group.quiet.take() else { return };
@@ -488,7 +490,7 @@ impl Worker {
     }
 }
 
-/// Message types that may come from another node. Proposals and what asks a leader on behalf of
+/// Message types that may come from another node. Proposals and requests to a leader on behalf of
 /// others are never accepted (rule L4); a snapshot only with its files.
 fn acceptable(kind: MessageType, with_files: bool) -> bool {
     match kind {

@@ -9,10 +9,10 @@
 //!    after it.
 //! 4. What a majority has persisted is applied by the range's [`RangeMachine`] into one engine
 //!    batch, together with the applied index, and written.
-//! 5. [`RangeMachine::committed_visible`] answers who waits.
+//! 5. [`RangeMachine::committed_visible`] answers the waiting requests.
 //!
 //! Leases are ours ([`lease`]): Raft's own read paths are not used. Idle groups are kept by one
-//! heartbeat per pair of nodes ([`quiet`]). [`config`] holds every number.
+//! heartbeat per pair of nodes ([`quiet`]). [`config`] holds the tunables.
 
 mod appends;
 mod apply;

@@ -1,4 +1,4 @@
-//! [`Outbox`]: what a pass of a worker sends to other nodes, in frames that their streams take.
+//! [`Outbox`]: what a pass of a worker sends to other nodes, in frames that fit their streams.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::shared::RaftMetrics;
 ///
 /// # Invariants
 /// * A frame above `FRAME_BYTES_MAX` has one message: the stream to a node carries all its ranges,
-///   and a frame that it does not take breaks it.
+///   and an oversized frame breaks it.
 /// * Frames carry one pair heartbeat at most.
 #[derive(Default)]
 pub(crate) struct Outbox {
@@ -40,7 +40,7 @@ impl Outbox {
         frame.frame.heartbeat = Some(heartbeat);
     }
 
-    /// The newest frame for a node, or another one if that does not take what is to come.
+    /// The newest frame for a node, or another one if the next item does not fit.
     fn last(&mut self, node: NodeId, takes: impl Fn(&Frame) -> bool) -> &mut Frame {
         let frames = self.frames.entry(node).or_default();
         if !frames.last().is_some_and(takes) {

@@ -1,7 +1,7 @@
 //! Quiet groups (rule L6), without I/O: what a pair of nodes agrees on, per bucket of ranges, and
 //! when that agreement is broken.
 //!
-//! A leader tells all members of an idle group that it is quiet now (a flag in its last
+//! A leader announces to all members of an idle group that it is quiet now (a flag in its last
 //! heartbeat). From then on the group is in the leader's [`QuietSet`] towards each member's node
 //! and, where that member had applied everything, in the member's set of groups led by that node.
 //! One heartbeat per pair compares the sets: count and a hash over (range, term, last index). An
@@ -51,7 +51,7 @@ impl QuietSet {
         self.hash ^= Self::mix(range, term, last_index);
     }
 
-    /// Nothing is in it.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -154,8 +154,8 @@ impl Pair {
         Some(pb::PairHeartbeat { round: self.last_round, answer: false, groups })
     }
 
-    /// A heartbeat came: the answer holds the buckets that are equal here; the others are
-    /// returned beside it, if groups of them are quiet here. `mine` says which buckets this
+    /// Handles a heartbeat. The reply lists the buckets that are equal here; the others are
+    /// returned beside it if they have quiet groups here. `mine` selects the buckets that this
     /// worker owns.
     pub fn receive(
         &mut self,
@@ -184,8 +184,8 @@ impl Pair {
         (any.then_some(answer), unequal)
     }
 
-    /// An answer came: leases of equal buckets are renewed; returns the buckets that were not
-    /// equal, whose groups must wake.
+    /// Handles a reply: renews the leases of equal buckets, and returns the unequal buckets, whose
+    /// groups must wake.
     pub fn answered(
         &mut self,
         answer: &pb::PairHeartbeat,

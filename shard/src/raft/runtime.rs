@@ -46,7 +46,7 @@ impl Driver {
         Ok(driver)
     }
 
-    /// What the rest of the node talks to.
+    /// The handle for the rest of the node.
     pub fn handle(&self) -> RaftHandle {
         RaftHandle { shared: self.shared.clone() }
     }
@@ -77,7 +77,7 @@ impl Driver {
     }
 }
 
-/// Says that the node must stop if its worker's thread panics.
+/// Reports a fatal error if its worker's thread panics.
 struct Watch(Arc<NodeShared>);
 
 impl Drop for Watch {
@@ -155,13 +155,13 @@ pub struct Running {
 }
 
 impl Running {
-    /// What the rest of the node talks to.
+    /// The handle for the rest of the node.
     pub fn handle(&self) -> RaftHandle {
         RaftHandle { shared: self.shared.clone() }
     }
 
-    /// Stops the workers: leases end, waiters of changes hear *unknown*. Blocks until the threads
-    /// have ended; what they wrote to the engine is not flushed by this.
+    /// Stops the workers: leases end, waiters of changes receive *unknown*. Blocks until the
+    /// threads have ended; what they wrote to the engine is not flushed by this.
     pub fn stop(self) {
         self.shared.post_to_all(|| Input::Stop);
         for thread in self.threads {
@@ -186,7 +186,7 @@ impl Background for ThreadBackground {
         let there = job.clone();
         let started = thread.spawn(move || take(&there).into_iter().for_each(|job| job()));
         if let Err(error) = started {
-            // Somebody waits for it.
+            // A caller is waiting for the job.
             tracing::error!(%error, "no thread for a background job: it is done here");
             take(&job).into_iter().for_each(|job| job());
         }

@@ -51,17 +51,17 @@ impl GroupShared {
         *self.lease.lock()
     }
 
-    /// Whether it votes, appends and leads.
+    /// Whether the replica votes, appends and leads.
     pub fn takes_part(&self) -> bool {
         self.takes_part.load(Ordering::SeqCst)
     }
 
-    /// It waits until it is let in (rule N1).
+    /// Makes the replica wait until it is admitted (rule N1).
     pub(crate) fn wait_outside(&self) {
         self.takes_part.store(false, Ordering::SeqCst);
     }
 
-    /// Whether everything is applied that was known to be committed when it started.
+    /// Whether everything is applied that was known to be committed when the replica started.
     pub fn has_replayed(&self) -> bool {
         self.replayed.load(Ordering::SeqCst)
     }

@@ -64,7 +64,7 @@ impl Worker {
             let done_node = node.clone();
             let done: SnapshotDone = Box::new(move |ok: bool| {
                 let node = done_node;
-                // Empty by now; what is left goes at the next start.
+                // Empty by now; leftovers are removed at the next start.
                 let _ = std::fs::remove_dir_all(&dir);
                 drop(sending);
                 RaftMetrics::inc(match ok {
@@ -98,7 +98,7 @@ impl Worker {
         let arrived = arrived.ok_or("a snapshot without its files")?;
         let state = pb::RangeState::decode(&snapshot.data[..]).map_err(|e| e.to_string())?;
         let new = state.descriptor.clone().unwrap_or_default();
-        // All rows go that it had, and whatever may be where it has grown.
+        // Replaces all rows that the replica had, and any rows in the keys that it has gained.
         let replaced = match group.initialised() {
             true => hull(&group.descriptor(), &new),
             false => KeySpan::new(new.start.clone(), new.end.clone()),
@@ -166,7 +166,8 @@ struct Exported {
     files: Vec<ExportedFile>,
 }
 
-/// Exports a range as it is at this index or a later one; `begun` is told of each snapshot taken.
+/// Exports a range as it is at this index or a later one; `begun` is called for each engine
+/// snapshot.
 fn export(
     engine: &dyn Engine,
     range: RangeId,
@@ -190,8 +191,8 @@ fn export(
         std::fs::create_dir_all(dir).map_err(|e| e.to_string())?;
         match engine.export(&*view, &span, Timestamp(state.safe_point), dir) {
             Ok(files) => return Ok(Exported { state, encoded, files }),
-            // Whoever gets the rows would answer reads above this state's safe point without
-            // versions that are gone: a newer state has the higher one.
+            // The receiver would serve reads above this state's safe point without versions that
+            // are gone. Retry: a newer state has the higher safe point.
             Err(EngineError::Collected) => {}
             Err(error) => return Err(error.to_string()),
         }

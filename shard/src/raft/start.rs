@@ -1,4 +1,4 @@
-//! Starting with what is on disk, and removing replicas for good (rules L7, S3, S4).
+//! Starts replicas from disk, and removes replicas permanently (rules L7, S3, S4).
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -139,7 +139,7 @@ impl Worker {
         }
     }
 
-    /// Removes a replica for good: the tombstone first, then its rows.
+    /// Removes a replica permanently: the tombstone first, then its rows.
     pub(super) fn destroy(&mut self, range: RangeId, now: Duration) {
         self.wake(range, now);
         let Some(mut group) = self.groups.remove(&range) else { return };
@@ -164,8 +164,8 @@ impl Worker {
         batch.remove(range);
         batch.put_meta(Tombstone::key(range), tombstone.encode());
         let descriptor = group.descriptor();
-        // Without its log what it has applied, perhaps a split, is not applied again (rule S3). Who
-        // has applied its removal has seen to that before.
+        // Without its log, what the replica has applied, perhaps a split, cannot be replayed (rule
+        // S3). A replica that applied its own removal has flushed already.
         let flushed = match group.initialised() && !group.destroy {
             true => self.node.deps.engine.flush().map_err(|e| e.to_string()),
             false => Ok(()),
@@ -194,12 +194,12 @@ impl Worker {
         batch.delete_span(&KeySpan::new(descriptor.start, descriptor.end));
         batch.delete(Cf::Local, &local::range_state_key(range));
         engine.safe_points().remove(range);
-        // Until this is durable, the tombstone makes the next start do it again.
+        // Until this is durable, the tombstone makes the next start repeat the removal.
         engine.write(&batch).and_then(|()| engine.flush()).map_err(|e| e.to_string())
     }
 
-    /// Removes a replica that is of no use any more. Who asks for it asks again: it may have to
-    /// apply a split first.
+    /// Removes an obsolete replica. The caller retries, because the replica may have to apply a
+    /// split first.
     pub(super) fn remove(
         &mut self,
         range: RangeId,
@@ -214,7 +214,8 @@ impl Worker {
         }
         self.destroy(range, now);
         if let Some(by) = awaited_by {
-            // Before anybody else takes the place. If others are in it too, they are next.
+            // Reserve the keys before another replica takes them. Other overlapping replicas are
+            // removed next.
             if self.node.bounds.lock().grow(&by) == Err(range) {
                 // Reserved for a replica that is not here yet. The next tick asks again.
                 return;
@@ -239,9 +240,10 @@ impl Worker {
         }
     }
 
-    /// The range has ended: another has its keys. Tells replicas where that one has none: they may
-    /// have nobody left to hear it from. (The others make room for it when they apply the merge;
-    /// were they gone before, ranges that it was split into later could take their place.)
+    /// The range has ended, and another has its keys. Notifies the replicas on nodes where that
+    /// range has none: no peer may be left to notify them. (The others are removed when their node
+    /// applies the merge. If they were removed earlier, ranges that it was split into later could
+    /// take their place.)
     fn notify_ended(&mut self, range: RangeId, by: &pb::RangeDescriptor) {
         let Some(group) = self.groups.get(&range) else { return };
         let descriptor = group.descriptor();
@@ -262,7 +264,7 @@ impl Worker {
         }
     }
 
-    /// After a removal was applied here, the leader tells the removed replica.
+    /// After a removal was applied here, the leader notifies the removed replica.
     pub(super) fn notify_removed(&mut self, range: RangeId, before: &[pb::Replica]) {
         let Some(group) = self.groups.get(&range).filter(|group| group.leading()) else { return };
         let descriptor = group.descriptor();
@@ -281,7 +283,7 @@ impl Worker {
     }
 }
 
-/// The peer of a replica on a node, for those who ask by node.
+/// The peer id of the replica on a node.
 pub fn peer_on(descriptor: &pb::RangeDescriptor, node: NodeId) -> Option<PeerId> {
     own_replica(descriptor, node).map(|replica| PeerId(replica.peer_id))
 }

@@ -86,7 +86,7 @@ impl GroupLog {
         // is applied for fatal.
         hard_state.commit = hard_state.commit.max(applied.0);
         if hard_state.commit > last {
-            // Nothing that was acknowledged is missing, or the leader would have to know.
+            // No acknowledged entry is missing; otherwise the leader would have to be informed.
             let commit = hard_state.commit;
             tracing::warn!(%range, commit, last, "the log ends before its commit");
             hard_state.commit = last;

@@ -116,7 +116,7 @@ fn all_replicas_killed_at_once_come_back_with_everything_acknowledged() {
     }
 }
 
-/// L1, L2: `Cluster::settle` fails if two nodes could serve at the same moment.
+/// L1, L2: `Cluster::settle` fails if two nodes could serve at the same time.
 #[test]
 fn partitioned_leaders_lease_ends_before_another_serves() {
     for seed in 20..30 {
@@ -174,7 +174,7 @@ fn leader_elected_by_restarted_followers_waits_out_the_old_lease() {
     assert!(elected_within_lease > 3, "the danger was met {elected_within_lease} times only");
 }
 
-/// Messages pass in one direction only: the leader hears nobody and must not keep its lease.
+/// Messages pass in one direction only: the leader receives nothing and must not keep its lease.
 #[test]
 fn lease_is_not_renewed_by_sending_alone() {
     let mut cluster = Cluster::new(3, 31);
@@ -257,10 +257,11 @@ fn hand_over_spares_the_very_next_term_only() {
     assert_eq!(handed_over, None);
 }
 
-/// The lease is given up before another leads: nobody would serve if that one were not there.
+/// The lease is given up before the target leads, so the range would be unavailable if the target
+/// were down.
 #[test]
 fn a_lead_is_not_handed_to_who_does_not_answer() {
-    // It is noticed at once when a connection breaks, and by its silence else.
+    // A broken connection is noticed at once; otherwise the target's silence is.
     for breaks in [true, false] {
         let mut cluster = Cluster::new(3, 43);
         cluster.write(RANGE, "a", "1");
@@ -566,7 +567,7 @@ fn replica_that_missed_a_split_gets_both_halves() {
     }
 }
 
-/// T3: a node whose clock is off gives up its leases at once and stands for nothing.
+/// T3: a node whose clock is off gives up its leases at once and starts no election.
 #[test]
 fn node_that_may_not_lead_steps_down() {
     let mut cluster = Cluster::new(3, 120);

@@ -1,8 +1,8 @@
 //! [`Worker`]: one loop of the driver, without the loop. It owns the groups of some buckets and
-//! handles all that are ready in one [`pass`](Worker::pass): leaders' messages leave first, what
-//! is committed is applied, one append with one sync persists all groups, then followers' answers
-//! leave and what became committed is applied. Who calls `pass`, and on which thread, is the
-//! runtime's business; tests call it by hand.
+//! handles all that are ready in one [`pass`](Worker::pass): leaders' messages leave first, what is
+//! committed is applied, one append with one sync persists all groups, then followers' answers
+//! leave and what became committed is applied. The runtime decides which thread calls `pass`; tests
+//! call it directly.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The sweep of a range by its leader: what coordinators that died have left in it, in bounded
-//! steps. A step reads a snapshot and proposes nothing, so idle ranges stay quiet.
+//! The sweep of a range by its leader: finds, in bounded steps, what dead coordinators have left. A
+//! step reads a snapshot and proposes nothing, so idle ranges stay quiet.
 
 use bytes::Bytes;
 use quorate_proto::Timestamp;
@@ -11,7 +11,7 @@ use super::config::{SWEEP_FOUND_MAX, SWEEP_ROWS_MAX};
 use super::replica::{Replica, span_of};
 use crate::engine::{Cf, EngineSnapshot, KeySpan};
 
-/// How far the sweep of a range has come: keys of the two families to go on from; empty is the
+/// The position of a range's sweep: the keys to resume from in the two families; empty is the
 /// beginning.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SweepCursor {
@@ -51,7 +51,7 @@ impl Replica {
 
 impl Replica {
     /// The first locks of transactions that began to commit before `before`, in one bounded step
-    /// from the beginning of the range: few locks stand at any moment.
+    /// from the beginning of the range: few locks exist at any time.
     ///
     /// # Errors
     /// [`ViewError`]: the node must stop.
@@ -72,10 +72,11 @@ fn damaged(family: &'static str) -> impl FnOnce(quorate_txn::state::DecodeError)
     move |source| ViewError::Damaged { family, source }
 }
 
-/// Takes a row; whether it wants more.
+/// Takes a row and returns whether it wants more.
 type Take<'a> = dyn FnMut(&[u8], &[u8]) -> Result<bool, ViewError> + 'a;
 
-/// Takes rows from `from` on until `take` has enough; where to go on, empty at the end.
+/// Takes rows from `from` on until `take` has enough. Returns the key to resume from, empty at the
+/// end.
 fn walk(
     snapshot: &dyn EngineSnapshot,
     cf: Cf,

@@ -1,4 +1,4 @@
-//! Changing a range at its leader: split, transfer of the lead, change of replicas, safe point.
+//! Changing a range at its leader: split, leadership transfer, change of replicas, safe point.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::replica::{Replica, format_of, version_of};
 use super::requests::now;
 use crate::raft::{ChangeError, RaftHandle, ReplicaChange};
 
-/// The next step from the replicas that are to those that shall be.
+/// The next step from the current replicas to the wanted ones.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Add(NodeId),
@@ -100,8 +100,9 @@ impl Replica {
             }
             proposed?
         };
-        // The mark goes when the command is applied, as a split or as nothing, or is known to be
-        // lost; whoever wakes up here later may find the mark of another split.
+        // The mark is cleared when the command is applied, as a split or as a no-op, or is known to
+        // be lost. This task must not clear it: by the time it wakes, the mark may belong to
+        // another split.
         self.applied(waiter, deadline).await
     }
 
@@ -129,7 +130,7 @@ impl Replica {
         if request.node_ids.is_empty() {
             return Err(errors::invalid("a range has at least one replica"));
         }
-        // Two with different wishes would undo each other's steps.
+        // Two concurrent changes with different targets would undo each other's steps.
         let Ok(_alone) = self.changing.try_lock() else {
             return Err(errors::unavailable("other replicas of the range are being changed"));
         };
@@ -140,7 +141,7 @@ impl Replica {
         }
         loop {
             self.lead()?;
-            // What a step has made of it may not be applied here yet.
+            // The result of the last step may not be applied here yet.
             let applied = self.descriptor();
             if conf(&applied) > conf(&descriptor) {
                 descriptor = applied;

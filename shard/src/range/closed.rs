@@ -1,4 +1,4 @@
-//! Moments of the past that a leader has closed, and reads of them at any replica (rule R6).
+//! Past timestamps that a leader has closed, and reads at them on any replica (rule R6).
 //!
 //! # Why a replica without a lease may answer
 //! A leader closes `ts` at index `i` while it holds its lease: it has raised `max_read_ts` to `ts`,
@@ -28,7 +28,7 @@ use super::replica::Replica;
 use super::requests::Attempt;
 
 impl Replica {
-    /// Closes a moment, or a later one of this leader's choice, for the whole range.
+    /// Closes a timestamp, or a later one of this leader's choice, for the whole range.
     pub(super) fn close_timestamp(
         &self,
         epoch: Option<pb::Epoch>,

@@ -7,7 +7,7 @@ use quorate_proto::{NodeId, Timestamp, pb};
 use super::errors::Outcome;
 use crate::engine::KeySpan;
 
-/// The rest of the cluster, as a range needs it. Errors say what did not answer.
+/// The rest of the cluster, as a range needs it. Errors name the peer that did not respond.
 #[async_trait]
 pub trait Cluster: Send + Sync {
     /// The first of `count` consecutive new ids, which were never given before.
@@ -16,15 +16,16 @@ pub trait Cluster: Send + Sync {
     /// The range that has a key, as the leader of the meta range knows it now.
     async fn owner(&self, key: &Bytes) -> Result<pb::RangeRoute, pb::RangeError>;
 
-    /// Has the meta range write down where a range is.
+    /// Stores a range's route in the meta range.
     async fn report(&self, route: pb::RangeRoute) -> Result<(), pb::RangeError>;
 
-    /// Has a range at another node answer. That node's clock has been observed then (rule R3).
+    /// Sends a request to a range on another node. On return that node's clock has been observed
+    /// (rule R3).
     async fn ask(&self, node: NodeId, request: pb::RangeRequest) -> Outcome;
 
     /// Makes the rows of this node durable.
     async fn flush(&self) -> Result<(), pb::RangeError>;
 
-    /// Up to here old versions of these keys may be given up now.
+    /// The timestamp up to which old versions of these keys may be dropped now.
     fn safe_point_max(&self, span: &KeySpan) -> Timestamp;
 }

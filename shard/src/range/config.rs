@@ -6,11 +6,12 @@ use std::time::Duration;
 pub const CALL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// No call is worked on for longer, whatever it asks.
 pub const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(60);
-/// How long a request waits for the lock of another transaction before the sender is told whose.
+/// How long a request waits for the lock of another transaction before it fails with an error that
+/// names the holder.
 pub const LOCK_WAIT_MAX: Duration = quorate_txn::config::LOOKUP_WAIT;
-/// When to come back after an error that passes by itself.
+/// The retry delay after a transient error.
 pub const RETRY_AFTER_MS: u32 = 10;
-/// When to come back to a leader that waits for the lease of another one.
+/// The retry delay for a leader that is waiting for another's lease to expire.
 pub const RETRY_NO_LEASE_MS: u32 = 50;
 
 /// Bytes of the rows in one page of a scan that names no limit.

@@ -1,4 +1,4 @@
-//! The errors a range answers with, each with its cure inside.
+//! The errors that a range returns, each with what the caller needs to retry.
 
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body;
@@ -59,7 +59,7 @@ pub fn unknown(why: impl Into<String>) -> pb::RangeError {
     pb::RangeError::new(Kind::Unknown(pb::Unknown {}), why)
 }
 
-/// Rule N3: who does not know the cluster's format does not join.
+/// Rule N3: a release that does not know the cluster's format cannot join.
 pub fn too_old_a_release(format: u32, known: u32) -> pb::RangeError {
     invalid(format!(
         "the cluster's data has format {format}, the release of the node knows up to {known}: \

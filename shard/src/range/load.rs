@@ -1,4 +1,4 @@
-//! [`Load`]: how much clients ask of a range, and of which keys.
+//! [`Load`]: the request rate of a range, and a sample of the requested keys.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The key of one request in so many is kept,
+/// The key of one in this many requests is sampled.
 const SAMPLE_EVERY: u64 = 16;
-/// of so many samples the newest.
+/// The number of newest samples that are kept.
 const SAMPLES: u64 = 256;
-/// Where a range is cut for its load, each side gets so many percent of it at least.
+/// The least percentage of the load that each side of a load split gets.
 const SHARE_MIN: usize = 25;
 
-/// What is asked of a range since it has been here.
+/// The requests to a range since its replica was created here.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     asked: AtomicU64,
@@ -21,7 +21,7 @@ pub(crate) struct Load {
     looked: Mutex<Looked>,
 }
 
-/// The last look at it.
+/// The last measurement.
 #[derive(Debug, Default)]
 struct Looked {
     at: Duration,
@@ -45,7 +45,7 @@ impl Load {
         }
     }
 
-    /// Requests a second between the last two looks that were a while apart.
+    /// Requests per second between the last two measurements that were far enough apart.
     pub fn a_second(&self, now: Duration) -> u64 {
         let mut looked = self.looked.lock();
         let passed = now.saturating_sub(looked.at);
@@ -58,7 +58,7 @@ impl Load {
         looked.a_second
     }
 
-    /// A key that has about as much asked below it as from it on; `None` if one key has most.
+    /// A key that divides the requests about evenly; `None` if one key gets most of them.
     pub fn middle(&self) -> Option<Bytes> {
         let mut samples = self.samples.lock().clone();
         samples.sort_unstable();

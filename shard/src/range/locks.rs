@@ -2,10 +2,10 @@
 //! turn are parked, and woken one by one when they get a row.
 //!
 //! # Invariants
-//! * Whoever waits is parked before the mutex under which it was told to wait is let go: a row that
-//!   is granted in between wakes it.
-//! * When the replica no longer leads, or rows leave by a split, everybody parked is woken and
-//!   finds out.
+//! * A waiter is parked before the mutex under which it was queued is released, so a grant in
+//!   between wakes it.
+//! * When the replica no longer leads, or rows leave by a split, all parked requests are woken and
+//!   check again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,11 +29,11 @@ use crate::mvcc::EngineView;
 #[derive(Default)]
 pub(crate) struct Parked(HashMap<TxnId, Vec<Arc<Waiter>>>);
 
-/// One of them.
+/// A parked request.
 struct Waiter {
     notify: Notify,
     sequence: u64,
-    /// Its owner has given up what it asks for.
+    /// The owner has cancelled the request.
     given_up: AtomicBool,
 }
 
@@ -54,14 +54,14 @@ impl Parked {
         }
     }
 
-    /// They got rows.
+    /// Wakes the owners that were granted rows.
     pub fn wake(&self, owners: &[TxnId]) {
         for parked in owners.iter().filter_map(|owner| self.0.get(owner)).flatten() {
             parked.notify.notify_one();
         }
     }
 
-    /// Requests of an owner from before `sequence` are nobody's any more.
+    /// Cancels an owner's requests from before `sequence`.
     fn give_up(&self, owner: TxnId, sequence: u64) {
         let all = self.0.get(&owner).into_iter().flatten();
         for waiter in all.filter(|waiter| waiter.sequence < sequence) {
@@ -70,7 +70,7 @@ impl Parked {
         }
     }
 
-    /// Nothing is as it was.
+    /// Wakes all requests, so that they check again.
     pub fn wake_all(&self) {
         self.0.values().flatten().for_each(|parked| parked.notify.notify_one());
     }
@@ -104,9 +104,9 @@ impl Replica {
     ) -> Outcome {
         let wait = Duration::from_millis(u64::from(request.wait_ms));
         let until = deadline.min(now() + wait);
-        // Who queues waits for nothing else any longer, either.
+        // A blocking request applies the same time limit to all its other waits.
         let wait_until = if request.wait() == pb::LockWait::Block { until } else { deadline };
-        // What was locked in another term is not any more.
+        // Locks taken in another term are lost.
         let mut progress = (0, Progress::default());
         loop {
             let mut park = None;
@@ -175,11 +175,11 @@ impl Replica {
         })
     }
 
-    /// Whatever the route: what is not here is no longer held here.
+    /// The route is not checked: keys outside this range are not held here anyway.
     pub(crate) fn unlock(&self, request: &pb::UnlockRequest) -> Outcome {
         let owner = TxnId::from_bytes(&request.owner_id);
         let owner = owner.ok_or_else(|| errors::invalid("a lock has an owner"))?;
-        // Who no longer leads has forgotten them; the sender must find who does.
+        // A former leader has forgotten the locks; the sender must find the current one.
         let term = self.lead()?;
         let now = self.node.clock.monotonic();
         {
@@ -194,7 +194,7 @@ impl Replica {
         Ok(Answer::Unlock(pb::UnlockResponse {}))
     }
 
-    /// These owners live, those that nobody has spoken of for long do not.
+    /// Renews these owners, and drops those that have had no keepalive for too long.
     pub(crate) fn keep_locks(&self, owners: &[TxnId]) {
         let now = self.node.clock.monotonic();
         let mut core = self.core.lock();
@@ -222,7 +222,7 @@ impl Replica {
 }
 
 impl Core {
-    /// What was waited for may never come: everybody looks again.
+    /// What a request waits for may never happen now, so all of them check again.
     pub(crate) fn forget_leader(&mut self) {
         self.leader = None;
         self.parked.wake_all();

@@ -37,7 +37,7 @@ fn put(batch: &mut Batch, key: &[u8], value: &impl Message) {
     batch.put(Cf::Latest, key, &value.encode_to_vec());
 }
 
-/// Rows from `from` up to the end of the prefix, until `take` answers `false`.
+/// Rows from `from` up to the end of the prefix, until `take` returns `false`.
 fn walk<M: Message + Default>(
     view: &dyn EngineSnapshot,
     from: &[u8],
@@ -171,7 +171,7 @@ pub(crate) fn apply(
                 // The first node may not have registered its addresses yet.
                 node.node_id = last.max(BOOTSTRAP_NODE.0) + 1;
             }
-            // What the cluster has decided of it stays.
+            // The node's standing is kept.
             let stored: Option<pb::NodeInfo> = get(view, &keys::meta_node(node.node_id))?;
             node.standing = stored.map_or(0, |stored| stored.standing);
             put(batch, &keys::meta_node(node.node_id), &node);
@@ -186,7 +186,7 @@ pub(crate) fn apply(
     }
 }
 
-/// Who was removed does not come back, and nobody is removed who has replicas.
+/// A removed node does not come back, and a node that has replicas is not removed.
 fn set_standing(
     set: &pb::SetStandingCommand,
     view: &dyn EngineSnapshot,
@@ -257,7 +257,7 @@ fn outdated(descriptor: &pb::RangeDescriptor, stored: &[pb::RangeRoute]) -> bool
     })
 }
 
-/// Takes a report over: cuts what it overlaps and puts it there, unless it is old.
+/// Adopts a report, unless it is outdated: trims the descriptors that it overlaps and stores it.
 fn adopt(
     route: &pb::RangeRoute,
     view: &dyn EngineSnapshot,
@@ -338,7 +338,7 @@ mod tests {
         assert_eq!(shown(&engine, "l", "m"), ["2[\x02,m)v1@1"]);
         report(&engine, route(2, "\x02", "m", 2, 2));
         assert_eq!(shown(&engine, "a", ""), ["2[\x02,m)v2@2", "3[m,)v2@1"]);
-        // What was said before the split comes late.
+        // A report from before the split arrives late.
         report(&engine, route(2, "\x02", "", 1, 1));
         assert_eq!(shown(&engine, "a", ""), ["2[\x02,m)v2@2", "3[m,)v2@1"]);
     }

@@ -1,17 +1,17 @@
 //! Ranges: the state machine of a replica and what its leader does with requests.
 //!
 //! # The life of a request
-//! 1. [`Ranges::serve`] finds the [`Replica`]; without one the answer says what is known instead.
+//! 1. [`Ranges::serve`] finds the [`Replica`]; without one the error carries the known routes.
 //! 2. Reads (`reads`): lease, lock table, snapshot, rows, lease again. Writes (`writes`):
 //!    admission by [`LeaderState`](quorate_txn::leader::LeaderState), proposal.
-//! 3. The worker applies the entry ([`machine::Machine`]) and, when the batch is visible,
-//!    answers who waits.
+//! 3. The worker applies the entry ([`machine::Machine`]) and, when the batch is visible, answers
+//!    the waiting request.
 //!
 //! Row locks (`locks`) only queue: nothing is replicated.
 //!
 //! * [`meta`]: descriptors, addresses and ids, kept in the first range.
 //! * [`scan`]: the traits through which programs run beside the data.
-//! * [`config`]: every number.
+//! * [`config`]: the tunables.
 
 #![expect(
     clippy::result_large_err,

@@ -39,11 +39,11 @@ pub(super) type Tried = Result<Attempt, pb::RangeError>;
 /// `Ok(Err(attempt))`: a read cannot begin yet.
 pub(super) type Begins = Result<Result<Begun, Attempt>, pb::RangeError>;
 
-/// What lets a read answer.
+/// What entitles a replica to serve a read.
 pub(super) enum Leave {
     /// The lease of this term.
     Lease { term: u64 },
-    /// A closed moment ([`super::closed`]), and the rows that are there.
+    /// A closed timestamp ([`super::closed`]), and the rows that are there.
     Closed { rows: u64 },
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Begun {
     pub decided: Vec<DecidedLock>,
 }
 
-/// Who reads, and a closed moment if the leader's lease is not asked for.
+/// The reading transaction, and a closed timestamp if the read needs no lease.
 struct By {
     own: Option<TxnId>,
     closed: Option<pb::Closed>,
@@ -127,8 +127,7 @@ impl Replica {
         Ok(Ok(Begun { leave: Leave::Lease { term }, window, decided }))
     }
 
-    /// What was heard of another node's clock says nothing here (rule R3): an address may have been
-    /// wrong.
+    /// An observation of another node's clock is ignored (rule R3): an address may have been wrong.
     fn observed_here(&self, observed: u64, node: u64) -> u64 {
         let here = node == self.node.id().0 || Bug::ObservedElsewhere.is_injected();
         if here { observed } else { 0 }
@@ -144,7 +143,7 @@ impl Replica {
         }
     }
 
-    /// To be asked after the snapshot was taken: the watermark is then not older than it (R5).
+    /// To be called after the snapshot was taken: the watermark is then not older than it (R5).
     fn at(&self, begun: &Begun) -> ReadAt {
         ReadAt {
             window: begun.window,
@@ -284,7 +283,7 @@ impl Replica {
         Ok(Attempt::Done(Answer::Scan(page)))
     }
 
-    /// What was changed after a moment, if all that was deleted since is known (rule Z2).
+    /// The changes after a timestamp, if all deletes since then are still known (rule Z2).
     fn changes(
         &self,
         request: &pb::ScanRequest,
@@ -319,7 +318,7 @@ impl Replica {
         Ok((!forgotten()).then_some(page))
     }
 
-    /// What happened to the rows of a page before the reader's moment.
+    /// Adds the history of a page's rows before the read timestamp.
     fn add_history(
         &self,
         request: &pb::ScanRequest,
@@ -398,7 +397,7 @@ impl Replica {
         let rest = match ended {
             ScanEnd::Done => None,
             ScanEnd::More(rest) => Some(rest),
-            // Rows before the one in the way are right: they are worth an answer.
+            // The rows before the blocking one are correct, so they are returned.
             ScanEnd::Blocked { rest, .. } if page.rows_read > 0 => Some(rest),
             ScanEnd::Blocked { key, why, .. } => {
                 self.still_may(begun)?;
@@ -444,7 +443,7 @@ impl Replica {
         Ok(Attempt::Done(Answer::Check(pb::CheckResponse {})))
     }
 
-    /// Rule P11: answers when decided, expired, or after the time asked for.
+    /// Rule P11: returns when decided, expired, or after the time asked for.
     pub(crate) async fn lookup(
         self: &Arc<Self>,
         epoch: Option<pb::Epoch>,
@@ -504,7 +503,7 @@ impl Replica {
         Ok(found)
     }
 
-    /// Rule P10. It comes late where it fails: whoever meets the lock asks the anchor.
+    /// Rule P10. A hint that fails is harmless: a reader that runs into the lock asks the anchor.
     pub(crate) fn hint(&self, epoch: Option<pb::Epoch>, request: &pb::HintRequest) -> Outcome {
         let term = self.lead()?;
         let mut core = self.core.lock();
@@ -528,7 +527,7 @@ impl Replica {
             return Err(errors::invalid("a transaction id has 16 bytes"));
         };
         let now = self.node.clock.monotonic();
-        // Before the lease is looked at: it is heard without one.
+        // Before the lease check: a heartbeat counts without a lease.
         let heard = self.core.lock().leader.as_mut().map(|leader| leader.heartbeat(id, now));
         self.lead()?;
         let end = keys::next_key(&request.anchor);

@@ -27,10 +27,10 @@ use crate::disk::DiskGuard;
 use crate::engine::{Engine, KeySpan};
 use crate::raft::{GroupShared, ProposeError, RaftHandle};
 
-/// Who waits for an entry of the log.
+/// A request that waits for an entry of the log.
 pub(crate) struct Waiter {
     pub ticket: Option<Ticket>,
-    /// It is a split or a freeze: reads of the keys that leave wait for its end (rule L5).
+    /// The entry is a split or a freeze: reads of the keys that leave wait for its end (rule L5).
     pub split: bool,
     pub answer: oneshot::Sender<Body>,
 }
@@ -74,7 +74,7 @@ impl Uses {
 
 /// One replica of a range on this node.
 pub struct Replica {
-    /// Which range.
+    /// The range's id.
     pub range: RangeId,
     pub(crate) group: Arc<GroupShared>,
     pub(crate) core: Mutex<Core>,
@@ -84,23 +84,23 @@ pub struct Replica {
     /// Raised before the batch that raises it is written: never older than a snapshot taken before
     /// it is loaded (rules R4, R5).
     delete_watermark: AtomicU64,
-    /// The same for the safe point.
+    /// The safe point, raised in the same way.
     safe_point: AtomicU64,
     /// How often its rows were about to leave, or back; odd: they are not there.
     rows: AtomicU64,
-    /// Whether it has stopped to be merged, and whether it takes another range over: for those who
-    /// must not wait for the mutex, which is held while many keys are looked at.
+    /// Whether the range is frozen, and whether it is merging another. For callers that must not
+    /// wait for the mutex, which is held while many keys are checked.
     frozen: AtomicBool,
     taking: AtomicBool,
     pub(crate) node: Arc<Ranges>,
     next_token: AtomicU64,
-    /// Which gateways have used it lately.
+    /// The gateways that have used the range recently.
     pub(crate) uses: Uses,
-    /// How much is asked of it.
+    /// The range's request load.
     pub(crate) load: Load,
     /// Held while its replicas are changed step by step.
     pub(crate) changing: tokio::sync::Mutex<()>,
-    /// Held while it takes another range over.
+    /// Held while the range merges another.
     pub(crate) merging: tokio::sync::Mutex<()>,
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn floors_of(state: &pb::RangeState) -> Floors {
     }
 }
 
-/// By which format the range is written and read (rule N3).
+/// The format in which the range is written and read (rule N3).
 pub(crate) fn format_of(state: &pb::RangeState) -> u32 {
     state.format.max(OLDEST_FORMAT)
 }
@@ -212,7 +212,7 @@ impl Replica {
         self.taking.store(state.taking.is_some(), Ordering::SeqCst);
     }
 
-    /// Whether a merge of it is under way, as the right or the left range.
+    /// Whether the range is in a merge, as the right or the left range.
     pub(crate) fn is_merging(&self) -> bool {
         self.frozen.load(Ordering::SeqCst) || self.taking.load(Ordering::SeqCst)
     }
@@ -238,15 +238,15 @@ impl Replica {
         self.rows.fetch_or(1, Ordering::SeqCst);
     }
 
-    /// Those that are there now are what the range's state says. Only the range's worker calls this
-    /// and [`Replica::rows_leave`].
+    /// Records that the rows match the range's state again. Only the range's worker calls this and
+    /// [`Replica::rows_leave`].
     pub(crate) fn rows_are_back(&self) {
         let rows = self.rows.load(Ordering::SeqCst);
         self.rows.store(rows + rows % 2, Ordering::SeqCst);
     }
 
-    /// Which rows are there, if they are: the same number before and after a snapshot of the engine
-    /// says that they were there when it was taken.
+    /// The generation of the rows, if they are present. The same number before and after an engine
+    /// snapshot proves that the snapshot has them.
     pub(crate) fn rows(&self) -> Result<u64, pb::RangeError> {
         match self.rows.load(Ordering::SeqCst) {
             rows if rows % 2 == 0 => Ok(rows),
@@ -254,7 +254,7 @@ impl Replica {
         }
     }
 
-    /// Its own peer id.
+    /// The replica's peer id.
     pub(crate) fn peer(&self) -> PeerId {
         self.group.peer()
     }
@@ -269,7 +269,7 @@ impl Replica {
         self.core.lock().state.clone()
     }
 
-    /// The replica leads and holds a valid lease now (rule L1): its term.
+    /// Returns the term if the replica leads and holds a valid lease now (rule L1).
     pub(crate) fn lead(&self) -> Result<u64, pb::RangeError> {
         let lease = self.group.lease();
         if !lease.leader {
@@ -282,7 +282,8 @@ impl Replica {
         Ok(lease.term)
     }
 
-    /// It still does, in the same term: to be asked *after* a read (rule L1).
+    /// Checks that the replica still holds the lease in the same term; call it *after* a read (rule
+    /// L1).
     pub(crate) fn still_leads(&self, term: u64) -> Result<(), pb::RangeError> {
         match self.lead()? == term {
             true => Ok(()),
@@ -295,7 +296,8 @@ impl Replica {
         errors::not_leader(self.range, leader, Some(self.descriptor()))
     }
 
-    /// The asked epoch and keys are this range's; else what is known of the keys.
+    /// Checks that the epoch and keys are this range's. The error carries the known routes of the
+    /// keys.
     pub(crate) fn check_route<'a>(
         &self,
         core: &Core,
@@ -314,7 +316,7 @@ impl Replica {
                 }
         };
         let version = epoch.map_or(0, |epoch| epoch.version);
-        // Of what is in this range its own descriptor tells.
+        // The range's own descriptor covers the keys that are in it.
         let elsewhere = asked.clone().filter(|span| !inside(*span));
         if version == version_of(descriptor) && asked.all(inside) {
             return Ok(());
@@ -326,8 +328,8 @@ impl Replica {
         Err(errors::stale_route(self.range, known))
     }
 
-    /// Registers who waits and puts the command on its way. An error means that it certainly did
-    /// not enter the log; the ticket is free again then.
+    /// Registers a waiter and proposes the command. An error means that it certainly did not enter
+    /// the log; the ticket is free again then.
     pub(crate) fn propose(
         &self,
         core: &mut Core,
@@ -363,9 +365,9 @@ impl Replica {
 
 /// Where the ranges of a node report what the node must know or do.
 pub trait RangeEvents: Send + Sync {
-    /// Descriptors or leaders changed: the meta range is to be told.
+    /// Descriptors or leaders changed: the meta range needs a report.
     fn routes_changed(&self);
-    /// A range, or the whole node, cannot go on.
+    /// A range, or the whole node, has failed.
     fn failed(&self, range: Option<RangeId>, why: &str);
 }
 
@@ -387,12 +389,12 @@ pub struct Ranges {
     cluster: OnceLock<Weak<dyn Cluster>>,
     replicas: RwLock<HashMap<RangeId, Arc<Replica>>>,
     descriptors: RwLock<BTreeMap<RangeId, pb::RangeDescriptor>>,
-    /// Rule T3: nothing is served above what was written down; 0 is no limit.
+    /// Rule T3: nothing is served above the persisted bound; 0 is no limit.
     clock_bound: AtomicU64,
 }
 
 impl Ranges {
-    /// Of a node.
+    /// Creates the replica set of a node.
     pub fn new(
         node: NodeId,
         engine: Arc<dyn Engine>,
@@ -492,8 +494,7 @@ impl Ranges {
         self.clock_bound.store(bound.0, Ordering::SeqCst);
     }
 
-    /// Rule T3: nothing is served above the bound that was written down.
-    /// Nothing is served from here on (rule T3).
+    /// Rule T3: the persisted clock bound. Nothing is served from this timestamp on.
     pub fn clock_bound(&self) -> Timestamp {
         match self.clock_bound.load(Ordering::SeqCst) {
             0 => Timestamp::MAX,
@@ -513,7 +514,7 @@ impl Ranges {
 }
 
 impl Replica {
-    /// It leads with a valid lease now, and has not stopped to be merged.
+    /// Whether the replica leads with a valid lease now, and is not frozen.
     pub fn serves(&self) -> bool {
         self.lead().is_ok() && !self.frozen.load(Ordering::SeqCst)
     }

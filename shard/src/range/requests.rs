@@ -13,13 +13,13 @@ use super::errors::{self, Outcome};
 use super::metrics::RangeMetrics;
 use super::replica::{Ranges, Replica};
 
-/// What one attempt came to.
+/// The result of one attempt.
 pub(crate) enum Attempt {
     /// The answer.
     Done(quorate_proto::pb::range_response::Body),
-    /// Somebody's write or lock is in the way.
+    /// Another transaction's write or lock is in the way.
     Wait(Waiting),
-    /// Something else is: try again when anything changes, or answer this error.
+    /// Something else is in the way: retry when anything changes, or return this error.
     Changed(pb::RangeError),
     /// The clock must pass something first.
     Pause(Duration),
@@ -35,7 +35,7 @@ impl Ranges {
         errors::response(outcome)
     }
 
-    /// Counts what clients ask for, by whose gateway asks.
+    /// Counts client requests by the gateway that sent them.
     pub(crate) fn note_uses(&self, requests: &[pb::RangeRequest], from_node: u64) {
         if from_node == 0 {
             return;
@@ -131,7 +131,7 @@ impl Replica {
         deadline: Instant,
     ) -> Outcome {
         let metrics = &self.node.metrics;
-        // What is rare is in a box: every request moves what this future holds.
+        // Rare cases are boxed, to keep the future of every request small.
         match body {
             Ask::Read(r) => {
                 RangeMetrics::inc(&metrics.reads);
@@ -185,8 +185,8 @@ impl Replica {
         }
     }
 
-    /// Attempts until one is done; between attempts waits for what is in the way. Whoever waits
-    /// holds nothing.
+    /// Retries until an attempt is done, waiting between attempts for what is in the way. A waiting
+    /// request holds nothing.
     pub(crate) async fn retry(
         &self,
         deadline: Instant,

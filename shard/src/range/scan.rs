@@ -8,7 +8,7 @@ pub trait ScanEngine: Send + Sync + 'static {
     /// Starts a program.
     ///
     /// # Errors
-    /// Why it cannot run: the sender's fault.
+    /// The program cannot run, which is the sender's fault.
     fn start(&self, program: &[u8]) -> Result<Box<dyn ScanRun>, String>;
 }
 
@@ -20,10 +20,10 @@ pub trait ScanRun: Send {
     /// Why the row cannot be processed.
     fn row(&mut self, key: &[u8], value: &[u8]) -> Result<bool, String>;
 
-    /// What it made of the rows. The last call.
+    /// The program's output. This is the last call.
     ///
     /// # Errors
-    /// Why there is nothing.
+    /// The output cannot be produced.
     fn output(&mut self) -> Result<Bytes, String>;
 }
 

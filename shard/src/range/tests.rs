@@ -80,7 +80,7 @@ impl ScanRun for Programs {
     }
 }
 
-/// The cluster is this node alone; nobody writes down where ranges are.
+/// The cluster is this node alone; routes are not stored.
 struct Around(Weak<Ranges>);
 
 #[async_trait::async_trait]
@@ -391,7 +391,7 @@ async fn keys_that_leave_are_not_read_from_the_proposal_of_the_split_on() {
     drop(bench.around);
 }
 
-/// T3: a node serves nothing above the bound of its clock that it has written down.
+/// T3: a node serves nothing above the bound of its clock that it has persisted.
 #[tokio::test]
 async fn nothing_is_served_above_the_clocks_bound() {
     let bench = Bench::new(None).await;
@@ -525,7 +525,7 @@ async fn a_split_copies_what_reads_and_commits_go_by() {
     assert!(greatest.is_some_and(|greatest| greatest >= ahead), "{greatest:?}");
 }
 
-/// S1: garbage collection goes by the safe point of the last flushed state, never a newer one.
+/// S1: garbage collection uses the safe point of the last flushed state, never a newer one.
 #[tokio::test]
 async fn garbage_collection_goes_by_the_flushed_safe_point() {
     let mut bench = Bench::new(None).await;
@@ -643,7 +643,7 @@ fn a_command_of_another_term_or_epoch_changes_nothing() {
     let answer = alone.run(6, 1, commit_command(1, "a"));
     assert!(matches!(kind(answer), Kind::NotLeader(_)), "its timestamp was chosen in term 5");
     assert!(row(&alone).is_none());
-    // It was queued behind a split.
+    // The command was queued behind a split.
     let answer = alone.run(5, 0, commit_command(1, "a"));
     assert!(matches!(kind(answer), Kind::StaleRoute(_)));
     assert!(row(&alone).is_none());

@@ -120,7 +120,7 @@ impl Replica {
                 Proposed::Known(attempt) => Ok(attempt),
                 Proposed::Waiting(waiter) => {
                     proposed = Some(waiter);
-                    // The answer comes from apply; this one is thrown away.
+                    // The answer comes from apply; this placeholder is discarded.
                     Ok(Attempt::Done(Answer::Heartbeat(pb::HeartbeatResponse {})))
                 }
             })

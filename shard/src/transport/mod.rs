@@ -22,25 +22,25 @@ pub struct SnapshotFile {
     pub path: PathBuf,
 }
 
-/// Told whether a snapshot arrived.
+/// A callback that receives whether a snapshot arrived.
 pub type SnapshotDone = Box<dyn FnOnce(bool) + Send + Sync>;
 
 /// A snapshot that is ready to leave. Dropping it without `finish` counts as failed.
 pub struct OutgoingSnapshot {
     /// The `MsgSnapshot` in its envelope.
     pub message: pb::RaftMessage,
-    /// Its files; removed when this value is dropped.
+    /// The snapshot's files; removed when this value is dropped.
     pub files: Vec<SnapshotFile>,
     done: Option<SnapshotDone>,
 }
 
 impl OutgoingSnapshot {
-    /// `done` is told exactly once whether the snapshot arrived whole.
+    /// `done` is called exactly once, with whether the snapshot arrived whole.
     pub fn new(message: pb::RaftMessage, files: Vec<SnapshotFile>, done: SnapshotDone) -> Self {
         Self { message, files, done: Some(done) }
     }
 
-    /// It arrived, or it did not.
+    /// Reports whether the snapshot arrived.
     pub fn finish(mut self, arrived: bool) {
         remove_files(&self.files);
         if let Some(done) = self.done.take() {
@@ -58,7 +58,7 @@ impl Drop for OutgoingSnapshot {
     }
 }
 
-/// Removes files that nobody needs any more; what is left over goes at the next start.
+/// Removes files that are no longer needed; leftovers are removed at the next start.
 pub fn remove_files(files: &[SnapshotFile]) {
     for file in files {
         if let Err(error) = std::fs::remove_file(&file.path)
@@ -74,7 +74,7 @@ pub trait RaftTransport: Send + Sync {
     /// Sends a frame, or drops it.
     fn send(&self, node: NodeId, frame: pb::RaftFrame);
 
-    /// Streams a snapshot, rate limited, and says whether it arrived.
+    /// Streams a snapshot, rate limited, and reports whether it arrived.
     fn send_snapshot(&self, node: NodeId, snapshot: OutgoingSnapshot);
 
     /// Called once with the handle that received frames go to.

@@ -263,7 +263,7 @@ async fn feed_file(
 /// The server's side of `Raft`: hands each frame to the driver until the stream ends.
 ///
 /// # Errors
-/// The stream's own.
+/// An error of the stream.
 pub async fn serve_raft(
     handle: &RaftHandle,
     mut frames: Streaming<pb::RaftFrame>,

@@ -1,4 +1,4 @@
-//! A cluster on paper, in which decided moves happen at once, until nothing moves any more.
+//! A model cluster, in which decided moves happen at once, until nothing moves any more.
 
 use std::collections::BTreeMap;
 

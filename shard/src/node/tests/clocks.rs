@@ -36,7 +36,7 @@ impl Cluster {
         self.nodes[i].clone().expect("it is open")
     }
 
-    /// Moves the lead of the rows to the victim.
+    /// Moves the leadership of the rows to the victim.
     async fn lead_at_the_victim(&self) {
         let victim = self.node(VICTIM);
         until("the victim leads", || async {
@@ -50,7 +50,7 @@ impl Cluster {
         .await;
     }
 
-    /// Until both ranges are led by others, who know the victim for what it is.
+    /// Waits until both ranges are led by other nodes, which know that the victim's clock is off.
     async fn led_by_others(&self) {
         let victim = self.node(VICTIM).id();
         for range in [META_RANGE, FIRST_DB_RANGE] {
@@ -71,7 +71,7 @@ async fn clock_of(node: &Node) -> pb::ClockState {
     node.status(false).await.clock.expect("it says how its clock is")
 }
 
-/// Its clock jumps out of bounds and back, forwards and backwards.
+/// The victim's clock jumps out of bounds and back, forwards and backwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_clock_is_off_gives_its_leads_up_says_so_and_leads_again_when_it_is_well() {
     let cluster = Cluster::start(3).await;
@@ -107,8 +107,8 @@ async fn a_node_whose_clock_is_off_gives_its_leads_up_says_so_and_leads_again_wh
     cluster.stop().await;
 }
 
-/// Close to the limit its messages are still taken: the leads are handed over, nobody waits a lease
-/// out, and statements go on.
+/// Close to the limit the victim's messages are still accepted: leadership is transferred, no lease
+/// has to expire, and statements continue.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_clock_is_almost_off_hands_its_leads_over() {
     let cluster = Cluster::start(3).await;

@@ -20,7 +20,7 @@ async fn cluster() -> (Cluster, [Arc<SetSpace>; 3]) {
 }
 
 impl Cluster {
-    /// Waits until every node knows of so many full disks, and a node with room leads the rows.
+    /// Waits until every node knows of `count` full disks, and a node with room leads the rows.
     async fn wait_for_full_disks(&self, count: usize) {
         until("all nodes know the full disks", || async {
             let known = self.live().all(|node| {

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// While something waits at the node that leaves, whoever is refused there finds another leader.
+/// While a call is still waiting at the draining node, a caller that it refuses finds another
+/// leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_drains_refuses_nobody_before_its_leads_have_moved() {
     let cluster = Cluster::start(3).await;
@@ -22,7 +23,7 @@ async fn a_node_that_drains_refuses_nobody_before_its_leads_have_moved() {
         let range = pb::RangeRef { range_id: range.range_id, epoch: range.epoch };
         cluster.make_call(vec![pb::RangeRequest { range: Some(range), body: Some(body) }])
     };
-    // Of a transaction that nobody has heard of: it is waited for.
+    // A lookup of an unknown transaction waits.
     let lookup = pb::LookupRequest { txn: Some(cluster.txn(&key("b"))), wait_ms: 1500 };
     let waits = cluster.call(&leader, ask(Ask::Lookup(lookup)));
     let reads = async {
@@ -32,7 +33,7 @@ async fn a_node_that_drains_refuses_nobody_before_its_leads_have_moved() {
                 read_ts: cluster.any().clock().now().0,
                 ..pb::ReadRequest::default()
             };
-            // Once it has left, nobody is refused any more.
+            // Once the node has left, no call is refused any more.
             let Some(service) = cluster.any().connector().node(leader.id()) else { return false };
             let Ok(reply) = service.call(ask(Ask::Read(read))).await else { return false };
             if reply.error.is_some_and(|error| error.message.contains("stopping")) {
@@ -54,7 +55,7 @@ async fn a_node_that_drains_refuses_nobody_before_its_leads_have_moved() {
     cluster.stop().await;
 }
 
-/// What was known of a node a moment ago is not enough to give it a lead.
+/// A node's last known state is not enough to give it leadership.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_asked_whether_it_leaves_before_it_is_given_a_lead() {
     let cluster = Cluster::start(3).await;

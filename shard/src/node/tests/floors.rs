@@ -13,7 +13,7 @@ use crate::engine::Batch;
 use crate::mvcc::apply_mutations;
 use crate::node::GatewayHook;
 
-/// A gateway with one transaction that reads a moment.
+/// A gateway with one transaction that reads at a fixed timestamp.
 #[derive(Default)]
 struct Reader(Mutex<Option<Timestamp>>);
 
@@ -68,8 +68,7 @@ async fn a_reader_at_another_node_holds_the_safe_point_until_it_ends() {
     cluster.stop().await;
 }
 
-/// Found by reading: one command drops so many records and no more, and what was left of them
-/// after each stayed for ever once it was more than that.
+/// One command drops a limited number of records. A backlog above that limit used to stay for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_below_the_floor_go_however_many_there_are() {
     let cluster = Cluster::start(1).await;
@@ -86,7 +85,7 @@ async fn records_below_the_floor_go_however_many_there_are() {
     apply_mutations(&records, &mut batch);
     engine.write(&batch).expect("in memory");
     let replica = leader.ranges().replica(FIRST_DB_RANGE).expect("it leads");
-    // It takes proposals.
+    // The range accepts proposals.
     cluster.commit(&key("k"), b"v").await.expect("committed");
     let mut activity = HashMap::new();
     leader.raise_floors(&mut activity).await;

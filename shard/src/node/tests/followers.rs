@@ -1,4 +1,4 @@
-//! Rule R6 with whole nodes: followers answer for a moment that the leader has closed.
+//! Rule R6 with whole nodes: followers serve reads at a timestamp that the leader has closed.
 
 use super::*;
 
@@ -48,7 +48,7 @@ async fn followers_read_a_closed_moment_also_when_the_leader_is_gone() {
         Answer::CloseTimestamp(answer) => answer.closed.expect("it says what"),
         other => panic!("closing answered {other:?}"),
     };
-    // Every clock reads beyond it, so that everybody believes in it.
+    // Advance every clock beyond the timestamp, so that all nodes accept it.
     cluster.live().for_each(|node| node.clock().observe(Timestamp(closed.ts)).expect("near"));
     cluster.commit(&k, b"2").await.expect("committed");
     let one = Ok(Some(Bytes::from_static(b"1")));

@@ -1,4 +1,4 @@
-//! Clusters whose nodes go over to a newer release one by one (rule N3).
+//! Clusters whose nodes upgrade to a newer release one by one (rule N3).
 
 use super::*;
 use crate::node::OpenError;
@@ -45,7 +45,7 @@ async fn a_cluster_takes_the_next_format_when_all_nodes_know_it() {
         (seen.len() == 2 && seen.values().all(|seen| seen.newest_format == 2)).then_some(())
     })
     .await;
-    // Whoever leads the meta range: one of them knows format 1 alone.
+    // Whichever node leads the meta range, one node knows only format 1.
     for node in cluster.live() {
         node.raise_formats().await;
     }
@@ -63,7 +63,7 @@ async fn a_cluster_takes_the_next_format_when_all_nodes_know_it() {
     assert_eq!(format_of(&replica.state()), 2);
     drop((new, replica));
 
-    // There is no way back, and none in for who does not know it.
+    // A node that does not know the format can neither restart nor join.
     cluster.kill(2).await;
     let config = NodeConfig { newest_format: 1, ..cluster.config(2, Start::Restart) };
     let refused = Node::open(config).await.expect_err("its folder is newer");

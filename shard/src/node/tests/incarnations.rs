@@ -3,7 +3,7 @@
 use super::*;
 use crate::log::LogStore as _;
 
-/// Why a node stops.
+/// Waits until a node stops, and returns the reason.
 async fn failed(node: &Node) -> String {
     tokio::time::timeout(LIMIT, node.failed()).await.expect("it stops")
 }
@@ -26,7 +26,7 @@ async fn an_older_copy_of_a_folder_is_refused_and_changes_nothing() {
     assert!(replicas.iter().all(|replica| !node.raft().takes_part(replica.range)));
     drop((node, replicas));
     cluster.kill(2).await;
-    // The folder that was there before is welcome.
+    // The original folder is admitted.
     cluster.disks[2] = right;
     cluster.open(2, Start::Restart).await;
     let node = cluster.nodes[2].clone().expect("it runs");
@@ -36,7 +36,7 @@ async fn an_older_copy_of_a_folder_is_refused_and_changes_nothing() {
     cluster.stop().await;
 }
 
-/// The others know no better when the copy comes back: who does keeps what it has.
+/// The other nodes admit the copy because they know no more; the node that does keeps its folder.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_knows_more_than_a_copy_that_was_let_in_stops_and_keeps_its_folder() {
     let mut cluster = Cluster::start(3).await;
@@ -66,7 +66,7 @@ async fn who_knows_more_than_a_copy_that_was_let_in_stops_and_keeps_its_folder()
     drop(node);
     cluster.kill(0).await;
     assert_eq!([META_RANGE, FIRST_DB_RANGE].map(last), before);
-    // The others go on.
+    // The other nodes continue.
     cluster.commit(&key("c"), b"1").await.expect("committed");
     cluster.stop().await;
 }

@@ -100,8 +100,8 @@ async fn ranges_are_merged_wherever_their_replicas_are() {
     cluster.stop().await;
 }
 
-/// The left range's leader is gone in the middle: whoever follows gives up, and the right one,
-/// which has stopped, goes on.
+/// The left range's leader dies during the merge. Its successor abandons the merge, and the frozen
+/// right range resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_merge_that_was_cut_off_is_given_up() {
     let cluster = Cluster::start(3).await;
@@ -122,7 +122,7 @@ async fn a_merge_that_was_cut_off_is_given_up() {
     cluster.stop().await;
 }
 
-/// It has taken the other over, and is gone before it has told anybody.
+/// The leader completes the merge and dies before it reports it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_merge_that_nobody_was_told_of_is_told_by_the_next_leader() {
     let mut cluster = Cluster::start(3).await;
@@ -171,7 +171,7 @@ async fn a_range_that_took_another_over_ends_also_where_it_fell_behind() {
         replica.state().taking.map(|_| cluster.index_of(&node))
     })
     .await;
-    // It still knows after the crash that it takes another range over.
+    // After the crash the replica still knows that it is merging another range.
     cluster.disks[index].engine.flush().expect("in memory");
     cluster.kill(index).await;
     drop(alone);

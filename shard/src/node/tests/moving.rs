@@ -1,4 +1,4 @@
-//! Clusters whose replicas and leads move: nodes are lost, leave, and join.
+//! Clusters whose replicas and leaders move: nodes are lost, leave, and join.
 
 use super::*;
 use crate::engine::KeySpan;
@@ -8,7 +8,7 @@ use crate::node::{GatewayHook, Placement};
 const REPLACE_AFTER: Duration = Duration::from_secs(4);
 
 impl Cluster {
-    /// Its nodes soon take a silent one for lost.
+    /// A cluster that soon treats a silent node as lost.
     async fn impatient(count: usize) -> Self {
         let mut cluster = Self::empty(count + 1);
         for i in 0..count {
@@ -63,7 +63,7 @@ async fn replicas_of_a_lost_node_are_made_elsewhere_and_it_may_come_back() {
     let left: Vec<u64> = (1..=4).filter(|node| *node != lost).collect();
     cluster.wait_for_replicas_on(&left).await;
     assert_eq!(cluster.read(&key("a")).await, Ok(Some(Bytes::from_static(b"1"))));
-    // What it had is not its own any more (rule L7).
+    // The returning node's replicas are obsolete (rule L7).
     cluster.open_impatient(index, Start::Restart).await;
     cluster.commit(&key("b"), b"2").await.expect("committed");
     let back = cluster.nodes[index].clone().expect("it runs");
@@ -98,7 +98,7 @@ async fn a_node_that_leaves_gives_all_away_and_ends() {
     cluster.wait_for_replicas_on(&left).await;
     assert_eq!(cluster.read(&key("a")).await, Ok(Some(Bytes::from_static(b"1"))));
 
-    // Of three none can go, until there is a fourth. It gets a number of its own.
+    // None of three nodes can leave until there is a fourth, which gets a new id.
     let answer = cluster.ask_to_be(left[0], pb::NodeStanding::Leaving).await;
     let node_response::Body::Standing(answer) = answer else { panic!("{answer:?}") };
     assert_eq!(answer.obstacles.len(), 1, "{answer:?}");
@@ -159,7 +159,7 @@ impl GatewayHook for OneCopy {
     }
 }
 
-/// Who is woken by the figure must find something to mend.
+/// An operator alerted by the metric must find something to repair.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_that_wants_one_replica_does_not_lack_any() {
     let cluster = Cluster::start(1).await;

@@ -28,7 +28,7 @@ async fn a_follower_passes_on_what_it_is_asked_to() {
                 assert_eq!(read.values[0].value, Bytes::from_static(b"1"));
                 Some(())
             }
-            // The lead may move meanwhile.
+            // Leadership may move meanwhile.
             _ => None,
         }
     })

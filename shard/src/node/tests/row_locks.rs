@@ -1,4 +1,4 @@
-//! Row locks with whole nodes: they go with the lead.
+//! Row locks with whole nodes: they move with the leadership.
 
 use super::*;
 
@@ -19,7 +19,8 @@ impl Cluster {
         self.send(key, Ask::Lock(request)).await
     }
 
-    /// Its gateway says that an owner lives: a busy machine may take longer than a lock lasts.
+    /// Sends a keepalive for an owner, as its gateway would: on a busy machine the test may outlast
+    /// a lock.
     async fn keep_locks(&self, owner: u128) {
         let owner_ids = vec![TxnId(owner).to_bytes()];
         for node in self.live() {

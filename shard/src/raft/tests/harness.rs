@@ -1,5 +1,5 @@
-//! A cluster in one thread: manual clocks, in-memory twins that crash, and workers that are
-//! passed by hand. Every step checks that nobody serves under a lease beside another.
+//! A cluster in one thread: manual clocks, in-memory storage that can crash, and workers that are
+//! passed by hand. Every step checks that no two nodes hold a lease at once.
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
@@ -339,14 +339,15 @@ impl Cluster {
         node.driver = None;
         node.log.crash();
         node.engine.crash();
-        // What a client was told stays known to the test; the replica begins anew.
+        // The test remembers the outcomes that clients received; the replica starts afresh.
         for seen in node.book.lock().values_mut() {
             seen.visible = 0;
             seen.applied.clear();
         }
     }
 
-    /// Everywhere at once: who finds out later than others is made by them.
+    /// On all nodes at once: otherwise a late node's replica is created by messages from the
+    /// others.
     pub fn create(&mut self, descriptor: pb::RangeDescriptor) {
         let create = |replica: &pb::Replica| {
             let state =
@@ -392,7 +393,7 @@ impl Cluster {
         panic!("the workers never come to rest");
     }
 
-    /// Safety property: at each moment at most one node may serve reads of a range.
+    /// Safety property: at any time at most one node may serve reads of a range.
     fn one_leaseholder(&self) {
         let mut holders: HashMap<RangeId, NodeId> = HashMap::new();
         for node in self.nodes.values() {
@@ -469,7 +470,7 @@ impl Cluster {
         found
     }
 
-    /// Proposes at that node; the token.
+    /// Proposes at that node and returns the token.
     pub fn propose(&mut self, node: u64, range: RangeId, data: &str) -> Result<u64, ProposeError> {
         self.next_token += 1;
         let token = self.next_token;

@@ -1,4 +1,4 @@
-//! Replicas come and go: learners, promotions, removals, and who is told of them.
+//! Membership changes: learners, promotions, removals, and how replicas learn of them.
 
 use std::future::Future as _;
 
@@ -31,7 +31,7 @@ fn late_message_does_not_recreate_a_removed_replica() {
         message: late.write_to_bytes().unwrap().into(),
         ..quorate_proto::pb::RaftMessage::default()
     };
-    // Nobody can tell it that it was removed: it must know.
+    // No peer can notify the replica of its removal: it must remember that itself.
     for other in (1..=3).filter(|other| *other != gone) {
         cluster.router.cut(NodeId(gone), NodeId(other));
     }
@@ -111,8 +111,8 @@ fn replica_that_was_away_when_removed_learns_of_it() {
     cluster.write(RANGE, "b", "2");
 }
 
-/// Found by reading: what Raft knew to be committed was written down when a promotion was applied,
-/// also beyond the log that was stored then. After a crash in between the node never started again.
+/// Regression: applying a promotion persisted Raft's commit index, even beyond the stored log.
+/// After a crash at that point the node never started again.
 #[test]
 fn what_a_crash_leaves_in_the_middle_of_a_promotion_opens_again() {
     let mut cluster = Cluster::new(2, 63);
@@ -147,8 +147,8 @@ fn what_a_crash_leaves_in_the_middle_of_a_promotion_opens_again() {
     }
 }
 
-/// Found by reading: the node of a replica that was removed told whoever asked it that *he* was,
-/// also a member that had not heard of the removal, which then gave up its rows for good.
+/// Regression: the node of a removed replica replied to every sender that the sender was removed. A
+/// member that did not know of the removal yet then deleted its rows permanently.
 #[test]
 fn a_member_that_has_not_heard_of_a_removal_stays() {
     let mut cluster = Cluster::new(4, 64);

@@ -38,7 +38,7 @@ fn a_replica_without_its_state_goes_on_with_its_log() {
     cluster.nodes.get_mut(&lost).unwrap().engine = std::sync::Arc::new(MemEngine::new());
     cluster.start(lost);
     cluster.wait_value(lost, "k9", "v");
-    // It makes a majority again.
+    // The replica is part of a majority again.
     let other = (1..=3).find(|node| *node != lost && Some(*node) != cluster.leader(RANGE));
     cluster.kill(other.unwrap());
     cluster.write(RANGE, "more", "1");

@@ -129,7 +129,7 @@ async fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
 }
 
 /// A learner that has its rows may not have answered yet, and one that never did must not vote:
-/// until then the leader says *not now*. Anything else it says is a failure.
+/// until then the leader returns *not now*. Any other error is a failure.
 async fn promote(handle: &RaftHandle, peer: PeerId) {
     let began = tokio::time::Instant::now();
     loop {

@@ -18,16 +18,17 @@ use crate::range::merge::apply::TakenOver;
 use crate::range::replica::{floors_of, format_of, span_of, version_of};
 use crate::range::{errors, merge, meta};
 
-/// Changes of one entry from which on they are not listed: the batch is written before the next.
+/// An entry with more changes does not list them in `touched`; the batch is written before the next
+/// entry.
 const TOUCHED_MAX: usize = 256;
 
 /// A change of bounds.
 pub(super) enum Change {
     /// A split: where, if it happened.
     Split(Option<Bytes>),
-    /// The range has stopped, or nothing has happened.
+    /// The range is frozen, or the freeze had no effect.
     Frozen,
-    /// It has taken another one over.
+    /// The range has merged another one.
     Merged(Box<TakenOver>),
 }
 
@@ -73,7 +74,7 @@ impl Machine {
         } else {
             self.command(body, entry, state, batch)?
         };
-        // Whoever has marked keys as leaving takes the mark back, whatever became of it.
+        // The mark on leaving keys is cleared whatever the command's outcome was.
         work.change = work.change.or(match body {
             Command::Split(_) => Some(Change::Split(None)),
             Command::Freeze(_) => Some(Change::Frozen),
@@ -82,7 +83,7 @@ impl Machine {
         Ok(work)
     }
 
-    /// Rule L4: it was chosen in another term, or for other bounds.
+    /// Rule L4: the error for a command that was proposed in another term, or for other bounds.
     pub(super) fn refuses(
         &self,
         command: &pb::Command,
@@ -130,7 +131,7 @@ impl Machine {
             Command::RegisterNode(register)
                 if format_of(state) > register.newest_format.max(OLDEST_FORMAT) =>
             {
-                // It was asked before the format was raised.
+                // The request was made before the format was raised.
                 let known = register.newest_format;
                 Ok(Work::error(errors::too_old_a_release(format_of(state), known)))
             }
@@ -194,7 +195,7 @@ impl Machine {
         Ok(work)
     }
 
-    /// Keeps `touched` and `refusals` right.
+    /// Keeps `touched` and `refusals` up to date.
     fn note(&mut self, mutation: &Mutation) {
         let key = match mutation {
             Mutation::PutRecord { key, id, record } => {
@@ -222,7 +223,7 @@ impl Machine {
         }
     }
 
-    /// Another has taken over what was handed over in a term before this one.
+    /// Drops row locks that were handed over in an earlier term: another leader has taken them.
     fn forget_row_locks(&mut self, term: u64) {
         if self.row_locks.as_ref().is_some_and(|(of_term, _)| *of_term < term)
             && self.replica.core.lock().leader.is_none()
@@ -231,8 +232,8 @@ impl Machine {
         }
     }
 
-    /// Rule N3: what stands behind this entry is applied by the new format, and nothing chosen
-    /// before it is (L4). The meta range goes first, if no node joined since the others were asked.
+    /// Rule N3: later entries are applied in the new format, and no command proposed before it is
+    /// applied (L4). The meta range goes first, if no node joined since the others were asked.
     fn raise_format(
         &self,
         raise: &pb::RaiseFormatCommand,
@@ -331,7 +332,7 @@ pub(super) fn command_of(entry: LogEntry<'_>) -> Result<pb::Command, prost::Deco
     pb::Command::decode(Bytes::copy_from_slice(entry.data))
 }
 
-/// What a range that has stopped still takes.
+/// The commands that a frozen range still accepts.
 fn concerns_frozen(command: &Command) -> bool {
     matches!(command, Command::Freeze(_) | Command::Thaw(_) | Command::LeaseHandover(_))
 }

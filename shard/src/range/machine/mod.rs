@@ -1,7 +1,7 @@
 //! [`Machine`]: the state machine of one replica, driven by the node's workers.
 //!
 //! `apply` is deterministic: it depends on the entry, the range's state and rows alone. It puts
-//! changes into the batch of the pass; who waits is answered in `committed_visible`, when readers
+//! changes into the batch of the pass; waiters are answered in `committed_visible`, when readers
 //! can see them (rule P1).
 //!
 //! # Invariants
@@ -89,12 +89,12 @@ pub struct Machine {
     replica: Arc<Replica>,
     refusals: HashSet<(Bytes, TxnId)>,
     touched: BTreeSet<Bytes>,
-    /// The same of keys that are not listed.
+    /// The unwritten batch has changed keys that `touched` does not list.
     all_touched: bool,
     done: Vec<Done>,
     /// Row locks that the leader of this term has handed over.
     row_locks: Option<(u64, Vec<pb::OwnerRowLocks>)>,
-    /// The rows could not be read outside `apply`: told at the next entry.
+    /// The rows could not be read outside `apply`: reported at the next entry.
     broken: Option<String>,
 }
 
@@ -148,12 +148,12 @@ impl Machine {
         waiter.map(|waiter| (waiter, done.answer))
     }
 
-    /// Tells everybody whose entry is in the log that its outcome is not known.
+    /// Answers every waiter whose entry is in the log with an unknown outcome.
     fn give_up_waiters(&self, core: &mut Core, why: &str) {
         for (_, (_, token)) in std::mem::take(&mut core.by_index) {
             if let Some(waiter) = core.waiters.remove(&token) {
                 RangeMetrics::inc(&self.node().metrics.unknown);
-                // Whoever asked may have stopped waiting.
+                // The caller may have stopped waiting.
                 let _ = waiter.answer.send(Answer::Error(errors::unknown(why)));
             }
         }
@@ -179,7 +179,7 @@ impl Machine {
     }
 }
 
-/// Who waits for the entry, if it is the one that was proposed.
+/// Takes the waiter of an entry, if the entry is the one that it proposed.
 fn claim(core: &mut Core, index: u64, term: u64) -> Option<Waiter> {
     let (proposed_in, token) = core.by_index.remove(&index)?;
     let waiter = core.waiters.remove(&token)?;
@@ -187,7 +187,7 @@ fn claim(core: &mut Core, index: u64, term: u64) -> Option<Waiter> {
         return Some(waiter);
     }
     let error = errors::unavailable("another leader's entry took the place of the command");
-    // Whoever asked may have stopped waiting.
+    // The caller may have stopped waiting.
     let _ = waiter.answer.send(Answer::Error(error));
     None
 }
@@ -255,7 +255,7 @@ impl RangeMachine for Machine {
         }
         replica.rows_are_back();
         for (waiter, answer) in answers {
-            // Whoever asked may have stopped waiting.
+            // The caller may have stopped waiting.
             let _ = waiter.answer.send(answer);
         }
         replica.changed.notify_waiters();
@@ -282,7 +282,7 @@ impl RangeMachine for Machine {
         }
         drop(core);
         let error = errors::not_proposed(self.replica.range, why);
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = waiter.answer.send(Answer::Error(error));
         self.replica.changed.notify_waiters();
     }
@@ -297,7 +297,7 @@ impl RangeMachine for Machine {
             }
             RoleEvent::CaughtUp { term } => self.rebuild(term, state),
             RoleEvent::Serving { term, max_read_ts, handed_over, .. } => {
-                // Those of the ranges that were taken over are not all in what was handed over.
+                // The hand-over does not cover all reads of merged ranges.
                 let max_read_ts = max_read_ts.max(Timestamp(state.read_upto));
                 let clock = handed_over.map(|handover| handover.clock);
                 let now = self.node().clock.monotonic();

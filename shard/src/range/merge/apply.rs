@@ -21,13 +21,13 @@ fn refused(state: &pb::RangeState) -> pb::RangeError {
     errors::stale_route(RangeId(descriptor.range_id), vec![descriptor])
 }
 
-/// Whatever was chosen before finds another version (rule L4).
+/// Raises the version, so that commands proposed before are refused (rule L4).
 fn raise_version(state: &mut pb::RangeState) {
     let descriptor = state.descriptor.get_or_insert_default();
     descriptor.epoch.get_or_insert_default().version += 1;
 }
 
-/// The left range will take the right one over.
+/// Records that the left range will merge the right one.
 pub fn begin(command: &pb::BeginMergeCommand, state: &mut pb::RangeState) -> Applied {
     let taking = command.taking.clone().unwrap_or_default();
     let ends_there = !taking.at.is_empty() && descriptor_of(state).end == taking.at;
@@ -38,12 +38,12 @@ pub fn begin(command: &pb::BeginMergeCommand, state: &mut pb::RangeState) -> App
     Ok(())
 }
 
-/// Whether the range that is taken over has been by now.
+/// Whether the merge has been applied by now.
 pub fn has_taken(state: &pb::RangeState, taking: &pb::Taking) -> bool {
     descriptor_of(state).end != taking.at
 }
 
-/// The left range forgets about it.
+/// Clears the left range's record of the merge.
 pub fn end(command: &pb::EndMergeCommand, state: &mut pb::RangeState) -> Applied {
     let known = state.taking.as_ref().filter(|t| t.right_range_id == command.right_range_id);
     if known.is_none_or(|taking| has_taken(state, taking) != command.merged) {
@@ -56,7 +56,8 @@ pub fn end(command: &pb::EndMergeCommand, state: &mut pb::RangeState) -> Applied
     Ok(())
 }
 
-/// The right range stops. Asked anew by the same neighbour, it has given up what it asked before.
+/// Freezes the right range. A new freeze by the same neighbour means that it has abandoned its
+/// earlier one.
 pub fn freeze(command: &pb::FreezeCommand, state: &mut pb::RangeState) -> Applied {
     let by = command.by.clone().unwrap_or_default();
     let stops = match &state.frozen {
@@ -71,7 +72,7 @@ pub fn freeze(command: &pb::FreezeCommand, state: &mut pb::RangeState) -> Applie
     Ok(())
 }
 
-/// The right range goes on.
+/// The right range resumes.
 pub fn thaw(command: &pb::ThawCommand, state: &mut pb::RangeState) -> Applied {
     if state.frozen.is_none() || state.frozen != command.by {
         return Err(refused(state));
@@ -81,8 +82,8 @@ pub fn thaw(command: &pb::ThawCommand, state: &mut pb::RangeState) -> Applied {
     Ok(())
 }
 
-/// Whether the command takes keys over, and whose. What the right range was when it stopped for an
-/// earlier attempt may be old: it has gone on since.
+/// The range that the command merges, if any. The state that the right range had when frozen for an
+/// earlier attempt may be stale: it has resumed since.
 pub fn takes_over(
     command: &pb::MergeCommand,
     state: &pb::RangeState,
@@ -99,16 +100,16 @@ pub fn takes_over(
     fits.then_some(right)
 }
 
-/// What the machine and the leader keep in memory of keys that came.
+/// What the machine and the leader keep in memory of the merged keys.
 #[derive(Debug, Default)]
 pub struct TakenOver {
     /// Replicated locks.
     pub locks: Vec<(Bytes, Lock)>,
     /// Refusals that stand.
     pub refusals: Vec<(Bytes, TxnId)>,
-    /// The keys were read up to here.
+    /// The keys were read up to this timestamp.
     pub read_upto: Timestamp,
-    /// The clock of who led them, after that.
+    /// The clock of their leader after those reads.
     pub clock: Timestamp,
 }
 

@@ -63,7 +63,7 @@ impl Core {
 // ------------------------------------------------------------ the right range
 
 impl Replica {
-    /// Stops the range, and answers all there is of it.
+    /// Freezes the range and returns its whole content.
     pub(crate) async fn freeze(
         self: &Arc<Self>,
         request: &pb::FreezeRequest,
@@ -74,7 +74,7 @@ impl Replica {
         if self.safe_point() > Timestamp(request.safe_point_max) {
             return Err(errors::invalid("the range has given up moments that the other one keeps"));
         }
-        // Before anybody has to wait for it.
+        // Check the size before any request has to wait for the freeze.
         self.all_rows()?;
         let waiter = {
             let mut core = self.core.lock();
@@ -137,7 +137,7 @@ impl Replica {
         }
     }
 
-    /// The range that was to take this one over has not, and never will.
+    /// Resumes the range: the freezer has not merged it and never will.
     pub(crate) async fn thaw(&self, by: pb::Freezer, deadline: Instant) -> Outcome {
         let command = Command::Thaw(pb::ThawCommand { by: Some(by) });
         self.replicate_own(command, deadline).await
@@ -147,7 +147,7 @@ impl Replica {
 // ------------------------------------------------------------ the left range
 
 impl Replica {
-    /// Takes over the range behind this one.
+    /// Merges the right neighbour into this range.
     pub(crate) async fn merge(
         self: &Arc<Self>,
         request: &pb::MergeRequest,
@@ -180,7 +180,7 @@ impl Replica {
         let begin = Command::BeginMerge(pb::BeginMergeCommand { taking: Some(taking) });
         self.replicate_own(begin, deadline).await?;
         let outcome = self.take_over(&right, deadline).await;
-        // If that fails, house-keeping ends it.
+        // If that fails, a maintenance task ends the merge.
         let ended = self.end_merge(deadline).await;
         if outcome.is_ok() {
             RangeMetrics::inc(&self.node.metrics.merges);
@@ -205,7 +205,7 @@ impl Replica {
             range: Some(pb::RangeRef { range_id: known.range_id, epoch: None }),
             body: Some(Ask::Freeze(freeze)),
         };
-        // The clock of who answers has been observed then (rule R3).
+        // The responder's clock has been observed on return (rule R3).
         let answer = cluster.ask(NodeId(right.leader_node_id), request).await?;
         let Answer::Freeze(pb::FreezeResponse { range: Some(frozen) }) = answer else {
             return Err(errors::unavailable("the other range gave another answer"));
@@ -217,7 +217,7 @@ impl Replica {
         self.replicate_own(command, deadline).await
     }
 
-    /// Forgets whom this range took over, once the meta range knows; or gives up.
+    /// Clears the record of the merge once the meta range knows of it, or abandons the merge.
     async fn end_merge(&self, deadline: Instant) -> Result<(), pb::RangeError> {
         self.lead()?;
         let state = self.state();
@@ -233,7 +233,7 @@ impl Replica {
         self.replicate_own(command, deadline).await.map(drop)
     }
 
-    /// The same for a merge whose leader did not come to its end.
+    /// Like `end_merge`, for a merge that its leader did not finish.
     pub(crate) async fn end_old_merge(&self, deadline: Instant) -> Result<(), pb::RangeError> {
         match self.merging.try_lock() {
             Ok(_alone) => self.end_merge(deadline).await,
@@ -256,7 +256,7 @@ impl Replica {
         Ok(Answer::IsTaking(pb::IsTakingResponse { taking }))
     }
 
-    /// Whether the range is merged by itself with the one before it.
+    /// Sets whether the range is excluded from automatic merges with its left neighbour.
     pub(crate) async fn keep_apart(&self, apart: bool, deadline: Instant) -> Outcome {
         if format_of(&self.state()) < MERGES_FORMAT {
             return Ok(Answer::KeepApart(pb::KeepApartResponse {}));

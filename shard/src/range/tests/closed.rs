@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A scan of everything, with the program, of a closed moment.
+/// A scan of everything, with the program, at a closed timestamp.
 fn scan_closed(bench: &Bench, read_ts: Timestamp, closed: pb::Closed) -> Ask {
     let Ask::Scan(scan) = bench.scan(read_ts) else { panic!("a scan") };
     Ask::Scan(pb::ScanRequest { closed: Some(closed), ..scan })
@@ -45,7 +45,7 @@ async fn a_closed_moment_is_read_without_a_lease_and_others_are_not() {
     assert!(present(bench.send(read_closed(&bench, "a", now, closed), CALL_TIMEOUT).await));
     let answer = bench.send(scan_closed(&bench, now, closed), CALL_TIMEOUT).await;
     assert!(matches!(answer, Answer::Scan(_)), "{answer:?}");
-    // A later moment, or one with events that may have been before it, is another matter.
+    // A later timestamp, or one with an uncertainty window, is refused.
     let later = read_closed(&bench, "a", Timestamp(closed.ts + 1), closed);
     assert!(matches!(kind(bench.send(later, CALL_TIMEOUT).await), Kind::Invalid(_)));
     let Ask::Read(mut unsure) = read_closed(&bench, "a", now, closed) else { panic!("a read") };
@@ -88,7 +88,7 @@ async fn a_replica_answers_once_it_has_applied_what_the_moment_needs() {
     let behind = pb::Closed { index: closed.index + 1, ..closed };
     let answer = bench.send(read_closed(&bench, "a", now, behind), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Unavailable(_)));
-    // It waits for that.
+    // The read waits until the index is applied.
     let waits = tokio::spawn(bench.send(read_closed(&bench, "a", now, behind), CALL_TIMEOUT * 300));
     let commit = bench.commit(1, "b");
     bench.carry_out(commit).await;
@@ -140,11 +140,11 @@ async fn a_lock_in_the_way_of_a_closed_moment_is_named() {
     let closed = closed(bench.send(close(now), CALL_TIMEOUT).await);
     let answer = bench.send(read_closed(&bench, "a", now, closed), CALL_TIMEOUT).await;
     assert!(matches!(kind(answer), Kind::Locked(_)));
-    // It was not there before the prepare.
+    // The row did not exist before the prepare.
     assert!(!present(bench.send(read_closed(&bench, "a", start, closed), CALL_TIMEOUT).await));
 }
 
-/// R4 holds for closed moments, too.
+/// R4 holds for closed timestamps, too.
 #[tokio::test]
 async fn a_closed_moment_below_the_safe_point_is_refused() {
     let mut bench = Bench::new(None).await;

@@ -1,11 +1,11 @@
-//! Rule P11: which coordinators a leader takes for dead.
+//! Rule P11: which coordinators a leader considers dead.
 
 use quorate_txn::config::TXN_TTL;
 
 use super::*;
 
-/// A leader whose lease lapses under load hears a coordinator all the same, and does not take
-/// it for dead when the lease is back.
+/// A leader whose lease lapses under load still records a coordinator's heartbeat, and does not
+/// consider it dead when the lease is back.
 #[tokio::test]
 async fn a_heartbeat_counts_without_a_lease() {
     let mut bench = Bench::new(None).await;

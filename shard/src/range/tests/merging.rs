@@ -1,4 +1,4 @@
-//! L5: a range takes the one behind it over.
+//! L5: a range merges its right neighbour.
 
 use quorate_txn::injected_bugs::Bug;
 
@@ -55,8 +55,8 @@ fn freezer(version: u64) -> pb::Freezer {
     pb::Freezer { range_id: FIRST_DB_RANGE.0, start: keys::DB_START.into(), version }
 }
 
-/// Everything that reads and commits go by comes with the keys: rows, old versions, locks, floors,
-/// the greatest read.
+/// Everything that reads and commits depend on comes with the keys: rows, old versions, locks,
+/// floors, the greatest read.
 #[tokio::test]
 async fn a_range_takes_its_neighbour_over_with_all_it_has() {
     let mut bench = Bench::new(None).await;
@@ -134,7 +134,7 @@ async fn a_range_that_has_stopped_serves_nothing_until_it_goes_on() {
     assert!(matches!(kind(read), Kind::Unavailable(_)));
     let commit = ask(bench.commit(2, "z")).await;
     assert!(matches!(kind(commit), Kind::Unavailable(_)));
-    // Thawed by whoever it was not stopped by, it stays as it is.
+    // A thaw for another freezer changes nothing.
     let thaw = |by: pb::Freezer| {
         let right = right.clone();
         tokio::spawn(async move { right.thaw(by, Instant::now() + CALL_TIMEOUT).await })
@@ -171,7 +171,7 @@ fn begin(left: &mut pb::RangeState) {
     apply::begin(&pb::BeginMergeCommand { taking }, left).expect("it begins");
 }
 
-/// What the left range is told of the right one that stopped for it.
+/// The merge command for the left range, with the frozen state of the right one.
 fn merge_of(left: &pb::RangeState, right: &mut pb::RangeState) -> pb::MergeCommand {
     let known = left.descriptor.clone().expect("set");
     let version = super::super::version_of(&known);
@@ -200,7 +200,7 @@ fn what_a_range_was_for_an_earlier_attempt_is_not_taken_over() {
     apply::merge(&second, &mut left, &mut Batch::new()).expect("decodes").expect("it is taken");
     assert_eq!(apply::takes_over(&second, &left), None, "once");
     assert_eq!(super::super::version_of(left.descriptor.as_ref().expect("set")), 10);
-    // Who has taken over has not given up.
+    // A merge that was applied cannot be abandoned.
     let end = |merged| pb::EndMergeCommand { right_range_id: 7, merged };
     apply::end(&end(false), &mut left).expect_err("it has taken it over");
     apply::end(&end(true), &mut left).expect("it has");

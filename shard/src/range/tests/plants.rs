@@ -1,4 +1,4 @@
-//! Rules of a range that are taken away, and are missed at once.
+//! Removes rules of a range one at a time, and checks that a test fails.
 
 use quorate_txn::injected_bugs::Bug;
 
@@ -34,7 +34,7 @@ fn planted_mistakes_are_found() {
     }
 }
 
-/// R3: a request that was meant for another node tells of that node's clock.
+/// R3: a request that was meant for another node carries that node's clock.
 #[tokio::test]
 async fn what_was_heard_of_another_node_is_no_observation() {
     let mut bench = Bench::new(None).await;
