@@ -13,7 +13,7 @@ use tokio_postgres::{Client, NoTls, Statement};
 const ROWS: i32 = 2_000;
 const PAIRS: i32 = 3_000;
 
-/// A demo process; it ends with the benchmark.
+/// A demo process that ends with the benchmark.
 struct Demo {
     child: Child,
     url: String,
@@ -124,8 +124,8 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Commits in one range and in two, by turns, so that both see the same machine: the medians and
-/// their ratio.
+/// Alternates one-range and two-range commits, so that both see the same machine load. Prints the
+/// medians and their ratio.
 fn paired(_: &mut Criterion) {
     let demo = Demo::start();
     let runtime = Runtime::new().expect("a runtime");

@@ -67,7 +67,7 @@ fn clock(c: &mut Criterion) {
     });
 }
 
-/// Rows in the engine, each of [`ROW_BYTES`], flushed: what a get and a scan meet.
+/// Flushed rows in the engine, each of [`ROW_BYTES`], for the get and scan benchmarks.
 const ROWS: u32 = 100_000;
 const ROW_BYTES: usize = 100;
 const SCANNED: u32 = 10_000;

@@ -9,16 +9,16 @@ use std::time::Duration;
 /// The address a benchmark uses when none is given: Quorate's default.
 pub const DEFAULT_URL: &str = "postgres://quorate@127.0.0.1:26257/quorate";
 
-/// Arguments of every driver: where, how long, how many, what to write down.
+/// Arguments of every driver: servers, duration, concurrency and output files.
 #[derive(Args, Clone, Debug)]
 pub struct CommonArgs {
-    /// Server to load, as postgres://user@host:port/database; may be given several times:
-    /// terminals are spread over them, and move on to the next when a connection is lost
+    /// Server to load, as postgres://user@host:port/database; may be repeated: terminals are spread
+    /// over the servers and move to the next one when a connection is lost
     #[arg(long = "url", value_name = "URL", default_value = DEFAULT_URL)]
     pub urls: Vec<String>,
 
-    /// Folder with ca.crt and the user's certificate, for a closed cluster [default:
-    /// QUORATE_CERTS_DIR, for servers that encrypt]
+    /// Directory with ca.crt and the user's certificate, for a secure cluster [default:
+    /// QUORATE_CERTS_DIR, for servers that offer TLS]
     #[arg(long, value_name = "FOLDER")]
     pub certs_dir: Option<PathBuf>,
 
@@ -70,8 +70,8 @@ pub struct CommonArgs {
     pub server_pids: Vec<u32>,
 }
 
-/// Isolation level of the benchmark's transactions; on command lines also as SQL has it. READ
-/// UNCOMMITTED is READ COMMITTED, as it is to PostgreSQL and Quorate.
+/// Isolation level of the benchmark's transactions; the command line also accepts the SQL spelling.
+/// READ UNCOMMITTED is READ COMMITTED, as in PostgreSQL and Quorate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Isolation {

@@ -13,7 +13,7 @@ const FIELD_PARENT: usize = 1;
 /// `utime`, `stime`, `cutime`, `cstime`.
 const FIELDS_TIME: std::ops::Range<usize> = 11..15;
 
-/// CPU time used up to one moment, by process named, in ticks; `None` if it cannot be read.
+/// CPU time used so far by each named process, in ticks; `None` if it cannot be read.
 #[derive(Clone, Debug, Default)]
 pub struct CpuSample(BTreeMap<u32, Option<u64>>);
 

@@ -18,8 +18,8 @@ const _: () = assert!(
     "a session begins with its connection"
 );
 
-/// How long data sent may stay unacknowledged before a connection counts as lost: a server behind
-/// a partition answers nothing, not even that it is gone.
+/// How long data sent may stay unacknowledged before a connection counts as lost: a server behind a
+/// partition sends nothing, not even a reset.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(10);
 /// How long a connection may be silent before it is probed, and how often.
 const KEEPALIVE: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ pub type Params<'a> = &'a [&'a (dyn ToSql + Sync)];
 /// Why one attempt of a transaction did not finish.
 #[derive(Debug)]
 pub enum TxError {
-    /// The driver or the server said so.
+    /// An error from the driver or the server.
     Db(tokio_postgres::Error),
     /// A concurrent transaction took the row this one had found (READ COMMITTED only).
     Overtaken,
@@ -56,11 +56,11 @@ impl From<tokio_postgres::Error> for TxError {
 pub enum Verdict {
     /// Nothing was committed: repeat with the same input.
     Retry,
-    /// Whether it was committed is not known: count it, never repeat it.
+    /// The outcome is unknown: count the transaction and never retry it.
     Unknown,
     /// The session is gone before COMMIT was sent: reconnect and repeat.
     Reconnect,
-    /// Failed for good.
+    /// Failed permanently.
     Failed,
 }
 
@@ -106,7 +106,8 @@ impl Conn {
         Ok(self.client.batch_execute(self.begin).await?)
     }
 
-    /// Commits; an error from here on leaves the outcome unknown unless the server says more.
+    /// Commits; an error from here on leaves the outcome unknown unless the server reports a
+    /// definite one.
     pub async fn commit(&self) -> Result<(), TxError> {
         self.count();
         self.committing.store(true, Ordering::Relaxed);
@@ -151,13 +152,13 @@ impl Conn {
         row.ok_or_else(|| TxError::Missing(format!("{what} not found with {params:?}")))
     }
 
-    /// Runs a statement without result and tells how many rows it touched.
+    /// Runs a statement without a result and returns the number of affected rows.
     pub async fn run(&self, statement: &Statement, params: Params<'_>) -> Result<u64, TxError> {
         self.count();
         Ok(self.client.execute(statement, params).await?)
     }
 
-    /// Runs a statement that is a transaction of its own: losing the answer loses the outcome.
+    /// Runs an autocommit statement. If the response is lost, the outcome is unknown.
     pub async fn run_alone(
         &self,
         statement: &Statement,
@@ -241,7 +242,7 @@ pub fn failure_name(error: &TxError) -> String {
     }
 }
 
-/// A failed attempt in words.
+/// Describes a failed attempt.
 pub fn failure_text(error: &TxError) -> String {
     match error {
         TxError::Db(error) => explain(error),
@@ -250,7 +251,7 @@ pub fn failure_text(error: &TxError) -> String {
     }
 }
 
-/// Opens a connection and lets it run beside the caller.
+/// Opens a connection and drives it in a background task.
 pub async fn connect(server: &Server) -> Result<Client, BenchError> {
     let mut server = server.clone();
     let config = &mut server.config;
@@ -259,7 +260,7 @@ pub async fn connect(server: &Server) -> Result<Client, BenchError> {
     }
     config.tcp_user_timeout(UNACKNOWLEDGED_MAX);
     config.keepalives_idle(KEEPALIVE).keepalives_interval(KEEPALIVE);
-    // The driver's own limit covers the socket only, not a server that accepts and says nothing.
+    // The driver's own limit covers the socket only, not a server that accepts and never responds.
     let mut reason = match tokio::time::timeout(SESSION_TIMEOUT, server.open()).await {
         Ok(Ok(client)) => return Ok(client),
         Ok(Err(error)) => explain(&error),
@@ -286,7 +287,7 @@ pub fn server_name(server: &Server) -> String {
     format!("{host}:{port}/{database}")
 }
 
-/// The server's version as it says it, for the report.
+/// The version that the server reports.
 pub async fn server_version(client: &Client) -> String {
     match client.simple_query("SHOW server_version").await {
         Ok(messages) => messages

@@ -1,5 +1,5 @@
-//! How the shell, `bench`, `verify` and `drill` encrypt their connections: by the parameters of
-//! libpq, or by a folder that `quorate cert create` has made.
+//! How the shell, `bench`, `verify` and `drill` configure TLS: from libpq's parameters, or from a
+//! directory made by `quorate cert create`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,16 +26,16 @@ const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 /// `sslmode`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
-    /// Not.
+    /// Never use TLS.
     Disable,
-    /// If the server does.
+    /// Use TLS if the server offers it.
     #[default]
     Prefer,
-    /// Always, with whomever.
+    /// Always use TLS, without verifying the server.
     Require,
-    /// With a server whose certificate is signed by `sslrootcert`,
+    /// Require a server certificate signed by `sslrootcert`.
     VerifyCa,
-    /// and is for the name it is reached by.
+    /// Like `VerifyCa`, and the certificate must match the host name.
     VerifyFull,
 }
 
@@ -82,7 +82,7 @@ fn mode(text: &str) -> Result<Mode, String> {
     })
 }
 
-/// A part of a URL with `%20` and its like read.
+/// Decodes percent escapes such as `%20` in a part of a URL.
 fn decoded(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -105,7 +105,7 @@ fn decoded(text: &str) -> String {
 
 /// A parameter of an address.
 struct Parameter<'a> {
-    /// As it was written.
+    /// The parameter as written.
     text: &'a str,
     name: String,
     value: String,
@@ -207,13 +207,14 @@ impl Encryption {
     }
 
     /// Takes the mode (`verify-full`), the authority and the user's certificate from a folder,
-    /// whatever the address said about them.
+    /// overriding the address.
     pub fn replace_from(&mut self, dir: &Path, user: &str) {
         *self = Self { binding: self.binding, ..Self::default() };
         self.complete_from(dir, user);
     }
 
-    /// Takes those of the three from a folder that the address did not give.
+    /// Takes the mode, the authority and the user's certificate from a directory, unless the
+    /// address gives them.
     pub fn complete_from(&mut self, dir: &Path, user: &str) {
         let pair = |name: &str| (dir.join(format!("{name}.crt")), dir.join(format!("{name}.key")));
         let mut known = [pair(&format!("client.{user}")), pair(x509::NODE)].into_iter();
@@ -224,10 +225,10 @@ impl Encryption {
         }
     }
 
-    /// Encrypts a connection; gives it back as it is where the server does not.
+    /// Encrypts a connection, or returns it unchanged if the server does not offer TLS.
     ///
     /// # Errors
-    /// The server does not encrypt and should, or is not whom it should be.
+    /// TLS is required and the server does not offer it, or the server fails verification.
     pub async fn begin(
         &self,
         mut socket: TcpStream,
@@ -291,7 +292,7 @@ impl Encryption {
     }
 }
 
-/// Looks at a server's certificate as far as the mode asks for it.
+/// Verifies a server's certificate as far as the mode requires.
 #[derive(Debug)]
 struct Verifier {
     signed: Option<Arc<WebPkiServerVerifier>>,

@@ -13,7 +13,7 @@ pub enum BenchError {
     Connect {
         /// Host, port and database, without credentials.
         server: String,
-        /// What the driver or the server said.
+        /// The driver's or the server's message.
         reason: String,
     },
     /// A statement failed outside a measured transaction.
@@ -21,12 +21,12 @@ pub enum BenchError {
     Statement {
         /// What the statement was for.
         doing: String,
-        /// The server's words, with the SQLSTATE.
+        /// The server's message, with the SQLSTATE.
         reason: String,
         /// The SQLSTATE, if a server sent one.
         code: Option<String>,
     },
-    /// A terminal met nothing but errors.
+    /// All transactions of a terminal failed.
     #[error("terminal {terminal} gave up after {failures} failures in a row, the last: {last}")]
     Stuck {
         /// Number of the terminal, from 0.
@@ -44,7 +44,7 @@ pub enum BenchError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }

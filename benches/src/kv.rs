@@ -20,7 +20,7 @@ const LOAD_BATCH: i64 = 100;
 /// Arguments of the key-value driver.
 #[derive(Args, Clone, Debug)]
 pub struct KvArgs {
-    /// What all drivers share
+    /// Arguments common to all drivers
     #[command(flatten)]
     pub common: CommonArgs,
 
@@ -46,7 +46,7 @@ pub struct KvArgs {
     )]
     pub read_percent: u32,
 
-    /// Use the data that is there
+    /// Use the existing data
     #[arg(long)]
     pub no_load: bool,
 }
@@ -130,7 +130,7 @@ impl Workload for Kv {
     }
 }
 
-/// Loads and runs as the arguments say.
+/// Loads and runs according to the arguments.
 pub async fn run(args: KvArgs) -> Result<Report, BenchError> {
     let servers = args.common.servers()?;
     let files = Files::open(&args.common)?;

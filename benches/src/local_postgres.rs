@@ -24,7 +24,7 @@ pub struct LocalPostgres {
 
 impl LocalPostgres {
     /// Starts a server on a free port of the loopback interface. `Ok(None)` if PostgreSQL is not
-    /// installed; says so on standard error, loudly, since a test is about to skip itself.
+    /// installed; that is reported on standard error, since a test is about to skip itself.
     pub fn start() -> Result<Option<Self>, String> {
         let Some(bin) = find_bin() else {
             eprintln!("SKIPPED: PostgreSQL 15 is not installed (looked in {DEFAULT_BIN})");
@@ -79,7 +79,7 @@ impl LocalPostgres {
         self.tool("pg_ctl", &restart).map(drop)
     }
 
-    /// Lets a role in with a password only (scram-sha-256).
+    /// Requires a password (scram-sha-256) for a role.
     pub fn require_password(&self, role: &str) -> Result<(), String> {
         let file = self.data.join("pg_hba.conf");
         let before = std::fs::read_to_string(&file).map_err(|error| error.to_string())?;

@@ -1,5 +1,5 @@
-//! Files that are written when a run is over, and opened before it begins: what cannot be written
-//! is refused before anybody waits for it.
+//! Output files are opened before a run and written after it, so that an unwritable path fails at
+//! once.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::BenchError;
 
-/// A file that will be written. What it holds stays there until then.
+/// A file to be written later. Its content is kept until then.
 #[derive(Debug)]
 pub struct Output {
     path: PathBuf,
@@ -18,7 +18,7 @@ impl Output {
     /// Opens a file, which is made if it is not there.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The file cannot be written.
     pub fn open(path: &Path) -> Result<Self, BenchError> {
         let path = path.to_path_buf();
         match OpenOptions::new().write(true).create(true).truncate(false).open(&path) {
@@ -30,15 +30,15 @@ impl Output {
     /// Opens a file if one is asked for.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The file cannot be written.
     pub fn open_if_asked(path: Option<&PathBuf>) -> Result<Option<Self>, BenchError> {
         path.map(|path| Self::open(path)).transpose()
     }
 
-    /// Writes this instead of what the file held; where it is.
+    /// Replaces the file's content and returns its path.
     ///
     /// # Errors
-    /// The system's, with the name of the file.
+    /// The I/O error, with the name of the file.
     pub fn write(
         self,
         content: impl FnOnce(&mut dyn Write) -> io::Result<()>,

@@ -31,7 +31,7 @@ impl Progress {
         Self { bar, plain, label, total, done: AtomicU64::new(0) }
     }
 
-    /// So much more is done.
+    /// Adds `amount` to the work done.
     pub fn add(&self, amount: u64) {
         let before = self.done.fetch_add(amount, Ordering::Relaxed);
         self.bar.inc(amount);
@@ -42,7 +42,7 @@ impl Progress {
         }
     }
 
-    /// What to say behind the bar; with plain lines a line of its own.
+    /// Sets the message after the bar; without a bar, prints it as a line.
     pub fn say(&self, message: String) {
         if self.plain {
             eprintln!("{}: {message}", self.label);

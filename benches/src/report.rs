@@ -28,7 +28,7 @@ pub struct Latency {
 /// One kind of transaction.
 #[derive(Clone, Debug, Serialize)]
 pub struct KindReport {
-    /// Its name.
+    /// The name in reports.
     pub name: &'static str,
     /// Committed.
     pub committed: u64,
@@ -38,7 +38,7 @@ pub struct KindReport {
     pub retries: u64,
     /// Outcome unknown.
     pub unknown: u64,
-    /// Failed for good.
+    /// Failed permanently.
     pub failed: u64,
     /// Latency of those that finished, repeats and pauses included.
     pub latency: Latency,
@@ -57,7 +57,7 @@ pub struct RunReport {
     pub isolation: &'static str,
     /// Committed transactions of the primary kind in a minute.
     pub primary_per_minute: f64,
-    /// The same with those rolled back on purpose.
+    /// Like `primary_per_minute`, including deliberate rollbacks.
     pub primary_finished_per_minute: f64,
     /// Finished transactions of all kinds in a second.
     pub total_per_second: f64,
@@ -69,9 +69,9 @@ pub struct RunReport {
     pub retries: u64,
     /// Unknown outcomes, of all kinds.
     pub unknown: u64,
-    /// Failures for good, of all kinds.
+    /// Permanent failures, of all kinds.
     pub failed: u64,
-    /// Errors met, by SQLSTATE, also those that were cured by repeating.
+    /// Errors by SQLSTATE, including those that a retry resolved.
     pub errors: BTreeMap<String, u64>,
     /// An example of each.
     pub error_examples: BTreeMap<String, String>,
@@ -106,7 +106,7 @@ pub struct Report {
     pub benchmark: &'static str,
     /// Servers without credentials.
     pub servers: Vec<String>,
-    /// The server's version in its own words.
+    /// The version that the server reports.
     pub server_version: String,
     /// Size of the data and further choices, in words.
     pub setup: BTreeMap<&'static str, String>,
@@ -142,7 +142,7 @@ impl Files {
 }
 
 impl Report {
-    /// A report of nothing yet.
+    /// An empty report.
     pub fn new(benchmark: &'static str, args: &CommonArgs) -> Result<Self, BenchError> {
         Ok(Self {
             benchmark,
@@ -162,13 +162,13 @@ impl Report {
         self.checks.iter().all(|check| check.violations == 0)
     }
 
-    /// Whether conditions hold and no transaction failed for good or stayed unanswered.
+    /// Whether conditions hold and no transaction failed permanently or stayed unanswered.
     pub fn is_clean(&self) -> bool {
         let run_clean = |run: &RunReport| run.failed == 0 && run.unfinished == 0;
         self.is_consistent() && self.run.as_ref().is_none_or(run_clean)
     }
 
-    /// Takes over what a run brought.
+    /// Adds the results of a run.
     pub fn add_run(&mut self, outcome: &Outcome, kinds: &[Kind], args: &CommonArgs, think: bool) {
         self.server_version.clone_from(&outcome.server_version);
         self.run = Some(RunReport::new(outcome, kinds, args, think));

@@ -34,7 +34,7 @@ const FAILURES_IN_A_ROW_MAX: u32 = 100;
 const GRACE: Duration = Duration::from_secs(15);
 /// How often progress is shown on a terminal.
 const TICK: Duration = Duration::from_secs(1);
-/// Every so many ticks a plain line is written.
+/// A plain line is written at this interval, in ticks.
 const TICKS_PER_LINE: u64 = 10;
 /// Mixes a terminal's number into the seed (the 64-bit golden ratio).
 const SEED_STRIDE: u64 = 0x9E37_79B9_7F4A_7C15;
@@ -42,7 +42,7 @@ const SEED_STRIDE: u64 = 0x9E37_79B9_7F4A_7C15;
 /// One kind of transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Kind {
-    /// Its name in reports.
+    /// The name in reports.
     pub name: &'static str,
     /// Keying time before it, with think times switched on.
     pub keying: Duration,
@@ -84,11 +84,11 @@ pub trait Workload: Send + Sync + 'static {
         &self,
         conn: &Conn,
     ) -> impl Future<Output = Result<Self::Statements, BenchError>> + Send;
-    /// What terminal number `index` begins with.
+    /// The initial state of terminal number `index`.
     fn terminal(&self, index: usize, rng: &mut StdRng) -> Self::Terminal;
     /// Draws the next transaction: index into [`Workload::kinds`], and its input.
     fn next(&self, terminal: &mut Self::Terminal, rng: &mut StdRng) -> (usize, Self::Input);
-    /// Sends it once.
+    /// Runs one attempt of the transaction.
     fn execute(
         &self,
         conn: &Conn,
@@ -97,7 +97,7 @@ pub trait Workload: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Ending, TxError>> + Send;
 }
 
-/// What a run brought.
+/// The result of a run.
 pub struct Outcome {
     /// All terminals' counters.
     pub stats: Stats,
@@ -107,7 +107,7 @@ pub struct Outcome {
     pub cpu: (CpuSample, CpuSample),
     /// Terminals that had not answered long after the end.
     pub unfinished: u64,
-    /// The server's version in its own words.
+    /// The version that the server reports.
     pub server_version: String,
 }
 
@@ -132,7 +132,7 @@ struct Terminal<W: Workload> {
     failures_in_a_row: u32,
 }
 
-/// Runs the workload as the arguments say, with keying and think times if `think`.
+/// Runs the workload according to the arguments, with keying and think times if `think`.
 pub async fn run<W: Workload>(
     workload: W,
     args: &CommonArgs,
@@ -234,7 +234,7 @@ async fn watch<W: Workload>(
     progress.finish();
 }
 
-/// Waits for the terminals until `limit`; tells how many had to be abandoned.
+/// Waits for the terminals until `limit`. Returns how many had to be abandoned.
 async fn collect(
     tasks: Vec<tokio::task::JoinHandle<Result<(), BenchError>>>,
     limit: Instant,
@@ -274,7 +274,7 @@ impl<W: Workload> Terminal<W> {
         Ok(())
     }
 
-    /// Waits, but not beyond the end; tells whether there is time left.
+    /// Waits, but not beyond the end of the run. Returns whether time is left.
     async fn wait(&self, time: Duration) -> bool {
         pause_until((now() + time).min(self.shared.measure_end)).await;
         now() < self.shared.measure_end
@@ -379,8 +379,8 @@ impl<W: Workload> Terminal<W> {
         }
     }
 
-    /// Opens a new session if there is none, server after server, until the measured time is
-    /// over; tells whether there is one.
+    /// Opens a new session if there is none, server after server, until the measured time is over.
+    /// Returns whether a session is open.
     async fn reconnect_if_needed(&mut self) -> Result<bool, BenchError> {
         if self.session.as_ref().is_some_and(|(conn, _)| !conn.is_closed()) {
             return Ok(true);

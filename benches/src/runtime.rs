@@ -20,12 +20,12 @@ pub fn wall_clock() -> SystemTime {
     SystemTime::now()
 }
 
-/// A number that no other run has, whatever its seed.
+/// A number unique to this run, whatever its seed.
 pub fn drawn_once() -> u64 {
     rand::random()
 }
 
-/// Runs a task beside the caller.
+/// Spawns a background task.
 pub fn spawn<F>(future: F) -> tokio::task::JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -41,7 +41,7 @@ pub async fn pause(duration: Duration) {
     }
 }
 
-/// Waits until a moment of the monotonic clock.
+/// Waits until an instant of the monotonic clock.
 pub async fn pause_until(moment: Instant) {
     tokio::time::sleep_until(moment.into()).await;
 }

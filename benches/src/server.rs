@@ -75,7 +75,7 @@ impl Server {
         Ok(Self { config, encryption: Encryption::default() })
     }
 
-    /// The same server with another database.
+    /// Returns this server with another database.
     #[must_use]
     pub fn with_database(&self, name: &str) -> Self {
         let mut server = self.clone();

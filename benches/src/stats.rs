@@ -20,7 +20,7 @@ pub struct KindStats {
     pub retries: u64,
     /// Outcome unknown (40003, or the connection was lost during COMMIT).
     pub unknown: u64,
-    /// Failed for good.
+    /// Failed permanently.
     pub failed: u64,
     /// From the first attempt to success, in microseconds.
     pub latency_us: Histogram<u64>,
@@ -59,7 +59,7 @@ pub struct Stats {
     pub primary_commits_us: Vec<u64>,
     /// Failures by SQLSTATE (or "connection"), unknown outcomes and retries included.
     pub errors: BTreeMap<String, u64>,
-    /// An example of each, as the server said it.
+    /// An example of each, in the server's wording.
     pub error_examples: BTreeMap<String, String>,
     /// Sessions opened again after a loss.
     pub reconnects: u64,
@@ -68,7 +68,7 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// Nothing counted yet, for so many kinds of transactions.
+    /// Empty counters for `kind_count` kinds of transactions.
     pub fn new(kind_count: usize) -> Self {
         Self {
             kinds: vec![KindStats::new(); kind_count],

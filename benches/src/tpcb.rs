@@ -24,7 +24,7 @@ const KINDS: [Kind; 1] = [Kind::immediate("Transfer")];
 /// Arguments of the pgbench-like driver.
 #[derive(Args, Clone, Debug)]
 pub struct TpcbArgs {
-    /// What all drivers share
+    /// Arguments common to all drivers
     #[command(flatten)]
     pub common: CommonArgs,
 
@@ -47,7 +47,7 @@ pub struct TpcbArgs {
     )]
     pub accounts: i32,
 
-    /// Use the data that is there
+    /// Use the existing data
     #[arg(long)]
     pub no_load: bool,
 }
@@ -139,7 +139,7 @@ impl Workload for Tpcb {
     }
 }
 
-/// Loads, runs and checks as the arguments say.
+/// Loads, runs and checks according to the arguments.
 pub async fn run(args: TpcbArgs) -> Result<Report, BenchError> {
     let servers = args.common.servers()?;
     let first = servers.first().ok_or_else(|| BenchError::Usage("no --url given".to_owned()))?;
@@ -211,7 +211,7 @@ async fn fill(
     Ok(())
 }
 
-/// All four tables must tell the same sum.
+/// All four tables must have the same sum.
 async fn check(client: &Client) -> Result<Vec<CheckReport>, BenchError> {
     let history = sum(client, "SELECT COALESCE(sum(delta), 0) FROM tpcb_history").await?;
     let mut checks = Vec::new();

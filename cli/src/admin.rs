@@ -16,7 +16,7 @@ use crate::output::{self, say};
 
 /// Milliseconds a node may take to answer.
 const STATUS_TIMEOUT_MS: u32 = 3_000;
-/// A clock that was not asked for so long says nothing of now.
+/// A clock offset older than this is too stale to show.
 const CLOCK_AGE_MS_MAX: u64 = 30_000;
 
 /// Why an admin command failed.
@@ -25,16 +25,16 @@ pub enum AdminError {
     /// The node that was named cannot be reached.
     #[error("{0}")]
     Call(#[from] CallError),
-    /// The same, perhaps for want of certificates.
+    /// Like `Call`, possibly because certificates are missing.
     #[error("{0} (a closed cluster is asked with --certs-dir)")]
     Open(CallError),
     /// The certificates cannot be used.
     #[error("{0}")]
     Certs(#[from] CertError),
-    /// Its SQL side cannot be reached.
+    /// The node's SQL port cannot be reached.
     #[error("{0}")]
     Shell(ShellError),
-    /// It answered with an error.
+    /// The node returned an error.
     #[error("the node refused: {0}")]
     Refused(String),
 }
@@ -76,7 +76,7 @@ pub async fn run(args: AdminArgs) -> Result<u8, AdminError> {
     statement(&args.rpc_addr, verb, &words, certs_dir).await
 }
 
-/// Has the SQL side of the node carry a statement out: the words are the same.
+/// Runs the command's words as a SQL statement on the node.
 async fn statement(
     addr: &str,
     verb: &str,
@@ -98,7 +98,7 @@ async fn statement(
     quorate_cli::shell::run(options).await.map_err(AdminError::Shell)
 }
 
-/// What every node says, or why it says nothing.
+/// The status of every node, or the error that asking it returned.
 struct Seen {
     /// The node that was named: clocks are shown as it sees them.
     named: u64,
@@ -151,7 +151,7 @@ async fn gather(addr: &str) -> Result<Seen, AdminError> {
     Ok(Seen { named: own, nodes })
 }
 
-/// The answer, if it is the node's: another one may have its address by now.
+/// Returns the status if it comes from node `id`; another node may have taken its address.
 fn of_node(id: u64, answer: pb::StatusResponse) -> Result<pb::StatusResponse, String> {
     match answer.node.as_ref().map_or(id, |node| node.node_id) {
         found if found == id => Ok(answer),
@@ -160,7 +160,7 @@ fn of_node(id: u64, answer: pb::StatusResponse) -> Result<pb::StatusResponse, St
 }
 
 impl Seen {
-    /// Every range once, as its leader tells it; else as any replica does.
+    /// Every range once, as reported by its leader or else by any replica.
     fn ranges(&self) -> Vec<&pb::RangeStatus> {
         let mut best: BTreeMap<u64, &pb::RangeStatus> = BTreeMap::new();
         let answers = self.nodes.iter().filter_map(|(_, answer)| answer.as_ref().ok());
@@ -185,7 +185,7 @@ fn millis(us: i64) -> String {
     }
 }
 
-/// `+3 ms ± 1`, as the named node sees it; `-` is its own clock, `?` one it has not heard of.
+/// `+3 ms ± 1`, as the named node sees it; `-` is its own clock, `?` one it has not measured.
 fn clock_of(seen: &Seen, node: u64) -> String {
     if node == seen.named {
         return String::from("-");
@@ -204,7 +204,7 @@ fn clock_of(seen: &Seen, node: u64) -> String {
     }
 }
 
-/// A node that answers: up, and what its clock keeps it from.
+/// The state of a responding node: up, plus any restriction due to its clock.
 fn state_of(status: &pb::StatusResponse) -> String {
     let clock = status.clock.unwrap_or_default();
     let off = match clock.ahead_us {

@@ -1,5 +1,5 @@
-//! The command line. Every setting of a node can also be given in a TOML file and in an
-//! environment variable; a flag wins over the variable, the variable over the file.
+//! The command line. Every setting of a node can also be given in a TOML file and in an environment
+//! variable; a flag overrides the variable, the variable over the file.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,24 +28,24 @@ pub enum Command {
     Start(Box<StartArgs>),
     /// Open the SQL shell, or run statements from -c, -f or a pipe
     Sql(quorate_cli::shell::ShellOptions),
-    /// Look at a cluster and change it
+    /// Inspect and change a cluster
     Admin(AdminArgs),
-    /// Make the certificates that close a cluster
+    /// Create the certificates that secure a cluster
     Cert(CertCommand),
-    /// Measure: TPC-C and smaller workloads against any Postgres URL
+    /// Run TPC-C and smaller benchmarks against any Postgres URL
     Bench(BenchArgs),
-    /// Restore a backup into a cluster made for it, and compare it with the one it is of
+    /// Restore a backup into a temporary cluster and compare it with its source
     Drill(DrillArgs),
-    /// Check what isolation levels promise, against any Postgres URL, while servers fail or do not
+    /// Check isolation guarantees against any Postgres URL, with or without server failures
     Verify(Box<quorate_benches::verify::VerifyArgs>),
     /// Print completions for a shell, for instance into /etc/bash_completion.d/quorate
     Completions {
         /// The shell
         shell: clap_complete::Shell,
     },
-    /// Write the pages of the manual into a folder
+    /// Write the manual pages into a directory
     Manual {
-        /// The folder; made if it is not there
+        /// The directory; created if missing
         folder: PathBuf,
     },
 }
@@ -59,11 +59,12 @@ pub struct DemoArgs {
     /// Keep the data here [default: a temporary folder, removed at the end]
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
-    /// Port of the first node's SQL on 127.0.0.1; the others choose theirs. 0: chosen by the system
+    /// SQL port of the first node on 127.0.0.1; the other nodes use free ports. 0 lets the system
+    /// choose
     #[arg(long, default_value_t = 0)]
     pub sql_port: u16,
-    /// How far the nodes' clocks may be apart, from 1ms to 500ms; fixed when the cluster is begun
-    /// [default: 250ms, or what the cluster has]
+    /// Maximum offset between the nodes' clocks, from 1ms to 500ms; fixed when the cluster is
+    /// created [default: 250ms, or the cluster's value]
     #[arg(long, env = "QUORATE_MAX_CLOCK_OFFSET", value_name = "TIME",
           value_parser = parse_duration)]
     pub max_clock_offset: Option<Duration>,
@@ -77,18 +78,17 @@ pub struct DemoArgs {
 pub struct DrillArgs {
     /// Where the backups are, for instance file:///backups or s3://bucket/path
     pub url: String,
-    /// Take the newest backup that is not after this moment [default: the newest]
+    /// Use the newest backup taken at or before this time [default: the newest]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub as_of: Option<String>,
-    /// Compare each table of each database with this cluster's, as it was at the moment of the
-    /// backup
+    /// Compare each table of each database with this cluster, as of the backup's timestamp
     #[arg(long, value_name = "URL")]
     pub against: Option<String>,
-    /// Folder with ca.crt and the user's certificate, for --against a closed cluster [default:
-    /// QUORATE_CERTS_DIR, if the cluster encrypts]
+    /// Directory with ca.crt and the user's certificate, if --against is a secure cluster [default:
+    /// QUORATE_CERTS_DIR, if the cluster offers TLS]
     #[arg(long, value_name = "FOLDER")]
     pub certs_dir: Option<PathBuf>,
-    /// Nodes of the cluster made for it
+    /// Number of nodes in the temporary cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub nodes: u32,
 }
@@ -104,25 +104,25 @@ pub struct CertCommand {
 /// What is done with certificates.
 #[derive(Debug, Subcommand)]
 pub enum CertAction {
-    /// Make an authority if there is none, and certificates of nodes and users
+    /// Create a certificate authority if there is none, and certificates for nodes and users
     Create(CertArgs),
 }
 
 /// `quorate cert create`
 #[derive(Debug, Args)]
 pub struct CertArgs {
-    /// Folder of the certificates; made if it is not there
+    /// Directory of the certificates; created if missing
     #[arg(long, env = "QUORATE_CERTS_DIR", value_name = "FOLDER")]
     pub certs_dir: PathBuf,
-    /// Names and addresses by which nodes are reached, separated by commas, beside localhost
-    /// [default: those of the current node.crt]
+    /// Host names and addresses of the nodes besides localhost, separated by commas [default: those
+    /// of the current node.crt]
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     pub hosts: Vec<String>,
-    /// Make a certificate for this user; may be given several times. Without --host, the other
-    /// certificates in the folder stay as they are
+    /// Create a certificate for this user; may be repeated. Without --host, the other certificates
+    /// in the directory are not changed
     #[arg(long = "user", value_name = "NAME")]
     pub users: Vec<String>,
-    /// Days for which certificates are good; the authority's is for ten years
+    /// Days for which certificates are valid; the authority's is valid for ten years
     #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(i64).range(1..=3650))]
     pub days: i64,
 }
@@ -133,7 +133,7 @@ pub struct StartArgs {
     /// TOML file with the settings below, named as the flags with `_` for `-`
     #[arg(long, env = "QUORATE_CONFIG")]
     pub config: Option<PathBuf>,
-    /// Folder of the node's data; made if it is not there
+    /// Directory of the node's data; created if missing
     #[arg(long, env = "QUORATE_DATA_DIR")]
     pub data_dir: Option<PathBuf>,
     /// Where to serve SQL, host:port (port 0: chosen by the system) [default: 127.0.0.1:26257]
@@ -145,38 +145,39 @@ pub struct StartArgs {
     /// Where to serve health and metrics over HTTP, host:port [default: not served]
     #[arg(long, env = "QUORATE_HTTP_ADDR")]
     pub http_addr: Option<String>,
-    /// What clients shall use for sql-addr [default: the address it is served on]
+    /// SQL address to advertise to clients [default: the address it is served on]
     #[arg(long, env = "QUORATE_ADVERTISE_SQL_ADDR")]
     pub advertise_sql_addr: Option<String>,
-    /// What other nodes shall use for rpc-addr [default: the address it is served on]
+    /// RPC address to advertise to other nodes [default: the address it is served on]
     #[arg(long, env = "QUORATE_ADVERTISE_RPC_ADDR")]
     pub advertise_rpc_addr: Option<String>,
-    /// Make a new cluster of which this is the first node
+    /// Create a new cluster with this node as its first
     #[arg(long, conflicts_with = "join")]
     pub bootstrap: bool,
-    /// Close the cluster with the certificates of this folder (`quorate cert create` makes them):
-    /// connections are encrypted, nodes show theirs, clients that or a password [default: open]
+    /// Secure the cluster with the certificates in this directory (see `quorate cert create`):
+    /// connections are encrypted, nodes authenticate with certificates, clients with a certificate
+    /// or a password [default: open]
     #[arg(long, env = "QUORATE_CERTS_DIR", value_name = "FOLDER")]
     pub certs_dir: Option<PathBuf>,
-    /// Serve who does not encrypt, too, and ask nobody for a password: while the nodes of an open
-    /// cluster are given certificates one by one
+    /// Also accept unencrypted connections and require no passwords, while the nodes of an open
+    /// cluster get their certificates one by one
     #[arg(long, env = "QUORATE_STILL_OPEN", requires = "certs_dir")]
     pub still_open: bool,
     /// With --bootstrap and --certs-dir: file with the password of the first user, quorate
-    /// [default: one is made and printed]
+    /// [default: one is generated and printed]
     #[arg(long, env = "QUORATE_PASSWORD_FILE", value_name = "FILE")]
     pub password_file: Option<PathBuf>,
-    /// Add a line of JSON to this file for each login, change of definitions and denied statement
+    /// Append a JSON line to this file for each login, schema change and denied statement
     #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
     pub audit_log: Option<PathBuf>,
     /// Join the cluster of these nodes: their rpc addresses, separated by commas
     #[arg(long, env = "QUORATE_JOIN", value_delimiter = ',')]
     pub join: Vec<String>,
-    /// Where the node stands, from the widest place on, for instance region=eu,zone=a: replicas of
-    /// a range are kept apart [default: nowhere]
+    /// Location of the node, widest tier first, for instance region=eu,zone=a; replicas of a range
+    /// are spread over locations [default: none]
     #[arg(long, env = "QUORATE_LOCALITY")]
     pub locality: Option<String>,
-    /// Replicas of a node that has not answered for so long are made elsewhere [default: 5m]
+    /// Replace the replicas of a node that has not responded for this long [default: 5m]
     #[arg(long, env = "QUORATE_REPLACE_AFTER", value_name = "TIME", value_parser = parse_duration)]
     pub replace_after: Option<Duration>,
     /// Replicas of each range [default: 3]
@@ -203,12 +204,12 @@ pub struct StartArgs {
     /// Bytes at which a range is split [default: 268435456, that is 256 MiB]
     #[arg(long, env = "QUORATE_RANGE_BYTES_MAX")]
     pub range_bytes_max: Option<u64>,
-    /// Requests of clients in a second above which a range is split [default: 10000]
+    /// Client requests per second above which a range is split [default: 10000]
     #[arg(long, env = "QUORATE_RANGE_REQUESTS_MAX")]
     pub range_requests_max: Option<u64>,
-    /// How far the clocks of the cluster's nodes may be apart, from 1ms to 500ms; fixed when the
-    /// cluster is begun, so a node that is started with another is refused [default: 250ms, or
-    /// what the cluster has]
+    /// Maximum offset between the nodes' clocks, from 1ms to 500ms; fixed when the cluster is
+    /// created, so a node started with another value is refused [default: 250ms, or the cluster's
+    /// value]
     #[arg(long, env = "QUORATE_MAX_CLOCK_OFFSET", value_name = "TIME",
           value_parser = parse_duration)]
     pub max_clock_offset: Option<Duration>,
@@ -220,7 +221,7 @@ pub struct AdminArgs {
     /// RPC address of any node of the cluster
     #[arg(long, env = "QUORATE_RPC_ADDR", default_value = "127.0.0.1:26258", global = true)]
     pub rpc_addr: String,
-    /// Folder with ca.crt and the certificate of a node or of the user quorate, for a closed
+    /// Directory with ca.crt and the certificate of a node or of the user quorate, for a secure
     /// cluster
     #[arg(long, env = "QUORATE_CERTS_DIR", value_name = "FOLDER", global = true)]
     pub certs_dir: Option<PathBuf>,
@@ -250,11 +251,11 @@ pub enum AdminCommand {
     Explain(Words),
     /// ALTER: range N relocate to NODE,…; range N transfer leader to NODE
     Alter(Words),
-    /// DRAIN: node N leads nothing and gets no replicas
+    /// DRAIN: node N gives up leadership and gets no new replicas
     Drain(Words),
-    /// DECOMMISSION: node N [dry run] gives all it has to others and leaves for good
+    /// DECOMMISSION: node N [dry run] moves all its replicas away and leaves permanently
     Decommission(Words),
-    /// RECOMMISSION: node N is a member like the others again
+    /// RECOMMISSION: node N becomes an ordinary member again
     Recommission(Words),
     /// REBALANCE: make the nodes as even as the ranges allow
     Rebalance(Words),
@@ -292,6 +293,6 @@ pub enum Workload {
     Tpcc(Box<quorate_benches::tpcc::TpccArgs>),
     /// Reads and updates by key
     Kv(quorate_benches::kv::KvArgs),
-    /// One row of a few, updated by everybody (like pgbench's TPC-B)
+    /// Contended updates of a few rows (like pgbench's TPC-B)
     Tpcb(quorate_benches::tpcb::TpcbArgs),
 }

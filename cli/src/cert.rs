@@ -1,4 +1,4 @@
-//! `quorate cert create`: the certificates that close a cluster, in one folder.
+//! `quorate cert create`: the certificates that secure a cluster, in one directory.
 //!
 //! The first call makes an authority, `ca.crt` with `ca.key`. A call with `--user` and without
 //! `--host` only adds those users. Any other call also renews the certificates of the nodes and of
@@ -25,22 +25,22 @@ use crate::output::say;
 
 /// The common name of an authority that this command made.
 const AUTHORITY: &str = "Quorate cluster authority";
-/// Days for which the authority is good.
+/// Days for which the authority is valid.
 const AUTHORITY_DAYS: i64 = 3_650;
 /// Every certificate of nodes is valid for these hosts.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-/// Clocks differ: a certificate is good an hour before it was made.
+/// Clocks differ, so a certificate is valid from an hour before its creation.
 const EARLIER: Duration = Duration::hours(1);
 /// Bytes of the token for metrics.
 const TOKEN_BYTES: usize = 24;
 
-/// Why there are no certificates.
+/// Why certificates could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum MakeError {
     /// A file cannot be read or written.
     #[error("{0}: {1}")]
     File(PathBuf, io::Error),
-    /// A name that no certificate can have, or a key that is none.
+    /// An invalid certificate name or an invalid key.
     #[error("{0}: {1}")]
     Refused(String, rcgen::Error),
     /// The folder was copied without the authority's key.
@@ -54,7 +54,7 @@ pub enum MakeError {
     Hosts(CertError),
 }
 
-/// Makes them.
+/// Creates the certificates.
 ///
 /// # Errors
 /// [`MakeError`]; files made before it stay.

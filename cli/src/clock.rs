@@ -1,5 +1,5 @@
-//! The clock of the nodes in this process: the machine's, or for fault tests one that is wrong by
-//! as much as a file says.
+//! The clock of the nodes in this process: the system clock or, for fault tests, one shifted by an
+//! offset from a file.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,15 +30,15 @@ pub fn of_this_process() -> Arc<dyn PhysicalClock> {
     }
 }
 
-/// A wall clock that is wrong by what a file says; what counts time goes on as it should. A file
-/// that is not there or holds no number shifts nothing.
+/// A wall clock shifted by the offset in a file; the monotonic clock is not affected. A missing
+/// file, or one without a number, means no shift.
 #[derive(Debug)]
 struct ShiftedClock {
     file: PathBuf,
     read: Mutex<Read>,
 }
 
-/// What the file said last, and when that was.
+/// The last offset read from the file, and when it was read.
 #[derive(Debug, Clone, Copy, Default)]
 struct Read {
     ms: i64,

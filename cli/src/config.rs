@@ -28,23 +28,23 @@ pub struct StartConfig {
     pub rpc_addr: String,
     /// Where HTTP is served.
     pub http_addr: Option<String>,
-    /// What clients shall use.
+    /// The SQL address advertised to clients.
     pub advertise_sql_addr: Option<String>,
-    /// What other nodes shall use.
+    /// The RPC address advertised to other nodes.
     pub advertise_rpc_addr: Option<String>,
     /// First node of a new cluster.
     pub bootstrap: bool,
-    /// Folder of its certificates; without one the cluster is open.
+    /// Directory of the node's certificates; without one the cluster is open.
     pub certs_dir: Option<PathBuf>,
-    /// It serves who does not encrypt, too.
+    /// Whether unencrypted connections are accepted too.
     pub still_open: bool,
     /// File with the first user's password.
     pub password_file: Option<PathBuf>,
-    /// Where logins, changes of definitions and denials are written down.
+    /// The file that records logins, schema changes and denials.
     pub audit_log: Option<PathBuf>,
     /// Nodes to join.
     pub join: Vec<String>,
-    /// Where the node stands.
+    /// The node's location.
     pub locality: Locality,
     /// When the replicas of a silent node are replaced.
     pub replace_after: Duration,
@@ -56,7 +56,7 @@ pub struct StartConfig {
     pub cache_bytes: usize,
     /// Bytes of memory for joins, sorts and groups of all statements together.
     pub sql_memory_bytes: usize,
-    /// The same of one query.
+    /// The memory limit of a single query.
     pub query_memory_bytes: Option<usize>,
     /// How long old versions stay readable.
     pub gc_window: Duration,
@@ -64,7 +64,7 @@ pub struct StartConfig {
     pub range_bytes_max: u64,
     /// Requests in a second at which a range is split.
     pub range_requests_max: u64,
-    /// How far clocks may be apart; `None`: as the cluster has it.
+    /// The maximum clock offset; `None` uses the cluster's.
     pub max_clock_offset: Option<Duration>,
 }
 
@@ -76,7 +76,7 @@ pub enum ConfigError {
     Unreadable {
         /// Which file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         why: std::io::Error,
     },
     /// The file is no TOML, or names a setting that does not exist.
@@ -142,7 +142,7 @@ fn time(name: &'static str, text: Option<&str>) -> Result<Option<Duration>, Conf
 const MAX_CLOCK_OFFSET: &str = "max-clock-offset";
 /// The name of the flag.
 const REPLACE_AFTER: &str = "replace-after";
-/// A node that is restarted is back by then.
+/// A restarted node is back within this time.
 const REPLACE_AFTER_MIN: Duration = Duration::from_secs(10);
 /// Least load at which a range may be split.
 const RANGE_REQUESTS_MIN: u64 = 10;
@@ -159,10 +159,10 @@ const SQL_MEMORY_SHARE_DEFAULT: u64 = 4;
 const SQL_MEMORY_BYTES_DEFAULT_MIN: u64 = 256 << 20;
 
 impl StartConfig {
-    /// Settles every setting.
+    /// Resolves and validates every setting.
     ///
     /// # Errors
-    /// [`ConfigError`], in words for the one who started the node.
+    /// [`ConfigError`], worded for the operator.
     pub fn settle(args: StartArgs) -> Result<Self, ConfigError> {
         let file = match &args.config {
             Some(path) => read(path)?,

@@ -28,7 +28,7 @@ const CACHE_BYTES: usize = 64 << 20;
 const BALLAST_BYTES: u64 = 16 << 20;
 /// How long the demo waits for the replicas of its ranges before it serves all the same.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often it checks them.
+/// How often the demo checks the replicas.
 const REPLICATION_POLL: Duration = Duration::from_millis(20);
 
 /// A cluster in this process.
@@ -40,7 +40,7 @@ pub struct Cluster {
     _removed_at_the_end: Option<TempDir>,
 }
 
-/// Serves with the shell, or until SIGTERM or SIGINT; the exit code.
+/// Serves with the shell, or until SIGTERM or SIGINT. Returns the exit code.
 ///
 /// # Errors
 /// [`ServeError`]
@@ -53,7 +53,7 @@ pub async fn run(args: DemoArgs) -> Result<u8, ServeError> {
 }
 
 impl Cluster {
-    /// Where its first node serves SQL.
+    /// The SQL URL of the first node.
     pub fn url(&self) -> String {
         self.nodes[0].url()
     }
@@ -155,7 +155,7 @@ fn node_config(
 ) -> Result<NodeConfig, ServeError> {
     let own = folder.join(format!("node{number}"));
     std::fs::create_dir_all(&own)?;
-    // Only an empty folder is asked what to begin.
+    // The start mode matters only for an empty directory.
     let start = if number == 1 { Start::Bootstrap } else { Start::Join(Vec::new()) };
     let mut config = NodeConfig::new(
         Storage::Folder(own.clone()),

@@ -1,5 +1,5 @@
-//! `quorate drill`: a backup is worth what can be restored of it. This restores one into a cluster
-//! in this process, and compares it row by row with the cluster it was taken from.
+//! `quorate drill`: tests a backup. Restores it into a cluster in this process, and compares it row
+//! by row with the cluster it was taken from.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -36,21 +36,21 @@ const EQUAL: &str = "equal";
 /// Why a drill could not be carried out.
 #[derive(Debug, thiserror::Error)]
 pub enum DrillError {
-    /// The cluster for it does not start.
+    /// The temporary cluster does not start.
     #[error("{0}")]
     Serve(#[from] ServeError),
     /// A server cannot be reached.
     #[error("{0}")]
     Connect(#[from] BenchError),
-    /// A url that is none.
+    /// An invalid URL.
     #[error("--against: {0}")]
     Url(String),
     /// A statement failed.
     #[error("{statement}: {}", reason(.error))]
     Sql {
-        /// Which.
+        /// The statement.
         statement: String,
-        /// Why.
+        /// The server's error.
         error: tokio_postgres::Error,
     },
 }
@@ -155,7 +155,7 @@ async fn session(server: &Server) -> Result<Client, DrillError> {
 /// Restores, compares and prints the result; 1 if a table differs or cannot be compared.
 ///
 /// # Errors
-/// [`DrillError`] if it could not be carried out.
+/// [`DrillError`] if the drill could not run.
 pub async fn run(args: DrillArgs) -> Result<u8, DrillError> {
     let source = args.against.as_ref().map(|url| Server::parse(url, args.certs_dir.as_deref()));
     let source = source.transpose().map_err(DrillError::Url)?;
@@ -193,7 +193,8 @@ async fn restore_and_compare(
     say!("restored the backup of {moment}");
     let in_backup = databases(&client).await?;
     let begin = format!("BEGIN READ ONLY AS OF SYSTEM TIME {}", quoted(moment, '\''));
-    // This transaction stays open, so that the source keeps the rows of that moment to the end.
+    // This transaction stays open, so that the source keeps the row versions of that timestamp
+    // until the end.
     let (in_source, _holder) = match source {
         Some(source) => {
             let client = session(source).await?;

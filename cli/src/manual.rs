@@ -1,4 +1,4 @@
-//! What a package brings beside the program: pages of the manual, and completions for shells.
+//! Files that a package ships with the program: manual pages and shell completions.
 
 use std::io;
 use std::path::Path;

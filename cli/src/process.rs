@@ -32,7 +32,7 @@ impl ScanRun for Run {
     }
 }
 
-/// Runs a task beside.
+/// Spawns a background task.
 pub fn spawn<F>(task: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -41,21 +41,21 @@ where
     tokio::spawn(task)
 }
 
-/// A password that nobody guesses.
+/// A random password.
 pub fn random_word() -> String {
     const LETTERS: &[u8] = b"abcdefghijkmnpqrstuvwxyz23456789";
     const LENGTH: usize = 24;
     let bytes: [u8; LENGTH] = rand::random();
-    // A byte is one of 32 letters as often as another.
+    // 256 is a multiple of 32, so all letters are equally likely.
     bytes.iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
 }
 
-/// From now on SIGHUP does not end the process. A terminal sends it when it closes, and whoever
-/// wants a server to open its log files and certificates again: there are no log files, and
-/// certificates are read again when they change.
+/// Ignores SIGHUP from now on. A closing terminal sends it, and so do tools that want a server to
+/// reopen its logs and certificates. Quorate has no log files, and reloads certificates when they
+/// change.
 ///
 /// # Errors
-/// From the system.
+/// The signal handler cannot be installed.
 pub fn survive_hangups() -> std::io::Result<()> {
     let mut hangups = signal(SignalKind::hangup())?;
     spawn(async move {
@@ -66,7 +66,7 @@ pub fn survive_hangups() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Ready at the first SIGTERM or SIGINT.
+/// Completes at the first SIGTERM or SIGINT.
 pub async fn stop_signal() -> std::io::Result<()> {
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;

@@ -1,4 +1,4 @@
-//! A node that serves: storage, gateway and listeners put together, and taken apart again.
+//! A serving node: starts and stops its storage, gateway and listeners.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -33,21 +33,21 @@ pub enum ServeError {
         what: &'static str,
         /// The address asked for.
         addr: String,
-        /// What the system said.
+        /// The operating system's error.
         why: std::io::Error,
     },
     /// The certificates cannot be used.
     #[error("{0}")]
     Certs(#[from] CertError),
-    /// The first user's password cannot be read,
+    /// The first user's password cannot be read.
     #[error("{path}: {why}")]
     Password {
-        /// Where it should be.
+        /// The password file.
         path: PathBuf,
         /// What is wrong.
         why: String,
     },
-    /// or not be set.
+    /// The first user's password cannot be set.
     #[error("the first user has no password: {0}")]
     NotSet(String),
     /// The audit log cannot be written.
@@ -64,7 +64,7 @@ pub enum ServeError {
     Failed(String),
 }
 
-/// Listens with TCP keepalive for all connections, or says which address cannot be had.
+/// Listens with TCP keepalive for all connections. The error names the address.
 ///
 /// # Errors
 /// [`ServeError::Listen`]
@@ -93,7 +93,7 @@ const SPILL: &str = "spill";
 /// # Invariants
 /// * Dropping it stops nothing: call [`Serving::end_sessions`], then [`Serving::shut_down`].
 pub struct Serving {
-    /// Its storage.
+    /// The node's storage.
     pub node: Arc<Node>,
     /// Where clients connect.
     pub sql_addr: SocketAddr,
@@ -207,12 +207,12 @@ impl Serving {
         Ok(Self { node, sql_addr, sessions, gateway, rpc, others })
     }
 
-    /// Whether everybody who can connect is let in.
+    /// Whether clients are admitted without authentication.
     pub fn is_open(&self) -> bool {
         self.gateway.is_open()
     }
 
-    /// Sets the first user's password unless there is one; whether it did.
+    /// Sets the first user's password unless there is one. Returns whether it was set.
     ///
     /// # Errors
     /// [`ServeError::NotSet`]

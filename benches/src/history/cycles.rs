@@ -1,4 +1,4 @@
-//! Cycles of dependencies: of each group that is tied together, a shortest one of each class.
+//! Finds dependency cycles: a shortest one of each class in each strongly connected component.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use super::model::transaction_of;
 use super::observed::Observed;
 use super::{Anomaly, Class, Finding, Time, explain};
 
-/// Groups that are looked at; where there are more, these say enough.
+/// The most components that are searched; more would add no information.
 const GROUPS_MAX: usize = 20;
-/// Dependencies of a group from which cycles are searched, of each kind.
+/// The most dependencies of each kind in a component from which a search starts.
 const TRIED_MAX: usize = 200;
-/// Nodes looked at in searches of a kind after the first, which is not limited: of each group at
-/// least one cycle is found.
+/// The node budget for all searches of a kind except the first. The first is unlimited, so at least
+/// one cycle is found in each component.
 const LOOKED_AT_MAX: u64 = 200_000;
 
 /// A dependency that a cycle must have, and those it may have besides.

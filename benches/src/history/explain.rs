@@ -1,4 +1,4 @@
-//! Findings in words.
+//! Renders findings as text.
 
 use super::graph::{Edge, Kind};
 use super::observed::Observed;
@@ -8,7 +8,7 @@ use super::{Op, Outcome, Transaction, Value};
 const ELEMENTS_SHOWN: usize = 8;
 const NS_PER_MS: f64 = 1e6;
 
-/// A list, of a long one the end.
+/// Renders a list; only the end of a long one.
 pub fn list(values: &[Value]) -> String {
     let skipped = values.len().saturating_sub(ELEMENTS_SHOWN);
     let shown: Vec<String> = values[skipped..].iter().map(Value::to_string).collect();

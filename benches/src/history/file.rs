@@ -1,4 +1,5 @@
-//! Histories in files: a line of JSON that says what was promised, then one for each transaction.
+//! Histories in files: a line of JSON that states the promised isolation, then one for each
+//! transaction.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -28,7 +29,7 @@ pub fn write(
     write_to(Output::open(path)?, promise, transactions).map(drop)
 }
 
-/// Writes a history to a file that is open; where it is.
+/// Writes a history to an open file and returns its path.
 pub(crate) fn write_to(
     output: Output,
     promise: Promise,

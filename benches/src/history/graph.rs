@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::Key;
 
-/// Why one comes before another.
+/// The reason why one node precedes another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// The next append to the same list.
@@ -13,43 +13,43 @@ pub enum Kind {
     Wr,
     /// A read of the list as it was before an append.
     Rw,
-    /// The same session, later.
+    /// A later transaction of the same session.
     Process,
-    /// The same server, later.
+    /// A later transaction on the same server.
     Node,
-    /// Later.
+    /// A later transaction in real time.
     Realtime,
-    /// Not between transactions: a transaction's beginning before its end, or one moment of a
-    /// timeline before the next.
+    /// Not between transactions: a transaction's start before its end, or one point of a timeline
+    /// before the next.
     Inner,
 }
 
 /// An edge.
 #[derive(Clone, Copy, Debug)]
 pub struct Edge {
-    /// The node it leads from.
+    /// The source node.
     pub from: u32,
-    /// The node it leads to.
+    /// The target node.
     pub to: u32,
-    /// Why.
+    /// The reason for the edge.
     pub kind: Kind,
     /// Which list, for dependencies.
     pub key: Key,
-    /// Which of its versions: for ww the later one, for wr the one read, for rw the one not read.
+    /// The version of the list: for ww the later one, for wr the one read, for rw the one not read.
     pub position: usize,
 }
 
-/// A graph whose edges are in order of where they lead from.
+/// A graph whose edges are sorted by source node.
 pub struct Graph {
     edges: Vec<Edge>,
-    /// Of each node the place of its first edge; one more at the end.
+    /// The index of each node's first edge, plus one sentinel at the end.
     first: Vec<u32>,
 }
 
 const NONE: u32 = u32::MAX;
 
 impl Graph {
-    /// A graph of so many nodes.
+    /// A graph with `nodes` nodes.
     pub fn new(nodes: usize, mut edges: Vec<Edge>) -> Self {
         edges.sort_by_key(|edge| edge.from);
         let mut first = vec![0_u32; nodes + 1];
@@ -76,8 +76,8 @@ impl Graph {
         self.first[node as usize] as usize..self.first[node as usize + 1] as usize
     }
 
-    /// Tarjan's strongly connected components (SIAM J. Comput. 1972) without recursion: of each
-    /// node the number of its component, and `None` if it is a component of its own.
+    /// Tarjan's strongly connected components (SIAM J. Comput. 1972) without recursion: returns
+    /// each node's component number, or `None` if the node is a component by itself.
     pub fn components(&self) -> Vec<Option<u32>> {
         let nodes = self.first.len() - 1;
         let mut found = vec![None; nodes];
@@ -128,8 +128,8 @@ impl Graph {
         found
     }
 
-    /// A shortest path, counted in dependencies, over edges that are allowed. Each node that is
-    /// looked at costs one of the budget; without any left nothing is found.
+    /// A shortest path over the allowed edges, measured in dependencies. Each visited node costs
+    /// one unit of the budget; when the budget is used up, nothing is found.
     pub fn shortest(
         &self,
         from: u32,

@@ -1,21 +1,20 @@
 //! Checks histories: whether what clients saw is possible at the isolation level they asked for.
 //!
 //! Clients append values, each unique for its key, to lists, and read whole lists. Such a history
-//! tells the order in which the versions of a row were made, so that what depends on what is known
-//! and not guessed, and a forbidden phenomenon is a cycle of dependencies. The method is that of
-//! Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
-//! Observations", VLDB 2020); the names of the phenomena are Adya's ("Weak Consistency", 1999).
+//! reveals the order of each row's versions, so dependencies are known exactly, and a forbidden
+//! phenomenon is a cycle of dependencies. The method is that of Elle (Kingsbury and Alvaro, "Elle:
+//! Inferring Isolation Anomalies from Experimental Observations", VLDB 2020); the names of the
+//! phenomena are Adya's ("Weak Consistency", 1999).
 //!
 //! # The life of a check
 //! 1. `observed` sorts transactions into those that happened and those that did not, and takes
 //!    the versions of each list from its longest read.
-//! 2. `values` looks at single values: lost, invented, aborted, half done, read twice.
-//! 3. `model` draws what must come before what, as the level promises it ([`Promise`]).
-//! 4. `cycles` finds what would have to come before itself, the shortest of each class.
-//! 5. `explain` says it in words.
+//! 2. `values` checks single values: lost, invented, aborted, half done, read twice.
+//! 3. `model` builds the ordering constraints that the level promises ([`Promise`]).
+//! 4. `cycles` finds the shortest cycle of each class.
+//! 5. `explain` renders the findings as text.
 //!
-//! Nothing here does input or output but [`file`](mod@file), which keeps histories as lines of
-//! JSON.
+//! Only [`file`](mod@file) does I/O; it stores histories as JSON lines.
 
 mod cycles;
 mod explain;
@@ -73,37 +72,37 @@ pub enum Op {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It was acknowledged.
+    /// The commit was acknowledged.
     Committed,
-    /// It certainly did not happen.
+    /// The transaction certainly did not commit.
     Aborted,
-    /// Nobody was told.
+    /// The client received no outcome.
     Unknown,
 }
 
 /// A transaction as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
-    /// Its name in explanations.
+    /// The id used in explanations.
     pub id: u64,
     /// The session: transactions of one session went one after another to one server.
     pub process: u64,
-    /// The server it was sent to.
+    /// The server that ran the transaction.
     pub node: u64,
     /// When its client began, in nanoseconds of a clock that all clients share.
     pub invoked_ns: u64,
     /// When its client had the answer, or gave up.
     pub completed_ns: u64,
-    /// All of it was one statement: one snapshot at every level.
+    /// The transaction was a single statement, so it has one snapshot at every level.
     #[serde(default)]
     pub one_statement: bool,
-    /// What it did, in order.
+    /// The operations, in order.
     pub ops: Vec<Op>,
-    /// How it ended.
+    /// The outcome.
     pub outcome: Outcome,
 }
 
-/// Puts transactions in the order in which they were invoked, and names them by it.
+/// Sorts transactions by invocation time and numbers them in that order.
 pub fn named(mut transactions: Vec<Transaction>) -> Vec<Transaction> {
     transactions.sort_by_key(|t| (t.invoked_ns, t.process));
     for (id, transaction) in (1..).zip(&mut transactions) {
@@ -118,7 +117,7 @@ pub enum Anomaly {
     /// A transaction contradicts itself: its own writes are not there, or two of its reads do not
     /// agree.
     Internal,
-    /// A value stands twice in a list, or was appended twice by the clients' fault.
+    /// A value appears twice in a list, or the clients appended it twice by mistake.
     Duplicate,
     /// A value that nobody appended to this list.
     NeverWritten,
@@ -126,7 +125,7 @@ pub enum Anomaly {
     IncompatibleOrders,
     /// A transaction's own appends to a list do not follow one another as it made them.
     OutOfOrder,
-    /// An acknowledged append that a later reader did not see, and nobody else.
+    /// An acknowledged append that no reader saw, although one began later.
     LostAppend,
     /// Adya's G1a: a value of a transaction that was aborted.
     G1a,
@@ -143,20 +142,20 @@ pub enum Class {
     G0,
     /// Appends, and reads of what was appended.
     G1c,
-    /// The same with one read of a list as it was before an append.
+    /// Like `G1c`, plus one read of a list as it was before an append.
     GSingle,
-    /// With two or more of them.
+    /// Like `GSingle`, with two or more such reads.
     G2Item,
 }
 
-/// Whether a cycle needs more than what transactions saw.
+/// Which ordering a cycle needs besides data dependencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Time {
-    /// It does not.
+    /// None.
     Irrelevant,
-    /// It needs the order of one session's transactions.
+    /// The order of one session's transactions.
     Process,
-    /// It needs that one transaction ended before another began.
+    /// Real-time order: one transaction ended before another began.
     Realtime,
 }
 
@@ -190,9 +189,9 @@ impl fmt::Display for Anomaly {
 /// An anomaly that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Of which kind.
+    /// The kind of anomaly.
     pub anomaly: Anomaly,
-    /// Who did what.
+    /// The transactions and operations involved.
     pub explanation: String,
 }
 
@@ -202,10 +201,10 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What a check gives.
+/// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// What was found; of each kind a few.
+    /// A few findings of each kind.
     pub findings: Vec<Finding>,
     /// Findings in all.
     pub found: usize,

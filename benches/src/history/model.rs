@@ -1,7 +1,7 @@
 //! What each isolation level promises, as graphs that must not have a cycle.
 //!
 //! A transaction has two places in an order: where it reads (*start*) and where it commits (*end*),
-//! the one never after the other. Two orders exist, and both must.
+//! and the start is never after the end. A history must admit both of the following orders.
 //!
 //! **Timestamps.** Versions are made and read in the order of timestamps:
 //!
@@ -25,8 +25,8 @@
 //! **Real time.** Where clocks differ the promise is weaker (`docs/transactions.md`): a read sees
 //! every transaction that had been acknowledged, to its own client or as part of what another was
 //! shown, before the reader began; of those acknowledged later it may see one and not another that
-//! ended before it did. The commit itself is a moment of real time, between the call and the
-//! answer. So, at every level:
+//! ended before it did. The commit itself is a point in real time, between the call and the answer.
+//! So, at every level:
 //!
 //! | | |
 //! |---|---|
@@ -82,7 +82,7 @@ fn end(index: usize) -> u32 {
     start(index) + 1
 }
 
-/// The transaction of a node; `None` for a moment of a timeline.
+/// The transaction of a node; `None` for a point on a timeline.
 pub fn transaction_of(node: u32, observed: &Observed<'_>) -> Option<usize> {
     let index = node as usize / 2;
     (index < observed.transactions.len()).then_some(index)
@@ -186,7 +186,7 @@ fn by_timestamps(observed: &Observed<'_>, dependencies: &[Dependency], promise: 
     Graph::new(nodes as usize, edges)
 }
 
-/// Whether all that a transaction read is of one snapshot at any level.
+/// Whether all reads of a transaction use one snapshot at every level.
 fn one_snapshot(t: &Transaction) -> bool {
     t.one_statement && t.ops.iter().all(|op| matches!(op, Op::Read(..)))
 }

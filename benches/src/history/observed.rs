@@ -17,11 +17,11 @@ pub struct Version {
 /// One list.
 #[derive(Clone, Debug, Default)]
 pub struct List {
-    /// Its elements, from the longest read.
+    /// The list's elements, from the longest read.
     pub versions: Vec<Version>,
-    /// Who read that, for explanations.
+    /// The transaction that made the longest read, for explanations.
     pub longest_reader: usize,
-    /// There was more, which is a finding.
+    /// The list was truncated at an element that is a finding.
     pub cut: bool,
 }
 
@@ -33,7 +33,7 @@ impl List {
     }
 }
 
-/// A history with what can be told from it.
+/// A history and the facts derived from it.
 ///
 /// # Invariants
 /// * Each element of a list has a writer that happened, unless it is a finding.
@@ -44,12 +44,12 @@ pub struct Observed<'a> {
     pub happened: Vec<bool>,
     /// Lists of which anything was read, up to the first element that is a finding.
     pub lists: BTreeMap<Key, List>,
-    /// Who appended what.
+    /// The writer of each value.
     pub writers: BTreeMap<(Key, Value), usize>,
 }
 
 impl<'a> Observed<'a> {
-    /// Looks at a history; what is wrong with single values is found on the way.
+    /// Analyses a history, and records findings about single values on the way.
     pub fn of(transactions: &'a [Transaction], found: &mut Vec<Finding>) -> Self {
         let happened = transactions.iter().map(|t| t.outcome == Outcome::Committed).collect();
         let (lists, writers) = (BTreeMap::new(), BTreeMap::new());
@@ -93,8 +93,8 @@ impl<'a> Observed<'a> {
         }
     }
 
-    /// Takes the longest read of each list; whether an unknown transaction was seen for the first
-    /// time.
+    /// Takes the longest read of each list. Returns whether an unknown transaction was seen for the
+    /// first time.
     fn read_longest(&mut self) -> bool {
         let mut longest: BTreeMap<Key, (usize, &[Value])> = BTreeMap::new();
         for (index, transaction) in self.that_happened() {

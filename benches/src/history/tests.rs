@@ -83,7 +83,7 @@ fn g1a_is_forbidden_everywhere() {
     let mut history = [t(1, 0..10, &[a(1, 1)]), t(2, 5..15, &[r(1, &[1])])];
     history[0].outcome = Outcome::Aborted;
     everywhere(&history, Anomaly::G1a);
-    // Of one whose outcome nobody knows, the read tells it.
+    // For a transaction with an unknown outcome, the read reveals the outcome.
     history[0].outcome = Outcome::Unknown;
     assert_eq!(found(&history), [[], [], []]);
     let promise = Promise { level: Serializable, clock_offset_ns_max: 0 };
@@ -194,7 +194,7 @@ fn the_causal_reverse_is_permitted_where_clocks_differ() {
         assert_eq!(found_with(level, 10, &history), []);
         // More than the clocks may differ by.
         assert_eq!(found_with(level, 9, &history), [in_time(Class::GSingle)]);
-        // Through one server, whose clock is one.
+        // Through one server, and so with one clock.
         let mut same = history.clone();
         same[1].node = 1;
         assert_eq!(found_with(level, NS_PER_S, &same), [in_time(Class::GSingle)]);
@@ -275,7 +275,7 @@ fn two_reads_agree_but_under_read_committed() {
     assert_eq!(committed, []);
     assert!(repeatable.contains(&Anomaly::Internal));
     assert!(serializable.contains(&Anomaly::Internal));
-    // Back it does not go even there.
+    // Even at that level, reads never go back in time.
     let history = [t(1, 0..10, &[a(1, 1)]), t(2, 0..10, &[r(1, &[1]), r(1, &[])])];
     everywhere(&history, Anomaly::Internal);
 }

@@ -1,5 +1,5 @@
-//! "Ended before it began", for every pair, with a number of edges that grows with the number of
-//! transactions only: completions are moments of a timeline, each before the next.
+//! Encodes "ended before the other began" for all pairs with a linear number of edges: completions
+//! are points on a timeline, each before the next.
 
 use super::Key;
 use super::graph::{Edge, Kind};
@@ -7,13 +7,13 @@ use super::graph::{Edge, Kind};
 /// A transaction on a timeline.
 #[derive(Clone, Copy, Debug)]
 pub struct Span {
-    /// Its node where it begins.
+    /// The node of the transaction's start.
     pub start: u32,
-    /// Its node where it ends.
+    /// The node of the transaction's end.
     pub end: u32,
-    /// When it was invoked.
+    /// When the transaction was invoked.
     pub invoked_ns: u64,
-    /// When it was acknowledged; `None` if it never was.
+    /// When the transaction was acknowledged; `None` if it never was.
     pub completed_ns: Option<u64>,
 }
 

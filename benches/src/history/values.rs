@@ -7,7 +7,7 @@ use super::observed::{List, Observed};
 use super::{Anomaly, Finding, Key, Op, Outcome, Promise, Transaction, Value};
 use crate::args::Isolation;
 
-/// Looks at every read that happened and at every acknowledged append.
+/// Checks every read that happened and every acknowledged append.
 pub fn check(observed: &Observed<'_>, promise: Promise, found: &mut Vec<Finding>) {
     for (_, transaction) in observed.that_happened() {
         internal(transaction, promise.level, found);
@@ -27,11 +27,11 @@ pub fn check(observed: &Observed<'_>, promise: Promise, found: &mut Vec<Finding>
 /// What a transaction knows of one list.
 #[derive(Default)]
 struct Known<'a> {
-    /// What it read last.
+    /// The result of the last read.
     last: Option<&'a [Value]>,
-    /// What it has appended since.
+    /// The values appended since that read.
     since: Vec<Value>,
-    /// All it has appended.
+    /// All values that the transaction appended.
     own: Vec<Value>,
 }
 
@@ -74,7 +74,7 @@ fn internal(transaction: &Transaction, level: Isolation, found: &mut Vec<Finding
     }
 }
 
-/// Reads of one list begin with each other.
+/// Of any two reads of a list, one is a prefix of the other.
 fn compatible(
     observed: &Observed<'_>,
     reader: &Transaction,

@@ -103,7 +103,7 @@ const NAMES: [&str; 12] = [
     "C_BALANCE + C_YTD_PAYMENT = delivered OL_AMOUNT",
 ];
 
-/// All conditions for data of this size at this moment.
+/// All conditions for data of this size and state.
 pub fn conditions(scale: &Scale, state: DataState) -> Vec<Condition> {
     let c10 = format!(
         "SELECT count(*) FROM customer LEFT JOIN {DELIVERED} \

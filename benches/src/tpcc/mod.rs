@@ -47,7 +47,7 @@ pub struct Scale {
 /// Arguments of the TPC-C driver.
 #[derive(Args, Clone, Debug)]
 pub struct TpccArgs {
-    /// What all drivers share
+    /// Arguments common to all drivers
     #[command(flatten)]
     pub common: CommonArgs,
 
@@ -59,7 +59,7 @@ pub struct TpccArgs {
     #[arg(long)]
     pub think_time: bool,
 
-    /// Use the data that is there
+    /// Use the existing data
     #[arg(long, conflicts_with_all = ["load_only", "drop"])]
     pub no_load: bool,
 
@@ -75,11 +75,11 @@ pub struct TpccArgs {
     #[arg(long)]
     pub no_check: bool,
 
-    /// Drop tables of a former run before loading
+    /// Drop tables of an earlier run before loading
     #[arg(long)]
     pub drop: bool,
 
-    /// Cut tables and indexes into ranges by warehouse (Quorate only)
+    /// Split tables and indexes into ranges by warehouse (Quorate only)
     #[arg(long)]
     pub split: bool,
 
@@ -105,7 +105,7 @@ pub struct TpccArgs {
     #[arg(long, value_enum, default_value_t = LoadWith::Parameters)]
     pub load_with: LoadWith,
 
-    /// For tests: load another number of items than the standard's 100000
+    /// For tests: number of items to load instead of the standard's 100000
     #[arg(
         long,
         value_name = "N",
@@ -114,7 +114,7 @@ pub struct TpccArgs {
     )]
     pub items: Option<i32>,
 
-    /// For tests: load another number of customers in a district than the standard's 3000
+    /// For tests: number of customers per district instead of the standard's 3000
     #[arg(
         long,
         value_name = "N",
@@ -124,7 +124,7 @@ pub struct TpccArgs {
     pub customers_per_district: Option<i32>,
 }
 
-/// Loads, runs and checks as the arguments say.
+/// Loads, runs and checks according to the arguments.
 pub async fn run(args: TpccArgs) -> Result<Report, BenchError> {
     let servers = args.common.servers()?;
     let first = servers.first().ok_or_else(|| BenchError::Usage("no --url given".to_owned()))?;

@@ -51,18 +51,18 @@ impl NuRand {
         }
     }
 
-    /// A last name among those that so many customers of a district have.
+    /// A last name that occurs in a district with `customers` customers.
     pub fn last_name(&self, rng: &mut StdRng, customers: i32) -> String {
         let names = customers.min(LAST_NAMES);
         last_name(nurand(rng, A_LAST, self.c_last, 0, names - 1))
     }
 
-    /// A customer among so many.
+    /// A random customer out of `customers`.
     pub fn customer(&self, rng: &mut StdRng, customers: i32) -> i32 {
         nurand(rng, A_CUSTOMER, self.c_customer, 1, customers)
     }
 
-    /// An item among so many.
+    /// A random item out of `items`.
     pub fn item(&self, rng: &mut StdRng, items: i32) -> i32 {
         nurand(rng, A_ITEM, self.c_item, 1, items)
     }
@@ -115,7 +115,7 @@ pub fn data(rng: &mut StdRng) -> String {
     data
 }
 
-/// True so many times of a hundred.
+/// True with a probability of `share` percent.
 pub fn percent(rng: &mut StdRng, share: u32) -> bool {
     rng.random_range(0..100) < share
 }

@@ -14,7 +14,7 @@ pub const CUSTOMERS: i32 = 3_000;
 
 /// A table.
 pub struct Table {
-    /// Its name.
+    /// The table's name.
     pub name: &'static str,
     /// Names and types of its columns, in order.
     pub columns: &'static [(&'static str, &'static str)],
@@ -23,7 +23,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// The statement that creates it.
+    /// The `CREATE TABLE` statement.
     pub fn create(&self) -> String {
         let mut parts: Vec<String> =
             self.columns.iter().map(|(name, ty)| format!("{name} {ty}")).collect();
@@ -33,7 +33,7 @@ impl Table {
         format!("CREATE TABLE {} ({})", self.name, parts.join(", "))
     }
 
-    /// The types of the parameters of so many rows.
+    /// The parameter types for `row_count` rows.
     pub fn types(&self, row_count: usize) -> Vec<Type> {
         let row = self.columns.iter().map(|(_, ty)| parameter_type(ty));
         row.cycle().take(row_count * self.columns.len()).collect()

@@ -25,7 +25,7 @@ pub fn statements(scale: &Scale) -> Vec<String> {
     statements
 }
 
-/// Splits.
+/// Runs the split statements.
 pub async fn split(client: &Client, scale: &Scale) -> Result<(), BenchError> {
     for sql in statements(scale) {
         let done = client.batch_execute(&sql).await;

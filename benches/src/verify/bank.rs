@@ -1,7 +1,7 @@
 //! The workload of the bank: transfers, each with a row of its own in a ledger, and audits.
 //!
-//! Whatever happens, the sum of all balances stays, each balance is what the ledger makes it, what
-//! was acknowledged is in the ledger and what was refused is not.
+//! The invariants: the sum of all balances is constant, each balance matches the ledger, every
+//! acknowledged transfer is in the ledger, and no refused one is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -15,7 +15,7 @@ use crate::args::Isolation;
 
 /// Accounts.
 pub const ACCOUNTS: i64 = 20;
-/// What each begins with.
+/// The initial balance of each account.
 pub const BALANCE_INITIAL: i64 = 1_000;
 /// Numbers of a client's transfers begin at its number times this.
 pub const NUMBERS_PER_CLIENT: i64 = 10_000_000;
@@ -28,7 +28,7 @@ pub struct Entry {
     amount: i64,
 }
 
-/// What clients were told.
+/// The outcomes that clients received.
 #[derive(Clone, Debug, Default)]
 pub struct Books {
     acknowledged: BTreeMap<i64, Entry>,
@@ -43,7 +43,7 @@ impl Books {
     }
 }
 
-/// What clients were told, and what audits found.
+/// The outcomes that clients received, and the findings of audits.
 #[derive(Default)]
 pub struct Bank {
     books: Mutex<Books>,
@@ -51,17 +51,17 @@ pub struct Bank {
 }
 
 impl Bank {
-    /// What clients have been told so far.
+    /// The outcomes that clients have received so far.
     pub fn books(&self) -> Books {
         self.books.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
     }
 
-    /// How many audits came through, and what they found.
+    /// The number of completed audits, and their findings.
     pub fn audits(&self) -> (u64, Vec<String>) {
         self.audits.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
     }
 
-    /// Notes what a client was told.
+    /// Records the outcome that a client received.
     pub fn note(&self, transfer: &Transfer, told: &ClientOutcome) {
         let mut books = self.books.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         match told {
@@ -84,7 +84,7 @@ impl Bank {
         books.acknowledged.len()
     }
 
-    /// Judges an audit that came through `server`.
+    /// Checks an audit that ran on `server`.
     pub fn judge(&self, audit: &Audit, server: usize) {
         let mut audits = self.audits.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         audits.0 += 1;
@@ -104,8 +104,8 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    /// Draws one. Balances that were read are written back only where a transaction has one
-    /// snapshot: else that loses what others did.
+    /// Draws a transfer. Balances are read and written back only at levels with one snapshot per
+    /// transaction; at other levels that would lose updates.
     pub fn draw(number: i64, level: Isolation, rng: &mut StdRng) -> Self {
         let payer = rng.random_range(0..ACCOUNTS);
         let payee = (payer + rng.random_range(1..ACCOUNTS)) % ACCOUNTS;
@@ -114,7 +114,7 @@ impl Transfer {
         Self { number, entry, level, reads_first, rolls_back: rng.random_range(0..25) == 0 }
     }
 
-    /// Whether it takes itself back.
+    /// Whether the transaction rolls back on purpose.
     pub fn rolls_back(&self) -> bool {
         self.rolls_back
     }
@@ -146,7 +146,7 @@ impl Attempt for Transfer {
     }
 }
 
-/// One look at the whole bank, in one snapshot.
+/// A read of the whole bank in one snapshot.
 #[derive(Default)]
 pub struct Audit {
     /// How many transfers were acknowledged before it began.
@@ -154,11 +154,11 @@ pub struct Audit {
     /// Read every entry and compare with this, not only sums.
     books: Option<Books>,
     balances: BTreeMap<i64, i64>,
-    /// What the ledger makes of each account's balance.
+    /// Each account's balance according to the ledger.
     due: BTreeMap<i64, i64>,
     entries: i64,
     ledger: BTreeMap<i64, Entry>,
-    /// Of the run that the tables were made for.
+    /// The mark of the run that created the tables.
     mark: Option<String>,
 }
 
@@ -173,7 +173,7 @@ impl Audit {
         Self { books: Some(bank.books()), ..Self::of_sums(bank) }
     }
 
-    /// The mark of the run that the tables it saw were made for.
+    /// The mark of the run that created the audited tables.
     pub fn mark(&self) -> Option<&str> {
         self.mark.as_deref()
     }
@@ -215,7 +215,7 @@ impl Audit {
     }
 }
 
-/// A row of numbers; what is none becomes zero, which no sum stands.
+/// Parses a row of numbers. A value that does not parse becomes zero, which breaks the sums.
 fn numbers<const N: usize>(row: &[String]) -> [i64; N] {
     std::array::from_fn(|at| row.get(at).and_then(|cell| cell.parse().ok()).unwrap_or(0))
 }
@@ -244,7 +244,7 @@ impl Attempt for Audit {
                 self.ledger.insert(number, Entry { payer, payee, amount });
             }
         }
-        // Last, so that it tells of all that was read before.
+        // Read last, so that the mark covers everything read before.
         self.mark = read_mark(link).await?;
         commit(link).await
     }

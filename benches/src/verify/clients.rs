@@ -1,4 +1,5 @@
-//! The clients of a verification: what they share, and what each does until it is told to stop.
+//! The clients of a verification: their shared state, and the loop that each runs until it is
+//! stopped.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,17 +23,17 @@ use crate::server::Server;
 
 /// Lists in use at a time.
 pub const SLOTS: usize = 16;
-/// How often progress is said.
+/// How often progress is printed.
 const TICK: Duration = Duration::from_secs(5);
-/// How often it is looked whether enough was done.
+/// How often the stop condition is checked.
 const LOOK: Duration = Duration::from_millis(50);
 /// Pause between two audits.
 const AUDIT_PAUSE: Duration = Duration::from_millis(300);
 /// Longest pause after a transaction that was refused.
 const REFUSED_PAUSE_US_MAX: u64 = 4_000;
-/// How long each server may take at the end until everything can be read once more.
+/// How long each server may take to become available for the final read.
 pub const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// One of so many transactions is a transfer.
+/// One in this many transactions is a transfer.
 const TRANSFER_OF: u32 = 4;
 
 /// What the clients share.
@@ -61,7 +62,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shared {
-    /// Nothing was done yet, to tables with this mark.
+    /// The initial state, for tables with this mark.
     pub fn new(
         servers: Vec<Server>,
         level: Isolation,
@@ -87,7 +88,7 @@ impl Shared {
         }
     }
 
-    /// Clients end after what they are at.
+    /// Makes the clients stop after their current transaction.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
@@ -96,8 +97,8 @@ impl Shared {
         self.stop.load(Ordering::Relaxed) || self.is_taken() || now() >= self.ends
     }
 
-    /// Whether somebody else has dropped the tables, or made them anew. What was seen since may be
-    /// his doing.
+    /// Whether another process has dropped or recreated the tables. It may have caused anything
+    /// observed since.
     pub fn is_taken(&self) -> bool {
         self.taken.load(Ordering::Relaxed)
     }
@@ -112,7 +113,7 @@ impl Shared {
         locked(&self.tally).clone()
     }
 
-    /// The history so far, in the order in which transactions began; they are named by it.
+    /// The history so far, sorted and numbered by start time.
     pub fn transactions(&self) -> Vec<Transaction> {
         named(locked(&self.history).clone())
     }
@@ -129,7 +130,7 @@ impl Shared {
         locked(&self.tally).note(told, self.elapsed_ns() / 1_000);
     }
 
-    /// Runs a transaction; if it misses a table, looks whether that was taken from us.
+    /// Runs a transaction. If a table is missing, checks whether another process dropped it.
     async fn run(&self, session: &mut Session, attempt: &mut impl Attempt) -> ClientOutcome {
         let told = session.run(attempt).await;
         if misses_a_table(&told) {
@@ -137,7 +138,7 @@ impl Shared {
             match session.run(&mut look).await {
                 ClientOutcome::Acknowledged => self.compare(look.mark.as_deref()),
                 told if misses_a_table(&told) => self.taken.store(true, Ordering::Relaxed),
-                // It could not look; whoever misses a table next may.
+                // The check failed; the next client that misses a table repeats it.
                 _ => {}
             }
         }
@@ -150,7 +151,7 @@ impl Shared {
         }
     }
 
-    /// Judges an audit that came through, if it saw our tables.
+    /// Checks a completed audit, if it read this run's tables.
     fn judge(&self, audit: &Audit, server: usize) {
         self.compare(audit.mark());
         if !self.is_taken() {
@@ -197,7 +198,7 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
     }
 }
 
-/// Runs a transaction on lists and writes it down; `None` if it took itself back.
+/// Runs a list transaction and records it; `None` if it rolled back on purpose.
 async fn run_on_lists(
     shared: &Shared,
     session: &mut Session,
@@ -231,7 +232,8 @@ pub async fn audit_on(shared: Arc<Shared>, number: u32) {
     }
 }
 
-/// Says how it goes until the time is over, enough was done, or a client ended by itself.
+/// Prints progress until the time is over, enough transactions are done, or a client has ended by
+/// itself.
 pub async fn watch(shared: &Shared, clients: &[JoinHandle<()>]) {
     let mut said = (now(), 0);
     while now() < shared.ends && !clients.iter().any(JoinHandle::is_finished) {
@@ -254,8 +256,8 @@ pub async fn watch(shared: &Shared, clients: &[JoinHandle<()>]) {
     }
 }
 
-/// Reads all lists and the whole bank through every server, through all at once: one that is dead
-/// costs the others no time. Whether one answered.
+/// Reads all lists and the whole bank through every server, concurrently, so that a dead server
+/// does not delay the others. Returns whether any server responded.
 pub async fn read_at_the_end(shared: &Shared, timeout: Duration) -> bool {
     let servers = 0..shared.servers.len();
     let reads = servers.map(|server| read_everything_at(shared, server, now() + timeout));
@@ -268,7 +270,7 @@ pub async fn read_at_the_end(shared: &Shared, timeout: Duration) -> bool {
     answered.contains(&true)
 }
 
-/// Whether both came through. It is tried once, however late it is.
+/// Returns whether both reads succeeded. Makes at least one attempt, even after the deadline.
 async fn read_everything_at(shared: &Shared, server: usize, ends: Instant) -> bool {
     let only = Arc::new(vec![shared.servers[server].clone()]);
     let mut session = Session::new(&only, shared.level, 0, &shared.processes);
@@ -281,7 +283,7 @@ async fn read_everything_at(shared: &Shared, server: usize, ends: Instant) -> bo
                 listed = told == Some(ClientOutcome::Acknowledged);
             }
             let mut audit = Audit::of_everything(&shared.bank);
-            // After the lists, so that its mark says whose those were, too.
+            // After the lists, so that the audit's mark covers them too.
             if listed && shared.run(&mut session, &mut audit).await == ClientOutcome::Acknowledged {
                 shared.judge(&audit, server);
                 return true;

@@ -19,7 +19,7 @@ use crate::history::{Key, Op, Outcome, Transaction, Value};
 pub const KEYS_PER_SLOT: i64 = 1_000_000;
 /// Appends sent to a list before another takes its place.
 const APPENDS_PER_KEY: u32 = 48;
-/// One of so many blocks is rolled back.
+/// One in this many blocks is rolled back.
 const ROLLBACK_OF: u32 = 25;
 /// Operations of a transaction.
 const OPS_MAX: usize = 5;
@@ -45,7 +45,7 @@ pub struct Lists {
 }
 
 impl Lists {
-    /// So many are in use at a time; none has an element yet.
+    /// Creates `slots` empty lists.
     pub fn new(slots: usize) -> Self {
         assert!(slots > 0, "some list is in use");
         let state = State { slots: vec![Slot::default(); slots], next_value: 1 };
@@ -143,7 +143,7 @@ enum Step {
     ReadSpan(Key),
 }
 
-/// A transaction: what it is to do, and what it has done.
+/// A transaction: its planned steps and the operations done so far.
 pub struct ListTransaction {
     level: Isolation,
     steps: Vec<Step>,
@@ -159,12 +159,12 @@ impl ListTransaction {
         Self { level, steps, in_block: false, rolls_back: false, ops: Vec::new() }
     }
 
-    /// Whether it takes itself back.
+    /// Whether the transaction rolls back on purpose.
     pub fn rolls_back(&self) -> bool {
         self.rolls_back
     }
 
-    /// What is written down of it; it has no name yet.
+    /// The transaction as recorded in the history, without an id yet.
     pub fn written(
         self,
         told: &ClientOutcome,
@@ -228,7 +228,7 @@ impl ListTransaction {
             self.ops.push(Op::Read(*key, values));
         }
         keys.iter().for_each(|key| drop(found.remove(key)));
-        // What nobody asked for will be found to be invented.
+        // Rows that were not requested are reported later as never written.
         self.ops.extend(found.into_iter().map(|(key, values)| Op::Read(key, values)));
         Ok(())
     }

@@ -1,14 +1,14 @@
-//! `quorate verify`: clients work on lists and on a bank while whatever happens to the servers
-//! happens; afterwards what they saw is checked against what the isolation level promises.
+//! `quorate verify`: clients run a list workload and a bank workload while the servers may fail.
+//! Afterwards their observations are checked against the guarantees of the isolation level.
 //!
 //! # The life of a verification
 //! 1. [`schema`] makes the tables.
-//! 2. Clients (`clients`) run transactions on [`lists`] and `bank`, each over a [`session`]
-//!    that moves to the next server when one fails. What they were told is written down.
-//! 3. At the end everything is read once more, through every server; and whether the tables are
-//!    still those of step 1.
-//! 4. [`history`](mod@crate::history) judges the lists, `bank` the balances; [`Verdict`] says it,
-//!    and what it comes to ([`Conclusion`]).
+//! 2. Clients (`clients`) run transactions on [`lists`] and `bank`, each over a [`session`] that
+//!    moves to the next server when one fails. Their outcomes are recorded.
+//! 3. At the end everything is read once more through every server, and the tables are checked to
+//!    be still those of step 1.
+//! 4. [`history`](mod@crate::history) checks the lists, `bank` the balances; [`Verdict`] reports
+//!    the findings and the result ([`Conclusion`]).
 
 mod bank;
 mod clients;
@@ -43,21 +43,21 @@ const QUORATE_CLOCK_OFFSET: Duration = Duration::from_millis(250);
 /// Arguments of `quorate verify`.
 #[derive(Args, Clone, Debug)]
 pub struct VerifyArgs {
-    /// Server to work on, as postgres://user@host:port/database; may be given several times:
-    /// clients are spread over them, and move on to the next when one fails
+    /// Server to test, as postgres://user@host:port/database; may be repeated: clients are spread
+    /// over the servers and move to the next one when a server fails
     #[arg(long = "url", value_name = "URL", default_value = DEFAULT_URL)]
     pub urls: Vec<String>,
 
-    /// Folder with ca.crt and the user's certificate, for a closed cluster [default:
-    /// QUORATE_CERTS_DIR, for servers that encrypt]
+    /// Directory with ca.crt and the user's certificate, for a secure cluster [default:
+    /// QUORATE_CERTS_DIR, for servers that offer TLS]
     #[arg(long, value_name = "FOLDER")]
     pub certs_dir: Option<PathBuf>,
 
-    /// How long to work: seconds, or with a unit (90s, 5m, 1h)
+    /// How long to run: seconds, or with a unit (90s, 5m, 1h)
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
     pub duration: Duration,
 
-    /// End earlier, once so many transactions were acknowledged
+    /// Stop early after this many acknowledged transactions
     #[arg(long, value_name = "N")]
     pub transactions: Option<u64>,
 
@@ -75,11 +75,11 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "LEVEL", value_enum, ignore_case = true)]
     pub level: Option<Isolation>,
 
-    /// Seed of what clients draw
+    /// Seed of the clients' random choices
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
 
-    /// Write the history to this file, as lines of JSON, instead of what it holds
+    /// Write the history to this file as JSON lines, replacing its content
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,
 
@@ -87,7 +87,7 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "FILE")]
     pub timeline: Option<PathBuf>,
 
-    /// Check a history in a file, and nothing else
+    /// Only check the history in this file
     #[arg(
         long,
         value_name = "FILE",
@@ -99,19 +99,19 @@ pub struct VerifyArgs {
     #[arg(long)]
     pub reset: bool,
 
-    /// Cut the tables into several ranges, if the server is Quorate
+    /// Split the tables into several ranges, if the server is Quorate
     #[arg(long)]
     pub split: bool,
 
-    /// How far the servers' clocks may lie apart [default: 250ms for Quorate, 0 for others]
+    /// Maximum offset between the servers' clocks [default: 250ms for Quorate, 0 for others]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub clock_offset: Option<Duration>,
 }
 
-/// Verifies as the arguments say.
+/// Runs a verification according to the arguments.
 ///
 /// # Errors
-/// It could not be carried out; nothing is said about the servers then.
+/// The verification could not run; this says nothing about the servers.
 pub async fn run(args: VerifyArgs) -> Result<Verdict, BenchError> {
     match &args.check {
         Some(file) => {
@@ -136,7 +136,7 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
     // Before tables are dropped: a path that is refused costs nothing.
     let history = Output::open_if_asked(args.history.as_ref())?;
     let seconds = Output::open_if_asked(args.timeline.as_ref())?;
-    // Of two runs with one seed, too, each has its own.
+    // Two runs with the same seed still get different marks.
     let mark = format!("{}-{:016x}", args.seed, drawn_once());
     let is_quorate = schema::prepare(&servers, &args, &mark).await?;
     let offset = match (args.clock_offset, is_quorate) {
@@ -145,7 +145,7 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
         (None, false) => Duration::ZERO,
     };
     let promise = Promise { level, clock_offset_ns_max: nanos(offset) };
-    // Whoever brings faults about counts the time from this line on.
+    // Fault injection scripts measure time from this line.
     eprintln!("   0 s: {} clients begin", args.clients);
     let began = now();
     let shared = Arc::new(Shared::new(servers, level, &args, mark, began));
@@ -169,7 +169,7 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
 
     let transactions = shared.transactions();
     if panicked {
-        // What that client did is missing: whoever saw it would seem to have seen what is not.
+        // That client's history is missing, so reads of its writes would look like anomalies.
         if let Some(output) = history {
             history::file::write_to(output, promise, &transactions)?;
         }
@@ -184,8 +184,8 @@ async fn work(args: VerifyArgs) -> Result<Verdict, BenchError> {
     Ok(verdict.with_files(kept, &unwritten))
 }
 
-/// Writes the history where that was asked for. Where something was found, or might have been, it
-/// is kept, asked for or not. Says where it is.
+/// Writes the history to the requested file. If there is or may be a finding, writes it even
+/// without a request. Returns its path.
 fn keep(
     asked: Option<Output>,
     verdict: &Verdict,

@@ -1,7 +1,7 @@
-//! The tables of a verification, and the mark that says whose they are.
+//! The tables of a verification, and the mark that identifies the run that created them.
 //!
-//! The marked table is the first to be dropped, and nobody makes one with another's mark: whoever
-//! reads his own still has all the tables he made.
+//! The marked table is dropped first, and no run writes another run's mark. So a run that reads its
+//! own mark still has all its tables.
 
 use tokio_postgres::Client;
 
@@ -18,11 +18,11 @@ use crate::server::Server;
 pub const RUN: &str = "quorate_verify_run";
 /// The lists.
 pub const LISTS: &str = "quorate_verify_lists";
-/// Their columns.
+/// The columns of the lists table.
 pub const LISTS_COLUMNS: &str = "id bigint PRIMARY KEY, items text NOT NULL";
 /// The bank's accounts.
 pub const ACCOUNTS_TABLE: &str = "quorate_verify_accounts";
-/// Its ledger.
+/// The bank's ledger.
 pub const LEDGER: &str = "quorate_verify_ledger";
 
 /// In the order in which they are dropped and made.
@@ -36,14 +36,14 @@ const TABLES: [(&str, &str); 4] = [
          amount bigint NOT NULL",
     ),
 ];
-/// What a server says of a table that is not there.
+/// The SQLSTATE for a missing table.
 pub const CODE_NO_TABLE: &str = "42P01";
-/// What it says of tables and rows that are there, or no longer, only if somebody else makes or
-/// drops these tables, too.
+/// SQLSTATEs about existing or missing tables and rows that occur only if another process also
+/// creates or drops these tables.
 const CODES_NOT_ALONE: [&str; 3] = [CODE_NO_TABLE, "42P07", "23505"];
 
-/// Makes the tables for the run with this mark, through the first server that answers; whether it
-/// is Quorate.
+/// Creates the tables for the run with this mark, on the first server that responds. Returns
+/// whether the server is Quorate.
 pub async fn prepare(
     servers: &[Server],
     args: &VerifyArgs,
@@ -60,7 +60,7 @@ pub async fn prepare(
 }
 
 async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<bool, BenchError> {
-    // A setting of its own tells it from PostgreSQL.
+    // Only Quorate has this setting.
     let is_quorate = client.simple_query("SHOW quorate.repeat_statements").await.is_ok();
     for (table, _) in TABLES {
         if args.reset {
@@ -74,7 +74,7 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<bool, Be
     for (table, columns) in TABLES {
         execute(client, &format!("CREATE TABLE {table} ({columns})")).await?;
         if table == RUN {
-            // At once, so that it is never unclear whose the others are.
+            // Insert the mark at once, so that the owner of the other tables is never unclear.
             execute(client, &format!("INSERT INTO {RUN} VALUES (1, '{mark}')")).await?;
         }
     }
@@ -123,18 +123,18 @@ async fn execute(client: &Client, sql: &str) -> Result<(), BenchError> {
 /// The mark of the run that the tables were made for, if one is there.
 ///
 /// # Errors
-/// Why it could not be read.
+/// The mark could not be read.
 pub async fn read_mark(link: &mut impl Link) -> Result<Option<String>, Failure> {
     let (rows, _) = link.run(&format!("SELECT run FROM {RUN} WHERE id = 1")).await?;
     Ok(rows.into_iter().flatten().next())
 }
 
-/// A look at whether all tables are there, and whose they are. In statements outside of a block: in
-/// a block Quorate goes by the catalog that its gateway knew when it began, and a gateway that was
-/// cut off may not know new tables; outside it looks for them.
+/// Checks that all tables exist, and which run owns them. Uses autocommit statements: in a
+/// transaction block Quorate uses the catalog that its gateway had at the start, and a gateway that
+/// was cut off may not know new tables. Outside a block the gateway looks them up.
 #[derive(Default)]
 pub struct Look {
-    /// The mark it found.
+    /// The mark that was found.
     pub mark: Option<String>,
 }
 

@@ -1,5 +1,5 @@
-//! A client's connection: it moves to the next server when one fails, and sorts failures by what is
-//! known afterwards.
+//! A client's connection: it moves to the next server when one fails, and classifies failures by
+//! the known outcome.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,19 +19,19 @@ pub const TRANSACTION_LIMIT: Duration = Duration::from_secs(20);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// The server does not know whether the transaction committed.
 const CODE_UNKNOWN: &str = "40003";
-/// Under this name transactions are counted whose client gave up.
+/// The counter name for transactions whose client gave up.
 const GAVE_UP: &str = "gave up";
-/// Under this name transactions are counted whose connection was lost.
+/// The counter name for transactions whose connection was lost.
 const CONNECTION: &str = "connection";
 
 /// How a transaction ended for its client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientOutcome {
-    /// It was acknowledged.
+    /// The commit was acknowledged.
     Acknowledged,
-    /// It certainly did not happen; why, as an SQLSTATE or in a word.
+    /// The transaction certainly did not commit; the reason is an SQLSTATE or a word.
     Refused(String),
-    /// Nobody can tell; why.
+    /// The outcome is unknown, for this reason.
     Unknown(String),
 }
 
@@ -40,7 +40,7 @@ pub enum ClientOutcome {
 pub struct Failure(pub Option<String>);
 
 impl Failure {
-    /// What is known after it.
+    /// The outcome that this failure implies.
     pub fn told(&self, committing: bool) -> ClientOutcome {
         let code = self.0.as_deref();
         let name = code.unwrap_or(CONNECTION).to_owned();
@@ -63,29 +63,29 @@ pub type Rows = Vec<Vec<String>>;
 
 /// What a transaction needs of its session. The simulator has one of its own.
 pub trait Link: Send {
-    /// What is sent from here on may commit: a failure of it may be anything.
+    /// Statements from here on may commit, so a failure leaves the outcome unknown.
     fn commits(&mut self);
 
-    /// Runs a statement: its rows, and how many it touched.
+    /// Runs a statement and returns its rows and the number of affected rows.
     ///
     /// # Errors
-    /// Why it failed.
+    /// The statement failed.
     fn run(&mut self, sql: &str) -> impl Future<Output = Result<(Rows, u64), Failure>> + Send;
 }
 
 /// A transaction that can be sent over a [`Link`].
 pub trait Attempt {
-    /// Sends it, up to its commit.
+    /// Sends the transaction, including its commit.
     ///
     /// # Errors
-    /// Where it failed.
+    /// A statement failed.
     fn send(&mut self, link: &mut impl Link) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
 /// Commits a block.
 ///
 /// # Errors
-/// Why it failed.
+/// The commit failed.
 pub async fn commit(link: &mut impl Link) -> Result<(), Failure> {
     link.commits();
     link.run("COMMIT").await.map(drop)
@@ -131,7 +131,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Not connected yet; to this server first.
+    /// Creates an unconnected session that tries this server first.
     pub fn new(
         servers: &Arc<Vec<Server>>,
         level: Isolation,
@@ -158,8 +158,8 @@ impl Session {
         self.process
     }
 
-    /// Makes sure that there is a connection; whether there is one now. If not it has moved on to
-    /// the next server.
+    /// Connects if necessary and returns whether there is a connection. On failure the session
+    /// moves to the next server.
     pub async fn ready(&mut self) -> bool {
         if self.client.as_ref().is_some_and(|client| !client.is_closed()) {
             return true;
@@ -189,8 +189,8 @@ impl Session {
         self.server = (self.server + 1) % self.servers.len().max(1);
     }
 
-    /// Runs one transaction, once; what came of it. Afterwards the session is ready for the next,
-    /// or has moved on.
+    /// Runs one transaction once and returns its outcome. Afterwards the session is ready for the
+    /// next one, or has moved to another server.
     pub async fn run(&mut self, attempt: &mut impl Attempt) -> ClientOutcome {
         let Some(client) = &self.client else {
             return ClientOutcome::Refused(CONNECTION.to_owned());

@@ -1,4 +1,4 @@
-//! What clients were told, counted.
+//! Counts the outcomes that clients received.
 
 use std::collections::BTreeMap;
 

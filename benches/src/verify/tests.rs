@@ -6,7 +6,7 @@ use super::*;
 use crate::db::connect;
 use crate::local_postgres::LocalPostgres;
 
-/// Nobody listens there.
+/// An address with no listener.
 const DEAD: &str = "postgres://u@127.0.0.1:1/db";
 
 #[derive(Parser)]
@@ -86,7 +86,7 @@ async fn a_dead_server_that_comes_first_does_not_keep_the_others_from_being_read
     for (servers, is_read) in [(both, true), (dead, false)] {
         let level = Isolation::RepeatableRead;
         let shared = Shared::new(servers, level, &args, "1-a".to_owned(), now());
-        // Nobody has any time left, and each is tried all the same.
+        // The deadline has passed, but each server is still tried once.
         assert_eq!(clients::read_at_the_end(&shared, Duration::ZERO).await, is_read);
         assert_eq!(shared.transactions().len(), usize::from(is_read));
         assert!(!shared.is_taken());
@@ -105,7 +105,7 @@ async fn a_run_whose_tables_another_run_has_made_anew_says_nothing() {
     let first = spawn(run(args(&["--url", &url, "--duration", "5m", "--history", file])));
     let config: crate::Server = url.parse().expect("parses");
     let client = connect(&config).await.expect("connects");
-    // Once it is at work. Before that there is no such table.
+    // Wait until the run has started; before that the table does not exist.
     let sql = format!("SELECT id FROM {} LIMIT 1", schema::LEDGER);
     while !client.query(&sql, &[]).await.is_ok_and(|rows| !rows.is_empty()) {
         assert!(!first.is_finished(), "it did no transfer");

@@ -1,4 +1,4 @@
-//! What a verification says at the end.
+//! The final report of a verification.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,26 +10,26 @@ use crate::error::BenchError;
 use crate::history::{self, Promise, Report, Transaction};
 use crate::timeline::longest_gap;
 
-/// What a verification comes to.
+/// The result of a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conclusion {
-    /// Everything was looked at and nothing found.
+    /// Everything was checked and nothing was found.
     Clean,
-    /// Something was found that the level forbids. No finding rests on there having been a read at
-    /// the end: that one is a reader like others, which began after everything else.
+    /// An anomaly that the level forbids was found. No finding depends on the final read, which is
+    /// an ordinary reader that began after all others.
     Violation,
-    /// The tables were not ours to the end, so what was found may be somebody else's doing.
+    /// Another process replaced the tables, and may have caused the findings.
     TablesTaken,
     /// There is nothing to judge.
     NothingDone,
-    /// Nothing was found until the end, which could not be read: what is lost would show there.
+    /// Nothing was found, but the final read failed, so lost writes could go unnoticed.
     EndNotRead,
     /// Nothing was found, but a file that was asked for could not be written.
     FileNotWritten,
 }
 
 impl Conclusion {
-    /// The status the command ends with: 0 clean, 1 a violation, 2 nothing can be said.
+    /// The command's exit status: 0 clean, 1 violation, 2 inconclusive.
     pub fn exit_status(self) -> u8 {
         match self {
             Self::Clean => 0,
@@ -53,7 +53,7 @@ impl Conclusion {
 /// What a conclusion is drawn from.
 #[derive(Clone, Copy, Debug)]
 struct Facts {
-    /// Somebody else dropped the tables or made them anew.
+    /// Another process dropped or recreated the tables.
     taken: bool,
     /// Findings.
     found: usize,
@@ -88,7 +88,7 @@ struct Work {
 }
 
 impl Verdict {
-    /// Of a history.
+    /// The verdict on a history.
     pub fn of_history(
         promise: Promise,
         transactions: &[Transaction],
@@ -99,7 +99,7 @@ impl Verdict {
         Self { promise, transactions, report, work: None, history, unwritten }
     }
 
-    /// Of a run, of which everything was read once more at the end or not.
+    /// The verdict on a run, whether or not the final read succeeded.
     pub fn of_run(
         promise: Promise,
         transactions: &[Transaction],
@@ -132,13 +132,13 @@ impl Verdict {
         Self { work: Some(work), ..Self::of_history(promise, transactions, None) }
     }
 
-    /// Says where the history is, and which files could not be written.
+    /// Adds the path of the history, and the files that could not be written.
     pub fn with_files(self, history: Option<PathBuf>, unwritten: &[BenchError]) -> Self {
         let unwritten = unwritten.iter().map(BenchError::to_string).collect();
         Self { history, unwritten, ..self }
     }
 
-    /// What it comes to.
+    /// The overall result.
     pub fn conclusion(&self) -> Conclusion {
         Conclusion::of(&match &self.work {
             Some(work) => Facts {
@@ -258,7 +258,8 @@ mod tests {
         }
     }
 
-    /// Of a history in which 7 is appended, and this is what somebody read later, if anybody did.
+    /// The verdict on a history in which 7 is appended and `read` is a later read, if there was
+    /// one.
     fn verdict(read: Option<&[i64]>, work: Option<Work>) -> Verdict {
         let append = Op::Append(Key(1), Value(7));
         let read = read.map(|values| values.iter().copied().map(Value).collect());
@@ -285,7 +286,7 @@ mod tests {
 
     #[test]
     fn what_was_found_is_said_where_the_end_could_not_be_read() {
-        // What nobody has read since is not lost.
+        // A value that no later transaction has read is not lost.
         for read in [Some(&[7][..]), None] {
             let clean = verdict(read, Some(work(&[], false)));
             assert_eq!(clean.conclusion(), Conclusion::EndNotRead);

@@ -100,7 +100,7 @@ const NAMES_MAX: usize = 20_000;
 /// Tables with their columns, as they were last read from the server.
 pub type Names = Arc<Mutex<Vec<(String, Vec<String>)>>>;
 
-/// What the line editor asks.
+/// The completion source of the line editor.
 #[derive(Default)]
 pub struct Words {
     /// Shared with the session, which reads them.

@@ -43,7 +43,7 @@ impl Pattern {
         conditions.join(" AND ")
     }
 
-    /// The same, but a name alone is looked for in all schemas.
+    /// Like `conditions`, but an unqualified name matches in all schemas.
     fn conditions_anywhere(&self, schema_column: &str, name_column: &str) -> String {
         let schema = self.schema.as_ref().map(|schema| matches(schema_column, schema));
         let name = self.name.as_ref().map(|name| matches(name_column, name));

@@ -10,12 +10,12 @@ pub enum ShellError {
     /// The address makes no sense.
     #[error("bad address: {0}")]
     Address(String),
-    /// The server could not be reached, refused the session, or went away for good.
+    /// The server could not be reached, refused the session, or is permanently gone.
     #[error("cannot connect to {server}: {reason}")]
     Connect {
         /// Host and port.
         server: String,
-        /// What the system or the server said.
+        /// The message of the system or the server.
         reason: String,
     },
     /// The session was lost.
@@ -23,7 +23,7 @@ pub enum ShellError {
     Lost {
         /// Host and port.
         server: String,
-        /// What the system said.
+        /// The operating system's error.
         reason: String,
     },
     /// A file or the terminal could not be read.
@@ -31,7 +31,7 @@ pub enum ShellError {
     Input {
         /// What was read.
         name: String,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The result could not be written.
@@ -67,9 +67,9 @@ pub struct ServerMessage {
     pub detail: Option<String>,
     /// What to do.
     pub hint: Option<String>,
-    /// Where it came from.
+    /// The context in which the error occurred.
     pub context: Option<String>,
-    /// Which character of the statement it is about, from 1.
+    /// The position in the statement, in characters from 1.
     pub position: Option<usize>,
 }
 

@@ -1,5 +1,5 @@
 //! Scripts and data as people save them: with a byte-order mark, in UTF-16, with the line ends of
-//! any system. What is no text at all is refused by name.
+//! any system. Known binary formats are refused by name.
 
 use std::io::{self, BufRead, BufReader, Read as _};
 
@@ -17,7 +17,7 @@ pub struct Lines {
     pub number: usize,
 }
 
-/// What files begin with that are no scripts, and what to do with them.
+/// Signatures of files that are not scripts, with advice for each.
 const NO_SCRIPTS: [(&[u8], &str); 4] = [
     (b"PGDMP", "it is a dump in pg_dump's custom format; read it with pg_restore -f - FILE"),
     (b"\x1f\x8b", "it is compressed; unpack it with gunzip -c FILE"),
@@ -40,7 +40,7 @@ impl Lines {
     /// Lines of a script.
     ///
     /// # Errors
-    /// It cannot be read, or is none.
+    /// The input cannot be read, or is not a script.
     pub fn of_script(mut input: Box<dyn BufRead + Send>) -> io::Result<Self> {
         let head = input.fill_buf()?;
         if let Some((_, why)) = NO_SCRIPTS.iter().find(|(magic, _)| head.starts_with(magic)) {
@@ -63,10 +63,10 @@ impl Lines {
         Self { input, splits_at_cr: false, ended_with_cr: false, number: 0 }
     }
 
-    /// Reads the next line with its end into an empty buffer; whether there was one.
+    /// Reads the next line with its end into an empty buffer. Returns whether there was one.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The input cannot be read.
     pub fn next(&mut self, line: &mut Vec<u8>) -> io::Result<bool> {
         self.ended_with_cr = false;
         if self.splits_at_cr {

@@ -17,7 +17,7 @@ const HISTORY_LENGTH: usize = 10_000;
 
 type Editor = rustyline::Editor<Words, FileHistory>;
 
-/// Reads and runs statements until the person leaves; answers the exit code.
+/// Reads and runs statements until the user quits. Returns the exit code.
 pub async fn run_interactive(session: &mut Session) -> Result<u8, ShellError> {
     session.interactive = true;
     if !session.quiet {

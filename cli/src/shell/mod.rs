@@ -43,7 +43,7 @@ use input::Lines;
 /// Exit code after a failed `-c`, as in psql.
 const CODE_COMMAND_FAILED: u8 = 1;
 
-/// Runs the shell on the process's own terminal or pipes; answers the exit code. An error is to
+/// Runs the shell on the process's own terminal or pipes and returns the exit code. An error is to
 /// be printed in one line and has an exit code of its own.
 pub async fn run(options: ShellOptions) -> Result<u8, ShellError> {
     let stdin = std::io::stdin();
@@ -51,13 +51,13 @@ pub async fn run(options: ShellOptions) -> Result<u8, ShellError> {
         if stdin.is_terminal() { None } else { Some(Box::new(BufReader::new(stdin))) };
     let result = run_with(options, input, Console::standard()).await;
     match result {
-        // Whoever read our output has seen enough.
+        // The reader of the output has closed the pipe.
         Err(ShellError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(0),
         other => other,
     }
 }
 
-/// Runs the shell on any input (none: a person types) and output.
+/// Runs the shell on any input (`None` for interactive use) and output.
 pub async fn run_with(
     options: ShellOptions,
     input: Option<Box<dyn BufRead + Send>>,

@@ -13,16 +13,17 @@ pub struct ShellOptions {
     #[arg(value_name = "URL", default_value = DEFAULT_URL)]
     pub url: String,
 
-    /// Folder with ca.crt, and perhaps the user's certificate (client.NAME.crt, client.NAME.key)
-    /// [default: of a server that encrypts, no certificate is checked unless sslrootcert is given]
+    /// Directory with ca.crt and optionally the user's certificate (client.NAME.crt,
+    /// client.NAME.key) [default: the server's certificate is not verified unless sslrootcert is
+    /// given]
     #[arg(long, env = "QUORATE_CERTS_DIR", value_name = "FOLDER")]
     pub certs_dir: Option<PathBuf>,
 
-    /// Run this (SQL, or one backslash command) and leave; may be given several times
+    /// Run this (SQL, or one backslash command) and exit; may be repeated
     #[arg(short = 'c', long = "command", value_name = "SQL")]
     pub commands: Vec<String>,
 
-    /// Run this file (- is standard input) and leave; may be given several times, after all -c
+    /// Run this file (- is standard input) and exit; may be repeated, and runs after all -c
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub files: Vec<PathBuf>,
 

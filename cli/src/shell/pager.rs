@@ -23,7 +23,7 @@ pub fn show(text: &str) -> bool {
     let pager = set("PSQL_PAGER").or_else(|| set("PAGER")).unwrap_or_else(|| DEFAULT.to_owned());
     let child = Command::new("sh").arg("-c").arg(&pager).stdin(Stdio::piped()).spawn();
     let Ok(mut child) = child else { return false };
-    // Whoever leaves the pager early has seen enough.
+    // The user may quit the pager early.
     let written = child.stdin.take().map(|mut input| input.write_all(text.as_bytes()));
     let ended = child.wait();
     // A pager that is not there has shown nothing.

@@ -32,11 +32,11 @@ impl Console {
 /// Whether a statement or command succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Success {
-    /// It did.
+    /// The statement or command succeeded.
     Yes,
-    /// It failed, and the reason was printed.
+    /// The statement or command failed, and the reason was printed.
     No,
-    /// `\q`: the script, or the shell a person types into, is to end.
+    /// `\q`: the script or the interactive shell must end.
     Quit,
     /// The shell must end at once with this code.
     End(u8),
@@ -45,7 +45,7 @@ pub enum Success {
 /// A place in a script, to be named in errors.
 #[derive(Clone, Debug)]
 pub struct ScriptPlace {
-    /// Its file.
+    /// The script's file.
     pub file: String,
     /// The line, from 1.
     pub line: usize,
@@ -67,7 +67,7 @@ pub struct Session {
     pub quiet: bool,
     /// Whether a script ends at its first error.
     pub on_error_stop: bool,
-    /// Whether a person types.
+    /// Whether the session is interactive.
     pub interactive: bool,
     /// The place in the scripts that run, the innermost last.
     pub scripts: Vec<ScriptPlace>,
@@ -87,9 +87,9 @@ pub struct Session {
     pub pager: bool,
     /// Backslash commands are refused until this key comes.
     pub restricted: Option<String>,
-    /// The file that `\copy` sends,
+    /// The file that `\copy` sends.
     pub(super) copy_from: Option<Lines>,
-    /// or fills.
+    /// The file that `\copy` writes.
     pub(super) copy_to: Option<File>,
 }
 
@@ -172,7 +172,7 @@ impl Session {
         written.and_then(|()| self.console.err.flush()).map_err(ShellError::Output)
     }
 
-    /// Runs statements and prints what comes of them.
+    /// Runs statements and prints their results.
     pub async fn run(&mut self, sql: &str) -> Result<Success, ShellError> {
         sql.clone_into(&mut self.last_statement);
         let start = now();
@@ -218,7 +218,7 @@ impl Session {
                         table.rows.push(row);
                     }
                 }
-                // Nothing is said among data that goes where results go.
+                // No command tag is printed after data that goes to the result stream.
                 Answer::Done(_) if std::mem::take(&mut copied) => {}
                 Answer::Done(tag) => self.print_result(table.take(), &tag)?,
                 Answer::CopyOut(data) => {
@@ -294,12 +294,12 @@ impl Session {
         Ok(Success::No)
     }
 
-    /// Runs a query of our own and answers its rows.
+    /// Runs an internal query and returns its rows.
     pub async fn collect(&mut self, sql: &str) -> Result<Collected, ShellError> {
         Ok(self.fetch(sql).await?.map(|(_, rows)| rows))
     }
 
-    /// The same with the names of its columns.
+    /// Like `collect`, and also returns the column names.
     async fn fetch(
         &mut self,
         sql: &str,
@@ -375,12 +375,12 @@ impl Session {
         self.wire.state == TxState::Idle
     }
 
-    /// Waits; whether Ctrl-C came.
+    /// Waits, and returns whether Ctrl-C was pressed.
     pub async fn interrupted_within(&mut self, time: Duration) -> bool {
         tokio::time::timeout(time, self.interrupts.recv()).await.is_ok()
     }
 
-    /// What the prompt shows, with the character that tells what is still open.
+    /// The prompt, with the character that shows which quote or bracket is open.
     pub fn prompt(&self, open: char) -> String {
         let state = match self.wire.state {
             TxState::Idle => "",
@@ -390,7 +390,7 @@ impl Session {
         format!("{}{open}{state}> ", self.target.database)
     }
 
-    /// Greets.
+    /// Prints the greeting.
     pub fn greet(&mut self) -> Result<(), ShellError> {
         let (server, version) = (self.wire.server(), self.wire.server_version.clone());
         let text =
@@ -398,7 +398,7 @@ impl Session {
         self.print(&text)
     }
 
-    /// Tells about the connection.
+    /// Prints the connection's details.
     pub fn conninfo(&mut self) -> Result<(), ShellError> {
         let text = format!(
             "You are connected to database \"{}\" as user \"{}\" at {} (server version {}).\n",

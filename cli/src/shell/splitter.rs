@@ -39,13 +39,13 @@ pub struct Splitter {
 }
 
 impl Splitter {
-    /// Takes in one line without its line end; answers the pieces it completes.
+    /// Consumes one line without its line end, and returns the pieces that it completes.
     #[cfg(test)]
     fn push_line(&mut self, line: &str) -> Vec<Piece> {
         self.push_line_with(line, &Variables::new())
     }
 
-    /// The same, with the values of variables in the place of their names.
+    /// Like `push_line`, and substitutes variables.
     pub fn push_line_with(&mut self, line: &str, variables: &Variables) -> Vec<Piece> {
         let mut pieces = Vec::new();
         let mut at = 0;
@@ -102,7 +102,7 @@ impl Splitter {
         }
     }
 
-    /// Follows the state over the next token; answers how many bytes it has.
+    /// Advances the state over the next token and returns its length in bytes.
     fn step(&mut self, rest: &str, c: char) -> usize {
         match &self.state {
             State::Plain => self.step_plain(rest, c),
@@ -189,7 +189,7 @@ impl Splitter {
         self.state == State::Plain && self.pending().is_empty()
     }
 
-    /// The character that tells in the prompt what is still open.
+    /// The prompt character that shows which quote or bracket is open.
     pub fn prompt_char(&self) -> char {
         match self.state {
             State::Plain if self.parens > 0 => '(',

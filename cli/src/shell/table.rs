@@ -23,7 +23,7 @@ pub enum Format {
 pub struct Style {
     /// The format.
     pub format: Format,
-    /// No heads and feet.
+    /// No headers and footers.
     pub tuples_only: bool,
     /// A line for each value instead of each row.
     pub expanded: bool,
@@ -32,7 +32,7 @@ pub struct Style {
 /// A column of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// Its name.
+    /// The column's name.
     pub name: String,
     /// Whether its values are numbers, which are aligned to the right.
     pub numeric: bool,
@@ -41,16 +41,16 @@ pub struct Column {
 /// A row; `None` is NULL.
 pub type Row = Vec<Option<String>>;
 
-/// A result with what stands above and below it.
+/// A result with its title and footer.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    /// Stands above it.
+    /// Printed above the table.
     pub title: Option<String>,
     /// The columns.
     pub columns: Vec<Column>,
     /// The rows.
     pub rows: Vec<Row>,
-    /// Stands below it instead of the number of rows; empty for nothing at all.
+    /// Printed below the table instead of the row count; empty prints nothing.
     pub footer: Option<String>,
 }
 
@@ -68,7 +68,7 @@ impl Table {
         }
     }
 
-    /// The same with control characters shown, so that columns stay straight.
+    /// The table with control characters escaped, so that columns stay aligned.
     fn visible(&self) -> Cow<'_, Self> {
         let is_plain = |cell: &Option<String>| !text(cell).contains(is_control);
         if self.rows.iter().flatten().all(is_plain) {
@@ -133,7 +133,7 @@ impl Table {
         out
     }
 
-    /// A row, which has as many lines as its highest cell; `+` marks that a cell goes on.
+    /// A row, which has as many lines as its highest cell; `+` marks that a cell continues.
     fn aligned_row(&self, out: &mut String, row: &Row, widths: &[usize]) {
         let cells: Vec<Vec<&str>> = row.iter().map(|cell| lines(text(cell))).collect();
         let height = cells.iter().map(Vec::len).max().unwrap_or(1);

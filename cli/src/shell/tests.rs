@@ -1,5 +1,5 @@
-//! The shell in pipe mode against a real PostgreSQL, compared with psql itself where it says the
-//! same.
+//! The shell in pipe mode against a real PostgreSQL, compared with psql itself where their output
+//! should agree.
 
 use super::session::Console;
 use super::*;
@@ -50,7 +50,7 @@ async fn shell(url: &str, arguments: &[&str], input: &str) -> Ran {
     Ran { code, out: out.text(), err: err.text() }
 }
 
-/// The same through psql; standard output, standard error, exit code.
+/// Runs the input through psql and returns standard output, standard error and the exit code.
 fn psql(url: &str, arguments: &[&str], input: &str) -> Option<Ran> {
     let mut child = Command::new("psql")
         .args(["-X", url])

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// The variables by name.
 pub type Variables = BTreeMap<String, String>;
 
-/// Those that would change in psql how statements are run, and the value that changes nothing.
+/// Variables that change how psql runs statements, each with its neutral value.
 const OF_PSQL: [(&str, &[&str]); 4] = [
     ("AUTOCOMMIT", &["on", "true", "yes", "1"]),
     ("ON_ERROR_ROLLBACK", &["off", "false", "no", "0", ""]),

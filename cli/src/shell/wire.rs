@@ -41,7 +41,7 @@ enum Place {
     Socket(PathBuf),
 }
 
-/// Whom to connect to, and as whom.
+/// The servers to connect to, and the credentials.
 #[derive(Clone, Debug)]
 pub struct Target {
     places: Vec<Place>,
@@ -53,7 +53,7 @@ pub struct Target {
     encryption: Encryption,
 }
 
-/// The transaction's state as the server tells it.
+/// The transaction state that the server reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxState {
     /// None is open.
@@ -67,7 +67,7 @@ pub enum TxState {
 /// A column of a result.
 #[derive(Clone, Debug)]
 pub struct WireColumn {
-    /// Its name.
+    /// The column's name.
     pub name: String,
     /// Whether its values are numbers.
     pub numeric: bool,
@@ -78,7 +78,7 @@ pub struct WireColumn {
 pub enum Answer {
     /// A result begins.
     Columns(Vec<WireColumn>),
-    /// A row of it.
+    /// A row of the result.
     Row(Vec<Option<String>>),
     /// A statement is done; its command tag.
     Done(String),
@@ -95,7 +95,7 @@ pub enum Answer {
     Error(ServerMessage),
     /// A notice.
     Notice(ServerMessage),
-    /// All is answered.
+    /// The server is ready for the next query.
     Ready,
 }
 
@@ -120,12 +120,12 @@ pub struct Wire {
     secret: i32,
     /// The transaction's state.
     pub state: TxState,
-    /// The server's version as it says it.
+    /// The version that the server reports.
     pub server_version: String,
 }
 
 impl Target {
-    /// The same with the certificates of a folder.
+    /// Adds the certificates of a directory.
     #[must_use]
     pub fn with_certs(mut self, dir: Option<&Path>) -> Self {
         if let Some(dir) = dir {
@@ -134,8 +134,8 @@ impl Target {
         self
     }
 
-    /// The same server with what `\connect` names: an address, or database and user, where `-` is
-    /// what it was.
+    /// The target after `\connect`, whose argument is an address, or a database and a user; `-`
+    /// keeps the current value.
     pub fn changed(&self, argument: &str) -> Result<Self, ShellError> {
         let words = argument.split_whitespace().filter(|word| !word.starts_with("-reuse-previous"));
         let words: Vec<&str> = words.map(|word| word.trim_matches('"')).collect();
@@ -287,7 +287,7 @@ impl Wire {
         }
     }
 
-    /// Proves who we are and waits until the server is ready.
+    /// Authenticates and waits until the server is ready.
     async fn begin_session(&mut self, target: &Target) -> Result<(), String> {
         let in_words = |error: io::Error| error.to_string();
         let mut needs_binding = target.encryption.channel_binding() == ChannelBinding::Require;
@@ -380,7 +380,7 @@ impl Wire {
         }
     }
 
-    /// Sends statements; their answers come from [`Wire::answer`] until it says ready.
+    /// Sends statements. [`Wire::answer`] returns their responses, ending with `Ready`.
     pub async fn query(&mut self, sql: &str) -> Result<(), ShellError> {
         let mut out = BytesMut::new();
         let sent = match frontend::query(sql, &mut out) {
@@ -403,14 +403,14 @@ impl Wire {
         sent.map_err(|error| self.lost(&error))
     }
 
-    /// Says that all data was sent.
+    /// Ends COPY after all data was sent.
     pub async fn end_copy(&mut self) -> Result<(), ShellError> {
         let mut out = BytesMut::new();
         frontend::copy_done(&mut out);
         self.write(&out).await.map_err(|error| self.lost(&error))
     }
 
-    /// Says that there is no more data, and why: nothing is copied.
+    /// Aborts COPY with a reason; nothing is copied.
     pub async fn give_up_copy(&mut self, why: &str) -> Result<(), ShellError> {
         let mut out = BytesMut::new();
         let sent = match frontend::copy_fail(why, &mut out) {
@@ -475,7 +475,7 @@ impl Wire {
         self.place.to_string()
     }
 
-    /// Says goodbye.
+    /// Sends Terminate and closes the connection.
     pub async fn close(mut self) {
         let mut out = BytesMut::new();
         frontend::terminate(&mut out);
@@ -521,7 +521,7 @@ impl Target {
 }
 
 impl Canceller {
-    /// Asks the server to cancel the query that runs; it does not say whether it did.
+    /// Asks the server to cancel the running query. The server does not confirm it.
     pub async fn cancel(&self) -> Result<(), String> {
         let (mut stream, _) = open(&self.place, &self.encryption).await?;
         let mut out = BytesMut::new();

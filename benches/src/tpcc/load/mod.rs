@@ -25,7 +25,7 @@ use std::time::SystemTime;
 use tokio_postgres::Client;
 use writer::Writer;
 
-/// Lines of an order, on average; only to tell the progress.
+/// Lines of an order, on average; used only to estimate progress.
 const LINES_PER_ORDER: u64 = 10;
 /// A relation of that name exists already.
 const CODE_DUPLICATE_TABLE: &str = "42P07";

@@ -1,4 +1,4 @@
-//! The initial rows of each table (clause 4.3.3).
+//! Arguments common to all drivers
 
 use super::value::Value;
 use crate::decimal::Decimal;

@@ -63,7 +63,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// A moment as `YYYY-MM-DD HH:MM:SS` in UTC.
+/// Formats a time as `YYYY-MM-DD HH:MM:SS` in UTC.
 fn timestamp(state: SystemTime) -> String {
     let seconds = state.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let (days, rest) = (seconds / 86_400, seconds % 86_400);

@@ -38,7 +38,7 @@ pub struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// A writer that sends so many rows at once.
+    /// A writer that sends rows in batches of the given size.
     pub fn new(
         client: &'a Client,
         progress: &'a Progress,

@@ -11,7 +11,7 @@ use rand::Rng;
 use tokio_postgres::Statement;
 use tokio_postgres::types::Type;
 
-/// Which warehouse delivers, and by whom.
+/// The warehouse and the carrier.
 #[derive(Clone, Debug)]
 pub struct Input {
     warehouse: i32,
@@ -33,7 +33,7 @@ pub struct Statements {
 }
 
 impl Statements {
-    /// Prepares them.
+    /// Prepares the statements.
     pub async fn prepare(conn: &Conn) -> Result<Self, BenchError> {
         const INT: Type = Type::INT4;
         Ok(Self {
@@ -76,7 +76,7 @@ impl Statements {
     }
 }
 
-/// Carries it out.
+/// Executes the transaction.
 pub async fn execute(conn: &Conn, sql: &Statements, input: &Input) -> Result<Ending, TxError> {
     conn.begin().await?;
     for district in 1..=DISTRICTS {

@@ -30,7 +30,7 @@ pub struct Draw<'a> {
     pub rng: &'a mut StdRng,
 }
 
-/// How a customer is known.
+/// How a customer is identified.
 #[derive(Clone, Debug)]
 pub enum CustomerKey {
     /// By number.

@@ -7,7 +7,7 @@ use crate::runner::Ending;
 use tokio_postgres::Statement;
 use tokio_postgres::types::Type;
 
-/// Who asks.
+/// The customer whose order is queried.
 #[derive(Clone, Debug)]
 pub struct Input {
     warehouse: i32,
@@ -29,7 +29,7 @@ pub struct Statements {
 }
 
 impl Statements {
-    /// Prepares them.
+    /// Prepares the statements.
     pub async fn prepare(conn: &Conn) -> Result<Self, BenchError> {
         const INT: Type = Type::INT4;
         Ok(Self {
@@ -66,7 +66,7 @@ impl Statements {
     }
 }
 
-/// Carries it out.
+/// Executes the transaction.
 pub async fn execute(conn: &Conn, sql: &Statements, input: &Input) -> Result<Ending, TxError> {
     let Input { warehouse, district, who } = input;
     conn.begin().await?;

@@ -20,7 +20,7 @@ const BAD_CREDIT: &str = "BC";
 /// Length of a customer's data.
 const DATA_LENGTH_MAX: usize = 500;
 
-/// Who pays what, and where.
+/// The customer, the amount and the place of a payment.
 #[derive(Clone, Debug)]
 pub struct Input {
     warehouse: i32,
@@ -62,7 +62,7 @@ pub struct Statements {
 }
 
 impl Statements {
-    /// Prepares them.
+    /// Prepares the statements.
     pub async fn prepare(conn: &Conn) -> Result<Self, BenchError> {
         const INT: Type = Type::INT4;
         const NUM: Type = Type::NUMERIC;
@@ -116,7 +116,7 @@ impl Statements {
     }
 }
 
-/// Carries it out.
+/// Executes the transaction.
 pub async fn execute(conn: &Conn, sql: &Statements, input: &Input) -> Result<Ending, TxError> {
     let Input { warehouse, district, amount, .. } = input;
     let (c_warehouse, c_district) = (&input.customer_warehouse, &input.customer_district);

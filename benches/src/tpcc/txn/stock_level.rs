@@ -31,7 +31,7 @@ pub struct Statements {
 }
 
 impl Statements {
-    /// Prepares them.
+    /// Prepares the statements.
     pub async fn prepare(conn: &Conn) -> Result<Self, BenchError> {
         const INT: Type = Type::INT4;
         Ok(Self {
@@ -54,7 +54,7 @@ impl Statements {
     }
 }
 
-/// Carries it out.
+/// Executes the transaction.
 pub async fn execute(conn: &Conn, sql: &Statements, input: &Input) -> Result<Ending, TxError> {
     let Input { warehouse, district, threshold } = input;
     conn.begin().await?;
