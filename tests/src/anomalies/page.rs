@@ -12,7 +12,7 @@ const HEADING: &str = "| anomaly |";
 pub struct Table {
     /// Of Quorate.
     pub quorate: BTreeMap<(String, String), Verdict>,
-    /// Of PostgreSQL: the same but where the page says otherwise.
+    /// PostgreSQL's verdicts: equal to Quorate's unless the page says otherwise.
     pub postgres: BTreeMap<(String, String), Verdict>,
 }
 
@@ -21,7 +21,7 @@ impl Table {
     /// levels.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The table is missing or malformed.
     pub fn parse(page: &str) -> Result<Table, String> {
         let mut lines = page.lines().skip_while(|line| !line.starts_with(HEADING));
         let heading = cells(lines.next().ok_or("there is no table of anomalies")?);

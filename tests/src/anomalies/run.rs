@@ -19,7 +19,7 @@ const STEP_LIMIT: Duration = Duration::from_secs(30);
 /// giving up its locks.
 const WAIT_LIMIT: Duration = Duration::from_secs(5);
 
-/// How often the server is asked who waits.
+/// How often the server is asked which sessions wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const BLOCKS: &str = "blocks";
@@ -27,14 +27,14 @@ const BLOCKS: &str = "blocks";
 /// A server, and how to reach it.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// What it is.
+    /// The kind of server.
     pub engine: Engine,
     /// Sessions go through these in turn.
     pub urls: Vec<String>,
     /// Statements run once the table is there, for example to cut it into ranges.
     pub layout: Vec<String>,
-    /// Each step must answer what the script says. If not so, nothing must be seen that the script
-    /// calls prevented: where rows lie may change who is refused.
+    /// Each step must return exactly what the script says. Otherwise only anomalies that the script
+    /// calls prevented are failures: the placement of rows may change which transaction is refused.
     pub exactly: bool,
 }
 
@@ -49,7 +49,7 @@ pub struct Findings {
     pub failures: Vec<String>,
 }
 
-/// A session and what it is at.
+/// A session and its current state.
 enum Session {
     Idle(WireClient),
     Busy { label: Option<String>, sql: String, task: JoinHandle<(WireClient, io::Result<Reply>)> },
@@ -58,7 +58,7 @@ enum Session {
 /// Runs every scenario at every level.
 ///
 /// # Errors
-/// Of a connection that cannot be opened.
+/// A connection cannot be opened.
 pub async fn run_all(server: &Server, scripts: &[Script]) -> io::Result<Findings> {
     let mut observer = connect(&server.urls[0]).await?;
     let table =
@@ -248,7 +248,7 @@ impl<'a> Run<'a> {
                 }
             }
         }
-        // Those first whom others may wait for.
+        // First close the sessions that others may wait for.
         let sessions = std::mem::take(&mut self.sessions).into_iter();
         let (idle, busy): (Vec<_>, Vec<_>) =
             sessions.partition(|(_, session)| matches!(session, Session::Idle(_)));
@@ -284,7 +284,7 @@ impl<'a> Run<'a> {
     }
 
     /// Waits until a session's statement has ended, or blocks; `None` if it has ended before.
-    /// `may_block`: it is not waited any longer once it is seen waiting.
+    /// `may_block`: return as soon as the statement is seen waiting.
     async fn ended_or_blocked(
         &mut self,
         name: &str,

@@ -1,4 +1,4 @@
-//! What an anomaly script says.
+//! Parses anomaly scripts.
 
 use std::fmt;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 /// The levels that have a behaviour of their own.
 pub const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 
-/// Who answers.
+/// The server that runs a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
     /// PostgreSQL.
@@ -22,7 +22,7 @@ impl Engine {
         found.ok_or_else(|| format!("`{name}` is no server"))
     }
 
-    /// Its name in a script.
+    /// The server's name in a script.
     fn name(self) -> &'static str {
         match self {
             Engine::Postgres => "postgres",
@@ -34,9 +34,9 @@ impl Engine {
 /// What came of an anomaly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// It was not seen.
+    /// The anomaly was not observed.
     Prevented,
-    /// It was seen.
+    /// The anomaly was observed.
     Permitted,
 }
 
@@ -83,7 +83,7 @@ pub enum Action {
     },
     /// A statement that blocked ends.
     Answer {
-        /// Whose.
+        /// The statement's session.
         session: String,
     },
     /// Another session asks for what is stored.
@@ -98,20 +98,20 @@ pub enum Action {
 /// A step and what must come of it.
 #[derive(Debug)]
 pub struct Step {
-    /// Its line in the file.
+    /// The line in the file.
     pub line: usize,
     /// The only server it is for.
     pub only: Option<Engine>,
-    /// What it does.
+    /// What the step does.
     pub action: Action,
-    /// What must come of it.
+    /// The expected result.
     pub expected: Expected,
 }
 
 /// A scenario at some levels.
 #[derive(Debug, Default)]
 pub struct Section {
-    /// Its line in the file.
+    /// The line in the file.
     pub line: usize,
     /// The levels, of [`LEVELS`].
     pub levels: Vec<String>,
@@ -137,11 +137,11 @@ pub enum Clause {
 /// One way to an anomaly.
 #[derive(Debug, Default)]
 pub struct Scenario {
-    /// In words.
+    /// The title.
     pub title: String,
-    /// What it shows to help against the anomaly.
+    /// The remedy that the scenario demonstrates.
     pub remedy: Option<String>,
-    /// It was permitted if all clauses of one of these are so.
+    /// The anomaly was permitted if all clauses of one of these alternatives hold.
     pub seen: Vec<Vec<Clause>>,
     /// The same steps at each level.
     pub sections: Vec<Section>,
@@ -154,7 +154,7 @@ pub struct Script {
     pub file: String,
     /// The anomaly; empty if the file shows something else.
     pub anomaly: String,
-    /// The ways to it.
+    /// The scenarios that provoke the anomaly.
     pub scenarios: Vec<Scenario>,
 }
 

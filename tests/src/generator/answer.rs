@@ -21,7 +21,7 @@ const CHARS_SHOWN_MAX: usize = 160;
 /// A column of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// Its name.
+    /// The column's name.
     pub name: String,
     /// The number of its type.
     pub oid: u32,
@@ -78,7 +78,7 @@ impl Answer {
         Answer { error: Some((code.into(), error.to_string())), ..Answer::default() }
     }
 
-    /// The same with names of tables as readers know them: messages quote them with a suffix.
+    /// Strips the workers' suffixes from the table names that messages quote.
     pub fn without(mut self, suffixes: &[&str]) -> Answer {
         if let Some((_, message)) = &mut self.error {
             for suffix in suffixes {
@@ -93,7 +93,7 @@ impl Answer {
         self.error.as_ref().map_or("", |(code, _)| code)
     }
 
-    /// Whether it succeeded without finding a row.
+    /// Whether the statement succeeded without finding a row.
     pub fn is_empty(&self) -> bool {
         self.error.is_none() && self.rows.is_empty() && self.tag.ends_with(" 0")
     }

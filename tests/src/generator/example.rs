@@ -17,7 +17,7 @@ pub struct Example {
     tables: Vec<Table>,
     case: Case,
     outcome: Outcome,
-    /// Whether it was seen again on fresh tables.
+    /// Whether the difference was reproduced on fresh tables.
     is_repeated: bool,
 }
 
@@ -164,7 +164,7 @@ impl Example {
         (&self.outcome.theirs, &self.outcome.ours)
     }
 
-    /// How it has to be asked, as a comment; empty if it does not matter.
+    /// How the statement must be sent, as a comment; empty if that does not matter.
     pub fn way(&self) -> &'static str {
         match (self.case.mode, self.case.has_parameters) {
             (Mode::Simple, _) => "",

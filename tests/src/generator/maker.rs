@@ -15,11 +15,11 @@ use super::types::{Spelling, Type, Value};
 /// Something that an expression can refer to.
 #[derive(Clone, Debug)]
 pub struct Field {
-    /// How it is written.
+    /// The field's expression.
     pub node: Node,
-    /// Its name, if one is known.
+    /// The field's name, if known.
     pub name: Option<String>,
-    /// Its type.
+    /// The field's type.
     pub ty: Type,
 }
 
@@ -30,7 +30,7 @@ pub struct Scope {
     pub fields: Vec<Field>,
     /// What queries around this one offer.
     pub outer: Vec<Field>,
-    /// Columns that tell rows from one another.
+    /// Columns that identify a row.
     pub identity: Vec<Node>,
     /// Whether rows may be equal even in those.
     pub repeats: bool,
@@ -76,7 +76,7 @@ impl<'a> Maker<'a> {
         Maker { rng, tables, named: Vec::new(), wild, names: 0, subqueries: 3 }
     }
 
-    /// True so many times of a hundred.
+    /// True with a probability of `percent` percent.
     pub fn chance(&mut self, percent: u32) -> bool {
         self.rng.random_range(0..100) < percent
     }
@@ -222,7 +222,7 @@ impl<'a> Maker<'a> {
         }
     }
 
-    /// A window function, in a total order where the result hangs on it.
+    /// A window function, in a total order where the result depends on it.
     pub fn window(&mut self, scope: &Scope, depth: usize) -> (Node, Type) {
         let (result, template) = self.pick(WINDOWS);
         let drawn = Drawn { t: self.comparable(scope), u: Type::Int4 };

@@ -1,5 +1,5 @@
-//! A generator of tables and statements that asks PostgreSQL and Quorate the same, and reports the
-//! smallest statement in which their answers differ (`docs/compare.md`).
+//! A generator of tables and statements that sends PostgreSQL and Quorate the same SQL, and reports
+//! the smallest statement in which their answers differ (`docs/compare.md`).
 //!
 //! # The life of a difference
 //!
@@ -11,8 +11,8 @@
 //!    transactions, about the tables or their twins ([`pair`]).
 //! 4. Two answers are the same, or a refusal, or differ in what PostgreSQL leaves open, or they
 //!    differ ([`verdict`]).
-//! 5. A difference is made smaller, step by step, as long as it stays ([`shrink`]), and then shown
-//!    on fresh tables with as few rows as possible ([`example`]).
+//! 5. A difference is shrunk step by step, as long as it persists ([`shrink`]), and then shown on
+//!    fresh tables with as few rows as possible ([`example`]).
 //! 6. Differences of one cause are counted together ([`report`]).
 
 pub mod answer;
@@ -76,7 +76,7 @@ pub fn main(args: &[String]) -> ExitCode {
     }
 }
 
-/// A seed that nobody has chosen.
+/// A random seed.
 pub fn fresh_seed() -> u64 {
     rand::random_range(1..1_000_000_000)
 }

@@ -1,7 +1,7 @@
 //! Types beyond numbers, texts and times, a record each: its values, and the templates that give or
 //! take one ([`super::templates`] says how they are read).
 
-/// Makes the types of users among them.
+/// Creates the user-defined types among them.
 pub const SET_UP: [&str; 4] = [
     "CREATE EXTENSION IF NOT EXISTS citext",
     "CREATE TYPE mood AS ENUM ('sad', 'ok', 'happy', 'a b')",
@@ -15,11 +15,11 @@ pub const FIRST_OWN_OID: u32 = 15_900;
 /// What the generator knows of a type.
 #[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Record {
-    /// Its name in templates, and that of its columns.
+    /// The type's name in templates, and that of its columns.
     pub slot: &'static str,
-    /// Its name in SQL.
+    /// The type's name in SQL.
     pub sql: &'static str,
-    /// Its oid.
+    /// The type's oid.
     pub oid: u32,
     /// Values, the plainest first.
     pub values: &'static [&'static str],
@@ -34,7 +34,7 @@ const fn record(
     Record { slot, sql, oid, values }
 }
 
-/// All of them.
+/// All records.
 #[rustfmt::skip]
 pub const RECORDS: &[Record] = &[
     record("ia", "int4[]", 1007, &["{1}", "{}", "{1,2,3}", "{3,NULL}", "{2,1}", "{1,1}",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// How to call it.
+/// The usage text.
 pub const USAGE: &str = "\
 usage: compare [--seed N] [--seconds S] [--count K] [--url URL] [--postgres URL]
   --seed N         what everything is drawn from (default: a fresh seed, printed)
@@ -25,7 +25,7 @@ pub struct Options {
     pub seed: Option<u64>,
     /// The first round.
     pub round: u64,
-    /// How long to go on.
+    /// How long to run.
     pub time: Duration,
     /// How many statements to compare at most.
     pub count: usize,
@@ -37,7 +37,7 @@ pub struct Options {
     pub jobs: usize,
     /// Where scripts go.
     pub out: Option<String>,
-    /// Whether only what harms most is looked into.
+    /// Whether only the most harmful differences are investigated.
     pub harmful: bool,
     /// Whether refusals are listed.
     pub refusals: bool,

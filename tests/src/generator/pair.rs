@@ -14,7 +14,7 @@ use crate::wire::{Mode, Url};
 pub struct Case {
     /// One query, or the statements of a transaction that is rolled back.
     pub steps: Vec<Node>,
-    /// How they travel.
+    /// The protocol and format in which they are sent.
     pub mode: Mode,
     /// Whether constants travel as parameters.
     pub has_parameters: bool,
@@ -23,10 +23,10 @@ pub struct Case {
     pub asks_twins: bool,
 }
 
-/// What asking a case came to: the first difference, or else how the last step went.
+/// The result of a case: the first difference, or else the outcome of the last step.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The step that is spoken of.
+    /// The index of that step.
     pub step: usize,
     /// Whether the answers differ.
     pub verdict: Verdict,
@@ -72,7 +72,7 @@ pub struct Pair {
     pub theirs: Session,
     /// Quorate.
     pub ours: Session,
-    /// What is added to names of tables, so that nobody else has them.
+    /// A suffix that makes this worker's table names unique.
     pub suffix: String,
 }
 
@@ -131,7 +131,7 @@ fn judge_case(case: &Case, theirs: Vec<Answer>, ours: Vec<Answer>) -> Outcome {
         let is_over = verdict != Verdict::Same;
         last = Some(Outcome { step, verdict, theirs, ours });
         if is_over {
-            // What comes after it differs for this reason.
+            // Later steps would differ only as a consequence.
             break;
         }
     }

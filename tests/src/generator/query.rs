@@ -526,7 +526,7 @@ impl Maker<'_> {
         Query { node: Node::Tree(Role::Query, "", parts), columns: Vec::new() }
     }
 
-    /// The same statement with other constants: what was cached for it may fit it or not.
+    /// Repeats a statement with other constants, which its cached plan may or may not fit.
     pub fn with_other_values(&mut self, node: &Node) -> Node {
         match node {
             Node::Value(Value { ty, text: Some(text), spelling }) if ty.accepts(text) => {

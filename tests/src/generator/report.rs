@@ -1,4 +1,4 @@
-//! Groups differences by their cause as far as it can be told, and prints them.
+//! Groups differences by their cause as far as it can be determined, and prints them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,10 +9,10 @@ use super::pair::{Case, Outcome};
 use super::tree::Node;
 use super::verdict::{ERROR_OR_ROWS, Kind, Verdict};
 
-/// How many differences of a kind that errors name are made smaller: the first may be a long one.
+/// How many differences with the same error are shrunk: the first may be a long one.
 const EXAMPLES_MAX: usize = 3;
 
-/// Of differences that a known one explains, every so many-th is looked into all the same.
+/// One in this many differences that a known one explains is investigated anyway.
 const DOUBTED_EACH: usize = 12;
 
 /// Differences of one cause.
@@ -22,7 +22,7 @@ struct Group {
     example: Example,
 }
 
-/// What tells one cause from another.
+/// The key that distinguishes causes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     kind: Kind,
@@ -48,7 +48,8 @@ impl Report {
         Report { harmful_only, ..Report::default() }
     }
 
-    /// Counts what a case came to; true if it should be made smaller and added as an example.
+    /// Counts the outcome of a case. Returns true if the case should be shrunk and added as an
+    /// example.
     pub fn count(&mut self, case: &Case, outcome: &Outcome) -> bool {
         self.statements += case.steps.len();
         match &outcome.verdict {
@@ -185,7 +186,7 @@ fn outcome_sql(case: &Case, outcome: &Outcome) -> String {
     case.steps.get(outcome.step).map(Node::sql).unwrap_or_default()
 }
 
-/// Whether the answers tell the cause, so that it need not be guessed from the statement.
+/// Whether the answers reveal the cause, so that it need not be guessed from the statement.
 fn named_by_text(kind: Kind, text: &str) -> bool {
     !matches!(kind, Kind::Rows | Kind::Types) && !text.is_empty()
 }

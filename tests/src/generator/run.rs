@@ -27,29 +27,29 @@ const CASES_AT_ONCE: usize = 14;
 /// How often that is done with one set of tables.
 const BATCHES_PER_ROUND: u64 = 16;
 
-/// A large table is split and read by many single keys once in so many rounds.
+/// A large table is split and read by many single keys once in this many rounds.
 const ROUNDS_PER_READ_OF_MANY: u64 = 20;
 
-/// Of a hundred rounds so many have extreme values, with which arithmetic mostly fails.
+/// The percentage of rounds with extreme values, with which arithmetic mostly fails.
 const WILD_PERCENT: u32 = 40;
 
-/// Of a hundred writes that went alike so many are committed, and their effect compared again.
+/// The percentage of matching writes that are committed, and whose effect is compared again.
 const COMMITTED_PERCENT: u32 = 30;
 
 /// What is to be compared, and for how long.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Everything is drawn from it.
+    /// The seed of all random choices.
     pub seed: u64,
     /// The first round: with it a finding is repeated without what was before it.
     pub first_round: u64,
-    /// How long to go on.
+    /// How long to run.
     pub time: Duration,
     /// How many statements to compare at most.
     pub statements_max: usize,
     /// Connections to each server.
     pub jobs: usize,
-    /// Whether only what harms most is looked into.
+    /// Whether only the most harmful differences are investigated.
     pub harmful_only: bool,
     /// PostgreSQL.
     pub theirs: Url,
@@ -77,7 +77,7 @@ pub async fn run(setup: Setup) -> io::Result<Report> {
     for url in [&setup.theirs, &setup.ours] {
         let mut session = super::session::Session::new(url, Arc::default());
         for sql in super::more_types::SET_UP {
-            // They may be there from an earlier run.
+            // The types may exist from an earlier run.
             session.run(sql).await?;
         }
     }
@@ -141,7 +141,8 @@ impl Worker<'_> {
             let mut written = Vec::new();
             for (case, outcome) in cases.into_iter().zip(outcomes) {
                 let is_write = case.steps.len() > 1 && !case.steps[0].tables().is_empty();
-                // It is committed with constants, which may mean something else than parameters.
+                // The write is committed with constants, which may mean something else than
+                // parameters.
                 let is_write = is_write && outcome.verdict == Verdict::Same && !case.has_parameters;
                 if is_write && outcome.theirs.error.is_none() {
                     written.push(case.steps[0].clone());
@@ -277,8 +278,8 @@ impl Worker<'_> {
         agree
     }
 
-    /// Runs a write for good, on the twins too, and compares what the tables hold afterwards;
-    /// false if they no longer agree.
+    /// Commits a write, on the twins too, and compares what the tables hold afterwards; false if
+    /// they no longer agree.
     async fn commit(&mut self, write: &Node) -> io::Result<bool> {
         let twins = self.pair.twin_suffix();
         let own = write.write(&self.pair.suffix, Form::Constants).sql;

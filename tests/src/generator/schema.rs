@@ -41,11 +41,11 @@ const COLUMNS: [(&str, &[Type]); 14] = [
 /// A column of a table.
 #[derive(Clone, Debug)]
 pub struct Column {
-    /// Its name.
+    /// The column's name.
     pub name: &'static str,
-    /// Its type.
+    /// The type.
     pub ty: Type,
-    /// Its type as declared, with modifiers.
+    /// The type as declared, with modifiers.
     pub declared: &'static str,
     /// Whether it refuses NULL.
     pub is_required: bool,
@@ -56,7 +56,7 @@ pub struct Column {
 pub struct Table {
     /// One of [`NAMES`].
     pub name: &'static str,
-    /// Its columns; those of the primary key are among them.
+    /// The columns, including those of the primary key.
     pub columns: Vec<Column>,
     /// Positions of the columns of the primary key.
     pub key: Vec<usize>,
@@ -178,7 +178,7 @@ impl Table {
         self.create_indexes(suffix, false)
     }
 
-    /// The same for those alone that refuse rows.
+    /// Like `index`, for unique indexes only.
     pub fn unique_index(&self, suffix: &str) -> Vec<String> {
         self.create_indexes(suffix, true)
     }

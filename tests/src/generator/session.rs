@@ -1,4 +1,4 @@
-//! Asks a server many statements at once, and goes on after a hang or a lost connection.
+//! Sends many statements to a server at once, and continues after a hang or a lost connection.
 
 use std::collections::HashMap;
 use std::io;
@@ -62,7 +62,7 @@ impl Session {
     /// Asks groups of statements in one go; an error means that the server cannot be reached.
     ///
     /// If the connection breaks or nothing comes, the group at which that happened is asked once
-    /// more by itself, and then given up, and the others go on.
+    /// more by itself, and then given up, and the others continue.
     pub async fn ask(&mut self, groups: &[Vec<Ask>]) -> io::Result<Vec<Vec<Answer>>> {
         let mut answers: Vec<Vec<Answer>> = Vec::new();
         let mut is_alone = false;

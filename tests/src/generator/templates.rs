@@ -1,10 +1,9 @@
 //! What expressions are made of: one line for each way to use a function or an operator.
 //!
-//! In braces stands what is filled in: `{i4}` an expression of that type ([`super::types`]), `{T}`
-//! and `{U}` expressions of one type drawn for the whole template, `{row}` the name of a relation,
-//! `{identity}` the columns that tell rows from one another,
-//! `{day|hour}` one of these words, and the names of [`pool`] a constant from it. A template's text
-//! names it in reports.
+//! Braces mark slots: `{i4}` an expression of that type ([`super::types`]), `{T}` and `{U}`
+//! expressions of one type drawn for the whole template, `{row}` the name of a relation,
+//! `{identity}` the columns that identify a row, `{day|hour}` one of these words, and the names of
+//! [`pool`] a constant from it. A template's text names it in reports.
 
 use super::types::Type::{self, *};
 use super::{more_types, values};
@@ -155,7 +154,7 @@ pub const FUNCTIONS: &[(Type, &str)] = &[
     (Date, "date({ts})"),
     (Bool, "isfinite({ts})"),
     (Bool, "({ts}, {ts}) overlaps ({ts}, {ts})"),
-    // Truths.
+    // Booleans.
     (Bool, "({bool} AND {bool})"),
     (Bool, "({bool} OR {bool})"),
     (Bool, "(NOT {bool})"),

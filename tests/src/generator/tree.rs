@@ -45,9 +45,9 @@ pub struct List {
 /// What may be done with a tree to make the statement smaller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Nothing but to its parts.
+    /// Only its parts may shrink.
     Plain,
-    /// It may be left out.
+    /// The tree may be left out.
     Optional,
     /// A value, or an expression within it, may stand in for it.
     Expression(Type),
@@ -106,7 +106,7 @@ impl Node {
         Node::Tree(Role::Optional, label, parts)
     }
 
-    /// Items with a separator, of which so many must remain.
+    /// Items with a separator, of which `least` must remain.
     pub fn list(separator: &'static str, least: usize, items: Vec<Node>) -> Node {
         Node::List(List { separator, least, is_select: false, items })
     }
@@ -116,7 +116,7 @@ impl Node {
         Node::List(List { separator: ", ", least: 1, is_select: true, items })
     }
 
-    /// Writes the statement; tables get the suffix that tells those of one worker from others'.
+    /// Writes the statement; tables get the suffix that separates the workers' tables.
     pub fn write(&self, suffix: &str, form: Form) -> Written {
         let mut writer = Writer { suffix, form, out: Written::default(), columns: 0 };
         writer.node(self);
@@ -249,7 +249,7 @@ impl Node {
         }
     }
 
-    /// The query whose order must stay while it is made smaller, since something hangs on it.
+    /// The query whose order must stay while it is made smaller, since something depends on it.
     pub fn keeping_order(self) -> Node {
         match self {
             Node::Tree(_, "order", parts) => Node::Tree(Role::Plain, "order", parts),

@@ -112,7 +112,7 @@ impl Type {
         Type::all().find(|ty| ty.slot() == slot)
     }
 
-    /// Its name in a cast.
+    /// The type's name in a cast.
     pub fn sql(self) -> &'static str {
         match self {
             Bool => "bool",
@@ -135,7 +135,7 @@ impl Type {
         }
     }
 
-    /// Its number in the wire protocol.
+    /// The type's oid.
     pub fn oid(self) -> u32 {
         use crate::binary::oid::*;
         match self {
@@ -250,9 +250,9 @@ pub enum Spelling {
 /// A value in a statement, which may travel as a parameter instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
-    /// Its type.
+    /// The type.
     pub ty: Type,
-    /// Its text; `None` for NULL.
+    /// The value's text; `None` for NULL.
     pub text: Option<String>,
     /// How it is written.
     pub spelling: Spelling,

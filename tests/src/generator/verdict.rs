@@ -184,16 +184,16 @@ pub enum Kind {
     Codes,
 }
 
-/// What comparing two answers comes to.
+/// The result of comparing two answers.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verdict {
-    /// They are the same.
+    /// The answers are the same.
     Same,
     /// Quorate says that it does not support this.
     Refused(String),
-    /// They differ in what PostgreSQL does not promise.
+    /// The answers differ in something that PostgreSQL does not guarantee.
     Free(&'static Freedom),
-    /// They differ. The text names the kind as far as the answers tell.
+    /// The answers differ. The text describes the difference as far as the answers reveal it.
     Differs(Kind, String),
 }
 
@@ -254,7 +254,7 @@ pub fn judge(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
         }
         _ => (Kind::Codes, &WHICH_ERROR, true),
     };
-    // While keys change one after the other, whether two are equal for a moment hangs on the order.
+    // While keys change one after the other, whether two are briefly equal depends on the order.
     let is_passing = [their_code, our_code].contains(&"23505") && statement.has("UPDATE");
     let hangs_on_plan =
         |code: &str| code.is_empty() || is_of_values(code) || ["21", "23"].contains(&&code[..2]);
@@ -336,7 +336,7 @@ fn judge_rows(statement: &Node, theirs: &Answer, ours: &Answer) -> Verdict {
     Verdict::Same
 }
 
-/// What two names tell of the reason why they differ; empty if nothing.
+/// The reason why two names differ, as far as the names reveal it; else empty.
 fn names_differ(their: &str, our: &str) -> String {
     let is_type = |name: &str| name == "bpchar" || Type::all().any(|ty| ty.sql() == name);
     match (their, our) {
@@ -422,7 +422,7 @@ fn reaches_all(statement: &Node) -> bool {
     let gives_null = ["NULL", "nullif(", " -> ", " ->> ", " #> ", " #>> "];
     let is_spared =
         calls(statement) > 1 && gives_null.iter().any(|text| statement.sql().contains(text));
-    // So may an order that tells no rows apart.
+    // So may an order that distinguishes no rows.
     let sorts_by_call = statement.sql().split("ORDER BY").skip(1).any(|keys| keys.contains('('));
     statement.labels(false).iter().all(is_plain) && !is_spared && !sorts_by_call
 }

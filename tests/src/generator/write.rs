@@ -182,7 +182,7 @@ fn scope_of(table: &Table, alias: &str) -> Scope {
     fields(table, |column| Node::Column(format!("{alias}.{}", column.name), column.ty))
 }
 
-/// The columns of the table that an `INSERT` writes to, which goes by its own name there.
+/// The columns of the table that an `INSERT` writes to, which is referred to by its own name there.
 fn scope_of_target(table: &Table) -> Scope {
     fields(table, |column| {
         let parts = vec![Node::Table(table.name), format!(".{}", column.name).into()];

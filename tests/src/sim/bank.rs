@@ -1,8 +1,8 @@
 //! The workload: clients that move money between accounts in several ranges, through gateways drawn
 //! anew for each transfer, and auditors that read the whole bank in one transaction.
 //!
-//! Each transfer writes a row of its own into a ledger in the same transaction, so that what a
-//! client was told of it can be compared with what happened.
+//! Each transfer writes a row of its own into a ledger in the same transaction, so that the outcome
+//! that a client received can be compared with what happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,15 +45,15 @@ pub struct Figures {
     pub acknowledged: u64,
     /// Transfers refused.
     pub refused: u64,
-    /// Transfers of which nobody was told.
+    /// Transfers whose outcome no client received.
     pub unknown: u64,
     /// Unknown ones that the last audit found done.
     pub unknown_done: u64,
-    /// Audits that came through.
+    /// Audits that completed.
     pub audits: u64,
-    /// Looks back that came through.
+    /// Historical reads that completed.
     pub looks_back: u64,
-    /// Pages of them that followers answered.
+    /// The pages of those reads that followers served.
     pub by_followers: u64,
     /// Reasons, and how often.
     pub reasons: BTreeMap<String, u64>,
@@ -72,7 +72,7 @@ struct State {
 /// The bank.
 ///
 /// # Invariants
-/// * What a client is told enters `told` in the moment it hears it.
+/// * An outcome enters `told` as soon as the client receives it.
 pub struct Bank {
     machines: Vec<Arc<Machine>>,
     trace: Arc<Trace>,
@@ -88,7 +88,7 @@ impl Bank {
         self.machines.iter().any(|machine| machine.clock.has_leapt())
     }
 
-    /// A bank with so many accounts.
+    /// A bank with the given number of accounts.
     pub fn new(
         machines: &[Arc<Machine>],
         accounts: i64,
@@ -118,19 +118,19 @@ impl Bank {
         self.accounts
     }
 
-    /// Clients end after what they are at.
+    /// Makes the clients stop after their current transaction.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::SeqCst);
     }
 
-    /// Nobody does anything for a while: groups go quiet.
+    /// Pauses all clients for a while, so that groups go quiet.
     pub fn rest_for(&self, ms: u64) {
         self.trace.event(format_args!("the bank rests for {ms} ms"));
         let until = u64::try_from(system::now().as_millis()).unwrap_or(u64::MAX) + ms;
         self.rests_until_ms.store(until, Ordering::SeqCst);
     }
 
-    /// Waits until the bank works, for at least so long.
+    /// Waits at least `ms` milliseconds, and until the bank is no longer paused.
     pub async fn pause(&self, ms: u64) {
         let until = self.rests_until_ms.load(Ordering::SeqCst);
         let rest = Duration::from_millis(until).saturating_sub(system::now());
@@ -156,7 +156,7 @@ impl Bank {
         self.state.lock().opened_at
     }
 
-    /// What clients were told up to then, and all that they were refused.
+    /// The acknowledgements that clients received up to `then`, and all refusals.
     pub(super) fn told_before(&self, then: Duration) -> Outcomes {
         let state = self.state.lock();
         let mut told = state.told.clone();
@@ -178,7 +178,7 @@ impl Bank {
     /// Makes the tables in at least three ranges.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server's error.
     pub async fn open(&self, up: &Up) -> Result<(), Failed> {
         let mut client = Client::connect(up)?;
         client
@@ -221,7 +221,7 @@ impl Bank {
         }
     }
 
-    /// Makes an index of the ledger, or drops it: audits look whether it agrees with the rows.
+    /// Makes an index of the ledger, or drops it: audits check that it agrees with the rows.
     pub async fn change_schema(self: Arc<Self>) {
         let Some(up) = self.draw_up() else { return };
         let change = match self.draw(2) {
@@ -384,12 +384,13 @@ impl Bank {
             if runtime::within(STUCK_AFTER, self.audit(&up)).await.is_none() {
                 self.trace.violation("an audit is stuck");
             }
-            // Its errors are those of any statement: it says nothing then.
+            // An error is like that of any statement, and proves nothing.
             let _ = runtime::within(STUCK_AFTER, self.look_alone(&up)).await;
         }
     }
 
-    /// Reads the whole bank in one transaction through this node; whether it came through.
+    /// Reads the whole bank in one transaction through this node. Returns whether the read
+    /// completed.
     pub async fn audit(&self, up: &Up) -> bool {
         // Before the transaction begins: it must see all of this.
         let told = self.state.lock().told.clone();

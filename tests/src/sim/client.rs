@@ -12,13 +12,13 @@ use quorate_planner::error::SqlError;
 use super::machine::Up;
 use super::runtime;
 
-/// So many rows are sent at a time: what is sent cannot be taken back.
+/// Rows are sent in batches of this size; a sent row cannot be taken back.
 const SENT_AT: usize = 8;
 
-/// What came of a statement.
+/// Why a statement failed.
 #[derive(Debug)]
 pub enum Failed {
-    /// The server said no.
+    /// The server returned an error.
     Sql(SqlError),
     /// The connection broke: the node crashed.
     Broken,
@@ -46,7 +46,7 @@ impl Client {
     /// Connects.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server's error.
     pub fn connect(up: &Up) -> Result<Self, Failed> {
         let gateway: Arc<Gateway> = up.gateway.clone();
         let hello = Hello {
@@ -68,7 +68,7 @@ impl Client {
         Ok(rows.into_iter().map(|row| row.into_iter().map(number).collect()).collect())
     }
 
-    /// The same with rows of texts, NULL being empty, and how many rows a command touched.
+    /// Like `query`, but returns rows as text (NULL is empty) and the number of affected rows.
     ///
     /// # Errors
     /// [`Failed`]; a block has failed then.
@@ -81,7 +81,7 @@ impl Client {
     async fn run(&mut self, text: &str) -> Result<Answer, Failed> {
         let over = self.up.life.over.clone();
         let result = runtime::unless(over.cancelled(), run(&mut self.session, text)).await;
-        // What is answered at the very moment of the crash does not leave the machine any more.
+        // A response produced at the instant of the crash does not leave the machine.
         let Some(result) = result.filter(|_| !over.is_cancelled()) else {
             return Err(Failed::Broken);
         };

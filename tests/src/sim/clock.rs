@@ -21,10 +21,10 @@ const _: () = assert!(
 /// nodes stays below the tenth that leases allow for.
 pub const FAST_PPM_MAX: u64 = 40_000;
 
-/// Added to the monotonic clock, as if the machine had been up for so long.
+/// Added to the monotonic clock, as if the machine had been up for this long.
 const UP_FOR: Duration = Duration::from_secs(500);
 
-/// A machine's clocks; they go on while the node on it is down.
+/// A machine's clocks; they keep running while the node on it is down.
 #[derive(Debug)]
 pub struct SimClock {
     offset_us: AtomicI64,

@@ -1,6 +1,6 @@
-//! A machine's disk: the twins of engine and log, watched. A crash drops them back to the last
-//! flush and the last sync (rule X2); it can be set to strike at the n-th operation from now, in
-//! the middle of a worker's pass. The engine flushes at times by itself, and what was written to
+//! A machine's disk: wrappers around the in-memory engine and log. A crash drops them back to the
+//! last flush and the last sync (rule X2); it can be set to strike at the n-th operation from now,
+//! in the middle of a worker's pass. The engine flushes at times by itself, and what was written to
 //! the log without a sync gets to the disk at times, both drawn from the seed. It can be slow for a
 //! while: workers wait before a pass, or time passes in the middle of a sync.
 
@@ -28,26 +28,26 @@ use super::trace::Trace;
 /// How the disk behaves and is kept, drawn from the seed.
 #[derive(Debug, Clone, Copy)]
 pub struct Habits {
-    /// Of a thousand engine writes, so many are followed by a flush.
+    /// Engine writes per thousand that are followed by a flush.
     pub flush_per_mille: u32,
-    /// Of a thousand engine writes, so many are followed by a compaction.
+    /// Engine writes per thousand that are followed by a compaction.
     pub compact_per_mille: u32,
-    /// Of a thousand unsynced log writes, so many get to the disk by themselves.
+    /// Unsynced log writes per thousand that reach the disk anyway.
     pub sync_per_mille: u32,
-    /// Of a thousand syncs, so many do nothing: a mistake to be found.
+    /// Syncs per thousand that do nothing: an injected bug.
     pub forgets_sync_per_mille: u32,
     /// How long ended versions can be read.
     pub gc_window: Duration,
-    /// Followers are asked for moments that are over for so long.
+    /// Followers serve reads at timestamps that are at least this old.
     pub follower_read_age: Duration,
     /// The disk runs full now and then.
     pub fills_up: bool,
 }
 
-/// One life of a node, from its start to its crash.
+/// One incarnation of a node, from its start to its crash.
 ///
 /// # Invariants
-/// * Nothing that happens after the crash is ever seen by anybody.
+/// * Nothing that happens after the crash is ever observed.
 #[derive(Debug)]
 pub struct Life {
     /// Which machine, counted from 1.
@@ -76,11 +76,11 @@ struct Slow {
     most_ms: u64,
 }
 
-/// One of so many syncs of a slow disk holds everything up.
+/// One in this many syncs of a slow disk stalls the whole process.
 const HELD_UP_OF: u32 = 8;
 
 impl Life {
-    /// A life on this disk.
+    /// An incarnation on this disk.
     pub fn new(machine: usize, disk: MemoryDisk, habits: Habits, seed: u64) -> Arc<Self> {
         let rng = StdRng::seed_from_u64(seed);
         let state = LifeState { rng, operations_left: None, left: None, slow: Slow::default() };
@@ -101,7 +101,7 @@ impl Life {
         }
         trace.event(format_args!("m{} ends {how}", self.machine));
         let left = self.disk.after_crash();
-        // The node's code goes on up to its next wait, and may still remove files.
+        // The node's code keeps running up to its next wait, and may still remove files.
         if let Err(error) = copy_files(&left.dir, &kept_dir(&left.dir)) {
             trace.violation(format_args!("m{}: snapshot files: {error}", self.machine));
         }
@@ -136,7 +136,7 @@ impl Life {
         Ok(Some(left))
     }
 
-    /// An operation is about to happen: whether the crash strikes now.
+    /// Counts an operation, and returns whether the crash strikes now.
     pub fn strikes(&self) -> bool {
         let mut state = self.state.lock();
         let Some(left) = state.operations_left.as_mut() else { return false };
@@ -144,7 +144,7 @@ impl Life {
         *left == 0 && state.left.is_none()
     }
 
-    /// From now on, for so long, the disk takes its time: up to so many milliseconds for a sync.
+    /// Slows the disk for the duration `lasts`: a sync takes up to `most_ms` milliseconds.
     pub fn slow_down(&self, lasts: Duration, most_ms: u64) {
         self.state.lock().slow = Slow { until: system::now() + lasts, most_ms };
     }
@@ -188,7 +188,7 @@ fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// A life's engine and log, to open a node with.
+/// An incarnation's engine and log, to open a node with.
 pub fn open(life: &Arc<Life>, trace: &Arc<Trace>) -> OpenDisk {
     let (life, trace) = (life.clone(), trace.clone());
     OpenDisk {
@@ -210,7 +210,7 @@ impl std::fmt::Debug for SimEngine {
 }
 
 impl SimEngine {
-    /// Does it, with the crash before or after it if it strikes now.
+    /// Runs an operation, with the crash before or after it if it strikes now.
     fn doing<T>(&self, what: &str, work: impl FnOnce(&dyn Engine) -> T) -> T {
         let strikes = self.life.strikes();
         if strikes && self.life.draws(500) {

@@ -22,7 +22,7 @@ const ORPHANS: &str = "SELECT c.parent FROM child c LEFT JOIN parent p ON p.id =
 /// Makes the tables: one parent shares its range with the children, the other does not.
 ///
 /// # Errors
-/// What the server says.
+/// The server's error.
 pub async fn open(up: &Up) -> Result<(), Failed> {
     let mut client = Client::connect(up)?;
     for sql in [

@@ -1,6 +1,6 @@
-//! What goes wrong, drawn from the seed: cut links (one way too), bad weather, crashes in the
-//! middle of what a node is doing, moved leads, clocks that jump, slow disks, ranges that split
-//! and merge under the load, replicas that move.
+//! Faults drawn from the seed: cut links (one way too), network delay and loss, crashes in the
+//! middle of what a node is doing, leadership transfers, clocks that jump, slow disks, ranges that
+//! split and merge under the load, replicas that move.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,24 +27,24 @@ const GAP_MAX_MS: u64 = 900;
 const CALM: Duration = Duration::from_secs(2);
 /// Longest time the bank rests.
 const REST_MAX_MS: u64 = 5_000;
-/// A link is cut for a moment,
+/// The duration of a short link cut.
 const CUT_SHORT_MS: u64 = 600;
-/// or for up to so long.
+/// The longest duration of a long link cut.
 const CUT_LONG_MS: u64 = 6_000;
 /// How far a clock leaves the bound: up to a second no new leader begins below what was read;
 /// beyond five nothing is served.
 const WILD_MS: [i64; 6] = [300, 1_000, 1_500, 2_000, 3_000, 10_000];
-/// A clock is beyond the bound for up to so long.
+/// A clock is beyond the bound for up to this long.
 const WILD_MAX_MS: u64 = 4_000;
 /// Longest sync of a slow disk.
 const SLOW_SYNC_MS: [u64; 4] = [10, 60, 400, 2_000];
-/// A disk is slow for up to so long.
+/// A disk is slow for up to this long.
 const SLOW_MAX_MS: u64 = 5_000;
-/// A disk is full for up to so long, and as long passes at most before the next one fills up.
+/// A disk is full for up to this long, and as long passes at most before the next one fills up.
 const FULL_MAX_MS: u64 = 6_000;
-/// Splits end with so many ranges,
+/// Splits stop at this many ranges.
 const RANGES_MAX: usize = 12;
-/// but where they are the point of it with so many.
+/// The limit of ranges in runs that stress splits.
 const RANGES_IN_A_STORM_MAX: usize = 40;
 /// Longest pause between two splits then.
 const STORM_GAP_MAX_MS: u64 = 300;
@@ -52,27 +52,27 @@ const STORM_GAP_MAX_MS: u64 = 300;
 const ASKED_MAX: Duration = Duration::from_secs(20);
 /// Longest age of a copy of a disk that is put back.
 const COPY_AGE_MAX_MS: u64 = 5_000;
-/// A crash that is set strikes within so many operations of disk and network.
+/// A crash that is set strikes within this many operations of disk and network.
 const OPERATIONS_MAX: u64 = 120;
 
 /// What goes wrong in a run.
 pub struct Faults {
-    /// The machines it goes wrong with.
+    /// The machines that suffer faults.
     pub machines: Vec<Arc<Machine>>,
-    /// What is between them.
+    /// The network between them.
     pub net: Arc<Net>,
-    /// What they are kept busy with.
+    /// The workload.
     pub bank: Arc<Bank>,
-    /// Where it is written down.
+    /// The trace that records the faults.
     pub trace: Arc<Trace>,
-    /// Where it is drawn from.
+    /// The generator that draws the faults.
     pub rng: StdRng,
     /// Clocks also leave the bound.
     pub wild: bool,
 }
 
 impl Faults {
-    /// Lets things go wrong until that time.
+    /// Injects faults until that time.
     pub async fn rage(&mut self, until: Duration) {
         while system::now() < until {
             let gap = self.rng.random_range(1..GAP_MAX_MS);
@@ -100,7 +100,7 @@ impl Faults {
         }
     }
 
-    /// Everything is well again.
+    /// Ends all faults.
     pub fn cease(&self) {
         self.trace.event("the faults end");
         self.mend();
@@ -119,8 +119,8 @@ impl Faults {
         self.machines[at].clone()
     }
 
-    /// Cuts one machine off, or one link, in both directions or in one: for a moment, or for longer
-    /// than an election takes.
+    /// Cuts one machine off, or one link, in both directions or in one: briefly, or for longer than
+    /// an election takes.
     fn cut_links(&mut self) {
         let one = self.draw_machine().number;
         let mut others: Vec<usize> = self.machines.iter().map(|m| m.number).collect();
@@ -197,8 +197,8 @@ impl Faults {
         }
     }
 
-    /// Somebody puts an older copy of a disk back while the other machines are there, one of which
-    /// has heard more of the node than the copy holds.
+    /// Restores an older copy of a disk while the other machines are up, one of which has seen more
+    /// of the node's progress than the copy holds.
     async fn put_an_older_copy_back(&mut self) {
         let machine = self.draw_machine();
         let others = self.machines.iter().filter(|other| other.number != machine.number);
@@ -280,7 +280,7 @@ impl Faults {
         });
     }
 
-    /// A range takes the one behind it over, under the load.
+    /// Merges a range with its right neighbour, under load.
     fn merge(&mut self) {
         runtime::spawn(merge(&self.machines, &self.trace, &mut self.rng));
     }
@@ -322,7 +322,7 @@ impl Faults {
         trace.event(format_args!("m{} is off by {offset_us} us for {lasts:?}", machine.number));
         machine.clock.leap(offset_us);
         if self.rng.random_range(0..2) == 0 {
-            // Nobody tells it for a while.
+            // Cut the node off, so that it does not learn of the offset for a while.
             let cut_ms = self.rng.random_range(500..CUT_SHORT_MS * 5);
             let others = self.machines.iter().map(|m| m.number).filter(|m| *m != machine.number);
             let links = others.flat_map(|m| [(machine.number, m), (m, machine.number)]).collect();
@@ -422,7 +422,7 @@ fn draw_led(machines: &[Arc<Machine>], rng: &mut StdRng) -> Option<(Up, pb::Rang
     Some((up, replica.descriptor()))
 }
 
-/// Has a range take the one behind it over.
+/// Merges a range with its right neighbour.
 fn merge(
     machines: &[Arc<Machine>],
     trace: &Arc<Trace>,
@@ -443,7 +443,7 @@ fn merge(
     }
 }
 
-/// Sends a request to the leader of a range, and writes down what comes of it.
+/// Sends a request to the leader of a range, and records the result.
 async fn ask(up: Up, range_id: u64, body: range_request::Body, trace: Arc<Trace>) {
     trace.event(format_args!("r{range_id} at m{}: {body:?}", up.life.machine));
     let range = Some(pb::RangeRef { range_id, epoch: None });

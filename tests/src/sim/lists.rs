@@ -1,6 +1,6 @@
 //! The second workload: clients that append to lists and read them, at the isolation level of the
-//! run, beside the bank. What they were told is a history; when all is over it is checked against
-//! what the level promises (`quorate_benches::history`), in simulated time.
+//! run, beside the bank. Their outcomes form a history; when all is over it is checked against what
+//! the level promises (`quorate_benches::history`), in simulated time.
 
 use std::sync::Arc;
 
@@ -43,8 +43,8 @@ struct State {
 /// The lists.
 ///
 /// # Invariants
-/// * Every transaction that was begun enters the history with what its client was told, unless it
-///   is stuck, which is a violation.
+/// * Every transaction that was begun enters the history with the outcome that its client received,
+///   unless it is stuck, which is a violation.
 pub struct Lists {
     machines: Vec<Arc<Machine>>,
     bank: Arc<Bank>,
@@ -59,7 +59,7 @@ pub struct Lists {
 pub struct Figures {
     /// The level of every transaction.
     pub level: &'static str,
-    /// Transactions acknowledged, refused or taken back, and unknown.
+    /// Transactions acknowledged, refused or rolled back, and unknown.
     pub ended: [usize; 3],
 }
 
@@ -118,7 +118,7 @@ impl Lists {
     /// Makes the table, in two ranges.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server's error.
     pub async fn open(&self, up: &Up) -> Result<(), Failed> {
         let mut client = Client::connect(up)?;
         client.query(&format!("CREATE TABLE {LISTS} ({LISTS_COLUMNS})")).await?;
@@ -145,13 +145,13 @@ impl Lists {
         (0..count).find_map(|i| self.machines[(first + i) % count].up())
     }
 
-    /// Reads all lists through this node; whether it came through.
+    /// Reads all lists through this node. Returns whether the read completed.
     pub async fn read_all(&self, up: &Up) -> bool {
         let all = ListTransaction::read_all(self.level, self.in_use.all());
         self.run(up, all).await == Some(ClientOutcome::Acknowledged)
     }
 
-    /// What the client was told; `None` if it is stuck or could not connect.
+    /// The outcome that the client received; `None` if it is stuck or could not connect.
     async fn run(&self, up: &Up, mut transaction: ListTransaction) -> Option<ClientOutcome> {
         let mut client = Client::connect(up).ok()?;
         let process = {
@@ -181,7 +181,7 @@ impl Lists {
     /// Checks the whole history against what the level promises.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The anomaly that was found.
     pub fn check(&self) -> Result<(), String> {
         check(self.level, self.state.lock().history.clone())
     }

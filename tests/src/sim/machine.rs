@@ -29,10 +29,10 @@ use super::trace::Trace;
 /// How long a machine stays down at least and at most.
 const DOWN_MIN_MS: u64 = 20;
 const DOWN_MAX_MS: u64 = 4_000;
-/// How long a machine that was told to restart stays down at most.
+/// How long a machine stays down after a planned restart, at most.
 const DRAINED_MAX_MS: u64 = 200;
 
-/// How often it is looked whether a node on an older copy was let in.
+/// How often the simulator checks whether a node on an older copy was admitted.
 const LOOK_AT_COPY_EVERY: Duration = Duration::from_millis(10);
 
 struct Programs(ProgramEngine);
@@ -80,9 +80,9 @@ impl GatewayHook for Barrier {
 /// A node that serves.
 #[derive(Clone)]
 pub struct Up {
-    /// Its life.
+    /// The node's incarnation.
     pub life: Arc<Life>,
-    /// Its storage.
+    /// The node's storage.
     pub node: Arc<Node>,
     /// Where sessions are opened.
     pub gateway: Arc<Gateway>,
@@ -91,11 +91,11 @@ pub struct Up {
 /// A machine.
 ///
 /// # Invariants
-/// * One life at a time.
+/// * One incarnation at a time.
 pub struct Machine {
     /// Counted from 1; the node on it has the same number.
     pub number: usize,
-    /// Its clock.
+    /// The machine's clock.
     pub clock: Arc<SimClock>,
     /// The free space of its disk, in runs where disks fill up.
     pub space: Option<Arc<SetSpace>>,
@@ -111,9 +111,9 @@ struct State {
     life: Option<Arc<Life>>,
     up: Option<Up>,
     last_reading: Timestamp,
-    /// An older copy of the disk, which the next life gets.
+    /// An older copy of the disk, which the next incarnation gets.
     copy: Option<MemoryDisk>,
-    /// Its node has left the cluster, and is not started again.
+    /// The machine's node has left the cluster, and is not started again.
     has_left: bool,
 }
 
@@ -158,12 +158,13 @@ impl Machine {
         self.state.lock().has_left
     }
 
-    /// The life that runs, serving or starting.
+    /// The incarnation that runs, serving or starting.
     pub fn life(&self) -> Option<Arc<Life>> {
         self.state.lock().life.clone().filter(|life| !life.is_over())
     }
 
-    /// The last reading of the hybrid clock of the node, over all its lives; a checker's memory.
+    /// The last reading of the hybrid clock of the node, over all its incarnations; a checker's
+    /// memory.
     pub fn swap_last_reading(&self, reading: Timestamp) -> Timestamp {
         std::mem::replace(&mut self.state.lock().last_reading, reading)
     }
@@ -202,18 +203,19 @@ impl Machine {
         life
     }
 
-    /// The next life begins on an older copy of the disk; the one after that on the disk again.
+    /// The next incarnation begins on an older copy of the disk; the one after that on the disk
+    /// again.
     pub fn put_back(&self, copy: MemoryDisk) {
         self.state.lock().copy = Some(copy);
     }
 
-    /// Whether the older copy has had its life.
+    /// Whether the incarnation on the older copy has ended.
     pub fn is_on_its_own_disk(&self) -> bool {
         let has_copy = self.state.lock().copy.is_some();
         self.has_left() || !has_copy && self.up().is_some()
     }
 
-    /// Rule N1: others know better, and the node must stop before it takes part.
+    /// Rule N1: peers have seen more, so the node must stop before it participates.
     async fn live_on_a_copy(&self, copy: MemoryDisk) {
         let disk = std::mem::replace(&mut self.state.lock().disk, copy);
         let life = self.begin_life();
@@ -254,7 +256,8 @@ impl Machine {
                 return;
             }
         };
-        // Longer than the ranges': what they have given up is theirs to refuse (rule R4).
+        // Longer than the ranges' GC window: the ranges themselves must refuse reads of collected
+        // versions (rule R4).
         let (connector, clock, cluster) = (node.connector(), node.clock(), node.cluster_id());
         let gateway = Gateway::new(connector, clock, cluster, SAFE_POINT_LAG);
         gateway.kv().followers.ask_for(self.habits.follower_read_age);

@@ -1,18 +1,18 @@
-//! The simulator: whole nodes (gateway, shard, Raft, the in-memory twins of engine and log) on one
-//! thread, in simulated time, on a network, disks and clocks that misbehave as a seed says. The
-//! same seed gives the same trace. `docs/simulator.md` tells how to use it.
+//! The simulator: whole nodes (gateway, shard, Raft, an in-memory engine and log) on one thread, in
+//! simulated time, on a network, disks and clocks that misbehave according to a seed. The same seed
+//! gives the same trace. `docs/simulator.md` explains how to use it.
 //!
 //! # The life of a run
 //! 1. [`main`] starts a process per seed, without address randomisation and with an empty
 //!    environment ([`process`]).
 //! 2. The process moves into simulated time ([`system`]), and [`run::run`] brings a cluster up.
-//! 3. [`bank`] and [`lists`] work on it, [`past`] looks back; [`faults`] go wrong; [`net`],
-//!    [`disk`] and [`clock`] are
-//!    what can.
-//! 4. [`watch`] looks at everything whenever time is about to pass; [`checks`] say what must hold.
+//! 3. [`bank`] and [`lists`] run workloads on it, and [`past`] reads historical data. [`faults`]
+//!    injects faults into [`net`], [`disk`] and [`clock`].
+//! 4. [`watch`] inspects the cluster whenever time is about to pass; [`checks`] define what must
+//!    hold.
 //! 5. [`trace`] keeps what happened.
 //!
-//! [`plants`] are mistakes that it must find.
+//! [`plants`] are injected bugs that the simulator must find.
 
 #![deny(clippy::disallowed_methods)]
 
@@ -45,7 +45,7 @@ use trace::Trace;
 
 /// A property was violated.
 pub const EXIT_VIOLATED: i32 = 1;
-/// The simulator itself cannot go on, or was called wrongly.
+/// The simulator itself has failed, or was called wrongly.
 pub const EXIT_BROKEN: i32 = 2;
 /// Plus the number of the signal that stopped it, as shells have it.
 pub const EXIT_SIGNAL: i32 = 128;

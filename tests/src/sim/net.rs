@@ -1,11 +1,11 @@
 //! The network between the machines: every call and every Raft frame passes here, waits for as long
 //! as the seed says, and may be lost.
 //!
-//! What it may do is what TCP streams do. Frames of a pair arrive in order, or not at all; now and
-//! then the stream breaks and a frame of the old one arrives after frames of the new one. A call is
-//! lost, or its answer is, or the caller is told that the connection broke and the call arrives all
-//! the same, up to seconds later. Now and then a call or a frame arrives once more: what was sent
-//! again after a connection broke, though the first copy had arrived.
+//! It may do what TCP streams do. Frames of a pair arrive in order, or not at all; now and then the
+//! stream breaks and a frame of the old one arrives after frames of the new one. A call is lost, or
+//! its answer is, or the caller sees a broken connection and the call arrives all the same, up to
+//! seconds later. Now and then a call or a frame arrives once more: what was sent again after a
+//! connection broke, though the first copy had arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -31,26 +31,26 @@ use super::trace::{Fnv, Trace};
 
 /// Added to a call's own timeout, as the real client does.
 const TRAVEL_ALLOWANCE: Duration = Duration::from_millis(500);
-/// How late a call may arrive whose caller was told that the connection broke.
+/// How late a call may arrive after its caller saw a broken connection.
 const LATE_MAX: Duration = Duration::from_secs(9);
 
 /// Most second copies come within this time.
 const SECOND_SOON: Duration = Duration::from_millis(100);
 
-/// How the network is at the moment.
+/// The current network conditions.
 #[derive(Debug, Clone, Copy)]
 pub struct Weather {
     /// Shortest time on the way.
     pub delay_min: Duration,
     /// Longest time on the way.
     pub delay_max: Duration,
-    /// Of a thousand frames or calls, so many are lost.
+    /// Frames or calls per thousand that are lost.
     pub loss_per_mille: u32,
-    /// Of a thousand calls, so many arrive after their caller has given up.
+    /// Calls per thousand that arrive after their caller has given up.
     pub late_per_mille: u32,
-    /// Of a thousand frames, so many arrive out of order.
+    /// Frames per thousand that arrive out of order.
     pub disorder_per_mille: u32,
-    /// Of a thousand frames or calls, so many arrive a second time.
+    /// Frames or calls per thousand that arrive a second time.
     pub twice_per_mille: u32,
 }
 
@@ -66,7 +66,8 @@ impl Weather {
     };
 }
 
-/// Who waits for an answer. Not by machine: a node that joins takes answers before it takes calls.
+/// A caller that waits for a reply. Not addressed by machine: a joining node receives replies
+/// before it accepts calls.
 struct Answer {
     to: oneshot::Sender<pb::Reply>,
     life: Arc<Life>,
@@ -96,7 +97,7 @@ impl Parcel {
     }
 }
 
-/// The Raft messages of a frame, for people.
+/// The Raft messages of a frame, as text.
 fn messages_of(frame: &pb::RaftFrame) -> String {
     let messages = frame.messages.iter().map(|message| {
         let peer = |replica: Option<pb::Replica>| replica.map_or(0, |replica| replica.peer_id);
@@ -209,7 +210,7 @@ impl Inner {
         self.queue.insert((at, self.next), (from, to, parcel));
     }
 
-    /// Where the node is, and whether it lives.
+    /// Where the node is, and whether it is alive.
     fn lives(&self, machine: usize) -> bool {
         self.present.get(&machine).is_some_and(|present| !present.life.is_over())
     }
@@ -219,7 +220,7 @@ impl Inner {
 ///
 /// # Invariants
 /// * What leaves a machine after its crash is lost.
-/// * Nothing passes a link that is cut at the moment it arrives.
+/// * Nothing passes a link that is cut at the time of arrival.
 pub struct Net {
     inner: Mutex<Inner>,
     news: Notify,
@@ -243,7 +244,7 @@ impl Net {
         Arc::new(Self { inner: Mutex::new(inner), news: Notify::new(), trace })
     }
 
-    /// The weather changes.
+    /// Changes the network conditions.
     pub fn set_weather(&self, weather: Weather) {
         self.inner.lock().weather = weather;
     }
@@ -253,7 +254,7 @@ impl Net {
         self.inner.lock().cut.insert((from, to));
     }
 
-    /// It passes again.
+    /// Restores the link.
     pub fn mend(&self, from: usize, to: usize) {
         self.inner.lock().cut.remove(&(from, to));
     }
@@ -263,7 +264,7 @@ impl Net {
         self.inner.lock().cut.clear();
     }
 
-    /// A life's way into the network.
+    /// An incarnation's endpoint in the network.
     pub fn endpoint(self: &Arc<Self>, life: Arc<Life>) -> Arc<Endpoint> {
         Arc::new(Endpoint { net: self.clone(), life })
     }
@@ -392,14 +393,14 @@ impl Net {
     }
 }
 
-/// One life's way into the network.
+/// An incarnation's endpoint in the network.
 pub struct Endpoint {
     net: Arc<Net>,
     life: Arc<Life>,
 }
 
 impl Endpoint {
-    /// A message leaves: `false` if the machine has crashed, perhaps at this very moment.
+    /// Sends a message: `false` if the machine has crashed, perhaps at this very operation.
     fn leaves(&self) -> bool {
         if self.life.strikes() {
             self.life.end(&self.net.trace, "sending");
@@ -439,7 +440,7 @@ impl Fabric for Endpoint {
     }
 }
 
-/// Nobody: the service of a node that takes frames already, but no calls yet.
+/// A placeholder service for a node that already accepts frames, but no calls yet.
 struct NotYet;
 
 #[async_trait]
@@ -449,7 +450,7 @@ impl NodeService for NotYet {
     }
 }
 
-/// Raft frames of one life.
+/// Raft frames of one incarnation.
 struct Frames(Endpoint);
 
 impl RaftTransport for Frames {
@@ -508,7 +509,7 @@ impl RaftTransport for Frames {
     }
 }
 
-/// How one life calls one machine.
+/// How one incarnation calls one machine.
 struct Caller {
     net: Arc<Net>,
     life: Arc<Life>,
@@ -517,9 +518,9 @@ struct Caller {
 
 /// What becomes of a call.
 enum TxnStatusCall {
-    /// It arrives.
+    /// The call arrives.
     Arrives,
-    /// The caller is told after this time that the connection broke, or could not be made.
+    /// After this time the caller sees that the connection broke, or could not be made.
     Fails { after: Duration, unsent: bool },
     /// No answer ever comes.
     Silence,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::plants::Plant;
 
-/// How to call it.
+/// The usage text.
 pub const USAGE: &str = "\
 usage: simulate [--seed N | --seeds N,N,… | --from N --count K] [--fresh K]
   --seed, --seeds, --from … --count   seeds to run; without any: one fresh seed
@@ -18,7 +18,7 @@ usage: simulate [--seed N | --seeds N,N,… | --from N --count K] [--fresh K]
   --log LEVEL      what the nodes log goes to standard error: error, warn, info, debug or trace
   --help           this text";
 
-/// How long things go wrong unless somebody says.
+/// The default duration of faults.
 const FAULTS_DEFAULT: Duration = Duration::from_secs(30);
 /// The longest time that things may go wrong: what its six digits can say to a process.
 const SECONDS_MAX: u64 = 999_999;
@@ -28,7 +28,7 @@ const SEEDS_MAX: u64 = 1_000_000;
 /// What is to be done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Task {
-    /// Tell how to call it.
+    /// Print the usage.
     Help,
     /// Run this seed in this process.
     Inside(u64),
@@ -45,7 +45,7 @@ pub struct Options {
     pub jobs: usize,
     /// How long things go wrong.
     pub faults: Duration,
-    /// A mistake to be found.
+    /// A bug to inject.
     pub plant: Option<Plant>,
     /// Lines of the trace shown after a violation.
     pub tail: usize,
@@ -119,7 +119,7 @@ impl Options {
     /// Reads the arguments.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// The arguments are invalid.
     pub fn parse(arguments: &[String]) -> Result<Self, String> {
         let mut options = Self {
             task: Task::Seeds(Vec::new()),

@@ -1,6 +1,6 @@
-//! One who looks back: reads the whole bank as it was some seconds ago, twice, through two nodes.
-//! Both must see the same, whichever replicas answer (rule R6), and all that was acknowledged
-//! before that moment.
+//! A historical reader: reads the whole bank as of some seconds ago, twice, through two nodes. Both
+//! reads must see the same data, whichever replicas serve them (rule R6), including everything
+//! acknowledged before that timestamp.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use super::system::{self, EPOCH};
 /// How far back, in milliseconds: the last ones are mostly below the safe point, where windows are
 /// short (rule R4).
 const BACK_MS: [std::ops::Range<u64>; 4] = [1..40, 40..400, 400..6_000, 6_000..16_000];
-/// What came too late is seen by the second look alone: longest pause before it.
+/// The longest pause before the second read, which alone would see a write that came too late.
 const BETWEEN_MAX_MS: u64 = 800;
-/// Longest pause between two moments.
+/// The longest pause between two pairs of reads.
 const PAUSE_MAX_MS: u64 = 300;
 
 impl Bank {
-    /// One who looks back, until the bank stops.
+    /// Runs one historical reader until the bank stops.
     pub async fn look_back_on(self: Arc<Self>, seed: u64) {
         let mut rng = StdRng::seed_from_u64(seed);
         while !self.stopped() {
@@ -35,7 +35,8 @@ impl Bank {
             let back = Duration::from_millis(rng.random_range(back));
             let (one, other) = (self.up_from(rng.random()), self.up_from(rng.random()));
             let (Some(one), Some(other)) = (one, other) else { continue };
-            // Before that, what was acknowledged has a timestamp below the moment on any clock.
+            // Before that, what was acknowledged has a timestamp below the read timestamp on any
+            // clock.
             let before = system::now().saturating_sub(back + 2 * OFFSET_MAX);
             if before < self.opened_at() {
                 continue;

@@ -1,10 +1,10 @@
-//! Mistakes that a simulation must find: rules of the protocol, taken away one at a time.
+//! Injected bugs that a simulation must find: rules of the protocol, removed one at a time.
 
 use quorate_txn::injected_bugs::Bug;
 
-/// A rule, what is done wrong, and how soon it must be found. (Those of the transaction protocol
-/// that need many lost and repeated messages are planted in `txn/src/chaos_tests`, those of a place
-/// that no simulation reaches under the tests of that place.)
+/// A rule, the bugs that break it, and how soon it must be found. (Those of the transaction
+/// protocol that need many lost and repeated messages are planted in `txn/src/chaos_tests`, those
+/// of a place that no simulation reaches under the tests of that place.)
 ///
 /// Some rules guard each other: without one of them alone nothing can be seen from outside. Then
 /// the guards are taken away together, and the plant says so.
@@ -12,11 +12,11 @@ use quorate_txn::injected_bugs::Bug;
 pub struct Plant {
     /// On the command line.
     pub name: &'static str,
-    /// Of the protocol, or the promise (DESIGN §1).
+    /// The rule of `docs/protocol.md`, or the guarantee, that the bugs break.
     pub rules: &'static str,
-    /// What is done wrong.
+    /// The bugs to inject.
     pub mistakes: &'static [Bug],
-    /// It is found within so many seeds, from 1 on.
+    /// The bug is found within this many seeds, starting from 1.
     pub seeds: u64,
 }
 
@@ -29,7 +29,7 @@ const fn plant(
     Plant { name, rules, mistakes, seeds }
 }
 
-/// All of them.
+/// All plants that must be found.
 pub const PLANTS: &[Plant] = &[
     plant("future-timestamps", "T1, T4", &[Bug::TimestampInvented, Bug::CommitWaitSkipped], 5),
     plant("clock-bound-forgotten", "T3", &[Bug::ClockBoundForgotten], 30),
@@ -55,12 +55,12 @@ pub const PLANTS: &[Plant] = &[
     plant("retried-after-sending", "sessions", &[Bug::RetriedAfterSending], 30),
 ];
 
-/// What is no rule, and does no harm when it is taken away: in so many seeds nothing is found.
+/// Mechanisms that are not rules and whose removal does no harm: their seeds find nothing.
 pub const HARMLESS: &[Plant] =
     &[plant("row-locks-forgotten", "none", &[Bug::RowLocksForgotten], 6)];
 
 impl Plant {
-    /// Those that must be found, and those that must not.
+    /// The plants that must be found, and those that must not.
     pub fn all() -> impl Iterator<Item = &'static Self> {
         PLANTS.iter().chain(HARMLESS)
     }
@@ -70,7 +70,7 @@ impl Plant {
         Self::all().find(|plant| plant.name == name).copied()
     }
 
-    /// Makes the mistakes.
+    /// Injects the bugs.
     pub fn make(self) {
         self.mistakes.iter().for_each(|mistake| mistake.inject());
     }

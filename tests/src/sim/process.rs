@@ -22,22 +22,22 @@ use super::{EXIT_BROKEN, EXIT_SIGNAL, EXIT_VIOLATED};
 
 /// A process that takes longer has hung: a task that never waits, or one that waits for nothing.
 const WALL_LIMIT_MIN: Duration = Duration::from_secs(300);
-/// It may take longer when things go wrong for long: so much for each second of that, which in
-/// simulated time usually takes less than one.
+/// The extra time allowed for each second of faults, which usually takes less than a second to
+/// simulate.
 const WALL_LIMIT_FACTOR: u32 = 10;
 /// How often running processes are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// A seed nobody has chosen.
+/// A random seed.
 pub fn fresh_seed() -> u64 {
     // Short enough to be typed.
     StdRng::from_os_rng().random_range(1_000..1_000_000_000)
 }
 
-/// The signal that has told this process to stop, or 0.
+/// The signal that asked this process to stop, or 0.
 static TOLD_TO_STOP: AtomicI32 = AtomicI32::new(0);
 
-/// A seed that is run. When it goes, its process ends, and what that left on disk is removed.
+/// A running seed. Dropping it ends its process and removes its files.
 struct Run {
     seed: u64,
     child: Child,
@@ -46,7 +46,7 @@ struct Run {
 
 impl Drop for Run {
     fn drop(&mut self) {
-        // It has usually ended by itself.
+        // The process has usually ended by itself.
         let _ = self.child.kill();
         let _ = self.child.wait();
         remove_dir(self.child.id());
@@ -94,7 +94,7 @@ pub fn run_all(seeds: &[u64], options: &Options) -> i32 {
         }
         std::thread::sleep(LOOK_EVERY);
         let ended = take_ended(&mut running, limit);
-        // Asked after that: what ended by the same Ctrl-C has not failed.
+        // Checked afterwards: a process ended by the same Ctrl-C has not failed.
         let signal = TOLD_TO_STOP.load(Ordering::SeqCst);
         if signal != 0 {
             println!("stopped by signal {signal} after {done} seeds, failed: {failed:?}");
@@ -140,7 +140,7 @@ fn heed_signals() {
     for signal in [libc::SIGTERM, libc::SIGINT, libc::SIGHUP] {
         // SAFETY: the handler stores a number and does nothing else.
         unsafe {
-            // Whoever ignores a signal, as nohup does, wants that of its processes, too.
+            // A signal that the parent ignores, as nohup does, stays ignored.
             if libc::signal(signal, handler) == libc::SIG_IGN {
                 libc::signal(signal, libc::SIG_IGN);
             }
@@ -198,14 +198,14 @@ pub fn alone() -> bool {
 /// What the nodes log goes to standard error.
 ///
 /// # Errors
-/// Something else takes it already.
+/// Another subscriber is already installed.
 pub fn log(level: Option<tracing::Level>) -> Result<(), String> {
     let Some(level) = level else { return Ok(()) };
     tracing::subscriber::set_global_default(Log { level }).map_err(|e| e.to_string())
 }
 
-/// Writes down events of our own crates. It makes no hash table, which a usual subscriber does:
-/// hash tables made later would come out in another order than without the log.
+/// Logs events of our own crates. It makes no hash table, which a usual subscriber does: hash
+/// tables made later would come out in another order than without the log.
 struct Log {
     level: tracing::Level,
 }

@@ -1,5 +1,5 @@
-//! One seed: a cluster comes up, a bank works on it while things go wrong, everything is mended,
-//! and what must hold is looked at.
+//! One seed: a cluster comes up, the workloads run under faults, the faults end, and the invariants
+//! are checked.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,13 +29,13 @@ const LIST_CLIENTS: usize = 2;
 const FAMILY_CLIENTS: usize = 4;
 /// How long the cluster may take to come up, and to be well again after the faults.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
-/// In so long something is acknowledged, whatever goes wrong.
+/// Within this time something is acknowledged, whatever the faults.
 const LONG_ENOUGH: Duration = Duration::from_secs(15);
 
 /// What a run is made with.
 #[derive(Debug, Clone, Copy)]
 pub struct Setup {
-    /// Everything is drawn from it.
+    /// The seed of all random choices.
     pub seed: u64,
     /// How long things go wrong, in simulated time.
     pub faults: Duration,
@@ -204,7 +204,7 @@ async fn start(machine: &Arc<Machine>) -> Result<(), String> {
     until("a node serves", || machine.up()).await.map(drop)
 }
 
-/// An operator tells a node to leave, through one machine after the other until it has.
+/// An operator decommissions a node, trying one machine after the other until it has left.
 async fn decommission(leaver: Arc<Machine>, bank: Arc<Bank>, after: Duration) {
     runtime::pause(after).await;
     let command = format!("DECOMMISSION NODE {}", leaver.number);
@@ -303,7 +303,7 @@ async fn settle(machines: &[Arc<Machine>], load: &Load, trace: &Arc<Trace>) -> R
     until("every range is led again", || watch::all_led(machines).then_some(())).await?;
     for machine in machines {
         let ends = system::now() + PROGRESS_TIMEOUT;
-        // A crash that was set before may strike only now: then it is another life that answers.
+        // A crash that was set before may strike only now: then another incarnation responds.
         while !answers(machine, load).await {
             if system::now() > ends {
                 return Err(format!("m{} does not answer an audit", machine.number));

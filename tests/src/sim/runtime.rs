@@ -31,7 +31,7 @@ pub async fn pause(span: Duration) {
     tokio::time::sleep(span).await;
 }
 
-/// The moment after so long, as nodes take deadlines.
+/// The deadline after `span`, in the form that nodes take.
 pub fn ends_after(span: Duration) -> tokio::time::Instant {
     tokio::time::Instant::now() + span
 }

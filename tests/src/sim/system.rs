@@ -64,19 +64,20 @@ pub fn random_byte() -> u8 {
     (z ^ (z >> 31)).to_be_bytes()[0]
 }
 
-/// Sets what is done each time before time passes: nothing is left to be done at that moment, so
-/// what holds between two moments can be checked.
+/// Sets the hook that runs each time before time passes. All tasks are idle then, so invariants can
+/// be checked.
 pub fn before_time_passes(hook: Option<Hook>) {
     BEFORE_TIME_PASSES.with(|slot| *slot.borrow_mut() = hook);
 }
 
-/// Time passes in the middle of what is being done, for everybody: as if the process was not run.
+/// Advances time in the middle of the current work, for all tasks, as if the process were
+/// suspended.
 pub fn hold_up(span: Duration) {
     let ns = u64::try_from(span.as_nanos()).unwrap_or(0);
     NOW_NS.fetch_add(ns, Ordering::Relaxed);
 }
 
-/// Nothing is left to be done for so long (milliseconds; `None`: for ever).
+/// Nothing is left to be done for this long (milliseconds; `None`: for ever).
 pub fn let_time_pass(ms: Option<u64>) {
     BEFORE_TIME_PASSES.with(|slot| {
         if let Ok(mut slot) = slot.try_borrow_mut()

@@ -75,7 +75,7 @@ impl Trace {
         state.tail.push_back((now, line));
     }
 
-    /// What explains the event before, for people.
+    /// A detail that explains the preceding event.
     pub fn detail(&self, what: impl FnOnce() -> String) {
         if self.verbose {
             let mut state = self.state.lock();

@@ -1,5 +1,5 @@
-//! Checks that look at the whole cluster from outside: before each moment in which time passes, and
-//! at the end.
+//! Checks that inspect the whole cluster from outside: each time before time passes, and at the
+//! end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use super::trace::Trace;
 /// Replicas of each range.
 pub const COPIES: usize = 3;
 
-/// The ranges that are known may not fit together for so long: whoever has applied a split or a
-/// merge is down, or its disk is slow.
+/// How long the known ranges may fail to tile the keyspace: the node that applied a split or a
+/// merge may be down, or have a slow disk.
 const UNTILED_MAX: Duration = Duration::from_secs(20);
 
-/// Since when they do not.
+/// Since when the ranges have not tiled the keyspace.
 #[derive(Debug, Default)]
 pub struct Untiled(Option<Duration>);
 
-/// Looks at the machines when nothing is left to be done at a moment.
+/// Inspects the machines while all tasks are idle.
 pub fn look(machines: &[Arc<Machine>], trace: &Trace, untiled: &mut Untiled) {
     let mut holders = Vec::new();
     // Of each range the newest descriptor that any replica has applied.
@@ -34,7 +34,7 @@ pub fn look(machines: &[Arc<Machine>], trace: &Trace, untiled: &mut Untiled) {
     for machine in machines {
         let Some(up) = machine.up() else { continue };
         let reading = up.node.clock().last();
-        // Above its bound it serves nothing (rule T3), and another life may begin below.
+        // Above its bound it serves nothing (rule T3), and another incarnation may begin below.
         let served = reading.min(up.node.ranges().clock_bound());
         let before = machine.swap_last_reading(served);
         if let Err(why) = hlc_monotonic::check(before, reading) {
@@ -82,7 +82,7 @@ fn version(descriptor: &pb::RangeDescriptor) -> u64 {
     descriptor.epoch.map_or(0, |epoch| epoch.version)
 }
 
-/// Writes down every replica as it is, for who looks at what went wrong.
+/// Records the state of every replica, to help diagnose a violation.
 pub fn describe(machines: &[Arc<Machine>], trace: &Trace) {
     for up in machines.iter().filter_map(|machine| machine.up()) {
         for replica in up.node.ranges().replicas() {

@@ -1,4 +1,4 @@
-//! The sum of all balances never changes, and each balance is what the ledger of the same moment
+//! The sum of all balances never changes, and each balance is what the ledger in the same snapshot
 //! says it is: a transaction sees all of another or nothing. An account without a row has nothing.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! An index finds the rows that the table has, whoever builds or drops it meanwhile.
+//! An index finds the rows that the table has, even while it is built or dropped.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Safety properties, one module each, with a test that makes it fire. They are pure: what they
-//! look at is handed to them.
+//! Safety properties, one module each, with a test that makes it fire. They are pure: their input
+//! is passed to them.
 
 pub mod bank_sum;
 pub mod hlc_monotonic;
@@ -33,7 +33,7 @@ pub struct Seen {
     pub by_payer: Option<(i64, BTreeSet<i64>)>,
 }
 
-/// What clients were told so far.
+/// The outcomes that clients have received so far.
 #[derive(Debug, Clone, Default)]
 pub struct Outcomes {
     /// Transfers that were acknowledged.

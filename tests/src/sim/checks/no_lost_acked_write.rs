@@ -3,7 +3,7 @@
 
 use super::{Outcomes, Seen};
 
-/// `told`: what clients had been told when the transaction that saw this began.
+/// `told`: the outcomes that clients had received when the observing transaction began.
 ///
 /// # Errors
 /// Which transfer is lost, altered or should not be there.
@@ -44,7 +44,7 @@ mod tests {
         seen.ledger.insert(1, Transfer { amount: 6, ..TRANSFER });
         assert!(check(&seen, &told()).is_err());
         seen.ledger.insert(1, TRANSFER);
-        // One of which nobody was told anything may be there.
+        // A transfer with an unknown outcome may be there.
         seen.ledger.insert(3, TRANSFER);
         assert_eq!(check(&seen, &told()), Ok(()));
     }

@@ -5,9 +5,9 @@ use quorate_proto::{NodeId, pb};
 /// A replica that would serve now.
 #[derive(Debug, Clone)]
 pub struct Holder {
-    /// Where.
+    /// The replica's node.
     pub node: NodeId,
-    /// What.
+    /// The replica's range.
     pub descriptor: pb::RangeDescriptor,
 }
 
