@@ -42,6 +42,6 @@ pub async fn pause(duration: Duration) {
 }
 
 /// Waits until an instant of the monotonic clock.
-pub async fn pause_until(moment: Instant) {
-    tokio::time::sleep_until(moment.into()).await;
+pub async fn pause_until(deadline: Instant) {
+    tokio::time::sleep_until(deadline.into()).await;
 }

@@ -185,14 +185,14 @@ async fn restore_and_compare(
     let scratch = Server::unencrypted(&cluster.url()).map_err(DrillError::Url)?;
     let client = session(&scratch).await?;
     let mut restore = format!("RESTORE FROM {}", quoted(&args.url, '\''));
-    if let Some(moment) = &args.as_of {
-        restore.push_str(&format!(" AS OF SYSTEM TIME {}", quoted(moment, '\'')));
+    if let Some(timestamp) = &args.as_of {
+        restore.push_str(&format!(" AS OF SYSTEM TIME {}", quoted(timestamp, '\'')));
     }
     let summary = ask(&client, &restore).await?;
-    let moment = summary.first().and_then(|row| row.get("timestamp")).unwrap_or_default();
-    say!("restored the backup of {moment}");
+    let timestamp = summary.first().and_then(|row| row.get("timestamp")).unwrap_or_default();
+    say!("restored the backup of {timestamp}");
     let in_backup = databases(&client).await?;
-    let begin = format!("BEGIN READ ONLY AS OF SYSTEM TIME {}", quoted(moment, '\''));
+    let begin = format!("BEGIN READ ONLY AS OF SYSTEM TIME {}", quoted(timestamp, '\''));
     // This transaction stays open, so that the source keeps the row versions of that timestamp
     // until the end.
     let (in_source, _holder) = match source {

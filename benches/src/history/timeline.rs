@@ -34,18 +34,18 @@ pub fn add(
     ends.sort_unstable();
     spans.sort_by_key(|span| span.invoked_ns);
     let mut ends = ends.into_iter().peekable();
-    let mut moment = None;
+    let mut point = None;
     for span in spans {
         while let Some((_, end)) = ends.next_if(|(at, _)| *at < span.invoked_ns) {
             let node = *next_node;
             *next_node += 1;
             push(end, node, Kind::Inner);
-            if let Some(before) = moment.replace(node) {
+            if let Some(before) = point.replace(node) {
                 push(before, node, Kind::Inner);
             }
         }
-        if let Some(moment) = moment {
-            push(moment, span.start, kind);
+        if let Some(point) = point {
+            push(point, span.start, kind);
         }
     }
 }

@@ -62,9 +62,9 @@ impl Bank {
     }
 
     /// Records the outcome that a client received.
-    pub fn note(&self, transfer: &Transfer, told: &ClientOutcome) {
+    pub fn note(&self, transfer: &Transfer, outcome: &ClientOutcome) {
         let mut books = self.books.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        match told {
+        match outcome {
             ClientOutcome::Acknowledged if transfer.rolls_back => {
                 books.refused.insert(transfer.number);
             }

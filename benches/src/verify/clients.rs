@@ -126,23 +126,23 @@ impl Shared {
         Session::new(&self.servers, self.level, number as usize, &self.processes)
     }
 
-    fn note(&self, told: &ClientOutcome) {
-        locked(&self.tally).note(told, self.elapsed_ns() / 1_000);
+    fn note(&self, outcome: &ClientOutcome) {
+        locked(&self.tally).note(outcome, self.elapsed_ns() / 1_000);
     }
 
     /// Runs a transaction. If a table is missing, checks whether another process dropped it.
     async fn run(&self, session: &mut Session, attempt: &mut impl Attempt) -> ClientOutcome {
-        let told = session.run(attempt).await;
-        if misses_a_table(&told) {
+        let outcome = session.run(attempt).await;
+        if misses_a_table(&outcome) {
             let mut look = Look::default();
             match session.run(&mut look).await {
                 ClientOutcome::Acknowledged => self.compare(look.mark.as_deref()),
-                told if misses_a_table(&told) => self.taken.store(true, Ordering::Relaxed),
+                outcome if misses_a_table(&outcome) => self.taken.store(true, Ordering::Relaxed),
                 // The check failed; the next client that misses a table repeats it.
                 _ => {}
             }
         }
-        told
+        outcome
     }
 
     fn compare(&self, mark: Option<&str>) {
@@ -160,8 +160,8 @@ impl Shared {
     }
 }
 
-fn misses_a_table(told: &ClientOutcome) -> bool {
-    matches!(told, ClientOutcome::Refused(code) if code == CODE_NO_TABLE)
+fn misses_a_table(outcome: &ClientOutcome) -> bool {
+    matches!(outcome, ClientOutcome::Refused(code) if code == CODE_NO_TABLE)
 }
 
 /// One client.
@@ -173,25 +173,25 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
         if !session.ready().await {
             continue;
         }
-        let told = if rng.random_range(0..TRANSFER_OF) == 0 {
+        let outcome = if rng.random_range(0..TRANSFER_OF) == 0 {
             transfer += 1;
             let mut transfer = Transfer::draw(transfer, shared.level, &mut rng);
-            let told = shared.run(&mut session, &mut transfer).await;
-            shared.bank.note(&transfer, &told);
+            let outcome = shared.run(&mut session, &mut transfer).await;
+            shared.bank.note(&transfer, &outcome);
             match transfer.rolls_back() {
                 true => continue,
-                false => told,
+                false => outcome,
             }
         } else {
             let transaction = shared.lists.draw_transaction(shared.level, &mut rng);
             let server = session.server();
             match run_on_lists(&shared, &mut session, server, transaction).await {
-                Some(told) => told,
+                Some(outcome) => outcome,
                 None => continue,
             }
         };
-        shared.note(&told);
-        if told != ClientOutcome::Acknowledged {
+        shared.note(&outcome);
+        if outcome != ClientOutcome::Acknowledged {
             let us = rng.random_range(0..REFUSED_PAUSE_US_MAX);
             pause(Duration::from_micros(us)).await;
         }
@@ -207,12 +207,12 @@ async fn run_on_lists(
 ) -> Option<ClientOutcome> {
     let process = session.process();
     let invoked_ns = shared.elapsed_ns();
-    let told = shared.run(session, &mut transaction).await;
+    let outcome = shared.run(session, &mut transaction).await;
     let completed_ns = shared.elapsed_ns();
     let rolls_back = transaction.rolls_back();
-    let written = transaction.written(&told, process, server as u64, invoked_ns..completed_ns);
+    let written = transaction.written(&outcome, process, server as u64, invoked_ns..completed_ns);
     locked(&shared.history).push(written);
-    (!rolls_back).then_some(told)
+    (!rolls_back).then_some(outcome)
 }
 
 /// Audits the bank until the clients stop.
@@ -279,8 +279,8 @@ async fn read_everything_at(shared: &Shared, server: usize, ends: Instant) -> bo
         if session.ready().await {
             if !listed {
                 let all = ListTransaction::read_all(shared.level, shared.lists.all());
-                let told = run_on_lists(shared, &mut session, server, all).await;
-                listed = told == Some(ClientOutcome::Acknowledged);
+                let outcome = run_on_lists(shared, &mut session, server, all).await;
+                listed = outcome == Some(ClientOutcome::Acknowledged);
             }
             let mut audit = Audit::of_everything(&shared.bank);
             // After the lists, so that the audit's mark covers them too.

@@ -167,12 +167,12 @@ impl ListTransaction {
     /// The transaction as recorded in the history, without an id yet.
     pub fn written(
         self,
-        told: &ClientOutcome,
+        received: &ClientOutcome,
         process: u64,
         node: u64,
         time_ns: Range<u64>,
     ) -> Transaction {
-        let outcome = match told {
+        let outcome = match received {
             ClientOutcome::Acknowledged if self.rolls_back => Outcome::Aborted,
             ClientOutcome::Acknowledged => Outcome::Committed,
             ClientOutcome::Refused(_) => Outcome::Aborted,

@@ -41,7 +41,7 @@ pub struct Failure(pub Option<String>);
 
 impl Failure {
     /// The outcome that this failure implies.
-    pub fn told(&self, committing: bool) -> ClientOutcome {
+    pub fn outcome(&self, committing: bool) -> ClientOutcome {
         let code = self.0.as_deref();
         let name = code.unwrap_or(CONNECTION).to_owned();
         let unclear = code.is_none_or(|code| code == CODE_UNKNOWN || session_is_gone(code));
@@ -198,9 +198,9 @@ impl Session {
         let mut link = Connection { client, committing: false };
         let sent = tokio::time::timeout(TRANSACTION_LIMIT, attempt.send(&mut link)).await;
         let committing = link.committing;
-        let told = match &sent {
+        let outcome = match &sent {
             Ok(Ok(())) => ClientOutcome::Acknowledged,
-            Ok(Err(failure)) => failure.told(committing),
+            Ok(Err(failure)) => failure.outcome(committing),
             Err(_) if committing => ClientOutcome::Unknown(GAVE_UP.to_owned()),
             Err(_) => ClientOutcome::Refused(GAVE_UP.to_owned()),
         };
@@ -211,13 +211,13 @@ impl Session {
         };
         if !usable {
             self.move_on();
-        } else if told != ClientOutcome::Acknowledged {
+        } else if outcome != ClientOutcome::Acknowledged {
             let rollback = client.batch_execute("ROLLBACK");
             if !matches!(tokio::time::timeout(TRANSACTION_LIMIT, rollback).await, Ok(Ok(()))) {
                 self.move_on();
             }
         }
-        told
+        outcome
     }
 }
 
@@ -242,8 +242,12 @@ mod tests {
             (Some("40001"), true, false),
             (Some("23505"), true, false),
         ] {
-            let told = Failure(code.map(str::to_owned)).told(committing);
-            assert_eq!(matches!(told, ClientOutcome::Unknown(_)), unknown, "{code:?} {committing}");
+            let outcome = Failure(code.map(str::to_owned)).outcome(committing);
+            assert_eq!(
+                matches!(outcome, ClientOutcome::Unknown(_)),
+                unknown,
+                "{code:?} {committing}"
+            );
         }
     }
 }

@@ -17,8 +17,8 @@ pub struct Tally {
 
 impl Tally {
     /// Counts a transaction.
-    pub fn note(&mut self, told: &ClientOutcome, at_us: u64) {
-        match told {
+    pub fn note(&mut self, outcome: &ClientOutcome, at_us: u64) {
+        match outcome {
             ClientOutcome::Acknowledged => self.commits_us.push(at_us),
             ClientOutcome::Refused(why) => *self.refused.entry(why.clone()).or_default() += 1,
             ClientOutcome::Unknown(why) => *self.unknown.entry(why.clone()).or_default() += 1,

@@ -100,7 +100,7 @@ pub async fn run_meta(
         "e" | "edit" => return edit(session, splitter, argument).await,
         "w" | "write" => {
             let text = format!("{}\n", current(session, splitter));
-            return told(session, argument, std::fs::write(argument, text));
+            return report_failure(session, argument, std::fs::write(argument, text));
         }
         "i" | "include" => {
             // Boxed, since a file may include files.
@@ -111,7 +111,7 @@ pub async fn run_meta(
         "c" | "connect" => return session.change_connection(raw).await,
         "!" => {
             let done = std::process::Command::new("sh").args(["-c", raw]).status();
-            return told(session, "sh", done.map(drop));
+            return report_failure(session, "sh", done.map(drop));
         }
         "echo" => session.print(&format!("{}\n", words.join(" ")))?,
         "qecho" => session.print_bytes(format!("{}\n", words.join(" ")).as_bytes())?,
@@ -229,7 +229,7 @@ fn current(session: &Session, splitter: &Splitter) -> String {
 }
 
 /// Prints why something about a file failed.
-fn told(
+fn report_failure(
     session: &mut Session,
     name: &str,
     done: std::io::Result<()>,
@@ -250,7 +250,7 @@ fn redirect(session: &mut Session, argument: &str) -> Result<Success, ShellError
         return Ok(Success::Yes);
     }
     let opened = File::create(argument).map(|file| session.redirected = Some(file));
-    told(session, argument, opened)
+    report_failure(session, argument, opened)
 }
 
 async fn run_again(
@@ -267,7 +267,7 @@ async fn run_again(
     if !file.is_empty() {
         match File::create(file) {
             Ok(file) => elsewhere = Some(session.redirected.replace(file)),
-            Err(error) => return told(session, file, Err(error)),
+            Err(error) => return report_failure(session, file, Err(error)),
         }
     }
     session.style.expanded |= expanded;
@@ -330,7 +330,7 @@ async fn edit(
     };
     if file.is_empty() {
         let written = std::fs::write(&path, format!("{}\n", current(session, splitter)));
-        if told(session, "the statement", written)? == Success::No {
+        if report_failure(session, "the statement", written)? == Success::No {
             return Ok(Success::No);
         }
     }
@@ -343,7 +343,7 @@ async fn edit(
     };
     let text = match text {
         Ok(text) => text,
-        Err(error) => return told(session, &editor, Err(error)),
+        Err(error) => return report_failure(session, &editor, Err(error)),
     };
     splitter.take();
     session.print(&text)?;

@@ -24,9 +24,9 @@ pub(super) async fn check(
 ) -> Result<(), OpenError> {
     let own = identity.node_id;
     let others = known.iter().filter(|node| node.node_id != own.0);
-    let told = join_all(others.map(async |node| status(&node.rpc_addr).await)).await;
-    let told = told.into_iter().flatten().filter(|told| told.cluster_id == identity.cluster_id);
-    let places = told.flat_map(|told| told.nodes).chain(known.iter().cloned());
+    let replies = join_all(others.map(async |node| status(&node.rpc_addr).await)).await;
+    let replies = replies.into_iter().flatten().filter(|r| r.cluster_id == identity.cluster_id);
+    let places = replies.flat_map(|reply| reply.nodes).chain(known.iter().cloned());
     let places: BTreeSet<String> = places
         .filter(|node| node.node_id == own.0 && node.rpc_addr != own_addr)
         .map(|node| node.rpc_addr)

@@ -124,12 +124,12 @@ impl Node {
     // ------------------------------------------------------------ reporter
 
     async fn report_on(&self) {
-        let mut told: BTreeMap<RangeId, pb::RangeRoute> = BTreeMap::new();
+        let mut reported: BTreeMap<RangeId, pb::RangeRoute> = BTreeMap::new();
         let mut again = Every::new(REPORT_ALL_EVERY);
         loop {
             // The report of a former leader may have arrived after this node's.
             if again.due(Instant::now()) {
-                told.clear();
+                reported.clear();
             }
             let news = self.events.routes.notified();
             let woken = tokio::time::timeout(REPORT_EVERY, news).await.is_ok();
@@ -137,15 +137,15 @@ impl Node {
                 tokio::time::sleep(REPORT_AFTER).await;
             }
             let led: BTreeMap<_, _> = self.led_routes().into_iter().collect();
-            told.retain(|range, _| led.contains_key(range));
+            reported.retain(|range, _| led.contains_key(range));
             let routes: Vec<_> = led
                 .iter()
-                .filter(|(range, route)| told.get(range) != Some(route))
+                .filter(|(range, route)| reported.get(range) != Some(route))
                 .map(|(_, route)| route.clone())
                 .collect();
             let heartbeat = !woken;
             if (heartbeat || !routes.is_empty()) && self.report(routes).await {
-                told = led;
+                reported = led;
             }
         }
     }

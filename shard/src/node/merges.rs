@@ -96,9 +96,9 @@ impl Node {
         let ranges: Vec<Neighbour> = stored.into_iter().map(neighbour).collect();
         let limits = (self.config.range_bytes_max, self.config.range_requests_max);
         for (left, right) in pairs(&ranges, limits.0, limits.1).into_iter().take(MERGES_AT_ONCE) {
-            let mut told = merged(left, right);
-            told.began = self.ranges.clock.now().0;
-            moves.begin_merge(RangeId(left.descriptor.range_id), told, now + MERGE_AGAIN);
+            let mut record = merged(left, right);
+            record.began = self.ranges.clock.now().0;
+            moves.begin_merge(RangeId(left.descriptor.range_id), record, now + MERGE_AGAIN);
             let (node, left, right) = (self.clone(), left.clone(), right.descriptor.range_id);
             runtime::spawn(async move { node.have_merged(left, right).await });
         }

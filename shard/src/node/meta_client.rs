@@ -321,15 +321,15 @@ impl Node {
     fn is_registered(
         &self,
         replica: &Arc<Replica>,
-        told: &pb::NodeInfo,
+        reported: &pb::NodeInfo,
     ) -> Result<bool, pb::RangeError> {
-        let mut told = told.clone();
+        let mut reported = reported.clone();
         if format_of(&replica.state()) < STANDINGS_FORMAT {
-            told.locality.clear();
+            reported.locality.clear();
         }
         Ok(self.stored_nodes()?.iter().any(|stored| {
-            told.standing = stored.standing;
-            *stored == told
+            reported.standing = stored.standing;
+            *stored == reported
         }))
     }
 

@@ -98,15 +98,15 @@ impl Moves {
     }
 
     /// Records that a merge begins. If it fails, it is not retried before `until`.
-    pub fn begin_merge(&mut self, left: RangeId, told: pb::RangeMove, until: Duration) {
-        self.merged_until.insert(RangeId(told.range_id), until);
-        self.merging.insert(left, told);
+    pub fn begin_merge(&mut self, left: RangeId, record: pb::RangeMove, until: Duration) {
+        self.merged_until.insert(RangeId(record.range_id), until);
+        self.merging.insert(left, record);
     }
 
     /// Records the outcome of a merge.
     pub fn merge_over(&mut self, left: RangeId, took: Duration, error: Option<String>) {
-        if let Some(told) = self.merging.remove(&left) {
-            self.remember(told, took, error);
+        if let Some(record) = self.merging.remove(&left) {
+            self.remember(record, took, error);
         }
     }
 
@@ -117,21 +117,21 @@ impl Moves {
     }
 
     fn over(&mut self, range: RangeId, took: Duration, error: Option<String>) {
-        if let Some((_, told)) = self.running.remove(&range) {
-            self.remember(told, took, error);
+        if let Some((_, record)) = self.running.remove(&range) {
+            self.remember(record, took, error);
         }
     }
 
-    fn remember(&mut self, mut told: pb::RangeMove, took: Duration, error: Option<String>) {
-        told.took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        told.state = if error.is_some() { State::Failed } else { State::Done } as i32;
-        told.error = error.unwrap_or_default();
-        self.past.push_front(told);
+    fn remember(&mut self, mut record: pb::RangeMove, took: Duration, error: Option<String>) {
+        record.took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+        record.state = if error.is_some() { State::Failed } else { State::Done } as i32;
+        record.error = error.unwrap_or_default();
+        self.past.push_front(record);
         self.past.truncate(MOVED_REMEMBERED);
     }
 }
 
-fn told(moved: &Move, state: State) -> pb::RangeMove {
+fn move_record(moved: &Move, state: State) -> pb::RangeMove {
     pb::RangeMove {
         range_id: moved.range.0,
         from_node: moved.from.map_or(0, |node| node.0),
@@ -175,7 +175,7 @@ impl Node {
             if self.paced_target(&moved).is_some_and(|to| self.moves.lock().is_taking(to)) {
                 continue;
             }
-            let mut now = told(&moved, State::Running);
+            let mut now = move_record(&moved, State::Running);
             now.began = self.ranges.clock.now().0;
             self.moves.lock().running.insert(moved.range, (moved.clone(), now));
             let node = self.clone();
@@ -365,8 +365,8 @@ impl Node {
             return Duration::ZERO;
         }
         let now = self.ranges.clock.monotonic();
-        let heard = self.seen.lock().get(&node).map(|seen| seen.at);
-        now.saturating_sub(heard.or(self.moves.lock().since).unwrap_or(now))
+        let last_reply = self.seen.lock().get(&node).map(|seen| seen.at);
+        now.saturating_sub(last_reply.or(self.moves.lock().since).unwrap_or(now))
     }
 
     /// The load of each node, for the response to a report.
@@ -456,7 +456,7 @@ impl Node {
             self.write_standing(meta, node.0, request.standing()).await?;
         }
         let warnings = placement::warnings(&view, node, &moves);
-        let moves = moves.iter().map(|moved| told(moved, State::Planned)).collect();
+        let moves = moves.iter().map(|moved| move_record(moved, State::Planned)).collect();
         Ok(Answer::Standing(pb::StandingResponse { moves, obstacles, warnings }))
     }
 
@@ -498,10 +498,10 @@ impl Node {
         let mut found = Vec::new();
         if request.planned {
             let decided = self.decide()?;
-            found.extend(decided.iter().map(|moved| told(moved, State::Planned)));
+            found.extend(decided.iter().map(|moved| move_record(moved, State::Planned)));
         }
         let moves = self.moves.lock();
-        found.extend(moves.running.values().map(|(_, told)| told.clone()));
+        found.extend(moves.running.values().map(|(_, record)| record.clone()));
         found.extend(moves.merging.values().cloned());
         found.extend(moves.past.iter().cloned());
         found.truncate(MOVES_LISTED_MAX);

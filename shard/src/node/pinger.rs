@@ -71,11 +71,11 @@ impl Node {
     /// Adopts the addresses that peers report for nodes that do not respond at their known address.
     fn adopt_reported(&self, known: &[pb::NodeInfo]) {
         self.connector.adopt_unknown(known);
-        let moved = known.iter().filter(|told| {
-            let node = NodeId(told.node_id);
+        let moved = known.iter().filter(|reported| {
+            let node = NodeId(reported.node_id);
             node != self.id()
                 && self.is_lost(node)
-                && self.connector.rpc_addr(node).is_some_and(|addr| addr != told.rpc_addr)
+                && self.connector.rpc_addr(node).is_some_and(|addr| addr != reported.rpc_addr)
         });
         let moved: Vec<pb::NodeInfo> = moved.cloned().collect();
         if !moved.is_empty() {
@@ -120,9 +120,9 @@ impl Node {
     /// Pings a node. Returns its state and the nodes that it knows.
     async fn ping(&self, node: NodeId) -> Option<(Seen, Vec<pb::NodeInfo>)> {
         let clock = &self.ranges.clock;
-        let told = self.own_incarnations();
+        let reported = self.own_incarnations();
         let request =
-            Ask::Ping(pb::PingRequest { node: Some(self.info()), lives: Some(told.clone()) });
+            Ask::Ping(pb::PingRequest { node: Some(self.info()), lives: Some(reported.clone()) });
         let sent = clock.monotonic();
         let reply = self.call_node(node, Some(request), PING_TIMEOUT).await.ok()?;
         if reply.node_id != node.0 {
@@ -146,7 +146,7 @@ impl Node {
             return None;
         }
         if !refused {
-            self.handle_rejoin_reply(node, &told, answer.refusal.as_ref());
+            self.handle_rejoin_reply(node, &reported, answer.refusal.as_ref());
         }
         // A node that reports no physical clock does not count for the median.
         let remote = Some(Timestamp(answer.physical)).filter(|remote| !remote.is_zero());
@@ -287,7 +287,7 @@ impl Node {
     pub(super) fn clock_offsets(&self) -> Vec<pb::ClockOffset> {
         let now = self.ranges.clock.monotonic();
         let seen = self.seen.lock();
-        let told = |(node, seen): (&NodeId, &Seen)| pb::ClockOffset {
+        let offset = |(node, seen): (&NodeId, &Seen)| pb::ClockOffset {
             node_id: node.0,
             measured: seen.offset.is_some(),
             offset_us: seen.offset.map_or(0, |offset| offset.us),
@@ -295,7 +295,7 @@ impl Node {
             refused: seen.refused,
             age_ms: u64::try_from(now.saturating_sub(seen.at).as_millis()).unwrap_or(u64::MAX),
         };
-        let mut offsets: Vec<_> = seen.iter().map(told).collect();
+        let mut offsets: Vec<_> = seen.iter().map(offset).collect();
         offsets.sort_by_key(|offset| offset.node_id);
         offsets
     }

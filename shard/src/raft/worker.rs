@@ -336,7 +336,7 @@ impl Worker {
         let mut snapshots = Vec::new();
         let Some(group) = self.groups.get_mut(&range) else { return };
         let mut round = None;
-        let mut told = false;
+        let mut announced = false;
         for mut message in appends::join(messages) {
             match message.get_msg_type() {
                 // Rule L4: a follower's proposals would run in a term they were not chosen for.
@@ -353,7 +353,7 @@ impl Worker {
                     // The round is numbered before it leaves: the lease runs from here (L1).
                     let round = *round.get_or_insert_with(|| group.rounds.begin(now));
                     let quiet_at = group.quiet_announced.then(|| group.last_index());
-                    told |= group.quiet_announced;
+                    announced |= group.quiet_announced;
                     message.context = HeartbeatNote { round, quiet_at }.encode().into();
                 }
                 _ => {}
@@ -363,7 +363,7 @@ impl Worker {
                 self.outbox.push(node, envelope);
             }
         }
-        if told {
+        if announced {
             self.become_quiet_leader(range, now);
         }
         for message in snapshots {

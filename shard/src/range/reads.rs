@@ -528,12 +528,12 @@ impl Replica {
         };
         let now = self.node.clock.monotonic();
         // Before the lease check: a heartbeat counts without a lease.
-        let heard = self.core.lock().leader.as_mut().map(|leader| leader.heartbeat(id, now));
+        let recorded = self.core.lock().leader.as_mut().map(|leader| leader.heartbeat(id, now));
         self.lead()?;
         let end = keys::next_key(&request.anchor);
         let anchor = std::iter::once((&request.anchor[..], &end[..]));
         self.check_route(&self.core.lock(), epoch, anchor)?;
-        heard.unwrap_or_else(|| Err(errors::no_lease(self.range)))?;
+        recorded.unwrap_or_else(|| Err(errors::no_lease(self.range)))?;
         Ok(Answer::Heartbeat(pb::HeartbeatResponse {}))
     }
 }

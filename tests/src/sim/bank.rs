@@ -61,7 +61,7 @@ pub struct Figures {
 
 struct State {
     rng: StdRng,
-    told: Outcomes,
+    outcomes: Outcomes,
     /// When each transfer was acknowledged.
     acknowledged_at: BTreeMap<i64, Duration>,
     opened_at: Duration,
@@ -72,7 +72,7 @@ struct State {
 /// The bank.
 ///
 /// # Invariants
-/// * An outcome enters `told` as soon as the client receives it.
+/// * An outcome enters `outcomes` as soon as the client receives it.
 pub struct Bank {
     machines: Vec<Arc<Machine>>,
     trace: Arc<Trace>,
@@ -97,7 +97,7 @@ impl Bank {
     ) -> Arc<Self> {
         let state = State {
             rng: StdRng::seed_from_u64(seed),
-            told: Outcomes::default(),
+            outcomes: Outcomes::default(),
             acknowledged_at: BTreeMap::new(),
             opened_at: Duration::MAX,
             unknown: Vec::new(),
@@ -157,12 +157,13 @@ impl Bank {
     }
 
     /// The acknowledgements that clients received up to `then`, and all refusals.
-    pub(super) fn told_before(&self, then: Duration) -> Outcomes {
+    pub(super) fn outcomes_before(&self, then: Duration) -> Outcomes {
         let state = self.state.lock();
-        let mut told = state.told.clone();
-        told.acknowledged
+        let mut outcomes = state.outcomes.clone();
+        outcomes
+            .acknowledged
             .retain(|number, _| state.acknowledged_at.get(number).is_some_and(|at| *at <= then));
-        told
+        outcomes
     }
 
     pub(super) fn note_look_back(&self, by_followers: u64) {
@@ -278,13 +279,13 @@ impl Bank {
         let what = match outcome {
             Outcome::Acknowledged(transfer) => {
                 state.figures.acknowledged += 1;
-                state.told.acknowledged.insert(number, *transfer);
+                state.outcomes.acknowledged.insert(number, *transfer);
                 state.acknowledged_at.insert(number, system::now());
                 String::from("acknowledged")
             }
             Outcome::Refused(why) => {
                 state.figures.refused += 1;
-                state.told.refused.insert(number);
+                state.outcomes.refused.insert(number);
                 format!("refused: {why}")
             }
             Outcome::Unknown(why) => {
@@ -393,7 +394,7 @@ impl Bank {
     /// completed.
     pub async fn audit(&self, up: &Up) -> bool {
         // Before the transaction begins: it must see all of this.
-        let told = self.state.lock().told.clone();
+        let outcomes = self.state.lock().outcomes.clone();
         let machine = up.life.machine;
         let seen = match self.see(up, "BEGIN").await {
             Ok((seen, _)) => seen,
@@ -406,7 +407,7 @@ impl Bank {
         };
         let found = [
             bank_sum::check(&seen, self.accounts),
-            no_lost_acked_write::check(&seen, &told),
+            no_lost_acked_write::check(&seen, &outcomes),
             index_agrees::check(&seen),
         ];
         for found in found {

@@ -162,20 +162,20 @@ impl Lists {
         let invoked_ns = now_ns();
         let mut session = Session { client: &mut client, committing: false };
         let sent = runtime::within(STUCK_AFTER, transaction.send(&mut session)).await;
-        let told = match sent {
+        let outcome = match sent {
             Some(Ok(())) => ClientOutcome::Acknowledged,
-            Some(Err(failure)) => failure.told(session.committing),
+            Some(Err(failure)) => failure.outcome(session.committing),
             None => {
                 self.trace.violation(format_args!("transaction {process} on lists is stuck"));
                 return None;
             }
         };
         let machine = up.life.machine;
-        let written = transaction.written(&told, process, machine as u64, invoked_ns..now_ns());
+        let written = transaction.written(&outcome, process, machine as u64, invoked_ns..now_ns());
         let ops = &written.ops;
-        self.trace.event(format_args!("lists {process} via m{machine} {ops:?}: {told:?}"));
+        self.trace.event(format_args!("lists {process} via m{machine} {ops:?}: {outcome:?}"));
         self.state.lock().history.push(written);
-        Some(told)
+        Some(outcome)
     }
 
     /// Checks the whole history against what the level promises.

@@ -65,8 +65,8 @@ impl Bank {
         );
         let (rows, _) = Client::connect(nodes[0])?.texts(&ago).await?;
         let row = rows.first().map(Vec::as_slice);
-        let Some((moment, since_epoch)) = row.and_then(|row| match row {
-            [moment, seconds] => Some((moment, seconds.parse().ok()?)),
+        let Some((timestamp, since_epoch)) = row.and_then(|row| match row {
+            [timestamp, seconds] => Some((timestamp, seconds.parse().ok()?)),
             _ => None,
         }) else {
             self.trace().violation(format_args!("not a moment: {rows:?}"));
@@ -86,8 +86,8 @@ impl Bank {
         };
         let moment_at = Duration::from_secs_f64(since_epoch).saturating_sub(EPOCH);
         let certain = moment_at.saturating_sub(ahead);
-        let told = self.told_before(known.min(certain));
-        let begin = format!("BEGIN AS OF SYSTEM TIME '{moment}'");
+        let outcomes = self.outcomes_before(known.min(certain));
+        let begin = format!("BEGIN AS OF SYSTEM TIME '{timestamp}'");
         let mut seen = Vec::new();
         for up in nodes {
             if !seen.is_empty() {
@@ -95,16 +95,17 @@ impl Bank {
             }
             let machine = up.life.machine;
             let (here, by_followers) = self.see(up, &begin).await?;
-            for found in
-                [bank_sum::check(&here, self.accounts()), no_lost_acked_write::check(&here, &told)]
-            {
+            for found in [
+                bank_sum::check(&here, self.accounts()),
+                no_lost_acked_write::check(&here, &outcomes),
+            ] {
                 if let Err(why) = found {
-                    self.trace().violation(format_args!("{moment} via m{machine}: {why}"));
+                    self.trace().violation(format_args!("{timestamp} via m{machine}: {why}"));
                 }
             }
             let rows = here.ledger.len();
             self.trace().event(format_args!(
-                "{moment} via m{machine}: {rows} transfers, {by_followers} pages of followers"
+                "{timestamp} via m{machine}: {rows} transfers, {by_followers} pages of followers"
             ));
             self.note_look_back(by_followers);
             seen.push((machine, here));
@@ -113,7 +114,7 @@ impl Bank {
             && first != second
         {
             self.trace().violation(format_args!(
-                "{moment} is not the same via m{one} and m{other}: {first:?} and {second:?}"
+                "{timestamp} is not the same via m{one} and m{other}: {first:?} and {second:?}"
             ));
         }
         Ok(())

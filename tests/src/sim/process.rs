@@ -35,7 +35,7 @@ pub fn fresh_seed() -> u64 {
 }
 
 /// The signal that asked this process to stop, or 0.
-static TOLD_TO_STOP: AtomicI32 = AtomicI32::new(0);
+static STOP_SIGNAL: AtomicI32 = AtomicI32::new(0);
 
 /// A running seed. Dropping it ends its process and removes its files.
 struct Run {
@@ -73,7 +73,7 @@ impl Run {
 
 /// Runs all seeds, some at a time.
 pub fn run_all(seeds: &[u64], options: &Options) -> i32 {
-    heed_signals();
+    handle_signals();
     let limit = wall_limit(options.faults);
     let mut waiting = seeds.iter().copied();
     let mut running: Vec<Run> = Vec::new();
@@ -95,7 +95,7 @@ pub fn run_all(seeds: &[u64], options: &Options) -> i32 {
         std::thread::sleep(LOOK_EVERY);
         let ended = take_ended(&mut running, limit);
         // Checked afterwards: a process ended by the same Ctrl-C has not failed.
-        let signal = TOLD_TO_STOP.load(Ordering::SeqCst);
+        let signal = STOP_SIGNAL.load(Ordering::SeqCst);
         if signal != 0 {
             println!("stopped by signal {signal} after {done} seeds, failed: {failed:?}");
             return EXIT_SIGNAL + signal;
@@ -130,12 +130,12 @@ fn wall_limit(faults: Duration) -> Duration {
 }
 
 extern "C" fn stop(signal: libc::c_int) {
-    TOLD_TO_STOP.store(signal, Ordering::SeqCst);
+    STOP_SIGNAL.store(signal, Ordering::SeqCst);
 }
 
 /// From here on a signal ends [`run_all`], not the process: nothing is left behind then.
 #[expect(unsafe_code, reason = "no crate in use offers it without a runtime")]
-fn heed_signals() {
+fn handle_signals() {
     let handler = stop as extern "C" fn(libc::c_int) as *const () as libc::sighandler_t;
     for signal in [libc::SIGTERM, libc::SIGINT, libc::SIGHUP] {
         // SAFETY: the handler stores a number and does nothing else.

@@ -222,8 +222,8 @@ mod tests {
         assert!(matches!(sent[..], [Action::Send { .. }]), "{sent:?}");
         coordinator.step(now, Input::Timer(TimerId::Deadline));
         assert!(coordinator.plan.writes.iter().all(|write| write.value == value));
-        let told = coordinator.step(now, Input::Timer(TimerId::GiveUp));
-        assert_eq!(told, [Action::Answer(Outcome::Unknown)]);
+        let actions = coordinator.step(now, Input::Timer(TimerId::GiveUp));
+        assert_eq!(actions, [Action::Answer(Outcome::Unknown)]);
         let Plan { writes, checks, who, .. } = &coordinator.plan;
         assert!(writes.iter().all(|write| write.value.is_empty()) && checks.is_empty());
         assert_eq!((coordinator.all_keys(), who), (keys.to_vec(), &None));

@@ -385,8 +385,8 @@ impl RowLocks {
     /// Lists every lock for diagnostics: for each row its holders, then its queue.
     pub fn list(&self, limit: usize, now: Duration) -> Vec<pb::RowLock> {
         let of_row = |(key, row): (&Bytes, &Row)| {
-            let holders = row.holders.iter().map(|claim| self.told(key, claim, true, now));
-            let queue = row.queue.iter().map(|claim| self.told(key, claim, false, now));
+            let holders = row.holders.iter().map(|claim| self.describe(key, claim, true, now));
+            let queue = row.queue.iter().map(|claim| self.describe(key, claim, false, now));
             holders.chain(queue).collect::<Vec<_>>()
         };
         self.rows.iter().flat_map(of_row).take(limit).collect()
@@ -396,16 +396,16 @@ impl RowLocks {
     pub fn list_waits(&self, limit: usize, now: Duration) -> Vec<pb::RowLock> {
         let rows = self.contended.iter().filter_map(|key| Some((key, self.rows.get(key)?)));
         let waits = rows.flat_map(|(key, row)| row.queue.iter().map(move |claim| (key, claim)));
-        waits.take(limit).map(|(key, claim)| self.told(key, claim, false, now)).collect()
+        waits.take(limit).map(|(key, claim)| self.describe(key, claim, false, now)).collect()
     }
 
-    fn told(&self, key: &Bytes, claim: &Claim, granted: bool, now: Duration) -> pb::RowLock {
+    fn describe(&self, key: &Bytes, claim: &Claim, granted: bool, now: Duration) -> pb::RowLock {
         let blockers = match granted {
             true => Vec::new(),
             false => self.in_the_way(key, claim.owner, claim.mode),
         };
         // The first blocker is described in full, so that a waiter that times out can name it.
-        let told = |(place, id): (usize, &TxnId)| match (place, self.who(*id)) {
+        let blocker = |(place, id): (usize, &TxnId)| match (place, self.who(*id)) {
             (0, Some(who)) => who.clone(),
             _ => pb::LockOwner { id: id.to_bytes(), ..pb::LockOwner::default() },
         };
@@ -416,7 +416,7 @@ impl RowLocks {
             mode: i32::from(claim.mode.to_pb()),
             granted,
             age_ms: u64::try_from(age).unwrap_or(u64::MAX),
-            blockers: blockers.iter().enumerate().map(told).collect(),
+            blockers: blockers.iter().enumerate().map(blocker).collect(),
         }
     }
 }

@@ -64,8 +64,8 @@ impl fmt::Display for Value {
 }
 
 /// Formats a time as `YYYY-MM-DD HH:MM:SS` in UTC.
-fn timestamp(state: SystemTime) -> String {
-    let seconds = state.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+fn timestamp(time: SystemTime) -> String {
+    let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let (days, rest) = (seconds / 86_400, seconds % 86_400);
     // Civil date of a day number, after Howard Hinnant, "chrono-compatible date algorithms".
     let shifted = days + 719_468;
