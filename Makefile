@@ -134,7 +134,7 @@ build: doc
 	$(STEP) "build tests" $(CARGO) test --locked --workspace --no-run
 	$(STEP) "build quorate" $(CARGO) build --locked --workspace --bins
 
-reference: build
+reference: build setup-python
 	$(STEP) "reference" env QUORATE=$(abspath $(TARGET_DIR))/debug/quorate scripts/reference --check
 
 # Unmodified clients: what PostgreSQL passes, Quorate has to.

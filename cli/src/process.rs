@@ -7,6 +7,7 @@ use std::future::Future;
 use bytes::Bytes;
 use quorate_planner::program::{ProgramEngine, ProgramRun};
 use quorate_shard::range::{ScanEngine, ScanRun};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
@@ -78,14 +79,8 @@ pub async fn stop_signal() -> std::io::Result<()> {
 }
 
 /// As many open files as the system lets us have: every session and every SST file is one.
-#[expect(unsafe_code, reason = "resource limits have no safe interface in a crate we use")]
 pub fn raise_file_limit() {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both calls get a pointer to a live rlimit and touch nothing else.
-    unsafe {
-        if libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) == 0 {
-            limit.rlim_cur = limit.rlim_max;
-            libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit);
-        }
-    }
+    let limit = getrlimit(Resource::Nofile);
+    // If the system refuses, the node runs with the limit that it has.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }

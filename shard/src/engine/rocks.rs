@@ -33,6 +33,7 @@ use rocksdb::{
     Options, Range, ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
     properties,
 };
+use rustix::process::{Resource, getrlimit};
 
 use super::safe_points::SafePointTable;
 use super::{
@@ -287,12 +288,9 @@ fn check_folder(dir: &Path) -> Result<bool, EngineError> {
 
 /// A quarter of the process's limit of open files; sessions need the rest. A read that has to open
 /// its file again loads all of the file's filter and index, so files should stay open.
-#[expect(unsafe_code, reason = "resource limits have no safe interface in a crate we use")]
 fn open_files_max() -> i32 {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the call writes to a live rlimit and nothing else. If it fails, the limit stays 0.
-    unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) };
-    i32::try_from((limit.rlim_cur / 4).clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)).unwrap_or(i32::MAX)
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    i32::try_from((limit / 4).clamp(OPEN_FILES_MIN, OPEN_FILES_MAX)).unwrap_or(i32::MAX)
 }
 
 fn db_options() -> Options {
