@@ -1,7 +1,6 @@
-//! Abbreviations of time zones, as PostgreSQL takes them unless told otherwise (its time zone set
-//! `Default`).
+//! Time zone abbreviations, as in PostgreSQL's `Default` time zone set.
 
-/// Those that are always one offset: each is followed by seconds east of UTC.
+/// Abbreviations with a fixed offset, each followed by its seconds east of UTC.
 const FIXED: &str = "
     ACDT 37800 ACSST 37800 ACST 34200 ACT -18000 ACWST 31500 ADT -10800 AEDT 39600 AESST 39600
     AEST 36000 AFT 16200 AKDT -28800 AKST -32400 ALMST 25200 ALMT 21600 AMT -14400 AST -14400
@@ -22,7 +21,7 @@ const FIXED: &str = "
     YEKST 21600 Z 0 ZULU 0
 ";
 
-/// Those whose offset changed over the years: each is followed by the zone that tells when.
+/// Abbreviations whose offset changed over the years, each followed by the zone that defines it.
 const MOVED: &str = "
     AMST Asia/Yerevan ANAST Asia/Anadyr ANAT Asia/Anadyr ARST America/Argentina/Buenos_Aires ART
     America/Argentina/Buenos_Aires AZST Asia/Baku AZT Asia/Baku CKT Pacific/Rarotonga CLT

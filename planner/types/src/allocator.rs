@@ -6,7 +6,7 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 
 thread_local! {
-    // It has no destructor and needs no initialisation, so using it never allocates.
+    // The cell has no destructor and needs no initialisation, so using it never allocates.
     static BALANCE: Cell<isize> = const { Cell::new(0) };
 }
 

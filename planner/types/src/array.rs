@@ -1,8 +1,8 @@
-//! Arrays: their text, their bytes on the wire, and the bytes they are kept as.
+//! Arrays: their text, wire and storage formats.
 //!
-//! The kept bytes order as PostgreSQL orders arrays: the elements as key columns, a zero byte, then
-//! the number of dimensions, and length and lower bound of each. Behind them stand the elements
-//! once more if key columns do not tell everything of them (the digits a `numeric` shows).
+//! The stored bytes sort as PostgreSQL sorts arrays: the elements as key columns, a zero byte, then
+//! the number of dimensions, and the length and lower bound of each. The elements follow a second
+//! time if the key encoding loses information (the display scale of a `numeric`).
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use crate::{PgType, binary, text, watchdog};
 
 /// Dimensions an array may have, as in PostgreSQL.
 const DIMENSIONS_MAX: usize = 6;
-/// Behind the last element.
+/// The byte after the last element.
 const END: u8 = 0;
 
 /// An array.
@@ -30,7 +30,7 @@ fn corrupt() -> SqlError {
     SqlError::corrupt("a stored array is damaged")
 }
 
-/// Whether key columns do not tell everything of such elements, or cannot be made of them.
+/// Whether the key encoding of this element type is lossy or does not exist.
 fn is_kept_twice(element: PgType) -> bool {
     !keyenc::can_be_key(element) || keyenc::is_lossy(element) || element == PgType::Char(None)
 }
@@ -58,7 +58,7 @@ impl PgArray {
         Ok(out)
     }
 
-    /// The bytes it is kept as.
+    /// Encodes the value for storage.
     pub fn to_bytes(&self, element: PgType) -> SqlResult<Vec<u8>> {
         let mut out = self.key(element)?;
         if is_kept_twice(element) {
@@ -73,12 +73,12 @@ impl PgArray {
         Ok(out)
     }
 
-    /// As a value.
+    /// Converts the array to a value.
     pub fn datum(&self, element: PgType) -> SqlResult<Datum<'static>> {
         Ok(Datum::Bytes(Cow::Owned(self.to_bytes(element)?)))
     }
 
-    /// The array that is kept as these bytes.
+    /// Decodes a stored array.
     pub fn from_bytes(bytes: &[u8], element: PgType) -> SqlResult<Self> {
         let (mut rest, mut items) = (bytes, Vec::new());
         let as_key = if keyenc::can_be_key(element) { element } else { PgType::Bytea };
@@ -109,12 +109,12 @@ impl PgArray {
         if rest.is_empty() { Ok(Self { dimensions, items }) } else { Err(corrupt()) }
     }
 
-    /// From a text like `{1,2,NULL}` or `[0:1]={{a,"b c"},{d,e}}`.
+    /// Parses a text like `{1,2,NULL}` or `[0:1]={{a,"b c"},{d,e}}`.
     pub fn parse(input: &str, element: PgType) -> SqlResult<Self> {
         Reader { input, rest: input.trim_start(), element }.array()
     }
 
-    /// From the text of an `int2vector` or `oidvector`: `1 2 3`.
+    /// Parses the text of an `int2vector` or `oidvector`: `1 2 3`.
     pub fn parse_vector(input: &str, element: PgType) -> SqlResult<Self> {
         let item = |word: &str| text::from_text(word, element);
         let items = input.split_ascii_whitespace().map(item).collect::<SqlResult<Vec<_>>>()?;
@@ -128,7 +128,7 @@ impl PgArray {
         array
     }
 
-    /// Appends its text as that of an `int2vector` or `oidvector`.
+    /// Appends the array in the text format of an `int2vector` or `oidvector`.
     pub fn write_vector(&self, element: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
         for (i, item) in self.items.iter().enumerate() {
             if i > 0 {
@@ -139,7 +139,7 @@ impl PgArray {
         Ok(())
     }
 
-    /// Appends its text.
+    /// Appends the array as text.
     pub fn write(&self, element: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
         if self.items.is_empty() {
             out.extend_from_slice(b"{}");
@@ -181,7 +181,7 @@ impl PgArray {
         Ok(())
     }
 
-    /// From the bytes a client sent.
+    /// Decodes an array from the binary wire format.
     pub fn from_binary(bytes: &[u8], element: PgType) -> SqlResult<Self> {
         let wrong = || {
             let message = "incorrect binary data format in an array";
@@ -351,7 +351,7 @@ impl Reader<'_> {
         Ok(PgArray { dimensions: bounds, items })
     }
 
-    /// What is between two braces; the first is taken.
+    /// Parses the items between two braces. The opening brace is already consumed.
     fn level(
         &mut self,
         level: usize,

@@ -29,8 +29,8 @@ pub fn not_utf8() -> SqlError {
     )
 }
 
-/// The bytes of a value whose form has one size. Too few are a broken message (`08P01`), too many
-/// a wrong value (`22P03`), as PostgreSQL has it.
+/// The bytes of a fixed-size value. As in PostgreSQL, too few are a malformed message (`08P01`) and
+/// too many an invalid value (`22P03`).
 fn sized<const SIZE: usize>(bytes: &[u8], ty: PgType) -> SqlResult<[u8; SIZE]> {
     bytes.try_into().map_err(|_| if bytes.len() < SIZE { cut_short() } else { wrong(ty) })
 }
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn numerics_have_the_bytes_of_postgres() {
-        // As `numeric_send` of PostgreSQL 15 answers.
+        // The output of PostgreSQL 15's `numeric_send`.
         let cases = [
             ("0.00", "0000000000000002"),
             ("1.50", "000200000000000200011388"),

@@ -1,4 +1,4 @@
-//! Cells of Arrow arrays to bytes of the wire, without a detour.
+//! Encodes cells of Arrow arrays directly in the wire formats.
 
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{

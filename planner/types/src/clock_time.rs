@@ -3,14 +3,14 @@
 use crate::datetime::{DAY, SECOND, parse_timestamp};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Reads a time of day: what a timestamp has behind its date.
+/// Reads a time of day: what a timestamp has after its date.
 pub fn parse_time(text: &str) -> SqlResult<i64> {
     let wrong = || {
         let message = format!("invalid input syntax for type time: \"{text}\"");
         SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
     };
     let trimmed = text.trim();
-    // The last moment of a day is a time, too.
+    // `24:00:00`, the end of the day, is a valid time.
     if let Some(rest) = trimmed.strip_prefix("24:00") {
         let is_zero = rest.chars().all(|c| matches!(c, ':' | '0' | '.'));
         return if is_zero { Ok(DAY) } else { Err(wrong()) };

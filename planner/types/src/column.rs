@@ -25,7 +25,7 @@ impl Datum<'_> {
     }
 }
 
-/// An Arrow array in the making, for the type of one column.
+/// A builder of the Arrow array for one column.
 pub enum ColumnBuilder {
     /// `bool`
     Bool(BooleanBuilder),
@@ -188,7 +188,7 @@ impl ColumnBuilder {
         }
     }
 
-    /// The array; the builder starts again.
+    /// Returns the array and resets the builder.
     pub fn finish(&mut self) -> ArrayRef {
         match self {
             Self::Bool(b) => Arc::new(b.finish()),

@@ -103,14 +103,14 @@ pub fn days_in_month(year: i64, month: i64) -> i64 {
     days_from_civil(next_year, next, 1) - days_from_civil(year, month, 1)
 }
 
-/// What a date or timestamp in words says.
+/// The fields parsed from a date or timestamp string.
 struct Stamp {
     days: i64,
     micros: i64,
     place: Option<Place>,
 }
 
-/// What a text says about where its clock hangs.
+/// The time zone or offset that a string specifies.
 #[derive(Clone, Copy)]
 enum Place {
     /// Seconds east of UTC.
@@ -437,7 +437,7 @@ fn is_day_name(word: &str) -> bool {
     word.len() >= 3 && DAYS.iter().any(|day| day.starts_with(word))
 }
 
-/// Whether it is an offset that only has too many hours or minutes.
+/// Whether the text is a well-formed offset with too many hours or minutes.
 fn offset_is_large(text: &str) -> bool {
     let body = text.trim_start_matches(['+', '-']);
     body.len() + 1 == text.len()
@@ -519,7 +519,7 @@ fn two(out: &mut Vec<u8>, n: i64) {
     out.push(b'0' + (n % 10) as u8);
 }
 
-/// Writes a date without its era; tells whether it is BC.
+/// Writes a date without its era; returns whether it is BC.
 fn write_civil(days: i64, out: &mut Vec<u8>) -> bool {
     let (year, month, day) = civil_from_days(days);
     let shown = if year > 0 { year } else { 1 - year };
@@ -713,7 +713,7 @@ impl Interval {
         days * i128::from(DAY) + i128::from(self.micros)
     }
 
-    /// Writes it in the session's style.
+    /// Writes the interval in the session's style.
     pub fn write(&self, out: &mut Vec<u8>) {
         let style = style::current().intervals;
         if style != IntervalStyle::Postgres {

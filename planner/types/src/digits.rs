@@ -1,17 +1,17 @@
-//! The digits of floats, as few as read back as the same float.
+//! The shortest digits of a float that parse back to the same value.
 //!
-//! Readers take a decimal halfway between two floats for the one with an even mantissa, and so does
-//! Rust when it looks for the shortest. PostgreSQL does not count on that and writes more digits.
+//! Parsers round a decimal halfway between two floats to the one with an even mantissa, and Rust's
+//! shortest output relies on that. PostgreSQL does not, and writes more digits.
 
 /// A float as a whole number times a power of two.
 struct Parts {
     mantissa: u64,
     exponent: i32,
-    /// The one below is half as far away as the one above.
+    /// Whether the next lower float is half as far away as the next higher one.
     is_least: bool,
 }
 
-/// `1.5e0`
+/// The shortest digits of a `float8`, in the form `1.5e0`.
 pub fn of_float8(value: f64) -> String {
     let bits = value.to_bits();
     let parts = parts(bits & ((1 << 52) - 1), (bits >> 52 & 0x7ff) as i32, 52, 1023);
@@ -19,7 +19,7 @@ pub fn of_float8(value: f64) -> String {
     shortest(&format!("{value:e}"), &parts, reads_back, |digits| format!("{value:.digits$e}"))
 }
 
-/// The same for four bytes.
+/// The shortest digits of a `float4`, in the form `1.5e0`.
 pub fn of_float4(value: f32) -> String {
     let bits = value.to_bits();
     let parts = parts(u64::from(bits & ((1 << 23) - 1)), (bits >> 23 & 0xff) as i32, 23, 127);
@@ -48,7 +48,7 @@ fn shortest(
 ) -> String {
     let behind_point = |text: &str| text.find('e').unwrap_or(text.len()).saturating_sub(2);
     if !is_halfway(found, float) {
-        // Of two that are as near, the even one. Only floats with few decimals can have two.
+        // Of two equally near decimals, use the even one. Only floats with few decimals can tie.
         let lowest_bit = float.exponent + float.mantissa.trailing_zeros() as i32;
         let nearest = || with_digits(behind_point(found.trim_start_matches('-')));
         let even = (-27..0).contains(&lowest_bit).then(nearest).filter(|text| reads_back(text));

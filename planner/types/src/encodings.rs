@@ -9,9 +9,9 @@ use crate::error::{SqlError, SqlResult, SqlState};
 /// An encoding that a client or a file may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TextEncoding {
-    /// What PostgreSQL calls it.
+    /// The encoding's name in PostgreSQL.
     pub name: &'static str,
-    /// Its other names there, without marks, and how the library decodes it.
+    /// PostgreSQL's aliases for the encoding, without punctuation.
     other: &'static [&'static str],
     label: &'static str,
 }
@@ -24,7 +24,7 @@ const fn known(
     TextEncoding { name, other, label }
 }
 
-/// Those of PostgreSQL that the library converts.
+/// The PostgreSQL encodings that the library converts.
 const ENCODINGS: [TextEncoding; 37] = [
     TextEncoding::UTF8,
     known("SQL_ASCII", &[], "utf-8"),
@@ -65,16 +65,16 @@ const ENCODINGS: [TextEncoding; 37] = [
     known("BIG5", &["win950", "windows950"], "big5"),
 ];
 
-/// Letters and digits, in which alone names differ.
+/// Reduces a name to its letters and digits, which alone are significant.
 fn plain(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 
 impl TextEncoding {
-    /// That of everything within.
+    /// UTF-8, the internal encoding.
     pub const UTF8: Self = known("UTF8", &["unicode"], "utf-8");
 
-    /// The encoding that a client or a file says it has.
+    /// Looks up the encoding that a client or a file declares.
     pub fn named(name: &str) -> Option<Self> {
         let name = plain(name);
         let is_meant =
@@ -82,7 +82,8 @@ impl TextEncoding {
         ENCODINGS.iter().find(is_meant).copied()
     }
 
-    /// That of a file, which may have one that no client of PostgreSQL has, like UTF-16.
+    /// Looks up a file's encoding, which may be one that PostgreSQL clients cannot use, like
+    /// UTF-16.
     pub fn of_file(name: &str) -> Option<Self> {
         let other = || Encoding::for_label(name.trim().as_bytes());
         Self::named(name).or_else(|| other().map(|found| known(found.name(), &[], found.name())))
@@ -94,23 +95,24 @@ impl TextEncoding {
         ["euctw", "johab", "muleinternal", "2004"].iter().any(|lacking| name.ends_with(lacking))
     }
 
-    /// Whether text is in it as it is.
+    /// Whether text in this encoding needs no conversion.
     pub fn is_utf8(&self) -> bool {
         self.label.eq_ignore_ascii_case("utf-8")
     }
 
-    /// What decodes it piece by piece. Its output must go through [`Self::with_controls`].
+    /// The library's encoding, for incremental decoding. Pass its output through
+    /// [`Self::with_controls`].
     pub fn decoding(&self) -> &'static Encoding {
         Encoding::for_label(self.label.as_bytes()).unwrap_or(encoding_rs::UTF_8)
     }
 
-    /// Whether the library takes a Windows code page for it. That has letters and signs where this
-    /// encoding has control characters, from 0x80 to 0x9F.
+    /// Whether the library substitutes a Windows code page, which has printable characters from
+    /// 0x80 to 0x9F where this encoding has control characters.
     pub fn has_controls(&self) -> bool {
         matches!(self.name, "LATIN1" | "LATIN5")
     }
 
-    /// Each of those control characters, with what the code page has in its place.
+    /// The control characters from 0x80 to 0x9F, each with the code page's character for that byte.
     fn controls(&self) -> Vec<(char, char)> {
         let bytes: Vec<u8> = (0x80..=0x9F).collect();
         let (text, _) = self.decoding().decode_without_bom_handling(&bytes);
@@ -127,7 +129,7 @@ impl TextEncoding {
         text.chars().map(own).collect()
     }
 
-    /// Bytes of it as text.
+    /// Decodes bytes in this encoding.
     ///
     /// # Errors
     /// `22021`
@@ -142,10 +144,10 @@ impl TextEncoding {
         })
     }
 
-    /// Text as bytes of it.
+    /// Encodes text in this encoding.
     ///
     /// # Errors
-    /// `22P05` for a character that it does not have.
+    /// `22P05` for a character that the encoding does not have.
     pub fn encode<'a>(&self, text: &'a str) -> SqlResult<Cow<'a, [u8]>> {
         if text.is_ascii() || self.is_utf8() {
             return Ok(Cow::Borrowed(text.as_bytes()));

@@ -1,8 +1,8 @@
-//! Enumerated types, which users make: their labels, in their order.
+//! User-defined enumerated types and their ordered labels.
 //!
-//! A value is the place of its label, a number that never changes: a label that comes between two
-//! others later gets a place between theirs. A [`PgType`] is copied everywhere, so a definition is
-//! kept for as long as the process runs, once for each content.
+//! A value is the position of its label, a number that never changes: a label added later between
+//! two others gets a position between theirs. A [`PgType`] is copied everywhere, so each distinct
+//! definition is interned for the life of the process.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -16,17 +16,17 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::text::NAME_BYTES_MAX;
 use crate::{PgType, full_name};
 
-/// Between the places of two labels that follow each other.
+/// The gap between the positions of consecutive labels.
 const STEP: i64 = 1 << 32;
 
 /// What an enumerated type is made of.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EnumDef {
-    /// Its oid.
+    /// The type's oid.
     pub oid: u32,
-    /// That of its arrays.
+    /// The oid of the array type.
     pub array_oid: u32,
-    /// Its name.
+    /// The type's name.
     pub name: String,
     /// Place and text of each label, by place.
     pub labels: Vec<(i64, String)>,
@@ -45,18 +45,18 @@ struct Shown {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EnumType(&'static Shown);
 
-/// Every definition this process has met: by what a field says of it, and the last one of each oid.
+/// Every definition this process has seen, by field tag, and the latest one for each oid.
 #[derive(Default)]
 struct Known {
     by_tag: HashMap<String, EnumType>,
     by_oid: HashMap<u32, EnumType>,
-    /// What domains are called.
+    /// Domain names by oid.
     domains: HashMap<u32, String>,
 }
 
 static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
 
-/// Stands for a type that is told elsewhere, as `anyenum` does in PostgreSQL.
+/// A placeholder for an enumerated type that is specified elsewhere, like PostgreSQL's `anyenum`.
 static ANY: LazyLock<EnumType> = LazyLock::new(|| {
     let (oid, array_oid, name) = (3500, 0, String::from("anyenum"));
     EnumType::of(EnumDef { oid, array_oid, name, labels: vec![] })
@@ -75,7 +75,7 @@ impl EnumDef {
     /// A type with these labels, in this order.
     ///
     /// # Errors
-    /// `42602` for a label that is too long, `23505` for one that is there twice.
+    /// `42602` for a label that is too long, `23505` for a duplicate.
     pub fn new((oid, array_oid): (u32, u32), name: String, labels: &[String]) -> SqlResult<Self> {
         let mut new = Self { oid, array_oid, name, labels: Vec::with_capacity(labels.len()) };
         for label in labels {
@@ -102,11 +102,11 @@ impl EnumDef {
         self.labels.iter().find(|(_, own)| own == label).map(|(place, _)| *place)
     }
 
-    /// Adds a label: behind all others, or just before or after one of them.
+    /// Adds a label: at the end, or just before or after one of them.
     ///
     /// # Errors
-    /// `42602`, `42710` for one that is there, `22023` for a neighbour that is not; `54000` if
-    /// there is no place left between two labels.
+    /// `42602`, `42710` for an existing label, `22023` for a missing neighbour; `54000` if there is
+    /// no place left between two labels.
     pub fn add(&mut self, label: &str, beside: Option<(&str, Side)>) -> SqlResult<()> {
         if label.len() > NAME_BYTES_MAX {
             return Err(wrong_label(label));
@@ -134,10 +134,10 @@ impl EnumDef {
         Ok(())
     }
 
-    /// Gives a label another text.
+    /// Renames a label.
     ///
     /// # Errors
-    /// `22023` if there is none, `42710` if the new one is there.
+    /// `22023` if the label does not exist, `42710` if the new one does.
     pub fn rename(&mut self, from: &str, to: &str) -> SqlResult<()> {
         if to.len() > NAME_BYTES_MAX {
             return Err(wrong_label(to));
@@ -172,7 +172,7 @@ fn missing(label: &str) -> SqlError {
 }
 
 impl EnumType {
-    /// What values have in common whose type is told elsewhere.
+    /// The placeholder type of values whose enumerated type is specified elsewhere.
     pub fn any() -> Self {
         *ANY
     }
@@ -198,12 +198,12 @@ impl EnumType {
         new
     }
 
-    /// What it is made of.
+    /// The type's definition.
     pub fn def(self) -> &'static EnumDef {
         &self.0.def
     }
 
-    /// Its name in messages.
+    /// The type's name in messages.
     pub fn sql_name(self) -> &'static str {
         &self.0.sql_name
     }
@@ -218,7 +218,7 @@ impl EnumType {
         &self.0.array_sql_name
     }
 
-    /// What a field says of it: found again by [`EnumType::tagged`].
+    /// The tag that identifies the type in field metadata. [`EnumType::tagged`] resolves it.
     pub fn tag(self) -> String {
         tag_of(self.def())
     }

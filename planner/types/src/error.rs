@@ -1,6 +1,6 @@
-//! What a client is told when a statement fails: [`SqlError`] with its SQLSTATE.
+//! The error that a client receives when a statement fails: [`SqlError`] with its SQLSTATE.
 //!
-//! Errors travel through DataFusion and Arrow as external errors and come out whole.
+//! Errors travel through DataFusion and Arrow as external errors and come out unchanged.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -9,7 +9,7 @@ use arrow::error::ArrowError;
 
 use crate::full_name;
 
-/// A result whose error is told to the client.
+/// A result whose error is sent to the client.
 pub type SqlResult<T> = Result<T, SqlError>;
 
 /// The five characters that sort an error; see the appendix "PostgreSQL Error Codes".
@@ -205,7 +205,7 @@ pub struct ErrorFields {
     pub context: Option<String>,
 }
 
-/// An error that is told to the client. Its [`ErrorFields`] are reached as its own fields.
+/// An error that is sent to the client. Its [`ErrorFields`] are reached as its own fields.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SqlError(Box<ErrorFields>);
 
@@ -247,35 +247,35 @@ impl SqlError {
         Self::new(SqlState::SYNTAX_ERROR, message)
     }
 
-    /// With a DETAIL.
+    /// Adds a DETAIL.
     #[must_use]
     pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
         self.detail = Some(full_name::shown(detail.into()));
         self
     }
 
-    /// With a HINT.
+    /// Adds a HINT.
     #[must_use]
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(full_name::shown(hint.into()));
         self
     }
 
-    /// With a POSITION: a character of the statement, counted from 1.
+    /// Adds a POSITION: a character of the statement, counted from 1.
     #[must_use]
     pub fn at(mut self, position: usize) -> Self {
         self.position = Some(position);
         self
     }
 
-    /// The same, met while something else was done; what was done first stays.
+    /// Adds a CONTEXT. An earlier context is preserved.
     #[must_use]
     pub fn in_context(mut self, context: impl Into<String>) -> Self {
         self.context.get_or_insert_with(|| context.into());
         self
     }
 
-    /// With the table at fault, by its full name.
+    /// Sets the table at fault, by its full name.
     #[must_use]
     pub fn on_table(mut self, table: impl Into<String>) -> Self {
         let table = table.into();
@@ -291,14 +291,14 @@ impl SqlError {
             .find_map(|error| error.downcast_ref::<SqlError>())
     }
 
-    /// With the column at fault.
+    /// Sets the column at fault.
     #[must_use]
     pub fn on_column(mut self, column: impl Into<String>) -> Self {
         self.column = Some(column.into());
         self
     }
 
-    /// With the constraint that was violated.
+    /// Sets the constraint that was violated.
     #[must_use]
     pub fn on_constraint(mut self, constraint: impl Into<String>) -> Self {
         self.constraint = Some(full_name::local(&constraint.into()).to_owned());
@@ -361,7 +361,7 @@ impl From<ArrowError> for SqlError {
     }
 }
 
-/// Regular expressions are compiled inside Arrow, which tells of a bad one only in words.
+/// Regular expressions are compiled inside Arrow, which reports an invalid one only by its message.
 pub fn regular_expression_or_internal(message: String) -> SqlError {
     if message.to_lowercase().contains("regex") {
         let what = "invalid regular expression";

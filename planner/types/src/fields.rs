@@ -3,10 +3,10 @@
 
 use crate::style::{self, DateOrder};
 
-/// A date in the making.
+/// The date fields parsed so far.
 #[derive(Default)]
 pub(super) struct Fields {
-    /// Whether it had no more than two digits, and belongs to the century around 2000.
+    /// The year, and whether it had at most two digits and so belongs to the century around 2000.
     year: Option<(i64, bool)>,
     month: Option<i64>,
     day: Option<i64>,

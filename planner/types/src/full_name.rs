@@ -1,18 +1,17 @@
-//! Names of tables, types and other objects with the schema they are in.
+//! Schema-qualified names of tables, types and other objects.
 //!
-//! The catalog knows an object of schema `public` by its own name, and any other by the schema and
-//! its name in one text, with [`BETWEEN`] between them, which names of users never have. Such a
-//! *full name* is unlike those of other schemas, so that whoever looks something up by its name
-//! needs no schema beside it. Clients see the parts: [`parts`], [`sql`], [`shown`].
+//! The catalog stores an object of schema `public` under its plain name. Any other object is stored
+//! under its schema and name joined by [`BETWEEN`], which user-supplied names never contain. Such a
+//! *full name* is unique across schemas, so a lookup needs no separate schema argument. Clients see
+//! only the parts: [`parts`], [`sql`], [`shown`].
 
-/// The schema that is there from the beginning.
+/// The built-in default schema.
 pub const PUBLIC: &str = "public";
 
-/// Between schema and name. No character: Unicode keeps it for such uses.
+/// The separator of schema and name: a noncharacter, which Unicode reserves for internal use.
 pub const BETWEEN: char = '\u{FFFE}';
 
-/// Between a database and the schema, in the names of databases other than the first. No character
-/// either.
+/// The separator of database and schema, for databases other than the first. Also a noncharacter.
 pub const IN_DATABASE: char = '\u{FFFF}';
 
 /// A schema of another database than the first, as the whole catalog has it.
@@ -84,7 +83,7 @@ pub fn sql(full: &str) -> String {
     }
 }
 
-/// The same with the schema, whatever that is.
+/// A name as SQL text, always with its schema.
 pub fn sql_with_schema(full: &str) -> String {
     match full.contains(BETWEEN) {
         true => sql(full),
@@ -92,15 +91,15 @@ pub fn sql_with_schema(full: &str) -> String {
     }
 }
 
-/// The same for people, without quotes.
+/// A name for display: its parts joined by dots, without quotes.
 pub fn plain(full: &str) -> String {
     full.replace([BETWEEN, IN_DATABASE], ".")
 }
 
-/// A message as clients see it: PostgreSQL tells the schema only of what does not exist.
+/// A message as clients see it: PostgreSQL names the schema only for objects that do not exist.
 pub fn shown(message: String) -> String {
     if let Some((before, after)) = message.split_once(IN_DATABASE) {
-        // A session is in one database: it is told of no other.
+        // A session belongs to one database, so messages never name the database.
         let from = before.rfind(['"', ' ', '(', '\'']).map_or(0, |at| at + 1);
         let public = format!("{PUBLIC}{BETWEEN}");
         let after = after.strip_prefix(&public).unwrap_or(after);

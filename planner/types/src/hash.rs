@@ -1,4 +1,4 @@
-//! The hash by which PostgreSQL deals rows out to partitions, so that its dumps fit ours: Bob
+//! The hash with which PostgreSQL assigns rows to partitions, so that its dumps restore here: Bob
 //! Jenkins' lookup3 with a seed, as on little-endian machines.
 
 use crate::PgType;

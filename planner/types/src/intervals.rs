@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use crate::datetime::{Interval, SECOND};
 use crate::style::{self, IntervalStyle};
 
-/// An interval as people say it.
+/// An interval broken into its display fields.
 struct Parts {
     years: i64,
     months: i64,
@@ -36,7 +36,7 @@ impl Parts {
         [years, months, days, hours, minutes, seconds, micros]
     }
 
-    /// Its seconds without a sign.
+    /// The seconds without a sign.
     fn seconds(&self, least_digits: usize) -> String {
         let mut text = format!("{:0least_digits$}", self.seconds.abs());
         if self.micros != 0 {
@@ -149,7 +149,7 @@ pub(super) fn with_units(text: &str) -> Option<Cow<'_, str>> {
     }
     let words: Vec<&str> = text.split_whitespace().collect();
     let signed = |word: &&&str| word.starts_with(['-', '+']);
-    // Under the standard's style a minus before all is of all.
+    // In the standard's style, a leading minus that is the only sign applies to all fields.
     let all = style::current().intervals == IntervalStyle::SqlStandard
         && words.first().is_some_and(|word| word.starts_with('-'))
         && words.iter().filter(signed).count() == 1;
@@ -207,7 +207,7 @@ fn of_iso(text: &str) -> Option<String> {
     Some(out.trim_end().to_owned())
 }
 
-/// `1y2m`: each number says what it counts.
+/// `1y2m`: each number is followed by its unit.
 fn of_designators(part: &str, in_time: bool) -> Option<String> {
     let (mut out, mut rest) = (String::new(), part);
     while let Some(at) = rest.find(|c: char| c.is_ascii_alphabetic()) {
@@ -227,7 +227,7 @@ fn of_designators(part: &str, in_time: bool) -> Option<String> {
     rest.is_empty().then_some(out)
 }
 
-/// `0001-02-03` and `04:05:06`, or the same run together: the place says what a number counts.
+/// `0001-02-03` and `04:05:06`, or the same run together: a number's position determines its unit.
 fn of_places(part: &str, in_time: bool) -> Option<String> {
     let places: Vec<&str> = match (in_time, part.len(), digits(part)) {
         (_, 0, _) => return Some(String::new()),

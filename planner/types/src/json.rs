@@ -4,15 +4,15 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::numeric::Numeric;
 use crate::watchdog;
 
-/// Arrays and objects within one another.
+/// The maximum nesting depth of arrays and objects.
 const DEPTH_MAX: usize = 1_000;
 
 /// A value, and where it stands in its text.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Node {
-    /// What it is.
+    /// The value.
     pub value: Json,
-    /// Its first byte, and the first behind it.
+    /// The value's start and (exclusive) end offsets.
     pub span: (usize, usize),
 }
 
@@ -297,7 +297,8 @@ pub fn write_string(text: &str, out: &mut String) {
 }
 
 impl Json {
-    /// As `jsonb` keeps it: of equal keys the last, in the order of their lengths and bytes.
+    /// Normalizes as `jsonb` does: keeps the last of equal keys, and sorts keys by length, then
+    /// bytes.
     #[must_use]
     pub fn normal(self) -> Self {
         match self {

@@ -36,7 +36,7 @@ pub const NOT_NULL: u8 = 0x01;
 /// Marks NULL: after every value.
 pub const NULL: u8 = 0xFF;
 
-/// A value on its way between an array, a key and a row.
+/// A value in transit between an array, a key and a row.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Datum<'a> {
     /// NULL
@@ -97,7 +97,7 @@ impl<'a> Datum<'a> {
 }
 
 impl Datum<'_> {
-    /// How many bytes it has beside its fixed size.
+    /// The value's length in bytes, beyond its fixed size.
     pub fn length(&self) -> usize {
         match self {
             Datum::Bytes(bytes) => bytes.len(),
@@ -105,7 +105,7 @@ impl Datum<'_> {
         }
     }
 
-    /// Its bytes; `XX000` if it has none.
+    /// The value's bytes; `XX000` if it is not a byte string.
     pub fn bytes(&self) -> SqlResult<&[u8]> {
         match self {
             Datum::Bytes(bytes) => Ok(bytes),
@@ -113,7 +113,7 @@ impl Datum<'_> {
         }
     }
 
-    /// The integer that it is; `XX000` if it is none.
+    /// The value as an integer; `XX000` if it is not one.
     pub fn int(&self) -> SqlResult<i64> {
         match self {
             Datum::Int(value) => Ok(*value),
@@ -180,13 +180,12 @@ pub fn is_lossy(ty: PgType) -> bool {
     key_type(ty).is_some()
 }
 
-/// Whether a key has not the blanks at the end of a value, and no length to put them back by.
+/// Whether the key encoding drops trailing blanks and the type has no length to restore them from.
 pub fn drops_blanks(ty: PgType) -> bool {
     matches!(ty, PgType::Char(None) | PgType::Array(Element::Char(None)))
 }
 
-/// The type of what values of a type are compared by, for those types that a key column can be made
-/// of it.
+/// The Arrow type of the comparison key, for types whose key column can be built from it.
 pub fn key_type(ty: PgType) -> Option<DataType> {
     match ty {
         PgType::Numeric(None) => Some(DataType::Binary),
@@ -303,7 +302,7 @@ fn short() -> SqlError {
     SqlError::corrupt("a key ends early")
 }
 
-/// Takes a key column off the front; answers the value and what follows it.
+/// Decodes the first key column, and returns its value and the remaining bytes.
 pub fn decode(key: &[u8], ty: PgType) -> SqlResult<(Datum<'static>, &[u8])> {
     use PgType::{Array, Byte, Bytea, Char, Name, Simple, Text, Varchar};
     let rest = match key.split_first() {

@@ -27,39 +27,39 @@ pub fn lower(c: char) -> char {
     if c == '\u{130}' { 'i' } else { one(c.to_lowercase()).unwrap_or(c) }
 }
 
-/// Whether a category of Unicode has the character.
+/// Whether a category of Unicode contains the character.
 fn in_category(category: &Regex, c: char) -> bool {
     category.is_match(c.encode_utf8(&mut [0; 4]))
 }
 
-/// Whether it is a letter; digits of other scripts count as letters, as in glibc.
+/// Whether the character is a letter; digits of other scripts count as letters, as in glibc.
 pub fn is_alpha(c: char) -> bool {
     static DIGITS: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"\p{Nd}").expect("a category of Unicode"));
     c.is_alphabetic() || (!c.is_ascii() && c.is_numeric() && in_category(&DIGITS, c))
 }
 
-/// Whether it is a letter or a digit.
+/// Whether the character is a letter or a digit.
 pub fn is_alnum(c: char) -> bool {
     c.is_ascii_digit() || is_alpha(c)
 }
 
-/// Whether it is a capital letter.
+/// Whether the character is a capital letter.
 pub fn is_upper(c: char) -> bool {
     c.is_uppercase() || lower(c) != c
 }
 
-/// Whether it is a small letter.
+/// Whether the character is a small letter.
 pub fn is_lower(c: char) -> bool {
     c.is_lowercase() || upper(c) != c
 }
 
-/// Whether it is white space; blanks that do not break a line are none.
+/// Whether the character is white space; non-breaking spaces are not.
 pub fn is_space(c: char) -> bool {
     c.is_whitespace() && !matches!(c, '\u{85}' | '\u{A0}' | '\u{2007}' | '\u{202F}')
 }
 
-/// Whether it leaves ink.
+/// Whether the character is visible.
 pub fn is_graph(c: char) -> bool {
     static ASSIGNED: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"\P{Cn}").expect("a category of Unicode"));

@@ -1,4 +1,4 @@
-//! Types as PostgreSQL has them, and how their values lie in Arrow arrays.
+//! PostgreSQL's types, and how their values are represented in Arrow arrays.
 //!
 //! | type | Arrow | notes |
 //! |---|---|---|
@@ -22,8 +22,8 @@
 //! | unknown | `Null` | a literal or parameter nothing has given a type yet |
 //!
 //! Each Arrow type stands for one PostgreSQL type or a family whose members compare alike, so that
-//! an expression's type can be told from its Arrow type alone. Which member of the family a column
-//! is rides on its field, under [`TYPE_KEY`].
+//! an expression's type can be derived from its Arrow type alone. A column's exact type is stored
+//! in its field's metadata, under [`TYPE_KEY`].
 //!
 //! This is the lowest of the planner's crates, so it also holds what all of them need: errors
 //! ([`error`]), values and keys ([`keyenc`]), and the limits of a statement ([`watchdog`],
@@ -95,7 +95,7 @@ pub const CHARACTERS_MAX: u32 = 10_485_760;
 /// Digits that a second has at most.
 pub const DIGITS_MAX: u8 = 6;
 
-/// A type that can have fewer digits.
+/// A type that accepts a fractional-second precision.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
@@ -124,7 +124,7 @@ impl Moment {
         }
     }
 
-    /// The one that a type is.
+    /// Returns the variant for a type, if there is one.
     pub fn of(ty: PgType) -> Option<Self> {
         let all = [Self::Time, Self::TimeTz, Self::Timestamp, Self::TimestampTz, Self::Interval];
         all.into_iter().find(|one| one.ty() == ty)
@@ -199,9 +199,9 @@ pub enum PgType {
     Array(Element),
     /// A type with labels that a user made
     Enum(EnumType),
-    /// One that is a record
+    /// A type defined by a record in `simple`
     Simple(Simple),
-    /// A time whose seconds have so many digits
+    /// A time type with this fractional-second precision
     Rounded(Moment, u8),
     /// `regclass`: the oid of a relation, shown as its name
     RegClass,
@@ -479,7 +479,7 @@ impl PgType {
         })
     }
 
-    /// The PostgreSQL type of a field: what its metadata says if that agrees with its Arrow type.
+    /// The PostgreSQL type of a field: the one in its metadata if that agrees with its Arrow type.
     pub fn of_field(field: &Field) -> SqlResult<PgType> {
         if let Some(named) = Self::named_on(field) {
             return Ok(named);
@@ -489,13 +489,14 @@ impl PgType {
         })
     }
 
-    /// What the metadata of a field says.
+    /// The type in a field's metadata.
     fn named_on(field: &Field) -> Option<PgType> {
         let named = Self::parse_display(field.metadata().get(TYPE_KEY)?)?;
         (named.arrow() == *field.data_type()).then_some(named)
     }
 
-    /// The type to tell a client of a result column: with a modifier only if the field names one.
+    /// The type to report to a client for a result column: with a modifier only if the field names
+    /// one.
     pub fn shown_of_field(field: &Field) -> SqlResult<PgType> {
         match Self::named_on(field) {
             Some(named) => Ok(named),
@@ -513,7 +514,7 @@ impl PgType {
         HashMap::from([(TYPE_KEY.to_owned(), self.tag())])
     }
 
-    /// What a field says of its type, or a call: [`PgType::parse_display`] reads it.
+    /// The type's tag in field metadata or in a call. [`PgType::parse_display`] parses it.
     pub fn tag(&self) -> String {
         match self {
             PgType::Enum(own) => own.tag(),
@@ -643,7 +644,7 @@ impl PgType {
         matches!(self, PgType::Int2 | PgType::Int4 | PgType::Int8)
     }
 
-    /// A type whose modifier says the digits of a second.
+    /// The type with the fractional-second precision of a modifier.
     #[must_use]
     pub fn with_digits(&self, typmod: i64) -> PgType {
         let digits = u8::try_from(typmod & 0xFFFF).ok().filter(|_| typmod >= 0);
@@ -687,7 +688,7 @@ impl PgType {
 
 /// As `format_type` writes it: `numeric(12,2)`, `character varying(16)`, ….
 impl PgType {
-    /// Whether it is an enumerated or a composite type.
+    /// Whether the type is an enumerated or a composite type.
     pub fn is_of_a_user(&self) -> bool {
         matches!(self, PgType::Enum(_) | PgType::Simple(Simple::Row(_)))
     }

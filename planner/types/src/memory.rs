@@ -1,9 +1,10 @@
 //! The memory of a process's queries, and of its open transactions.
 //!
-//! Each execution of a plan has an [`Account`] in one [`Ledger`]. What can spill to disk is told to
-//! before memory runs out. If it runs out all the same, the largest query ends with `53200`, and
-//! the one that asked goes on. Open transactions and the working memory of statements
-//! ([`crate::watchdog`]) each have a budget of the same size, from which they take a [`Charge`].
+//! Each execution of a plan has an [`Account`] in one [`Ledger`]. Operators that can spill to disk
+//! are asked to do so before memory runs out. If it runs out all the same, the largest query ends
+//! with `53200`, and the requesting query continues. Open transactions and the working memory of
+//! statements ([`crate::watchdog`]) each have a budget of the same size, from which they take a
+//! [`Charge`].
 //!
 //! # Invariants
 //!
@@ -21,13 +22,13 @@ use parking_lot::Mutex;
 
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Memory of all queries where nobody set it: in tests.
+/// The default memory limit of all queries together, used in tests.
 const BYTES_DEFAULT: usize = 1 << 30;
 /// The least budget of transactions, and of working memory, however little queries get.
 const BUDGET_BYTES_MIN: usize = 256 << 20;
 /// Transactions are charged in whole steps, so small ones are never refused.
 const CHARGE_STEP: usize = 64 << 10;
-/// The same for working memory.
+/// The step in which working memory is charged.
 const WORKING_STEP: usize = 4 << 20;
 
 static LEDGER: OnceLock<Ledger> = OnceLock::new();
@@ -71,7 +72,7 @@ pub fn spill_folder() -> Option<PathBuf> {
     SPILL_FOLDER.get().cloned()
 }
 
-/// Who holds how much.
+/// Tracks how much memory each query, transaction and statement holds.
 #[derive(Debug)]
 pub struct Ledger {
     all: usize,
@@ -95,22 +96,22 @@ impl Ledger {
         Self { all, each, holders: Mutex::default(), transactions, working }
     }
 
-    /// That of this process.
+    /// The ledger of this process.
     pub fn shared() -> &'static Self {
         LEDGER.get_or_init(|| Self::new(BYTES_DEFAULT, None))
     }
 
-    /// For a query.
+    /// Opens an account for a query.
     pub fn account(&'static self) -> Account {
         Account { ledger: self, held: Arc::default() }
     }
 
-    /// For a transaction.
+    /// Opens a charge for a transaction.
     pub fn charge(&'static self) -> Charge {
         Charge { ledger: self, budget: Budget::Transactions, bytes: 0 }
     }
 
-    /// For a statement while it is parsed or planned, or computes a batch of rows.
+    /// Opens a charge for a statement while it is parsed or planned, or computes a batch of rows.
     pub(crate) fn working_memory(&'static self) -> Charge {
         Charge { ledger: self, budget: Budget::Working, bytes: 0 }
     }
@@ -201,7 +202,7 @@ impl Account {
         }
     }
 
-    /// Cancels larger queries until they give back what is lacking; whether they will.
+    /// Cancels larger queries until they cover the shortfall. Returns whether they will.
     fn make_room(holders: &[Arc<Held>], wanted: usize, lacking: usize) -> bool {
         let bytes = |held: &&Arc<Held>| held.bytes.load(Relaxed);
         let (ending, running): (Vec<_>, Vec<_>) =

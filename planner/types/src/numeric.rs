@@ -37,7 +37,7 @@ pub enum Numeric {
     Finite {
         /// All digits.
         mantissa: i256,
-        /// How many of them are after the point.
+        /// How many digits are after the point.
         scale: u16,
     },
     /// Above every number.
@@ -345,12 +345,12 @@ impl Numeric {
         self.add(&rest.neg())?.div(other)?.round(0)
     }
 
-    /// How many digits after the point it shows; `None` for infinities and NaN.
+    /// How many digits after the point the value shows; `None` for infinities and NaN.
     pub fn scale(&self) -> Option<u16> {
         if let Finite { scale, .. } = self { Some(*scale) } else { None }
     }
 
-    /// How many digits after the point it needs; `None` for infinities and NaN.
+    /// How many digits after the point the value needs; `None` for infinities and NaN.
     pub fn least_scale(&self) -> Option<u16> {
         let Finite { mantissa, scale } = self else { return None };
         let digits = digits_of(*mantissa);

@@ -48,7 +48,7 @@ fn times(a: i256, b: i256) -> SqlResult<i256> {
 }
 
 impl Scaled {
-    /// At most 37 digits of it, so that a product of two fits.
+    /// Truncates the number to 37 digits, so that a product of two fits.
     fn short(self) -> SqlResult<(Self, bool)> {
         let more = digits_of(self.mantissa).len() as i32 - 37;
         if more <= 0 {
@@ -223,7 +223,7 @@ pub fn power(x: &Numeric, y: &Numeric) -> SqlResult<Numeric> {
         let product = log.checked_mul(*by).ok_or_else(too_long)?;
         Ok(quotient(product, power_of_ten(u32::from(*by_scale))?))
     };
-    // PostgreSQL tells how many digits it shows by a logarithm of eight digits.
+    // PostgreSQL derives the display scale from a logarithm of eight digits.
     let unit = power_of_ten((PLACES - 8 + log_weight(x, of_base)?).clamp(0, PLACES) as u32)?;
     let rough = |log: i256| quotient(log, unit).wrapping_mul(unit);
     let weight = (near(rough(times_y(rough(of_base))?)) * std::f64::consts::LOG10_E) as i32;

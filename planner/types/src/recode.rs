@@ -6,14 +6,14 @@ use crate::array::element_of;
 use crate::error::SqlResult;
 use crate::{PgType, Simple};
 
-/// What puts a text into another encoding.
+/// A function that converts text to another encoding.
 pub type Recode<'a> = &'a dyn Fn(&[u8]) -> SqlResult<Vec<u8>>;
 
 /// A binary value with its texts in another encoding. One that does not have the form of its type
 /// stays as it is, and is refused where it is read.
 ///
 /// # Errors
-/// Those of `recode`.
+/// Any error of `recode`.
 pub fn binary<'a>(bytes: &'a [u8], ty: PgType, recode: Recode<'_>) -> SqlResult<Cow<'a, [u8]>> {
     let count = |at: usize| Some(u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?) as usize);
     let recoded = match (ty, element_of(ty)) {
@@ -36,7 +36,7 @@ pub fn binary<'a>(bytes: &'a [u8], ty: PgType, recode: Recode<'_>) -> SqlResult<
     Ok(recoded.map_or(Cow::Borrowed(bytes), Cow::Owned))
 }
 
-/// Values behind their lengths; so many bytes come before all of them, and before each.
+/// Values after their lengths; so many bytes come before all of them, and before each.
 fn parts(
     bytes: &[u8],
     (head, each): (usize, usize),

@@ -10,7 +10,7 @@ thread_local! {
     static NAMES: RefCell<Option<Names>> = const { RefCell::new(None) };
 }
 
-/// Names are given so for as long as `work` takes on this thread.
+/// Runs `work` with `names` resolving relation oids on this thread.
 pub fn with<T>(names: Names, work: impl FnOnce() -> T) -> T {
     struct Before(Option<Names>);
     impl Drop for Before {
@@ -22,7 +22,7 @@ pub fn with<T>(names: Names, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// The name of a relation; its oid where nobody gives names.
+/// The name of a relation; its oid if no resolver is set.
 pub fn name_of(oid: u32) -> String {
     let names = NAMES.with_borrow(Clone::clone);
     names.map_or_else(|| oid.to_string(), |names| names(oid))

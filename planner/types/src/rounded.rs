@@ -1,4 +1,4 @@
-//! `timestamp(3)` and its kin: times whose seconds have fewer than six digits.
+//! `timestamp(3)` and similar types: times whose seconds have fewer than six digits.
 
 use crate::datetime::{DAY, Interval, POSTGRES_EPOCH_DAYS};
 use crate::error::SqlResult;
@@ -43,7 +43,7 @@ mod tests {
     use crate::PgType;
     use crate::text::{from_text, to_text};
 
-    /// The answers are PostgreSQL's.
+    /// The expected results are PostgreSQL's.
     #[test]
     fn values_have_the_digits_of_their_type() {
         for (ty, text, expected) in [

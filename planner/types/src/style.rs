@@ -1,9 +1,9 @@
 //! How a session reads and writes values as text: its time zone, how it writes dates and in which
 //! order it reads them, intervals, floats and bytes.
 //!
-//! Planning, evaluation and the wire each say so for as long as they work on a thread ([`with`]);
-//! input and output functions ask [`current`]. A plan holds the style it was made with in its
-//! functions and in its cache key, so that nothing depends on who polls it.
+//! Planning, evaluation and the wire each set the style while they work on a thread ([`with`]);
+//! input and output functions read [`current`]. A plan holds the style it was made with in its
+//! functions and in its cache key, so that nothing depends on the thread that polls it.
 
 use std::cell::Cell;
 
@@ -42,7 +42,7 @@ impl Default for Style {
 }
 
 impl Style {
-    /// The style of what neither reads nor writes text.
+    /// The style for code that neither parses nor formats text.
     pub fn of_zone(zone: Zone) -> Self {
         Self { zone, ..Self::default() }
     }
@@ -87,7 +87,7 @@ impl DateStyle {
     /// The style after a value of the setting, which may leave a part as it is.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The text is malformed.
     pub fn changed_by(self, value: &str) -> Result<Self, String> {
         if value.trim().is_empty() {
             return Ok(self);
@@ -121,7 +121,7 @@ impl DateStyle {
         if conflict {
             return Err(String::from("Conflicting \"datestyle\" specifications."));
         }
-        // German dates begin with the day unless it is said otherwise.
+        // German dates begin with the day unless an order is given.
         let of_output = (output == Some(DateOutput::German)).then_some(DateOrder::Dmy);
         Ok(Self {
             output: output.unwrap_or(self.output),
@@ -168,12 +168,12 @@ thread_local! {
     static CURRENT: Cell<Option<Style>> = const { Cell::new(None) };
 }
 
-/// The style of what this thread is doing.
+/// The current thread's style.
 pub fn current() -> Style {
     CURRENT.get().unwrap_or_default()
 }
 
-/// Does something in a style.
+/// Runs `work` with this style.
 pub fn with<T>(style: Style, work: impl FnOnce() -> T) -> T {
     struct Back(Option<Style>);
     impl Drop for Back {
@@ -195,7 +195,7 @@ pub fn now() -> Option<i64> {
     NOW.get()
 }
 
-/// Does something at a time.
+/// Runs `work` with `now` set to this timestamp.
 pub fn at<T>(micros: i64, work: impl FnOnce() -> T) -> T {
     struct Back(Option<i64>);
     impl Drop for Back {
@@ -254,7 +254,7 @@ pub(super) fn write_timestamp(micros: i64, zoned: bool, style: Style, out: &mut 
     } else {
         write_date(days, style.dates, out);
         if bc {
-            // It comes at the end.
+            // The era goes at the end.
             out.truncate(out.len() - " BC".len());
         }
         out.push(b' ');

@@ -25,7 +25,7 @@ pub fn from_text(text: &str, ty: PgType) -> SqlResult<Datum<'static>> {
         PgType::Text | PgType::Unknown => Datum::from(no_zero(text)?.to_owned()),
         PgType::Name => Datum::from(cut_name(text).to_owned()),
         PgType::Byte => Datum::from(show_byte(byte_of(no_zero(text)?))),
-        // By its name it is found where the catalog is at hand.
+        // A name is resolved elsewhere, where the catalog is available.
         PgType::RegClass => Datum::Int(parse_int::<u32>(trimmed, trimmed, PgType::Oid)?.into()),
         PgType::RegType => Datum::Int(parse_regtype(trimmed)?.into()),
         PgType::Varchar(limit) => Datum::from(fit_varchar(no_zero(text)?, limit)?),
@@ -171,7 +171,7 @@ fn parse_int<T: FromStr>(text: &str, trimmed: &str, ty: PgType) -> SqlResult<T> 
         return Ok(value);
     }
     let digits = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
-    // Too many digits are told of before what stands behind them.
+    // Overflow is reported before trailing garbage.
     let rest = digits.trim_start_matches(|c: char| c.is_ascii_digit());
     if rest.len() == digits.len() || trimmed[..trimmed.len() - rest.len()].parse::<T>().is_ok() {
         return Err(invalid(ty, text));
@@ -345,7 +345,7 @@ pub fn write_float8(value: f64, out: &mut Vec<u8>) {
     }
 }
 
-/// The same for `real`.
+/// Writes a `real` by the same rules as `double precision`.
 pub fn write_float4(value: f32, out: &mut Vec<u8>) {
     let wide = f64::from(value);
     match fewer_digits(6) {

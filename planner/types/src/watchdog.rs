@@ -39,9 +39,9 @@ pub trait Interrupt: fmt::Debug + Send + Sync {
 /// The work that this thread is doing.
 struct Watch {
     interrupt: Option<Arc<dyn Interrupt>>,
-    /// The allocator's balance when it began.
+    /// The allocator's balance when the work began.
     balance: isize,
-    /// The same of reservations.
+    /// The thread's reservations when the work began.
     reservations: isize,
     charge: Charge,
     was_checked: bool,
@@ -64,8 +64,8 @@ pub fn is_stop(panic: &(dyn Any + Send)) -> bool {
 /// Does `work` unless it is stopped. Work inside other watched work counts as part of that.
 ///
 /// # Errors
-/// That of `interrupt`; `53200` if the working memory is exhausted. What `work` has changed must
-/// not be used afterwards.
+/// The error of `interrupt`; `53200` if the working memory is exhausted. What `work` has changed
+/// must not be used afterwards.
 pub fn watched<T>(
     interrupt: Option<&Arc<dyn Interrupt>>,
     work: impl FnOnce() -> T,

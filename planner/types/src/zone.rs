@@ -1,7 +1,7 @@
 //! Time zones: their names, their offsets, and the one that text of `timestamptz` is read and
 //! written in.
 //!
-//! Which zone a statement goes by is the session's `TimeZone`, a part of its [`Style`].
+//! A statement uses the session's `TimeZone`, a part of its [`Style`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,7 +38,7 @@ enum Kind {
     Abbreviated(Tz, &'static str, Vec<(i64, i64)>),
 }
 
-/// How often a zone is asked what it called itself.
+/// The interval at which a zone's history is sampled for an abbreviation.
 const ABBREVIATION_STEP: i64 = 7 * DAY;
 
 /// The zones asked for so far. There are as many as the tz database has names.
@@ -59,7 +59,7 @@ fn known(name: String, make: impl FnOnce() -> Option<Kind>) -> Option<Zone> {
 }
 
 impl Zone {
-    /// The zone everything is in unless somebody says otherwise.
+    /// UTC, the default zone.
     pub fn utc() -> Self {
         *UTC
     }
@@ -165,7 +165,7 @@ impl Zone {
         })
     }
 
-    /// What its clocks call their time at an instant: `CEST`, `UTC`, `+05`.
+    /// The zone's abbreviation at an instant: `CEST`, `UTC`, `+05`.
     pub fn abbreviation_at(self, micros: i64) -> String {
         match &self.0.kind {
             Kind::Named(tz) => {
@@ -179,12 +179,12 @@ impl Zone {
         }
     }
 
-    /// Its name, as `SHOW TimeZone` shows it.
+    /// The zone's name, as `SHOW TimeZone` shows it.
     pub fn name(self) -> &'static str {
         &self.0.name
     }
 
-    /// Whether it is UTC itself.
+    /// Whether the zone is UTC itself.
     pub fn is_utc(self) -> bool {
         self == Self::utc()
     }
@@ -196,7 +196,7 @@ impl Zone {
             Kind::Named(tz) => seconds_of(&tz.offset_from_utc_datetime(&naive(micros))),
             Kind::Abbreviated(tz, name, used) => {
                 let now = tz.offset_from_utc_datetime(&naive(micros));
-                // What it meant the last time before, or the first time after.
+                // Use the abbreviation's last meaning before the instant, or else its first after.
                 let next = used.partition_point(|(since, _)| *since <= micros);
                 match used.get(next.saturating_sub(1)) {
                     Some((_, seconds)) if now.abbreviation() != Some(*name) => *seconds,
@@ -206,7 +206,7 @@ impl Zone {
         }
     }
 
-    /// What clocks of the zone show at an instant.
+    /// Converts an instant to the zone's local time.
     pub fn local(self, micros: i64) -> i64 {
         if is_infinite(micros) {
             return micros;
@@ -214,8 +214,8 @@ impl Zone {
         micros.saturating_add(self.offset_at(micros) * SECOND)
     }
 
-    /// Seconds east of UTC when clocks of the zone show this. Of a time that they show twice it is
-    /// the second, of one they skip the offset before.
+    /// Seconds east of UTC at a local time. An ambiguous time gets the second offset, and a skipped
+    /// time the offset before the gap.
     pub fn offset_of_local(self, local: i64) -> i64 {
         match &self.0.kind {
             Kind::Fixed(seconds) => *seconds,
@@ -226,7 +226,7 @@ impl Zone {
         }
     }
 
-    /// The instant when clocks of the zone show this.
+    /// Converts a local time to an instant.
     pub fn instant(self, local: i64) -> SqlResult<i64> {
         if is_infinite(local) {
             return Ok(local);
@@ -256,7 +256,7 @@ fn seconds_of(offset: &impl Offset) -> i64 {
     i64::from(offset.fix().local_minus_utc())
 }
 
-/// Seconds east of UTC when clocks of a zone show this.
+/// Seconds east of UTC at a local time in a zone.
 fn local_offset(tz: &Tz, local: i64) -> i64 {
     match tz.offset_from_local_datetime(&naive(local)) {
         LocalResult::Single(at) | LocalResult::Ambiguous(_, at) => seconds_of(&at),
@@ -335,12 +335,12 @@ impl Default for Zone {
     }
 }
 
-/// The zone of what this thread is doing.
+/// The current thread's zone.
 pub fn current() -> Zone {
     style::current().zone
 }
 
-/// Does something in a zone.
+/// Runs `work` in this zone.
 pub fn with<T>(zone: Zone, work: impl FnOnce() -> T) -> T {
     style::with(Style { zone, ..style::current() }, work)
 }

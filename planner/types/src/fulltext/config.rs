@@ -1,4 +1,4 @@
-//! Configurations: what lexemes are made of the words of a text.
+//! Text search configurations, which turn the words of a text into lexemes.
 
 use rust_stemmers::{Algorithm, Stemmer};
 
@@ -8,14 +8,14 @@ use super::{LEXEME_BYTES_MAX, POSITION_MAX};
 /// A text search configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Config {
-    /// `english`: words without their endings, and not the most common ones.
+    /// `english`: stems words and drops stop words.
     #[default]
     English,
-    /// `simple`: words in lower case.
+    /// `simple`: lowercases words.
     Simple,
 }
 
-/// English words that say nothing of a text, by which Snowball's list and PostgreSQL go.
+/// English stop words: Snowball's list, which PostgreSQL uses.
 const COMMON: &str = "a about above after again against all am an and any are as at be because \
     been before being below between both but by can did do does doing don down during each few \
     for from further had has have having he her here hers herself him himself his how i if in \
@@ -25,7 +25,7 @@ const COMMON: &str = "a about above after again against all am an and any are as
     were what when where which while who whom why will with you your yours yourself yourselves";
 
 impl Config {
-    /// All of them, with their names.
+    /// All configurations, with their names.
     pub const ALL: [(Config, &'static str); 2] =
         [(Config::English, "english"), (Config::Simple, "simple")];
 
@@ -35,7 +35,7 @@ impl Config {
         Self::ALL.into_iter().find(|(_, own)| *own == name).map(|(config, _)| config)
     }
 
-    /// Its name.
+    /// The configuration's name.
     pub fn name(self) -> &'static str {
         Self::ALL.into_iter().find(|(own, _)| *own == self).map_or("", |(_, name)| name)
     }

@@ -1,8 +1,7 @@
-//! Full text search as PostgreSQL has it: documents ([`vector`]), queries ([`query`]), and how well
-//! one answers the other ([`rank`]). [`words`] takes texts apart, [`config`] makes lexemes of
-//! words.
+//! Full text search as PostgreSQL has it: documents ([`vector`]), queries ([`query`]), and ranking
+//! ([`rank`]). [`words`] tokenizes text, [`config`] makes lexemes of words.
 //!
-//! Nothing here knows of SQL: errors are what is wrong with a text.
+//! This module is independent of SQL: its errors only describe malformed text.
 
 pub mod config;
 pub mod query;
@@ -13,7 +12,7 @@ pub mod words;
 #[cfg(test)]
 mod tests;
 
-/// What is wrong with a text.
+/// The reason why a text is malformed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Malformed(pub String);
 
@@ -26,7 +25,7 @@ pub const LEXEME_BYTES_MAX: usize = 2046;
 /// How much a word counts: `D` to `A`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// What is not said.
+    /// `D`, the default.
     #[default]
     D,
     /// `C`
@@ -38,10 +37,10 @@ pub enum Weight {
 }
 
 impl Weight {
-    /// All of them, the least first.
+    /// All weights, in ascending order.
     pub const ALL: [Weight; 4] = [Weight::D, Weight::C, Weight::B, Weight::A];
 
-    /// From its letter.
+    /// Parses a weight from its letter.
     pub fn of(letter: char) -> Option<Self> {
         Some(match letter.to_ascii_uppercase() {
             'A' | '*' => Self::A,
@@ -52,7 +51,7 @@ impl Weight {
         })
     }
 
-    /// Its letter.
+    /// The weight's letter.
     pub fn letter(self) -> char {
         match self {
             Self::A => 'A',

@@ -32,7 +32,7 @@ impl Operand {
 pub enum Node {
     /// A lexeme.
     Value(Operand),
-    /// A word that is left out, until the query is cleaned of it.
+    /// A stop word, until the query is cleaned.
     Left,
     /// `!`
     Not(Box<Node>),
@@ -40,7 +40,7 @@ pub enum Node {
     And(Box<Node>, Box<Node>),
     /// `|`
     Or(Box<Node>, Box<Node>),
-    /// `<->`, `<N>`: the right one so many words behind the left one.
+    /// `<->`, `<N>`: the right one so many words after the left one.
     Phrase(Box<Node>, Box<Node>, u16),
 }
 
@@ -142,7 +142,7 @@ impl Node {
                     Node::Phrase(_, _, n) => out.push_str(&format!(" <{n}> ")),
                     _ => {}
                 }
-                // A phrase within the right side of another one means something else without.
+                // A phrase on the right side of another needs parentheses to keep its meaning.
                 let inner = phrase && matches!(**right, Node::Phrase(..));
                 right.write(if inner { own + 1 } else { own }, out);
             }
@@ -244,7 +244,7 @@ fn node_of(bytes: &[u8], depth: usize) -> Option<(Node, &[u8])> {
 struct Parser<'a> {
     whole: &'a str,
     rest: &'a str,
-    /// What makes lexemes of operands; without one they are lexemes.
+    /// The configuration that turns operands into lexemes; without one they are lexemes already.
     config: Option<Config>,
     depth: usize,
 }
@@ -383,7 +383,7 @@ impl Query {
     /// Reads `'a' & b:*A`; with a configuration, as `to_tsquery` does.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The text is malformed.
     pub fn parse(text: &str, config: Option<Config>) -> Result<Self, Malformed> {
         if text.trim().is_empty() {
             return Ok(Self(None));
@@ -453,7 +453,7 @@ impl Query {
         join_or(any, all).map_or_else(Self::default, Self::of)
     }
 
-    /// Both, joined.
+    /// Joins two queries.
     #[must_use]
     pub fn with(self, other: Self, join: fn(Box<Node>, Box<Node>) -> Node) -> Self {
         Self(match (self.0, other.0) {
@@ -462,12 +462,12 @@ impl Query {
         })
     }
 
-    /// How many lexemes and operators it has.
+    /// The number of lexemes and operators.
     pub fn count(&self) -> usize {
         self.0.as_ref().map_or(0, Node::count)
     }
 
-    /// Whether a document answers it.
+    /// Whether a document matches the query.
     pub fn matches(&self, document: &Vector) -> bool {
         let find = |operand: &Operand| find(document, operand);
         let look = Look(&find);
@@ -482,7 +482,7 @@ impl Query {
         }
     }
 
-    /// From the wire; `None` if that is no query.
+    /// Decodes the wire format; `None` if the bytes are not a query.
     pub fn from_binary(bytes: &[u8]) -> Option<Self> {
         let (count, rest) = bytes.split_first_chunk::<4>()?;
         if *count == [0; 4] {
@@ -534,14 +534,14 @@ pub fn find(document: &Vector, operand: &Operand) -> Places {
     found
 }
 
-/// Looks at a condition; tells the places of operands.
+/// Evaluates conditions, given a function that returns the positions of an operand.
 pub struct Look<'a>(pub &'a dyn Fn(&Operand) -> Places);
 
 /// Places where a part of a phrase ends.
 #[derive(Debug)]
 struct Spots {
     at: Vec<u16>,
-    /// Everywhere but there.
+    /// Whether the set is negated: all positions except these.
     but: bool,
     /// How far its first word is before its last.
     width: u16,
@@ -550,7 +550,7 @@ struct Spots {
 /// What is known of a part of a phrase.
 enum Found {
     Nowhere,
-    /// The document does not say where.
+    /// The phrase may match, but the document has no positions.
     Somewhere,
     At(Spots),
 }

@@ -1,4 +1,4 @@
-//! How well a document answers a query: `ts_rank` and `ts_rank_cd`, with PostgreSQL's formulas.
+//! How well a document matches a query: `ts_rank` and `ts_rank_cd`, with PostgreSQL's formulas.
 
 use super::query::{Look, Node, Operand, Query, find};
 use super::vector::{Entry, Vector};
@@ -7,7 +7,7 @@ use super::{POSITION_MAX, Weight};
 /// How much words of the weights `D`, `C`, `B` and `A` count.
 pub type Weights = [f32; 4];
 
-/// What is taken unless a query says otherwise.
+/// The default weights.
 pub const WEIGHTS: Weights = [0.1, 0.2, 0.4, 1.0];
 
 /// π²/6, which the sum of 1/n² comes to.
@@ -33,7 +33,7 @@ fn operands(node: &Node) -> Vec<&Operand> {
     out
 }
 
-/// Divides by the size of the document as `how` says: a bit for each way.
+/// Divides the rank by the size of the document; each bit of `how` selects one method.
 fn normalized(mut rank: f32, document: &Vector, how: i32) -> f32 {
     let (length, unique) = (document.length() as f64, document.entries().len() as f64);
     if how & 1 != 0 && unique > 0.0 {
@@ -127,13 +127,13 @@ fn rank_together(weights: &Weights, document: &Vector, operands: &[&Operand]) ->
                 }
             }
         }
-        // Of several lexemes with one beginning the last counts for those to come.
+        // Of several lexemes with the same prefix, later operands are compared with the last.
         before.extend(own.last());
     }
     rank
 }
 
-/// `ts_rank_cd`: how near to each other the words stand that answer the query.
+/// `ts_rank_cd`: ranks by the proximity of the words that match the query.
 pub fn rank_covers(weights: &Weights, document: &Vector, query: &Query, how: i32) -> f32 {
     let Some(node) = &query.0 else { return 0.0 };
     let mut all: Vec<(u16, Weight)> = Vec::new();

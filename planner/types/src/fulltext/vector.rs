@@ -45,7 +45,7 @@ impl Vector {
         Self(out)
     }
 
-    /// The document that a text is, its positions behind `after`; and its last position.
+    /// The document that a text is, its positions after `after`; and its last position.
     pub fn of_text(config: Config, text: &str, after: u16) -> (Vec<Entry>, u16) {
         let (lexemes, last) = config.lexemes(text);
         let place = |position: u16| (POSITION_MAX.min(position + after), Weight::D);
@@ -66,7 +66,7 @@ impl Vector {
         Self::of(entries)
     }
 
-    /// Its entries.
+    /// The document's entries.
     pub fn entries(&self) -> &[Entry] {
         &self.0
     }
@@ -79,7 +79,7 @@ impl Vector {
     /// Reads `'a':1A,2 b`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The text is malformed.
     pub fn parse(text: &str) -> Result<Self, Malformed> {
         let wrong = || Malformed(format!("syntax error in tsvector: \"{text}\""));
         let mut entries = Vec::new();
@@ -114,7 +114,7 @@ impl Vector {
         Ok(Self::of(entries))
     }
 
-    /// Another document behind this one.
+    /// Appends another document to this one.
     #[must_use]
     pub fn followed_by(self, other: Self) -> Self {
         let places = self.0.iter().flat_map(|entry| &entry.places);
@@ -126,7 +126,7 @@ impl Vector {
         Self::of(self.0.into_iter().chain(moved).collect())
     }
 
-    /// Its lexemes with one weight everywhere, or those of `only`.
+    /// Sets the weight of all lexemes, or of those in `only`.
     #[must_use]
     pub fn weighted(mut self, weight: Weight, only: Option<&[String]>) -> Self {
         for entry in &mut self.0 {
@@ -137,7 +137,7 @@ impl Vector {
         self
     }
 
-    /// Its lexemes without places.
+    /// Removes the positions from all lexemes.
     #[must_use]
     pub fn stripped(self) -> Self {
         let bare = |entry: Entry| Entry { places: vec![], ..entry };
@@ -157,7 +157,7 @@ impl Vector {
         }
     }
 
-    /// From the wire; `None` if that is no document.
+    /// Decodes the wire format; `None` if the bytes are not a document.
     pub fn from_binary(bytes: &[u8]) -> Option<Self> {
         let (count, mut rest) = bytes.split_first_chunk::<4>()?;
         let mut entries = Vec::new();

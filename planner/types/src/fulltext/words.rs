@@ -1,5 +1,5 @@
-//! A text taken apart as PostgreSQL's parser `default` does it: words, numbers, addresses, names of
-//! files. Of words with hyphens and of URLs the parts come after the whole.
+//! Tokenizes text like PostgreSQL's `default` parser: words, numbers, addresses, names of files. Of
+//! words with hyphens and of URLs the parts come after the whole.
 
 use crate::watchdog;
 
@@ -57,7 +57,7 @@ pub fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut at = 0;
     while let Some(next) = text[at..].chars().next() {
         watchdog::step();
-        // What stands before says whether a sign belongs to a number.
+        // The preceding text determines whether a sign belongs to a number.
         match token(text, at, &mut out) {
             Some(end) => at = end,
             None => at += next.len_utf8(),
@@ -93,7 +93,7 @@ fn digits(text: &str) -> usize {
     run(text, |c| c.is_ascii_digit())
 }
 
-/// Takes the token at a place; where it ends.
+/// Reads the token at an offset and returns where it ends.
 fn token<'a>(text: &'a str, at: usize, out: &mut Vec<Token<'a>>) -> Option<usize> {
     let rest = &text[at..];
     let first = rest.chars().next()?;
@@ -197,7 +197,7 @@ fn markup(text: &str) -> Option<usize> {
             (Some(open), c) if open == c => quote = None,
             (Some(_), _) => {}
             (None, '"' | '\'') => quote = Some(c),
-            // What a script or style says is no text.
+            // The contents of a script or style element are not text.
             (None, '>') => {
                 let inside = ["script", "style"].into_iter().find(|own| name[..length] == **own);
                 let inside = inside.filter(|_| text[1..].starts_with(name));

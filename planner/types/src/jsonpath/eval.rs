@@ -61,7 +61,8 @@ impl Path {
         Scope { root, variables, current: root, last: 0, lax: !self.strict, skips: !self.strict }
     }
 
-    /// The items that it finds. `silent`: an error about the data ends the search, and is not told.
+    /// Returns the items that the path finds. With `silent`, a data error ends the search and is
+    /// not reported.
     pub fn query(&self, root: &Json, variables: &Json, silent: bool) -> SqlResult<Vec<Json>> {
         let mut found = Vec::new();
         let ended = self.scope(root, variables).each(&self.expr, &mut |item| {
@@ -74,7 +75,7 @@ impl Path {
         }
     }
 
-    /// Whether it finds any; `None` after an error that is not told.
+    /// Whether the path finds any item; `None` after a suppressed error.
     pub fn exists(&self, root: &Json, variables: &Json, silent: bool) -> SqlResult<Option<bool>> {
         match self.scope(root, variables).exists(&self.expr) {
             Err(Stop::Failed(error)) if !silent => Err(error),
@@ -222,7 +223,7 @@ impl Scope<'_> {
         })
     }
 
-    /// One that holds is enough, but in strict mode not beside one that is unknown.
+    /// One true outcome suffices, except in strict mode if another is unknown.
     fn any(self, outcomes: impl Iterator<Item = Option<bool>>) -> Option<bool> {
         let mut all = Some(false);
         for outcome in outcomes.filter(|outcome| *outcome != Some(false)) {
@@ -295,7 +296,7 @@ impl Scope<'_> {
                 }
             }
             (Step::Method("keyvalue"), Json::Object(members)) => {
-                // An object is told from the others by where its first value stands.
+                // An object's id is the offset of its first value.
                 let first = members.first().filter(|_| !std::ptr::eq(item, self.root));
                 let id = whole(first.map_or(0, |(_, node)| node.span.0 as i64));
                 members.iter().try_for_each(|(key, node)| {

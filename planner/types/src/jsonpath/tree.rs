@@ -56,7 +56,7 @@ pub(super) enum Step {
 }
 
 impl Expr {
-    /// How tightly it binds.
+    /// The expression's precedence.
     fn level(&self) -> usize {
         match self {
             Self::Binary(_, op, _) => {
@@ -67,7 +67,7 @@ impl Expr {
         }
     }
 
-    /// Whether it is true, false or unknown.
+    /// Whether the expression is a predicate: true, false or unknown.
     pub(super) fn is_predicate(&self) -> bool {
         self.level() <= COMPARISON
             || matches!(
@@ -76,7 +76,7 @@ impl Expr {
             )
     }
 
-    /// Its text as an operand of something that binds so tightly.
+    /// The expression's text as an operand of an operator with this precedence.
     fn within(&self, level: usize) -> String {
         let is_operation = matches!(self, Self::Binary(..) | Self::Sign(..) | Self::LikeRegex(..));
         if is_operation && self.level() <= level { format!("({self})") } else { self.to_string() }

@@ -1,8 +1,8 @@
-//! Regular expressions as PostgreSQL has them.
+//! Regular expressions with PostgreSQL's semantics.
 //!
-//! `parse` reads a pattern, `program` runs it over a text, `tree` finds what its groups
-//! matched. Whether and where a match begins is first asked of the crate `regex`, wherever that
-//! means the same; how long it is and what its groups are it would decide otherwise.
+//! `parse` parses a pattern, `program` runs it over a text, and `tree` finds what its groups
+//! matched. Where the semantics agree, the `regex` crate first determines whether and where a match
+//! begins. That crate is not used for the length or the groups of a match, where its rules differ.
 
 mod parse;
 mod program;
@@ -29,15 +29,15 @@ const KEPT_MAX: usize = 32;
 /// Bytes of memory that a pattern may take in the crate `regex`.
 const FAST_BYTES_MAX: usize = 4 << 20;
 
-/// A pattern, ready to be looked for.
+/// A compiled pattern.
 #[derive(Debug)]
 pub struct Pattern {
     whole: Program,
     short: bool,
-    /// What finds the groups, if there are any.
+    /// The tree that finds the groups, if there are any.
     tree: Option<Node>,
     groups: usize,
-    /// The same in the crate `regex`, to find out whether and where a match begins.
+    /// The pattern compiled by the `regex` crate, to find whether and where a match begins.
     fast: Option<regex::Regex>,
 }
 
@@ -48,7 +48,7 @@ thread_local! {
 }
 
 impl Pattern {
-    /// The pattern of a text: the one made last time, if the thread still has it.
+    /// Compiles a pattern, or returns it from the thread's cache.
     pub fn of(text: &str, options: Options) -> SqlResult<Arc<Self>> {
         KEPT.with_borrow_mut(|kept| {
             let known = kept.iter().position(|(t, o, _)| t == text && *o == options);
@@ -93,7 +93,7 @@ impl Pattern {
         }
     }
 
-    /// The first match at or after a place: from where to where, then the same of each group.
+    /// The first match at or after an offset: its start and end, then those of each group.
     pub fn find(&self, text: &str, from: usize) -> Option<Groups> {
         let begin = match &self.fast {
             Some(fast) => fast.find_at(text, from)?.start(),
@@ -112,7 +112,7 @@ impl Pattern {
     }
 }
 
-/// Writes alternatives as the crate `regex` reads them; whether it can.
+/// Writes alternatives in the syntax of the `regex` crate. Returns whether that is possible.
 fn write_branches(branches: &[Vec<Piece>], out: &mut String) -> bool {
     branches.iter().enumerate().all(|(i, branch)| {
         if i > 0 {
@@ -127,7 +127,7 @@ fn write_piece(piece: &Piece, out: &mut String) -> bool {
         Piece::One(set) => write_set(set, out),
         Piece::At(Place::Begin(lines)) => out.push_str(if *lines { "(?m:^)" } else { r"\A" }),
         Piece::At(Place::End(lines)) => out.push_str(if *lines { "(?m:$)" } else { r"\z" }),
-        // What it takes for a word is another thing, and it does not look around.
+        // The `regex` crate defines words differently and has no look-around.
         Piece::At(_) | Piece::Look { .. } => return false,
         Piece::Group(branches, _) => {
             out.push_str("(?:");
@@ -147,7 +147,7 @@ fn write_piece(piece: &Piece, out: &mut String) -> bool {
 }
 
 fn write_set(set: &Set, out: &mut String) {
-    // Halves of characters are no characters there.
+    // The `regex` crate rejects surrogates.
     let halves = 0xD800..=0xDFFF;
     out.push('[');
     let mut empty = true;

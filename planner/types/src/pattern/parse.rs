@@ -44,7 +44,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Takes one letter into account; whether there is an option of that letter.
+    /// Applies an option letter. Returns whether the option exists.
     pub fn set(&mut self, letter: char) -> SqlResult<bool> {
         match letter {
             'b' => return Err(SqlError::unsupported("a basic regular expression")),
@@ -77,7 +77,7 @@ pub enum Place {
     WordEnd,
     /// Where a word begins or ends.
     WordEdge,
-    /// Where none does.
+    /// Where no word begins or ends.
     NoWordEdge,
 }
 
@@ -86,28 +86,28 @@ pub enum Place {
 pub enum Piece {
     /// One character of a set.
     One(Arc<Set>),
-    /// Nothing, at a place.
+    /// A zero-width assertion on the position.
     At(Place),
-    /// Nothing, where something else matches or does not.
+    /// A look-ahead or look-behind assertion.
     Look {
-        /// What.
+        /// The pattern to test.
         inside: Vec<Vec<Piece>>,
-        /// Whether it begins there; otherwise it ends there.
+        /// Whether this is a look-ahead; otherwise it is a look-behind.
         ahead: bool,
-        /// Whether it must not match.
+        /// Whether the assertion is negated.
         negated: bool,
     },
     /// Alternatives in parentheses, and the number of those that capture.
     Group(Vec<Vec<Piece>>, Option<usize>),
     /// A piece several times.
     Repeat {
-        /// What.
+        /// The repeated piece.
         piece: Box<Piece>,
         /// How often at least.
         least: u32,
         /// How often at most.
         most: Option<u32>,
-        /// Whether as short as possible; `None`: as the piece itself wants it.
+        /// Whether the repetition is non-greedy; `None`: as the piece itself prefers.
         short: Option<bool>,
     },
 }
@@ -115,7 +115,7 @@ pub enum Piece {
 /// A pattern as a tree.
 #[derive(Debug)]
 pub struct Parsed {
-    /// Its alternatives, each a row of pieces.
+    /// The alternatives, each a sequence of pieces.
     pub branches: Vec<Vec<Piece>>,
     /// How many parentheses capture.
     pub groups: usize,
@@ -161,7 +161,7 @@ struct Parser {
     groups: usize,
     /// Groups that are closed: what a back reference may name.
     closed: Vec<usize>,
-    /// Whether it is inside a look-around, where nothing captures.
+    /// Whether the parser is inside a look-around, where nothing captures.
     looking: bool,
 }
 
@@ -315,7 +315,7 @@ impl Parser {
         self.at += 1;
         let short = self.options.advanced && self.eat("?");
         if most == Some(0) {
-            // What is never there captures nothing, and cannot be referred to.
+            // A piece repeated zero times captures nothing and cannot be referenced.
             self.closed.retain(|group| *group <= groups);
             return Ok(Piece::Group(vec![vec![]], None));
         }
@@ -507,7 +507,7 @@ impl Parser {
         Ok(code)
     }
 
-    /// The set of a bracket expression; the opening bracket is behind.
+    /// The set of a bracket expression; the opening bracket is already consumed.
     fn bracket(&mut self) -> SqlResult<Set> {
         let negated = self.eat("^");
         let start = self.at;
@@ -556,7 +556,7 @@ impl Parser {
         Ok(if negated { set.complement() } else { set })
     }
 
-    /// A range whose first character and minus are behind.
+    /// A range whose first character and minus are already consumed.
     fn range(&mut self, first: u32, ranges: &mut Vec<(u32, u32)>) -> SqlResult<()> {
         if self.peek().is_none() {
             return Err(invalid(BRACKETS));

@@ -34,11 +34,11 @@ pub struct Program {
 
 /// How a run goes on after a match.
 enum Next {
-    /// All other matches are wanted too.
+    /// Find all other matches too.
     All,
-    /// Only those that began before a place.
+    /// Find only matches that began before this offset.
     Before(usize),
-    /// None.
+    /// Stop.
     Enough,
 }
 
@@ -64,7 +64,7 @@ impl Threads {
         }
     }
 
-    /// Marks a step; whether it was there.
+    /// Marks a step. Returns whether it was marked already.
     fn mark(&mut self, step: usize) -> bool {
         std::mem::replace(&mut self.seen[step], self.round) == self.round
     }
@@ -169,7 +169,8 @@ impl Program {
         Ok(())
     }
 
-    /// Adds a step and all that can be reached from it without a character; whether the end is.
+    /// Adds a step and all steps reachable without consuming a character. Returns whether the end
+    /// is reachable.
     fn add(&self, text: &str, at: usize, step: usize, began: usize, to: &mut Threads) -> bool {
         let mut done = false;
         let mut open = vec![step];
@@ -197,7 +198,7 @@ impl Program {
         done
     }
 
-    /// Runs over a text from a place on, up to `upto`, and tells of matches: where each began and
+    /// Runs over a text from a place on, up to `upto`, and reports matches: where each began and
     /// where it ends. With `anywhere` a match may begin later too.
     fn run(
         &self,
@@ -277,7 +278,7 @@ impl Program {
         ends
     }
 
-    /// Whether it matches from one place to another.
+    /// Whether the program matches exactly from one offset to another.
     pub fn covers(&self, text: &str, from: usize, to: usize) -> bool {
         self.longest(text, from, to) == Some(to)
     }

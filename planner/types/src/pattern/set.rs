@@ -59,12 +59,12 @@ impl Set {
         Self::new(out)
     }
 
-    /// Its ranges in order, both ends included.
+    /// The ranges in order, both ends included.
     pub fn ranges(&self) -> &[(u32, u32)] {
         &self.ranges
     }
 
-    /// Whether it has a character.
+    /// Whether the set contains a character.
     pub fn contains(&self, c: char) -> bool {
         let code = u32::from(c);
         if code < 128 {

@@ -1,4 +1,4 @@
-//! What PostgreSQL 15 answers.
+//! The expected results are PostgreSQL 15's.
 
 use super::*;
 use crate::error::SqlState;

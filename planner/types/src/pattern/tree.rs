@@ -1,7 +1,7 @@
 //! Which part of a match belongs to which group.
 //!
-//! The whole match is as long, or as short, as the pattern wants it; then each part takes as much,
-//! or as little, as it wants and the parts after it allow. Section 9.7.3.5 of PostgreSQL's manual
+//! The whole match is as long, or as short, as the pattern prefers; then each part takes as much,
+//! or as little, as it prefers and the parts after it allow. Section 9.7.3.5 of PostgreSQL's manual
 //! has the rules. Alternatives are tried in their order.
 
 use std::collections::HashSet;
@@ -10,19 +10,19 @@ use super::parse::Piece;
 use super::program::Program;
 use crate::error::SqlResult;
 
-/// What a part wants.
+/// The greediness of a part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Wish {
-    /// Whether it wants to be short; `None`: it cannot choose.
+    /// Whether the part prefers the shortest match; `None`: it has no preference.
     short: Option<bool>,
-    /// Whether parts within want different things.
+    /// Whether inner parts have different preferences.
     mixed: bool,
     /// Whether parts within capture.
     captures: bool,
 }
 
 impl Wish {
-    /// Of two parts in a row, of which the first decides.
+    /// Combines two consecutive parts. The first one's preference wins.
     fn and(self, other: Self) -> Self {
         let differ = matches!((self.short, other.short), (Some(a), Some(b)) if a != b);
         Self {
@@ -32,7 +32,7 @@ impl Wish {
         }
     }
 
-    /// Whether it does not matter what lies where within.
+    /// Whether the division of the match among inner parts is irrelevant.
     fn is_plain(self) -> bool {
         !self.mixed && !self.captures
     }
@@ -55,7 +55,7 @@ fn wish_of_branches(branches: &[Vec<Piece>]) -> Wish {
     let row = |pieces: &Vec<Piece>| pieces.iter().map(wish_of).fold(Wish::default(), Wish::and);
     match branches {
         [one] => row(one),
-        // Alternatives want to be long whatever is in them.
+        // An alternation is always greedy.
         many => {
             let long = Wish { short: Some(false), ..Wish::default() };
             many.iter().map(row).fold(long, Wish::and)
@@ -63,7 +63,7 @@ fn wish_of_branches(branches: &[Vec<Piece>]) -> Wish {
     }
 }
 
-/// Whether a pattern as a whole wants to be short.
+/// Whether a pattern as a whole is non-greedy.
 pub fn is_short(branches: &[Vec<Piece>]) -> bool {
     wish_of_branches(branches).short == Some(true)
 }
@@ -110,7 +110,7 @@ impl Node {
         Ok(Self { program, short: wish.short == Some(true), groups: Vec::new(), kind })
     }
 
-    /// A row of pieces: those that want the same and have no groups stay together.
+    /// A row of pieces: those that have the same preference and have no groups stay together.
     fn row(pieces: &[Piece]) -> SqlResult<Self> {
         let mut together = Wish::default();
         let mut count = 0;
@@ -218,7 +218,7 @@ impl Node {
         most: Option<u32>,
     ) -> Option<(usize, usize)> {
         if from == to {
-            // Once, if that can be; what wants to be short is rather not there at all.
+            // Match once if possible; a non-greedy part prefers not to match at all.
             let once = !self.short && self.program.covers(text, from, to);
             return once.then_some((from, to));
         }

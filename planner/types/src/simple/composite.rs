@@ -1,7 +1,7 @@
-//! Composite types: those that users make, and those of rows without a name.
+//! Composite types, both user-defined and anonymous.
 //!
-//! A [`PgType`] is copied everywhere, so a definition is kept for as long as the process runs, once
-//! for each content.
+//! A [`PgType`] is copied everywhere, so each distinct definition is interned for the life of the
+//! process.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -23,9 +23,9 @@ pub const TAG: &str = "quorate_row ";
 /// What a composite type is made of.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RowDef {
-    /// Its oid, and that of its arrays.
+    /// The type's oid, and the oid of its array type.
     pub oids: (u32, u32),
-    /// Its name.
+    /// The type's name.
     pub name: String,
     /// Name and type of each field.
     pub fields: Vec<(String, PgType)>,
@@ -39,7 +39,7 @@ pub struct RowType(u32);
 struct Known {
     all: Vec<(&'static RowDef, &'static Record)>,
     by_def: HashMap<&'static RowDef, RowType>,
-    /// The last one of each oid.
+    /// The latest type for each oid.
     by_oid: HashMap<u32, PgType>,
 }
 
@@ -71,12 +71,12 @@ impl RowType {
         if let PgType::Simple(Simple::Row(own)) = ty { Some(own) } else { None }
     }
 
-    /// As any type.
+    /// Converts to the general type.
     pub fn ty(self) -> PgType {
         PgType::Simple(Simple::Row(self))
     }
 
-    /// What it is made of.
+    /// The type's definition.
     pub fn def(self) -> &'static RowDef {
         KNOWN.read().all[self.0 as usize].0
     }
@@ -85,7 +85,7 @@ impl RowType {
         KNOWN.read().all[self.0 as usize].1
     }
 
-    /// Whether it has no name.
+    /// Whether the type has no name.
     pub fn is_anonymous(self) -> bool {
         self.def().oids == RECORD_OIDS
     }
@@ -95,7 +95,7 @@ impl RowType {
         self.def().fields.iter().map(|(_, ty)| *ty)
     }
 
-    /// What a field of Arrow says of it.
+    /// The tag that identifies the type in Arrow field metadata.
     pub fn tag(self) -> String {
         format!("{TAG}{}", self.0)
     }

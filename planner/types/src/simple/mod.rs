@@ -1,5 +1,5 @@
-//! Types that are one record each: what they are called, how a value is read and written, and the
-//! bytes it is kept as, which order as the values do. A new one needs its line in [`RECORDS`], and
+//! Types that are each defined by one record: their names, their input and output functions, and
+//! their stored bytes, which sort as the values do. A new one needs its line in [`RECORDS`], and
 //! the functions that take it in [`quorate_functions::registry`].
 
 pub mod bits;
@@ -51,9 +51,9 @@ pub enum Simple {
     Money,
     /// `jsonpath`
     JsonPath,
-    /// `int4range` and its kin
+    /// `int4range` and similar types
     Range(Subtype),
-    /// `int4multirange` and its kin
+    /// `int4multirange` and similar types
     Multirange(Subtype),
     /// A composite type
     Row(RowType),
@@ -62,7 +62,7 @@ pub enum Simple {
     RegProc,
 }
 
-/// Which types are converted among themselves before others are looked at.
+/// Which types are converted among themselves before others are considered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Strings
@@ -82,17 +82,17 @@ pub enum Kind {
 pub struct Record {
     /// The type.
     pub ty: Simple,
-    /// Its name in `pg_type`; its arrays have a `_` before.
+    /// The type's name in `pg_type`; the array type's name has a leading `_`.
     pub name: &'static str,
-    /// The same of its arrays.
+    /// The name of the array type in `pg_type`.
     pub array: &'static str,
-    /// Its name in messages, and that of its arrays.
+    /// The type's name in messages, and the name of its array type.
     pub sql_names: (&'static str, &'static str),
-    /// Its oid, and that of its arrays.
+    /// The type's oid, and the oid of its array type.
     pub oids: (u32, u32),
     /// `typlen`
     pub length: i16,
-    /// Its relatives.
+    /// The type's category for implicit conversions.
     pub kind: Kind,
     order: Order,
     io: Io,
@@ -101,34 +101,34 @@ pub struct Record {
 /// How values are compared.
 #[derive(Debug)]
 enum Order {
-    /// Not at all.
+    /// Values cannot be compared.
     None,
-    /// By their bytes.
+    /// Values compare by their bytes.
     ByBytes,
-    /// By other bytes, of which the value cannot be made again.
+    /// Values compare by a derived key, from which they cannot be restored.
     ByKey(fn(&[u8]) -> Vec<u8>),
 }
 
 /// How values are read and written.
 #[derive(Debug)]
 enum Io {
-    /// By functions of the type.
+    /// The type has its own functions.
     Own(Functions),
-    /// By those of its bounds, and whether it has several spans.
+    /// A range uses the functions of its bounds; `true`: a multirange.
     Ranges(Subtype, bool),
-    /// By those of its fields.
+    /// A row uses the functions of its fields.
     Row(RowType),
 }
 
 #[derive(Debug)]
 struct Functions {
-    /// The bytes of a text.
+    /// Parses text into stored bytes.
     parse: fn(&str) -> SqlResult<Vec<u8>>,
-    /// The text of such bytes.
+    /// Writes stored bytes as text.
     write: fn(&[u8], &mut Vec<u8>) -> SqlResult<()>,
-    /// The bytes of what a client sends in binary; `None` if that is no value.
+    /// Converts the binary wire format to stored bytes; `None` if it is invalid.
     receive: fn(&[u8]) -> Option<Vec<u8>>,
-    /// What a client gets in binary.
+    /// Writes stored bytes in the binary wire format.
     send: fn(&[u8], &mut Vec<u8>) -> SqlResult<()>,
 }
 
@@ -152,7 +152,7 @@ macro_rules! ranges {
     };
 }
 
-/// All that are there from the beginning.
+/// The records of all built-in types.
 pub const RECORDS: &[Record] = &[
     Record {
         ty: Simple::Citext,
@@ -405,13 +405,13 @@ fn plain(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     Ok(())
 }
 
-/// The same for types that are kept as their text.
+/// The output function of types that are stored as their text.
 fn text(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
     plain(bytes, out)
 }
 
 impl Simple {
-    /// Its record.
+    /// The type's record.
     pub fn record(self) -> &'static Record {
         match self.with_length(None) {
             Self::Row(own) => own.record(),
@@ -424,7 +424,7 @@ impl Simple {
         if let Self::Bit(length) | Self::VarBit(length) = self { length } else { None }
     }
 
-    /// The same with another length, if it can have one.
+    /// The type with another declared length, if it accepts one.
     #[must_use]
     pub fn with_length(self, length: Option<u32>) -> Self {
         match self {
@@ -442,7 +442,7 @@ impl Simple {
         }
     }
 
-    /// Whether they are compared by a [key](Self::key) that differs from their bytes.
+    /// Whether values are compared by a [key](Self::key) that differs from their bytes.
     pub fn has_key(self) -> bool {
         matches!(self.record().order, Order::ByKey(_))
     }
@@ -456,7 +456,7 @@ impl Simple {
     /// The bytes of a text.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The text is malformed.
     pub fn parse(self, text: &str) -> SqlResult<Vec<u8>> {
         match &self.record().io {
             Io::Own(own) => bits::fit((own.parse)(text)?, self, false),
@@ -468,7 +468,7 @@ impl Simple {
     /// Appends the text of a value.
     ///
     /// # Errors
-    /// `XX001` for bytes that are none.
+    /// `XX001` for bytes that are not a valid value.
     pub fn write(self, bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
         match &self.record().io {
             Io::Own(own) => (own.write)(bytes, out),

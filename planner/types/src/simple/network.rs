@@ -41,13 +41,13 @@ impl Address {
         (0..self.bytes.len()).map(byte).collect()
     }
 
-    /// The same with other bytes.
+    /// A copy of the address with other bytes.
     #[must_use]
     pub fn with(&self, bytes: impl Iterator<Item = u8>) -> Self {
         Self { bytes: bytes.collect(), bits: self.bits }
     }
 
-    /// Its network.
+    /// The address's network.
     #[must_use]
     pub fn network(&self) -> Self {
         self.with(self.bytes.iter().zip(self.mask()).map(|(byte, mask)| byte & mask))
@@ -61,7 +61,7 @@ impl Address {
             && inside.network() == self.network()
     }
 
-    /// Its form in rows and keys.
+    /// Encodes the address for rows and keys.
     pub fn to_bytes(&self) -> Vec<u8> {
         let network = self.network().bytes;
         let mut out = vec![self.family()];
@@ -71,7 +71,7 @@ impl Address {
         out
     }
 
-    /// From there.
+    /// Decodes a stored address.
     ///
     /// # Errors
     /// `XX001`
@@ -101,7 +101,8 @@ impl Address {
         Ipv6Addr::from(bytes).to_string()
     }
 
-    /// The address with the length of its network, which `inet` leaves out where it says nothing.
+    /// The address with the length of its network, which `inet` leaves out if it covers the whole
+    /// address.
     pub fn text(&self, always: bool) -> String {
         match always || self.bits != self.bits_max() {
             true => format!("{}/{}", self.host(), self.bits),
@@ -137,7 +138,7 @@ fn address(text: &str, is_cidr: bool) -> Option<Address> {
         if given < 32 && !is_cidr && bits.is_none_or(|bits| bits / 8 > given / 8) {
             return None;
         }
-        // Networks once had the length that their first number told.
+        // In classful addressing the first octet determines the prefix length.
         let class = match bytes[0] {
             240.. => 32,
             224.. => 8,

@@ -25,7 +25,7 @@ pub(super) fn split(bytes: &[u8]) -> (&[u8], &[u8]) {
     halves.unwrap_or_default()
 }
 
-/// Appends bytes behind their length.
+/// Appends bytes after their length.
 pub(super) fn put_sized(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
     let length = bytes.map_or(-1, |bytes| i32::try_from(bytes.len()).unwrap_or(i32::MAX));
     out.extend_from_slice(&length.to_be_bytes());

@@ -23,7 +23,7 @@ pub enum Subtype {
 }
 
 impl Subtype {
-    /// All of them.
+    /// All subtypes.
     pub const ALL: [Self; 6] =
         [Self::Int4, Self::Int8, Self::Numeric, Self::Timestamp, Self::TimestampTz, Self::Date];
 
@@ -39,7 +39,7 @@ impl Subtype {
         }
     }
 
-    /// The value right behind another, where there is none between them.
+    /// The successor of a value, if the subtype is discrete.
     fn next(self, value: &Datum<'_>) -> SqlResult<Option<i64>> {
         let Datum::Int(value) = *value else { return Ok(None) };
         let last = match self {
@@ -52,19 +52,19 @@ impl Subtype {
     }
 }
 
-/// A place between values: just before one or just behind it. Lower and upper bounds are both
-/// cuts, so that all of them compare with each other.
+/// A place between values: just before one or just after it. Lower and upper bounds are both cuts,
+/// so that all of them compare with each other.
 #[derive(Debug, Clone)]
 pub struct Cut {
-    /// NULL: before or behind all values.
+    /// NULL: before or after all values.
     pub value: Datum<'static>,
-    /// Whether it is behind the value.
+    /// Whether the cut is after the value.
     pub behind: bool,
     key: Vec<u8>,
 }
 
 impl Cut {
-    /// Before or behind a value.
+    /// The cut before or after a value.
     pub fn new(of: Subtype, value: Datum<'static>, behind: bool) -> SqlResult<Self> {
         let mut key = Vec::new();
         if value != Datum::Null {
@@ -81,7 +81,7 @@ impl Cut {
         }
     }
 
-    /// Whether it is before or behind all values.
+    /// Whether the cut is before or after all values.
     pub fn is_infinite(&self) -> bool {
         self.value == Datum::Null
     }
@@ -169,12 +169,12 @@ impl RangeSet {
         self.intersection(&Self::union_of(lowers.zip(uppers).collect()))
     }
 
-    /// From its first cut to its last.
+    /// The span from the first cut to the last.
     pub fn hull(&self) -> Option<Span> {
         Some((self.0.first()?.0.clone(), self.0.last()?.1.clone()))
     }
 
-    /// The bytes it is kept as.
+    /// Encodes the value for storage.
     pub fn to_bytes(&self, of: Subtype) -> SqlResult<Vec<u8>> {
         let (mut key, mut values) = (Vec::new(), Vec::new());
         for cut in self.0.iter().flat_map(|(lower, upper)| [lower, upper]) {
@@ -185,7 +185,7 @@ impl RangeSet {
         Ok(parts::join(key, &values))
     }
 
-    /// The one that is kept as these bytes.
+    /// Decodes a stored range or multirange.
     pub fn from_bytes(of: Subtype, bytes: &[u8]) -> SqlResult<Self> {
         let (mut rest, mut spans) = (Reader(parts::split(bytes).1), Vec::new());
         while !rest.0.is_empty() {

@@ -1,4 +1,4 @@
-//! `time with time zone`, as the same moment in UTC followed by the zone, west of it, in seconds.
+//! `time with time zone`, stored as the time in UTC followed by the zone's offset in seconds west.
 
 use super::{Simple, damaged, wrong};
 use crate::clock_time::{parse_time, write_time};
