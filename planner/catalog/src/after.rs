@@ -1,4 +1,4 @@
-//! The catalog as it will be.
+//! Applies a change to a catalog snapshot.
 
 use std::collections::BTreeMap;
 
@@ -51,10 +51,10 @@ pub fn after(catalog: &CatalogSnapshot, change: &CatalogChange) -> SqlResult<Cat
     decode_catalog(rows.iter().map(|(key, value)| (key.as_ref(), value.as_ref())))
 }
 
-/// The catalog when a change that is under way is complete.
+/// The catalog as it will be when pending work is complete.
 ///
 /// # Errors
-/// There is none.
+/// The change is no longer under way.
 pub fn finished(
     catalog: &CatalogSnapshot,
     work: Work,

@@ -91,7 +91,7 @@ pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
     }))
 }
 
-/// `CREATE DOMAIN`, from the tokens behind these words: what follows the name is what a column has,
+/// `CREATE DOMAIN`, from the tokens after these words: what follows the name is what a column has,
 /// with an `AS` between.
 pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
     let word = |token: &TokenWithSpan| match &token.token {

@@ -124,7 +124,7 @@ fn rename_column(
 }
 
 impl Alteration {
-    /// Whether it applies to views, indexes and sequences as well as to tables.
+    /// Whether the alteration applies to views, indexes and sequences as well as to tables.
     pub fn is_for_any_relation(&self) -> bool {
         matches!(
             self,

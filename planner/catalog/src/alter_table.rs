@@ -1,13 +1,12 @@
-//! `ALTER TABLE`: a list of alterations, each of which changes the definition that the one before
-//! has left.
+//! `ALTER TABLE`: a list of alterations, each applied to the result of the previous one.
 //!
-//! What existing rows have to be looked at for (a new index, a condition that they must fulfil)
-//! keeps writers away until that is done. The definition remembers the one before
-//! ([`TableDef::before`]), which comes back if the rows do not agree or the gateway dies.
+//! An alteration that must scan existing rows (a new index, a constraint to validate) blocks
+//! writers until the scan is done. The definition keeps its predecessor ([`TableDef::before`]),
+//! which is restored if validation fails or the gateway dies.
 //!
-//! An alteration that changes the rows themselves (a type, the primary key, a column that is
-//! computed) gives the table new storage, into which they are copied. Until that is done, readers
-//! go by the definition before ([`TableDef::readable`]).
+//! An alteration that changes the rows themselves (a type, the primary key, a computed column)
+//! copies them into new storage. Until the copy is done, readers use the previous definition
+//! ([`TableDef::readable`]).
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{beside, local};
@@ -111,7 +110,7 @@ pub(super) fn gone_indexes(before: &TableDef, now: &TableDef) -> Vec<crate::kv::
     .collect()
 }
 
-/// Whether rows are kept otherwise than before.
+/// Whether the stored form of the rows has changed.
 fn must_copy(before: &TableDef, now: &TableDef) -> bool {
     let generated = |column: &&ColumnDef| {
         let old = before.column(column.id).and_then(|old| old.generated.as_ref());
@@ -123,7 +122,7 @@ fn must_copy(before: &TableDef, now: &TableDef) -> bool {
     !now.fills.is_empty() || now.columns.iter().any(|c| generated(&c)) || key(before) != key(now)
 }
 
-/// Whether rows that are there must be looked at.
+/// Whether existing rows must be scanned.
 fn needs_work(before: &TableDef, now: &TableDef) -> bool {
     if before.storage_id != now.storage_id {
         return true;
@@ -135,7 +134,7 @@ fn needs_work(before: &TableDef, now: &TableDef) -> bool {
 /// Columns that may not be NULL any more.
 fn new_not_nulls(before: &TableDef, now: &TableDef) -> Vec<ColumnId> {
     let is_new = |column: &&ColumnDef| {
-        // One that is added has a value that was looked at.
+        // An added column with a value for existing rows has been checked already.
         before.column(column.id).is_some_and(|old| old.nullable && !column.nullable)
             || (before.column(column.id).is_none() && !column.nullable && column.missing.is_none())
     };
@@ -155,7 +154,7 @@ fn no_constraint(table: &TableDef, name: &str) -> SqlError {
 }
 
 impl Alteration {
-    /// Whether nodes of format 6 would not know what it does.
+    /// Whether the alteration is unknown to nodes of format 6.
     pub(super) fn is_new(&self) -> bool {
         match self {
             Self::AddColumn { column, computed, .. } => {
@@ -452,7 +451,7 @@ fn add_column(
     Ok(())
 }
 
-/// What of others goes with a column, or is in the way.
+/// Drops the sequences that a column owns, and fails if a foreign key references the column.
 fn forget_column(
     catalog: &CatalogSnapshot,
     table: &TableDef,
@@ -470,7 +469,7 @@ fn forget_column(
     Ok(())
 }
 
-/// With it go the indexes and conditions that name it.
+/// Drops a column, with the indexes and constraints that name it.
 pub fn drop_column(
     catalog: &CatalogSnapshot,
     table: &mut TableDef,
@@ -528,7 +527,7 @@ pub fn drop_column(
     Ok(())
 }
 
-/// Its rows are kept under hidden ids from now on.
+/// Drops the primary key. Rows are then stored under hidden ids.
 fn drop_primary(catalog: &CatalogSnapshot, table: &mut TableDef) {
     table.indexes.remove(0);
     add_hidden_key(catalog, table);
@@ -639,7 +638,7 @@ fn set_type(
     foreign_keys::still_fit(catalog, table)
 }
 
-/// Adds a condition, and answers its name; one that is not `valid` holds for new rows only.
+/// Adds a CHECK constraint and returns its name. Unless `valid`, it holds for new rows only.
 pub(super) fn add_check(table: &mut TableDef, check: &NewCheck, valid: bool) -> SqlResult<String> {
     let of = local(&table.name);
     let column = if let [column] = check.columns.as_slice() { column } else { "" };
@@ -654,7 +653,7 @@ pub(super) fn add_check(table: &mut TableDef, check: &NewCheck, valid: bool) -> 
     Ok(name)
 }
 
-/// Rows are kept under the key from now on, instead of hidden ids.
+/// Adds a primary key, which replaces the hidden row ids.
 fn add_primary_key(catalog: &CatalogSnapshot, table: &mut TableDef, key: &NewKey) -> SqlResult<()> {
     if table.indexes.iter().any(|index| table.is_primary_key(index)) {
         let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
@@ -673,7 +672,7 @@ fn add_primary_key(catalog: &CatalogSnapshot, table: &mut TableDef, key: &NewKey
     Ok(())
 }
 
-/// Others may refer to the columns of a unique constraint.
+/// Refuses to drop a unique constraint that a foreign key references.
 fn refuse_dropped_key(catalog: &CatalogSnapshot, table: &TableDef, name: &str) -> SqlResult<()> {
     let Some(index) = table.index_named(name).filter(|index| index.constraint) else {
         return Ok(());

@@ -76,7 +76,7 @@ fn with_labels(
     Ok(EnumType::of(labels))
 }
 
-/// Stored values were looked at by the steps before ([`crate::DdlOp::steps`]).
+/// Stored values were validated by the earlier steps ([`crate::DdlOp::steps`]).
 fn alter_domain(
     name: &str,
     domain: &mut DomainDef,

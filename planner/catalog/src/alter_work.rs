@@ -1,4 +1,4 @@
-//! Alterations that wait for a table's rows: how they end.
+//! The steps of alterations that must scan a table's rows.
 
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -14,7 +14,7 @@ fn taken_back() -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, "the index was dropped while it was built")
 }
 
-/// Nobody but one transaction block writes to the table from now on.
+/// Reserves writes to the table for one transaction block.
 pub(super) fn hold(
     catalog: &CatalogSnapshot,
     id: TableId,
@@ -47,8 +47,8 @@ pub(super) fn load(
     changed(table, change)
 }
 
-/// Writers add entries to a new index from now on. Whoever still goes by the step before takes away
-/// what they add.
+/// Makes writers add entries to a new index. A writer still on the previous step deletes the
+/// entries that they add.
 pub(super) fn advance(
     catalog: &CatalogSnapshot,
     work: Work,
@@ -68,7 +68,7 @@ pub(super) fn advance(
     changed(table, change)
 }
 
-/// What rows were looked at for holds.
+/// Completes an alteration whose scan has succeeded.
 pub(super) fn finish(
     catalog: &CatalogSnapshot,
     work: Work,
@@ -99,7 +99,7 @@ pub(super) fn finish(
             }
             table.fills.clear();
             if before.storage_id != table.storage_id {
-                // Earlier moments are not found here.
+                // The new storage cannot serve reads at earlier timestamps.
                 table.storage_since = now;
                 table.columns.iter_mut().for_each(|column| column.missing = None);
             }
@@ -110,7 +110,7 @@ pub(super) fn finish(
     changed(table, change)
 }
 
-/// It does not hold: the table is what it was before.
+/// Reverts an alteration whose scan has failed.
 pub(super) fn take_back(
     catalog: &CatalogSnapshot,
     work: Work,

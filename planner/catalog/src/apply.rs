@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl DdlOp {
-    /// What the statement does to a catalog. `ids` gives ids for tables and their storage that
-    /// were never given before; `now` is a reading of the clock.
+    /// Computes the statement's change to a catalog. `ids` returns fresh ids for tables and their
+    /// storage; `now` is a reading of the clock.
     pub fn apply(
         &self,
         catalog: &CatalogSnapshot,
@@ -86,8 +86,8 @@ impl DdlOp {
         Ok(change)
     }
 
-    /// An alteration that fails brings the definition from before it back: nothing else may change
-    /// the table meanwhile.
+    /// Refuses to change a table that is being altered, because a failed alteration restores the
+    /// previous definition.
     fn leave_altered_alone(
         &self,
         catalog: &CatalogSnapshot,
@@ -103,7 +103,7 @@ impl DdlOp {
         }
     }
 
-    /// What concerns types, sequences and comments.
+    /// Applies statements on types, sequences and comments.
     fn apply_beside_tables(
         &self,
         catalog: &CatalogSnapshot,

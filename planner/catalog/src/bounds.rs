@@ -1,4 +1,4 @@
-//! How rows of a partitioned table are told apart, and which of them a partition has.
+//! Partitioning strategies and partition bounds.
 
 use quorate_syntax::print::ToSql;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::expressions::{columns_of, quoted};
 
-/// How rows are told apart.
+/// A partitioning strategy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Strategy {
     /// `PARTITION BY RANGE`
@@ -19,7 +19,7 @@ pub enum Strategy {
 }
 
 impl Strategy {
-    /// Its word.
+    /// The strategy's SQL keyword.
     pub fn word(self) -> &'static str {
         match self {
             Self::Range => "RANGE",
@@ -32,9 +32,9 @@ impl Strategy {
 /// What makes a table a partitioned one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Partitioning {
-    /// How.
+    /// The strategy.
     pub strategy: Strategy,
-    /// By what: columns and expressions, as SQL.
+    /// The partition key: columns and expressions, as SQL.
     pub keys: Vec<String>,
 }
 
@@ -58,7 +58,7 @@ pub enum Bound {
     List(Vec<String>),
     /// `FOR VALUES WITH (MODULUS …, REMAINDER …)`
     Hash(u64, u64),
-    /// `DEFAULT`: those that no other has.
+    /// `DEFAULT`: the rows that belong to no other partition.
     Default,
 }
 
@@ -70,7 +70,7 @@ pub type KeySpan = (Vec<u8>, Vec<u8>);
 pub struct NewBound {
     /// The rows.
     pub bound: Bound,
-    /// Their keys, which planning finds out.
+    /// The key spans of the bound, computed during planning.
     pub spans: Vec<KeySpan>,
 }
 
@@ -80,8 +80,8 @@ impl From<Bound> for NewBound {
     }
 }
 
-/// Stands among the conditions that rows are looked at for: whether they are within the bound of a
-/// table that becomes a partition. No constraint is called so.
+/// A pseudo-constraint among those to validate: the rows of a table that becomes a partition must
+/// be within its bound. No real constraint has this name.
 pub const BOUND: &str = "\u{FFFE}bound";
 
 /// Whether keys are in both.
@@ -115,7 +115,8 @@ fn beyond(keys: &[String], edges: &[Edge], (sign, strict): (char, bool)) -> Stri
 }
 
 impl Bound {
-    /// The condition that rows within it fulfil, never NULL; `None` for the default partition.
+    /// The condition that rows within the bound satisfy, never NULL; `None` for the default
+    /// partition.
     pub fn condition(&self, keys: &[String]) -> Option<String> {
         match self {
             Self::Range(from, to) => {
@@ -144,7 +145,7 @@ impl Bound {
         }
     }
 
-    /// As it is written.
+    /// The bound as SQL.
     pub fn sql(&self) -> String {
         let edges = |edges: &[Edge]| {
             let edge = |edge: &Edge| match edge {
@@ -166,7 +167,7 @@ impl Bound {
         }
     }
 
-    /// Whether a table that is divided so can have it.
+    /// Checks that the bound suits this partitioning.
     ///
     /// # Errors
     /// `42P16`

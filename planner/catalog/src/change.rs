@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use crate::defs::{IndexId, TableId};
 use crate::kv::{Span, WriteOp};
 
-/// Rows of a table that have to be looked at before a change is complete. Its writers wait.
+/// A scan of a table's rows that must finish before a change is complete. The table's writers wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Work {
     /// `CREATE INDEX`
     Index(TableId, IndexId),
     /// `ALTER TABLE`
     Table(TableId),
-    /// Either of them in a transaction block.
+    /// An index build or alteration in a transaction block.
     Held(TableId),
 }
 
@@ -29,15 +29,15 @@ impl Work {
 /// What a [`DdlOp`](crate::DdlOp) does.
 #[derive(Debug, Clone, Default)]
 pub struct CatalogChange {
-    /// The catalog's version after it; the same as before if nothing changes.
+    /// The catalog's version after the change; unchanged if nothing changes.
     pub version: u64,
     /// Rows of the system keyspace to write. Empty if nothing changes.
     pub writes: Vec<WriteOp>,
-    /// Keys nobody refers to any more, to be deleted after the commit.
+    /// Keys that are no longer referenced, to be deleted after the commit.
     pub garbage: Vec<Span>,
     /// What must be done with the table's rows before [`DdlOp::Finish`](crate::DdlOp::Finish).
     pub work: Option<Work>,
-    /// Sequences whose values go on from elsewhere.
+    /// Sequences that restart at another value.
     pub sequences: Vec<TableId>,
     /// Tables that are written, dropped or changed.
     pub tables: Vec<TableId>,

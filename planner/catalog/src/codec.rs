@@ -1,8 +1,8 @@
 //! The rows of the system keyspace that keep the catalog.
 //!
-//! One row per schema, table, view, type of a user, sequence and role, under its id: a format byte
-//! and the definition as JSON. The same for what roles may do with an object. One row for the
-//! version of the whole, which every DDL statement writes, so that two of them conflict.
+//! One row per schema, table, view, user-defined type, sequence and role, under its id: a format
+//! byte and the definition as JSON. Each object's privileges have a row in the same format. One
+//! more row holds the catalog version. Every DDL statement writes it, so that two of them conflict.
 
 use bytes::Bytes;
 use quorate_txn::keys::{self, SystemClass};
@@ -17,25 +17,25 @@ use crate::roles::{Access, AccessDef, On, RoleDef, SystemSettings};
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::TypeDef;
 
-/// Under the class: the version.
+/// The key tag of the version.
 const VERSION_TAG: u8 = 0x00;
-/// Under the class: tables.
+/// The key tag of tables.
 const TABLE_TAG: u8 = 0x01;
-/// Under the class: types of users.
+/// The key tag of user-defined types.
 const TYPE_TAG: u8 = 0x02;
-/// Under the class: sequences.
+/// The key tag of sequences.
 const SEQUENCE_TAG: u8 = 0x03;
-/// Under the class: views.
+/// The key tag of views.
 const VIEW_TAG: u8 = 0x04;
-/// Under the class: schemas.
+/// The key tag of schemas.
 const SCHEMA_TAG: u8 = 0x05;
-/// Under the class: roles.
+/// The key tag of roles.
 const ROLE_TAG: u8 = 0x06;
-/// Under the class: what roles may do with an object.
+/// The key tag of an object's privileges.
 const ACCESS_TAG: u8 = 0x07;
-/// Under the class: the settings of `ALTER SYSTEM`.
+/// The key tag of the settings of `ALTER SYSTEM`.
 const SYSTEM_TAG: u8 = 0x08;
-/// Under that tag: the object is a relation, type or schema.
+/// The byte after the privileges tag if the object is a relation, type or schema.
 const OF_OBJECT: u8 = 0;
 /// The first byte of every value.
 const FORMAT: u8 = 1;
@@ -115,7 +115,7 @@ pub fn put_system(settings: &SystemSettings) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(keys::system_key(SystemClass::Catalog, &[SYSTEM_TAG]), definition(settings)?))
 }
 
-/// The row of what roles may do with an object.
+/// The row of an object's privileges.
 pub fn access_key(on: On) -> Bytes {
     let (sort, id) = match on {
         On::Object(id) => (OF_OBJECT, id),
@@ -127,7 +127,7 @@ pub fn access_key(on: On) -> Bytes {
     keys::system_key(SystemClass::Catalog, &rest)
 }
 
-/// The write that keeps what roles may do with an object.
+/// The write that keeps an object's privileges.
 pub fn put_access(def: &AccessDef) -> SqlResult<WriteOp> {
     Ok(WriteOp::put(access_key(def.on), definition(def)?))
 }
@@ -189,7 +189,7 @@ pub enum Definition {
 }
 
 impl Definition {
-    /// The write that keeps it.
+    /// The write that stores the definition.
     pub fn put(&self) -> SqlResult<WriteOp> {
         match self {
             Self::Table(def) => put_table(def),
@@ -270,7 +270,7 @@ pub fn decode_table(value: &[u8]) -> SqlResult<TableDef> {
     decode(value)
 }
 
-/// The same, if it keeps the invariants of [`TableDef`].
+/// Decodes a table's definition and checks the invariants of [`TableDef`].
 fn sound_table(value: &[u8]) -> SqlResult<TableDef> {
     let table = decode_table(value)?;
     table.check().map_err(|why| {

@@ -1,8 +1,8 @@
-//! Databases. The first one is there from the beginning, and its objects have no mark. Those of
-//! another are kept under full names whose schema begins with the name of the database
+//! Databases. The first one always exists, and its objects have no prefix. Objects of other
+//! databases are stored under full names whose schema begins with the name of the database
 //! ([`quorate_types::full_name::in_database`]), so that maintenance sees one catalog with all
-//! tables. A session sees only that of its database,
-//! without these marks ([`CatalogSnapshot::of`]).
+//! tables. A session sees only its own database's catalog, without these prefixes
+//! ([`CatalogSnapshot::of`]).
 //!
 //! A database exists as long as its schema `public` does.
 
@@ -23,9 +23,9 @@ use crate::{SequenceDef, TypeDef};
 
 pub use crate::defs::{Home, MAIN};
 
-/// `pg_database.oid` of one's own database,
+/// `pg_database.oid` of the session's own database.
 pub const DATABASE_OID: u32 = 5;
-/// and where those of the others begin.
+/// The first `pg_database.oid` of other databases.
 const FIRST_OTHER_OID: u32 = 16_001;
 
 /// A change of databases.
@@ -33,16 +33,16 @@ const FIRST_OTHER_OID: u32 = 16_001;
 pub enum DatabaseOp {
     /// `CREATE DATABASE`
     Create {
-        /// Its name.
+        /// The database's name.
         name: String,
-        /// The one it is a copy of.
+        /// The template database to copy.
         template: Option<String>,
-        /// Whose it is.
+        /// The owner.
         owner: Option<String>,
     },
     /// `DROP DATABASE`
     Drop {
-        /// Its name.
+        /// The database's name.
         name: String,
         /// `IF EXISTS`
         if_exists: bool,
@@ -64,7 +64,7 @@ impl DatabaseOp {
         }
     }
 
-    /// What it does to the whole catalog. What a copy begins with is added by whoever reads it.
+    /// Applies the statement to the whole catalog. The caller adds the contents of the template.
     pub(super) fn apply(
         &self,
         whole: &CatalogSnapshot,
@@ -101,7 +101,7 @@ impl DatabaseOp {
     }
 }
 
-/// The definition under another name, with what has a name of its own in it.
+/// Renames a definition and the named objects within it.
 fn renamed(definition: Definition, name: &dyn Fn(&str) -> String) -> Definition {
     fn table(mut def: TableDef, name: &dyn Fn(&str) -> String) -> TableDef {
         def.name = name(&def.name);
@@ -117,17 +117,17 @@ fn renamed(definition: Definition, name: &dyn Fn(&str) -> String) -> Definition 
         }
         Definition::View(def) => Definition::View(ViewDef { name: name(&def.name), ..def }),
         Definition::Schema(def) => {
-            // Its name is that of no object.
+            // A schema's name is not an object name, so map the name of a dummy object in it.
             let named = name(&full_name::in_schema(&def.name, "s"));
             Definition::Schema(SchemaDef { name: full_name::parts(&named).0.to_owned(), ..def })
         }
     }
 }
 
-/// What a session's change of its database writes, as the whole catalog has it.
+/// Translates the writes of a change in a session's database to the whole catalog.
 ///
 /// # Errors
-/// `XX001` for what is no definition.
+/// `XX001` for a malformed definition.
 pub fn kept_in(home: &Home, writes: Vec<WriteOp>) -> SqlResult<Vec<WriteOp>> {
     let Some(database) = home else { return Ok(writes) };
     let kept = |write: WriteOp| match codec::definition_in(&write)? {
@@ -153,12 +153,13 @@ impl CatalogSnapshot {
         std::iter::once((DATABASE_OID, own)).chain(others).collect()
     }
 
-    /// The database that it is seen from.
+    /// The database that this catalog belongs to.
     pub fn home(&self) -> &Home {
         &self.home
     }
 
-    /// The catalog of one database, out of the whole. Of one that is not there it is empty.
+    /// Extracts the catalog of one database from the whole. It is empty if the database does not
+    /// exist.
     pub fn of(self: &Arc<Self>, home: &Home) -> Arc<Self> {
         let mixed = self.kept_schemas().any(|def| database_of(&def.name).is_some());
         if !mixed && home.is_none() {
@@ -225,7 +226,7 @@ impl CatalogSnapshot {
         (self.of(&home), full_name::without_database(name))
     }
 
-    /// The same for a table.
+    /// The catalog of the database that contains a table.
     pub fn around(self: &Arc<Self>, table: TableId) -> Arc<Self> {
         match self.table_by_id(table) {
             Some(def) => self.beside(&def.name).0,

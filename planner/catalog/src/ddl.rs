@@ -236,7 +236,7 @@ pub(super) fn column_def(
     })
 }
 
-/// Rows of a table without a primary key are told apart by an id that is made when they come.
+/// Adds the hidden row id, generated on insert, that identifies rows without a primary key.
 pub(super) fn add_hidden_key(catalog: &CatalogSnapshot, table: &mut TableDef) {
     let id = ColumnId(table.next_column_id);
     table.next_column_id += 1;
@@ -258,7 +258,7 @@ pub(super) fn taken(catalog: &CatalogSnapshot, table: &TableDef, name: &str) -> 
     (catalog.is_taken(name) && !was_own) || table.name == name || table.index_named(name).is_some()
 }
 
-/// Gives a column a sequence of its own, which its default asks.
+/// Creates a sequence for a column and makes the column's default call it.
 pub(super) fn count_by(
     catalog: &CatalogSnapshot,
     table: &mut TableDef,
@@ -300,7 +300,7 @@ pub(super) fn restart_sequences(
     }
 }
 
-/// A name of an index that nobody gave one: `t_a_b_idx`, `t_a_b_idx1`, ….
+/// Generates a name for an unnamed index: `t_a_b_idx`, `t_a_b_idx1`, ….
 pub(super) fn free_name(
     catalog: &CatalogSnapshot,
     table: &TableDef,
@@ -377,7 +377,7 @@ pub(super) fn drop_table(
     Ok(())
 }
 
-/// A table goes, with the sequences of its columns.
+/// Drops a table with the sequences of its columns.
 pub(super) fn remove(catalog: &CatalogSnapshot, table: &TableDef, change: &mut CatalogChange) {
     change.tables.push(table.id);
     let prefix = table.prefix();

@@ -42,10 +42,10 @@ fn parts(name: &ObjectName) -> SqlResult<Vec<String>> {
     parts.collect()
 }
 
-/// The full name of an object that is there.
+/// The full name of an object that exists.
 ///
 /// # Errors
-/// `3F000` for a schema that is not.
+/// `3F000` for a schema that does not exist.
 pub fn object_name(name: &ObjectName) -> SqlResult<String> {
     named::existing(&parts(name)?)
 }
@@ -58,7 +58,8 @@ pub(super) fn new_object_name(name: &ObjectName) -> SqlResult<String> {
     named::created(&parts(name)?)
 }
 
-/// The names of objects to drop; with `IF EXISTS` in whatever schema: there none is found.
+/// The names of objects to drop. With `IF EXISTS` a missing schema is no error: nothing is found in
+/// it.
 fn dropped(names: &[ObjectName], if_exists: bool) -> SqlResult<Vec<String>> {
     let name = |name: &ObjectName| match object_name(name) {
         Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => {
@@ -69,7 +70,7 @@ fn dropped(names: &[ObjectName], if_exists: bool) -> SqlResult<Vec<String>> {
     names.iter().map(name).collect()
 }
 
-/// The full name of an object that a text says.
+/// The full name of an object that a text names.
 pub fn object_named(text: &str) -> SqlResult<String> {
     object_name(
         &Parser::new(&Postgres)
@@ -385,7 +386,7 @@ fn bound_of(bound: &ast::ForValues) -> SqlResult<Bound> {
     })
 }
 
-/// The same from its tokens.
+/// Parses a partition bound from its tokens.
 pub fn partition_bound(tokens: &[TokenWithSpan]) -> SqlResult<Bound> {
     let words = ["create", "table", "p", "partition", "of", "t"]
         .map(|word| TokenWithSpan::wrap(Token::make_word(word, None)));
@@ -424,7 +425,7 @@ fn table_options(with: &ast::CreateTableOptions) -> SqlResult<TableOptions> {
     Ok(options)
 }
 
-/// A foreign key; `column`: the one that it stands behind.
+/// A foreign key; `column` is set if it is declared on a column.
 pub(super) fn foreign_key(
     key: &ast::ForeignKeyConstraint,
     column: Option<&str>,
@@ -454,7 +455,7 @@ pub(super) fn foreign_key(
     })
 }
 
-/// Of a constraint that can be deferred, whether it is unless a transaction says otherwise.
+/// For a deferrable constraint, whether it is initially deferred.
 fn deferral(how: Option<&ast::ConstraintCharacteristics>) -> Option<bool> {
     let deferred = how?.initially == Some(ast::DeferrableInitial::Deferred);
     (deferred || how?.deferrable == Some(true)).then_some(deferred)
@@ -499,7 +500,7 @@ impl Keys {
     }
 }
 
-/// A default, which says of a sequence in which schema it is.
+/// A default expression, with sequence names qualified by their schema.
 pub(super) fn default_of(expr: &ast::Expr) -> DefaultExpr {
     let mut expr = expr.clone();
     rename_sequences(&mut expr, |text| {
@@ -610,7 +611,7 @@ pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<
     Ok(new)
 }
 
-/// A key over these columns, of which nothing else is said.
+/// A key over these columns, without options.
 pub(super) fn plain_key(name: Option<&Ident>, parts: &[IndexColumn]) -> SqlResult<NewKey> {
     let (mut columns, mut include) = (Vec::new(), Vec::new());
     for part in parts {

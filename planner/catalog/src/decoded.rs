@@ -11,7 +11,7 @@ use quorate_types::error::SqlResult;
 
 use crate::defs::TableId;
 
-/// Rows that are forgotten when none of their definitions is used any more, at the earliest.
+/// The least number of cached rows at which unused ones are swept.
 const SWEPT_MIN: usize = 64;
 
 /// Definitions of one kind.

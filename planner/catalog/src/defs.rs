@@ -46,17 +46,17 @@ impl fmt::Display for TableId {
 /// How far an index has come; only a public one is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum IndexState {
-    /// Its rows are being filled in, and nobody writes to the table.
+    /// The index is being backfilled, and writers are blocked.
     Building,
-    /// Writers take its entries away and add none (rule D1).
+    /// Writers delete the index's entries and add none (rule D1).
     DeleteOnly,
-    /// Writers keep it, readers do not use it: it is being filled beside them.
+    /// Writers maintain the index, but readers do not use it: it is being backfilled concurrently.
     WriteOnly,
     /// Complete.
     Public,
     /// Complete for all but the transaction that makes it, whose snapshot may be older. Not stored.
     Unread,
-    /// Writers still keep it, readers do not use it any more: it is being dropped.
+    /// Writers still maintain the index, but readers no longer use it: it is being dropped.
     Withdrawn,
 }
 
@@ -70,43 +70,43 @@ pub struct DefaultExpr {
 /// A CHECK constraint.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CheckDef {
-    /// Its name, unique among the constraints of the table or domain.
+    /// The constraint's name, unique among the constraints of the table or domain.
     pub name: String,
     /// The condition as SQL text, with the names of columns; of a domain, with `VALUE`.
     pub sql: String,
-    /// All rows fulfil it, not only those written since it was added.
+    /// Whether all rows satisfy the constraint, not only those written since it was added.
     pub valid: bool,
     /// `COMMENT ON CONSTRAINT`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
 }
 
-/// What becomes of rows that refer to one that goes.
+/// The referential action when a referenced row is deleted or its key changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Action {
     /// The statement fails, unless the key is there again at its end.
     #[default]
     NoAction,
-    /// The same.
+    /// The statement fails, as with `NoAction`.
     Restrict,
-    /// They go, or change, too.
+    /// Referencing rows are deleted or updated too.
     Cascade,
-    /// They refer to nothing.
+    /// Referencing columns are set to NULL.
     SetNull,
-    /// They refer to what their default says.
+    /// Referencing columns are set to their defaults.
     SetDefault,
 }
 
 /// A foreign key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ForeignKeyDef {
-    /// Its name.
+    /// The constraint's name.
     pub name: String,
     /// The columns that refer.
     pub columns: Vec<ColumnId>,
     /// The table that is referred to.
     pub parent: TableId,
-    /// Its columns, in the order of `columns`.
+    /// The referenced columns, in the order of `columns`.
     pub parent_columns: Vec<ColumnId>,
     /// `ON DELETE`
     pub on_delete: Action,
@@ -114,7 +114,7 @@ pub struct ForeignKeyDef {
     pub on_update: Action,
     /// `MATCH FULL`: all columns are NULL or none.
     pub full: bool,
-    /// All rows fulfil it, not only those written since it was added.
+    /// Whether all rows satisfy the constraint, not only those written since it was added.
     pub valid: bool,
     /// `DEFERRABLE`
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -127,41 +127,41 @@ pub struct ForeignKeyDef {
     pub comment: Option<String>,
 }
 
-/// The domain that a column is of, as far as the column's rows have to keep to it.
+/// A column's domain, with the constraints that its values must satisfy.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DomainUse {
-    /// Its oid.
+    /// The domain's oid.
     pub oid: u32,
-    /// Its name.
+    /// The domain's name.
     pub name: String,
-    /// Whether it may be NULL.
+    /// Whether values may be NULL.
     pub nullable: bool,
-    /// What its values have to fulfil.
+    /// The domain's CHECK constraints.
     pub checks: Vec<CheckDef>,
 }
 
 /// A column.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ColumnDef {
-    /// Its id, from 1, in the order the columns were added.
+    /// The column's id, from 1, in the order the columns were added.
     pub id: ColumnId,
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type.
+    /// The column's type.
     pub ty: PgType,
-    /// Whether it may hold NULL.
+    /// Whether the column may hold NULL.
     pub nullable: bool,
-    /// What an INSERT that does not name it puts there; without it, NULL.
+    /// The value for an INSERT that omits the column; without it, NULL.
     pub default: Option<DefaultExpr>,
     /// A row id of a table without a primary key: not shown, not named, filled by the system.
     pub hidden: bool,
-    /// The domain it is of; `ty` is what that is made of.
+    /// The column's domain; `ty` is then its base type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<DomainUse>,
     /// The stored value of rows that were written before the column was added; without it, NULL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Vec<u8>>,
-    /// `GENERATED … AS IDENTITY`; `true`: `ALWAYS`. Its default asks the sequence.
+    /// `GENERATED … AS IDENTITY`; `true`: `ALWAYS`. The column's default calls the sequence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<bool>,
     /// `COMMENT ON COLUMN`
@@ -226,19 +226,19 @@ pub struct Noted {
 /// primary key columns that are not among them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IndexDef {
-    /// Its id within the table.
+    /// The index's id within the table.
     pub id: IndexId,
-    /// Its name, unique among the tables and indexes of the schema.
+    /// The index's name, unique among the tables and indexes of the schema.
     pub name: String,
     /// The columns.
     pub columns: Vec<IndexColumn>,
     /// Whether two rows may share the columns' values (NULLs never count as equal).
     pub unique: bool,
-    /// Whether it stands for a PRIMARY KEY or UNIQUE constraint of the same name.
+    /// Whether the index stands for a PRIMARY KEY or UNIQUE constraint of the same name.
     pub constraint: bool,
-    /// Whether it is complete.
+    /// Whether the index is complete.
     pub state: IndexState,
-    /// It is the primary key of a table whose rows are kept under hidden ids.
+    /// Whether this is the primary key of a table whose rows are stored under hidden ids.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub primary: bool,
     /// `COMMENT ON INDEX`, `COMMENT ON CONSTRAINT`
@@ -253,20 +253,20 @@ pub struct IndexDef {
     /// `NULLS NOT DISTINCT`: two rows may not share NULLs either.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nulls_equal: bool,
-    /// Of a `UNIQUE … DEFERRABLE`: whether it is `INITIALLY DEFERRED`. Its entries are those of an
+    /// For a `UNIQUE … DEFERRABLE`: whether it is `INITIALLY DEFERRED`. The entries are those of an
     /// index that is not unique (rule K3).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferred: Option<bool>,
     /// `USING hash`. Kept for the catalog's sake.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hash: bool,
-    /// It has no entries.
+    /// Set for an index of an unsupported kind, which has no entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub noted: Option<Noted>,
 }
 
 impl IndexDef {
-    /// Whether somebody is about to complete it, or its drop.
+    /// Whether the index is in the middle of being built or dropped.
     pub fn is_being_built(&self) -> bool {
         !matches!(self.state, IndexState::Public | IndexState::Unread)
     }
@@ -296,7 +296,7 @@ impl IndexDef {
         }
     }
 
-    /// Whether it has an entry for every row, by which rows are found.
+    /// Whether the index has an entry for every row, by which rows are found.
     pub fn is_complete(&self) -> bool {
         self.state == IndexState::Public && self.predicate.is_none() && self.noted.is_none()
     }
@@ -309,20 +309,21 @@ pub type Reads = Vec<(TableId, u32)>;
 /// A view.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ViewDef {
-    /// Its id.
+    /// The view's id.
     pub id: TableId,
-    /// Its name.
+    /// The view's name.
     pub name: String,
-    /// Its columns.
+    /// The view's columns.
     pub columns: Vec<ColumnDef>,
-    /// Its query.
+    /// The view's query.
     pub sql: String,
-    /// What that reads.
+    /// The relations that the query reads.
     pub reads: Reads,
     /// `COMMENT ON VIEW`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
-    /// Its query reads with the rights of the statement's role, not with those of its owner.
+    /// Whether the query runs with the privileges of the statement's role instead of the view's
+    /// owner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub security_invoker: bool,
 }
@@ -347,7 +348,7 @@ pub struct PartitionOf {
     pub parent: TableId,
     /// The rows.
     pub bound: Bound,
-    /// Their keys, in the encoding of indexes; none for the default partition.
+    /// The bound's key spans, in the encoding of indexes; none for the default partition.
     pub spans: Vec<KeySpan>,
     /// The columns of the partition that the keys are made of; none if expressions are among them.
     pub columns: Vec<ColumnId>,
@@ -362,11 +363,11 @@ pub type Home = Option<std::sync::Arc<str>>;
 /// What a materialized view is made of.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Materialized {
-    /// Its query.
+    /// The view's query.
     pub sql: String,
-    /// What that reads.
+    /// The relations that the query reads.
     pub reads: Reads,
-    /// Whether it was ever run.
+    /// Whether the view has been populated.
     pub populated: bool,
 }
 
@@ -379,9 +380,9 @@ pub struct Materialized {
 /// * Every index column is a column of the table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableDef {
-    /// Its id: what `pg_class.oid` is derived from.
+    /// The table's id: what `pg_class.oid` is derived from.
     pub id: TableId,
-    /// Its name.
+    /// The table's name.
     pub name: String,
     /// Raised by every change of the definition.
     pub version: u64,
@@ -403,11 +404,11 @@ pub struct TableDef {
     /// How many replicas its ranges have; `None`: as many as the cluster's.
     #[serde(default)]
     pub replicas: Option<u32>,
-    /// Where they are; `None`: anywhere.
+    /// Placement constraints for the replicas; `None`: anywhere.
     #[serde(default)]
     pub constraints: Option<String>,
-    /// The clock when it got its storage: what it held before is not found under its keys. Zero in
-    /// definitions that do not say it.
+    /// The timestamp at which the table got its storage. Earlier contents are not under its keys.
+    /// Zero in definitions that lack the field.
     #[serde(default)]
     pub storage_since: Timestamp,
     /// CHECK constraints, by name.
@@ -416,31 +417,33 @@ pub struct TableDef {
     /// Foreign keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub foreign_keys: Vec<ForeignKeyDef>,
-    /// What indexes are on beside columns: their `generated` says what it is.
+    /// The expressions that indexes use, as columns whose `generated` holds the SQL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub computed: Vec<ColumnDef>,
-    /// It is a materialized view.
+    /// Set if the table is a materialized view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub materialized: Option<Materialized>,
-    /// What it was before an alteration that looks at its rows; it comes back if that fails.
+    /// The definition before an alteration that scans the rows. It is restored if the alteration
+    /// fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<Box<TableDef>>,
-    /// Columns that may not be NULL once that alteration is complete: until then rows may have it.
+    /// Columns that become NOT NULL when the pending alteration completes. Until then they may hold
+    /// NULL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_null_then: Vec<ColumnId>,
-    /// Conditions that all rows fulfil once it is complete.
+    /// Constraints that become valid when the pending alteration completes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub valid_then: Vec<String>,
     /// Columns whose values the alteration computes from the rows before, with the expression.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fills: Vec<(ColumnId, String)>,
-    /// A transaction block alters it: nobody else writes to it.
+    /// Whether a transaction block is altering the table, which blocks all other writers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub held: bool,
-    /// Its rows are in its partitions.
+    /// Set if the table is partitioned: its rows are then in its partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitioning: Option<Partitioning>,
-    /// It is a partition.
+    /// Set if the table is a partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_of: Option<PartitionOf>,
 }
@@ -451,7 +454,7 @@ impl TableDef {
         self.column(id).or_else(|| self.computed.iter().find(|part| part.id == id))
     }
 
-    /// The place of a part in a row that has the computed ones behind its columns.
+    /// The place of a part in a row that has the computed ones after its columns.
     pub fn part_place(&self, id: ColumnId) -> Option<usize> {
         let computed = || self.computed.iter().position(|part| part.id == id);
         self.position(id).or_else(|| computed().map(|at| self.columns.len() + at))
@@ -470,7 +473,7 @@ impl TableDef {
         self.before.as_ref().is_some_and(|before| before.storage_id != self.storage_id)
     }
 
-    /// Forgets what no index is on any more.
+    /// Removes computed parts that no index uses any more.
     pub fn forget_unused_parts(&mut self) {
         let used = |id: ColumnId| {
             let of = |index: &IndexDef| {
@@ -587,9 +590,9 @@ impl TableDef {
 /// A schema that a user made.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SchemaDef {
-    /// Its id.
+    /// The schema's id.
     pub id: TableId,
-    /// Its name.
+    /// The schema's name.
     pub name: String,
     /// `COMMENT ON SCHEMA`
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -602,24 +605,24 @@ pub const SYSTEM_SCHEMAS: [&str; 2] = ["pg_catalog", "information_schema"];
 /// A sequence.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SequenceDef {
-    /// Its id, as tables have one.
+    /// The sequence's id, of the same kind as a table's.
     pub id: TableId,
-    /// Its name, unlike those of tables and indexes.
+    /// The sequence's name, distinct from those of tables and indexes.
     pub name: String,
     /// The type of its values.
     pub ty: PgType,
     /// The first value.
     pub start: i64,
-    /// From one value to the next.
+    /// The step from one value to the next.
     pub increment: i64,
     /// The least value.
     pub min: i64,
-    /// The greatest.
+    /// The greatest value.
     pub max: i64,
-    /// Whether it begins again behind the last one.
+    /// Whether the sequence wraps around after its last value.
     pub cycle: bool,
     /// How many values a gateway takes at once; 1: as many as it sees fit.
     pub cache: i64,
-    /// The column it goes with.
+    /// The column that owns the sequence.
     pub owner: Option<(TableId, ColumnId)>,
 }

@@ -7,7 +7,7 @@ use quorate_types::{full_name, keyenc, text};
 use crate::defs::{IndexId, TableId};
 use crate::snapshot::CatalogSnapshot;
 
-/// What a key says.
+/// A decoded key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyDescription {
     /// The table.
@@ -16,7 +16,7 @@ pub struct KeyDescription {
     pub index: String,
     /// The index's columns.
     pub columns: Vec<String>,
-    /// Their values as text, `null` for NULL.
+    /// The columns' values as text, `null` for NULL.
     pub values: Vec<String>,
 }
 
@@ -34,7 +34,7 @@ impl KeyDescription {
         })
     }
 
-    /// `23505` for a row that is there already.
+    /// `23505` for a row that already exists.
     pub fn unique_violation(&self) -> SqlError {
         SqlError::new(
             SqlState::UNIQUE_VIOLATION,
@@ -45,7 +45,7 @@ impl KeyDescription {
         .on_constraint(self.index.clone())
     }
 
-    /// `40001` for a row that somebody else changed.
+    /// `40001` for a row that another transaction changed.
     pub fn conflict(&self) -> SqlError {
         SqlError::new(
             SqlState::SERIALIZATION_FAILURE,
@@ -57,12 +57,12 @@ impl KeyDescription {
     }
 }
 
-/// What a key of the table keyspace says; `None` if it is of no table in the catalog.
+/// Describes a key of the table keyspace; `None` if it belongs to no table in the catalog.
 pub fn describe_key(catalog: &CatalogSnapshot, key: &[u8]) -> Option<KeyDescription> {
     describe(catalog, key, true)
 }
 
-/// The same for a key at which a range begins or ends: it may lack its last columns.
+/// Describes a key at which a range begins or ends, which may lack its last columns.
 pub fn describe_bound(catalog: &CatalogSnapshot, key: &[u8]) -> Option<KeyDescription> {
     describe(catalog, key, false)
 }
@@ -81,7 +81,7 @@ fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDes
         let column = table.part(part.column)?;
         let (value, after) = keyenc::decode(rest, column.ty).ok()?;
         rest = after;
-        // Some keys do not tell their values.
+        // Some values cannot be restored from their keys.
         let shown = match keyenc::has_sort_bytes(column.ty) && column.ty.typname() != "citext" {
             true => Some(String::from("…")),
             false => text::to_text(&value, column.ty).ok()?,

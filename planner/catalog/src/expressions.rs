@@ -55,7 +55,7 @@ pub fn columns_in(expr: &Expr) -> Vec<String> {
     found
 }
 
-/// The same of SQL text.
+/// The columns that SQL text names, each once.
 pub fn columns_of(sql: &str) -> Vec<String> {
     parse(sql).map(|expr| columns_in(&expr)).unwrap_or_default()
 }
@@ -89,7 +89,7 @@ pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String>
     Ok(expr.to_sql())
 }
 
-/// Gives the sequences that an expression asks, as `nextval('s')` does, other names.
+/// Renames the sequences that an expression calls, as in `nextval('s')`.
 pub fn rename_sequences(expr: &mut Expr, rename: impl Fn(&str) -> Option<String>) {
     let _ = walk::expressions_mut(expr, |part| {
         let Expr::Function(call) = part else { return ControlFlow::<()>::Continue(()) };

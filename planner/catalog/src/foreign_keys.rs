@@ -1,4 +1,4 @@
-//! Foreign keys: what the catalog keeps of them, and which definitions go together.
+//! Foreign keys: their catalog entries, and the checks that keep definitions consistent.
 
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -13,13 +13,13 @@ use crate::snapshot::CatalogSnapshot;
 /// A foreign key of a `CREATE` or `ALTER TABLE`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewForeignKey {
-    /// Its name, if it was given one.
+    /// The constraint's name, if it was given one.
     pub name: Option<String>,
     /// The columns that refer.
     pub columns: Vec<String>,
     /// The table that is referred to.
     pub parent: String,
-    /// Its columns; none: its primary key.
+    /// The referenced columns; if empty, the primary key.
     pub parent_columns: Vec<String>,
     /// `ON DELETE`
     pub on_delete: Action,
@@ -165,7 +165,7 @@ impl NewForeignKey {
     }
 }
 
-/// `42804` if columns of a table have types now that do not go with what refers to what.
+/// `42804` if the table's new column types no longer match across a foreign key.
 pub(super) fn still_fit(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
     for key in &table.foreign_keys {
         let parent = match key.parent == table.id {
@@ -191,7 +191,7 @@ pub fn referring(
     keys.filter(move |(_, key)| key.parent == parent)
 }
 
-/// Takes foreign keys away that refer to tables that are dropped, or refuses because of them.
+/// Drops the foreign keys that reference dropped tables, or refuses the drop because of them.
 pub(super) fn before_drop(
     catalog: &CatalogSnapshot,
     names: &[String],

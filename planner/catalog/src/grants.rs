@@ -1,4 +1,4 @@
-//! `GRANT`, `REVOKE`, and whose an object is.
+//! `GRANT`, `REVOKE` and object ownership.
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{IN_DATABASE, PUBLIC, parts, sql};
@@ -13,13 +13,13 @@ use crate::roles::{
 };
 use crate::snapshot::CatalogSnapshot;
 
-/// Who carries a statement out.
+/// The role that executes a statement.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Issuer {
     /// The role.
     pub role: Option<TableId>,
-    /// Roles that do not exist are left out, as in every cluster that is open: dumps of others
-    /// name theirs.
+    /// Whether roles that do not exist are skipped. An open cluster does so, because dumps of other
+    /// clusters name their own roles.
     pub skips_missing: bool,
 }
 
@@ -39,9 +39,9 @@ pub enum Objects {
     Named(Sort, Vec<String>),
     /// `ALL TABLES IN SCHEMA`
     AllIn(Sort, Vec<String>),
-    /// `ALTER DEFAULT PRIVILEGES`: those that roles, by default the one who says it, make later.
+    /// `ALTER DEFAULT PRIVILEGES`: objects that roles (by default the issuer) create later.
     Later {
-        /// Which sort.
+        /// The kind of object.
         sort: Sort,
         /// `FOR ROLE`
         makers: Vec<String>,
@@ -55,26 +55,26 @@ pub enum Objects {
 pub enum AccessOp {
     /// `GRANT`, `REVOKE`
     Grant {
-        /// What.
+        /// The privileges.
         what: Vec<Named>,
-        /// On what.
+        /// The objects.
         on: Objects,
-        /// To or from whom; `None`: everybody.
+        /// The grantees; `None`: `PUBLIC`.
         roles: Vec<Option<String>>,
-        /// It is taken,
+        /// `REVOKE`
         revoke: bool,
-        /// and so is what was granted on by it.
+        /// `CASCADE`: also revoke the grants that depend on this one.
         cascade: bool,
         /// `WITH GRANT OPTION`, `GRANT OPTION FOR`
         option: bool,
-        /// Who says so.
+        /// The role that executes the statement.
         issuer: Issuer,
     },
     /// `ALTER … OWNER TO`
     Owner {
         /// The sort of the object.
         sort: Sort,
-        /// Its name.
+        /// The object's name.
         name: String,
         /// `IF EXISTS`
         if_exists: bool,
@@ -82,14 +82,14 @@ pub enum AccessOp {
         to: String,
         /// The command's tag.
         tag: String,
-        /// Who says so.
+        /// The role that executes the statement.
         issuer: Issuer,
     },
     /// `REASSIGN OWNED`
     Reassign {
-        /// Whose objects.
+        /// The current owners.
         from: Vec<String>,
-        /// Whose they are then.
+        /// The new owner.
         to: String,
     },
 }
@@ -106,7 +106,7 @@ impl AccessOp {
         }
     }
 
-    /// The roles that it names.
+    /// The roles that the statement names.
     pub(super) fn roles(&mut self) -> Vec<&mut String> {
         match self {
             Self::Grant { roles, on: Objects::Later { makers, .. }, .. } => {
@@ -118,7 +118,7 @@ impl AccessOp {
         }
     }
 
-    /// Who says so.
+    /// Sets the role that executes the statement.
     pub fn issued_by(&mut self, by: Issuer) {
         if let Self::Grant { issuer, .. } | Self::Owner { issuer, .. } = self {
             *issuer = by;
@@ -271,8 +271,8 @@ fn add_grant(grants: &mut Vec<Grant>, new: &Grant) {
     }
 }
 
-/// Takes what a role was granted by another. What it has granted on by that goes too with
-/// `cascade`, and stands in the way without.
+/// Revokes what one role granted to another. Dependent grants are revoked with `cascade`, and are
+/// an error without.
 fn take_grant(
     grants: &mut Vec<Grant>,
     owner: TableId,
@@ -320,7 +320,7 @@ fn grant_to(def: &mut AccessDef, columns: &[ColumnId], grant: &Grant) {
     }
 }
 
-/// Without columns, those that were granted alone are meant as well.
+/// Revokes a grant. If no columns are named, column-level grants are revoked too.
 fn revoke_from(
     def: &mut AccessDef,
     columns: &[ColumnId],
@@ -385,7 +385,7 @@ fn later(
     Ok(())
 }
 
-/// An object is another's from now on. What the old owner has granted holds, in the new one's name.
+/// Transfers an object to a new owner. The old owner's grants remain, in the new owner's name.
 fn give(access: &Access, on: On, owner: TableId, change: &mut CatalogChange) -> SqlResult<()> {
     let mut def = match access.of(on) {
         Some(def) => AccessDef::clone(def),
@@ -505,7 +505,7 @@ impl CatalogSnapshot {
         found.collect()
     }
 
-    /// What roles may do with an object, with the rights written out that nobody has changed yet.
+    /// An object's privileges, with the defaults written out if they were never changed.
     pub fn access_or_new(&self, on: On, sort: Sort) -> AccessDef {
         let access = self.access();
         let known = access.of(on).map(|def| AccessDef::clone(def));
@@ -574,11 +574,11 @@ fn grant_shown(access: &Access, grant: &Grant) -> String {
     format!("{to}={}/{}", letters.collect::<String>(), name(grant.by))
 }
 
-/// What a change makes is its maker's, with what that role grants on new objects; of what it drops
-/// nothing is left.
+/// Makes the creating role own the objects that a change creates, with its default privileges, and
+/// removes the privileges of dropped objects.
 ///
 /// # Errors
-/// A definition that cannot be read.
+/// A definition cannot be decoded.
 pub fn settle(
     catalog: &CatalogSnapshot,
     maker: TableId,

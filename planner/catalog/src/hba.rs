@@ -1,4 +1,4 @@
-//! Who may log in from where, and by which proof: rules in the form of `pg_hba.conf`.
+//! Client authentication rules in the format of `pg_hba.conf`.
 
 use std::net::IpAddr;
 
@@ -10,29 +10,29 @@ use crate::roles::Access;
 /// The setting of `ALTER SYSTEM` that has the rules.
 pub const HBA: &str = "hba";
 
-/// What a client has to show.
+/// An authentication method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
-    /// Nothing helps.
+    /// The client is always rejected.
     Reject,
-    /// Nothing.
+    /// The client needs no credentials.
     Trust,
     /// The role's password.
     Password,
     /// A certificate with the role's name.
     Certificate,
-    /// One of the two.
+    /// A password or a certificate.
     Either,
 }
 
-/// Who wants to log in.
+/// A client that wants to log in.
 #[derive(Debug, Clone, Copy)]
 pub struct Client<'a> {
-    /// The database that it asks for.
+    /// The requested database.
     pub database: &'a str,
-    /// The role that it names.
+    /// The requested role.
     pub user: &'a str,
-    /// Where it is.
+    /// The client's address.
     pub address: Option<IpAddr>,
 }
 
@@ -79,7 +79,7 @@ impl Rules {
         }
     }
 
-    /// What the first rule that fits asks for.
+    /// The method of the first matching rule.
     pub fn method(&self, client: Client<'_>, access: &Access) -> Method {
         let id = |name: &str| access.role_named(name).map(|role| role.id);
         let any = |names: &[Name], own: &str| {
@@ -111,7 +111,7 @@ fn outside_quotes(text: &str, separates: fn(char) -> bool) -> impl Iterator<Item
     })
 }
 
-/// `None` for lines that no client can fit: all come over TCP, and encrypt.
+/// Parses a rule. Returns `None` if it can match no client: all use TCP with encryption.
 fn rule(line: &str) -> Result<Option<Rule>, String> {
     let fields = outside_quotes(line, char::is_whitespace).filter(|field| !field.is_empty());
     let (databases, users, address, method) = match fields.collect::<Vec<_>>()[..] {

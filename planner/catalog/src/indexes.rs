@@ -22,11 +22,11 @@ const COLUMNS_MAX: usize = 32;
 /// An expression over the columns of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewExpression {
-    /// Its text.
+    /// The expression's text.
     pub sql: String,
     /// The columns it names.
     pub columns: Vec<String>,
-    /// Its type, found out when the statement is planned.
+    /// The expression's type, found out when the statement is planned.
     pub ty: Option<PgType>,
 }
 
@@ -42,7 +42,7 @@ pub enum PartOf {
 /// A part of a `CREATE INDEX`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewPart {
-    /// What it is.
+    /// The column or expression.
     pub of: PartOf,
     /// `DESC`
     pub descending: bool,
@@ -55,7 +55,7 @@ pub struct NewPart {
 /// A `CREATE INDEX`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewIndex {
-    /// Its name, if it was given one.
+    /// The index's name, if it was given one.
     pub name: Option<String>,
     /// `IF NOT EXISTS`
     pub if_not_exists: bool,
@@ -63,7 +63,7 @@ pub struct NewIndex {
     pub unique: bool,
     /// The table.
     pub table: String,
-    /// What it is on.
+    /// The indexed columns and expressions.
     pub parts: Vec<NewPart>,
     /// `INCLUDE`
     pub include: Vec<String>,
@@ -78,7 +78,7 @@ pub struct NewIndex {
     /// Others write to the table meanwhile (rule D1).
     #[serde(default)]
     pub online: bool,
-    /// Not those of partitions: `ON ONLY`.
+    /// `ON ONLY`: do not index the partitions.
     #[serde(default)]
     pub only: bool,
 }
@@ -159,7 +159,8 @@ impl NewIndex {
         changed(table, change)
     }
 
-    /// What is kept of an index that has no entries; its client is told.
+    /// Records an index of an unsupported kind, which has no entries, and sends the client a
+    /// notice.
     fn noted(
         &self,
         table: &TableDef,

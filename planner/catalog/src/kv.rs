@@ -1,4 +1,4 @@
-//! The border between SQL and storage: what the planner asks of a transaction.
+//! The interface between SQL and storage: what the planner needs from a transaction.
 //!
 //! The gateway implements [`KvTxn`] over its router and coordinator; `quorate_batch::testing`
 //! implements it over a map in memory. Nothing here knows of ranges, RPCs or sessions.
@@ -37,23 +37,23 @@ pub trait KvTxn: Send + Sync + Debug {
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;
 
-    /// The same transaction as it is now: reads through this handle do not show what is written
-    /// later.
+    /// A snapshot of the transaction's writes: reads through this handle do not show what is
+    /// written later.
     ///
     /// # Errors
     /// `53200` if too much is kept for such handles.
     fn write_snapshot(&self) -> Result<Arc<dyn KvTxn>, SqlError>;
 
-    /// Locks rows that the statement has read, for the rest of the transaction. Answers which were
-    /// skipped because others hold them. An error may mean that a row has changed since: then the
-    /// statement is begun once more.
+    /// Locks rows that the statement has read, for the rest of the transaction. Returns the keys
+    /// that were skipped because other transactions hold them. An error may mean that a row has
+    /// changed since: then the statement is restarted.
     async fn lock(&self, keys: Vec<Bytes>, how: RowLock) -> Result<BTreeSet<Bytes>, SqlError>;
 
-    /// What was read of a span until now must be the same at the commit, at every isolation level.
-    /// Without an end it is a single key.
+    /// Requires that what was read of a span so far is unchanged at commit, at every isolation
+    /// level. A span without an end is a single key.
     ///
     /// # Errors
-    /// `54000` if too much is to be looked at.
+    /// `54000` if there is too much to validate.
     fn keep(&self, span: Span) -> Result<(), SqlError> {
         drop(span);
         Ok(())
@@ -85,8 +85,8 @@ pub trait KvTxn: Send + Sync + Debug {
     fn read_ts(&self) -> Timestamp;
 
     /// Whether `must_be_absent` may be left to the commit, so that a statement need not read first:
-    /// it follows at once where the client has opened no transaction itself (`BEGIN`). What a
-    /// transaction has written before only it can tell, not the commit.
+    /// it follows at once where the client has opened no transaction itself (`BEGIN`). Only the
+    /// transaction, not the commit, can detect a duplicate among its own earlier writes.
     fn checks_at_commit(&self) -> bool {
         false
     }
@@ -130,8 +130,8 @@ pub struct ScanRequest {
     pub span: Span,
     /// From the last key to the first.
     pub reverse: bool,
-    /// Rows to look at, at most; a page may look at fewer. (A limit after a filter is the
-    /// program's own.)
+    /// The most rows to examine; a page may examine fewer. (A limit after a filter is the program's
+    /// own.)
     pub rows_max: Option<u64>,
     /// A program to run beside the data. With it, a page carries `output` instead of `rows`, and
     /// a program that wants no more rows ends the scan (`resume` is `None`).
@@ -152,7 +152,7 @@ pub struct ScanProgram {
 }
 
 impl ScanProgram {
-    /// A program from its bytes; they are looked at only when an engine starts it.
+    /// A program from its bytes; they are decoded only when an engine starts it.
     pub fn from_bytes(bytes: impl Into<Bytes>) -> Self {
         Self { bytes: bytes.into() }
     }
@@ -172,7 +172,7 @@ pub struct ScanPage {
     pub output: Option<Bytes>,
     /// What is left to scan; `None`: done.
     pub resume: Option<Span>,
-    /// Stored rows that were looked at.
+    /// Stored rows that were examined.
     pub rows_read: u64,
 }
 
@@ -207,7 +207,7 @@ impl WriteOp {
 /// How rows are locked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RowLock {
-    /// How strong.
+    /// The lock strength.
     pub strength: LockStrength,
     /// What to do about rows that others have locked.
     pub wait: LockWait,
@@ -216,12 +216,12 @@ pub struct RowLock {
 }
 
 impl RowLock {
-    /// As the locking clause of a query asks.
+    /// The lock for a query's locking clause.
     pub fn of_query(strength: LockStrength, wait: LockWait) -> Self {
         Self { strength, wait, for_write: false }
     }
 
-    /// Before rows are changed.
+    /// The lock taken before rows are changed.
     pub fn of_write(strength: LockStrength) -> Self {
         Self { strength, wait: LockWait::Block, for_write: true }
     }

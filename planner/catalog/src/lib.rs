@@ -1,28 +1,30 @@
-//! What tables and indexes there are, at one version: definitions, their rows in the system
-//! keyspace, and the changes DDL makes to them.
+//! The catalog: the definitions of all objects at one version, their rows in the system keyspace,
+//! and the changes that DDL makes to them.
 //!
-//! * [`row`]: rows as keys and values; [`kv`]: what SQL asks of a transaction.
-//! * [`defs`]: tables, columns, indexes.
-//! * [`snapshot`]: all of them at one version, by name and by id.
-//! * [`codec`]: the rows they are kept in; `decoded`: what is read from them again and again.
-//! * [`operations`]: the statements that change them; `apply`: what those do to a snapshot, and
-//!   [`ddl`] to tables.
-//! * [`after`]: a snapshot with a change.
-//! * [`alter_table`]: the alterations of a table; `alter_relation`, `alter_type`: of the rest.
-//! * `steps`: statements that are several changes; `renames`: new names in text that is kept.
-//! * [`expressions`]: conditions that are kept as SQL text.
-//! * [`ddl_parse`]: those statements from their syntax.
-//! * [`indexes`]: those of tables, and their keys.
-//! * [`foreign_keys`]: which tables refer to which; [`sequences`]: what counts.
+//! * [`row`]: rows as keys and values; [`kv`]: the interface to transactions.
+//! * [`defs`]: definitions of tables, columns, indexes, views, schemas and sequences.
+//! * [`snapshot`]: all definitions at one version, by name and by id.
+//! * [`codec`]: the rows that store definitions; `decoded`: a cache of decoded definitions.
+//! * [`operations`]: DDL statements as data; [`ddl_parse`], `alter_parse` and `index_parse` build
+//!   them from syntax trees.
+//! * `apply`: computes a statement's `change`; [`after`]: applies a change to a snapshot.
+//! * [`ddl`]: creates, drops and truncates tables; `like`: `CREATE TABLE … LIKE`.
+//! * [`alter_table`]: alterations of tables; `alter_work`: their scans of existing rows;
+//!   `alter_relation`, `alter_type`: alterations of other objects; `comments`: `COMMENT ON`.
+//! * `steps`: statements that are several changes; `renames`: renames within stored SQL text.
+//! * [`expressions`]: expressions that are stored as SQL text.
+//! * [`indexes`]: indexes and keys; [`use_index`]: turns an index into a constraint.
+//! * [`foreign_keys`]: references between tables; [`sequences`]: sequences.
 //! * [`describe`]: a key in words, for DETAIL lines.
-//! * [`views`]: those, and tables that are made of queries.
-//! * [`options`]: storage parameters of tables; [`partitions`]: tables that are divided.
-//! * [`use_index`]: an index becomes a constraint.
-//! * [`databases`]: those beside the first.
-//! * [`roles`]: those, and their rights; [`role_ops`], [`grants`]: the statements that change them;
-//!   [`may`]: who may carry out which statement.
-//! * [`schemas`]: those; [`named`]: what a name in a statement means.
-//! * [`user_types`]: enumerated types and domains; [`type_ddl`]: the statements that change them.
+//! * [`views`]: views and tables created from queries; `view_options`: the options of views.
+//! * [`options`]: storage parameters of tables.
+//! * [`partitions`]: partitioned tables, with `bounds`, `partition_keys` and `attach`.
+//! * [`databases`]: databases other than the first.
+//! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
+//!   [`may`]: privilege checks; `hba`: authentication rules.
+//! * [`schemas`]: schemas; [`named`]: name resolution along the search path.
+//! * [`user_types`]: enumerated types, domains and composite types; [`type_ddl`]: the statements
+//!   that change them.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod after;

@@ -1,4 +1,5 @@
-//! `CREATE TABLE … (LIKE other INCLUDING …)`: columns, and what else is wanted, of another table.
+//! `CREATE TABLE … (LIKE other INCLUDING …)`: copies the columns and selected properties of another
+//! table.
 
 use quorate_types::error::SqlResult;
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,7 @@ use crate::operations::{NewColumn, NewKey, NewSequence};
 use crate::sequences::{SequenceOptions, owned};
 use crate::snapshot::CatalogSnapshot;
 
-/// What else than names, types and NOT NULL is taken over.
+/// What is copied besides names, types and NOT NULL.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Including {
     /// `COMMENTS`
@@ -41,7 +42,7 @@ impl Including {
 /// A table that a new one is like.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Like {
-    /// Its name.
+    /// The source table's name.
     pub source: String,
     /// How many of the new table's own columns stand before its columns.
     pub at: usize,

@@ -1,5 +1,5 @@
-//! Who may carry out which statement. A statement goes by the rights of the role that its session
-//! acts as; a query of a view by those of the view's owner, unless the view is `security_invoker`.
+//! Privilege checks. A statement uses the privileges of its session's current role. A view's query
+//! uses those of the view's owner, unless the view is `security_invoker`.
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{in_schema, local, parts, sql};
@@ -18,14 +18,14 @@ use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::type_ddl::TypeAlteration;
 
-/// What a statement does with a relation.
+/// The privileges that a statement needs on a relation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Need {
-    /// Which.
+    /// The relation.
     pub relation: TableId,
-    /// What.
+    /// The required privileges.
     pub rights: Rights,
-    /// With which columns. `None`: with all; an empty list: with any of them.
+    /// The columns. `None`: all; an empty list: any one of them.
     pub columns: Option<Vec<ColumnId>>,
 }
 
@@ -36,7 +36,7 @@ fn lacks(message: &str) -> SqlResult<()> {
 /// `42501` for everybody but superusers.
 ///
 /// # Errors
-/// The role is none.
+/// The role is not a superuser.
 pub fn check_superuser(catalog: &CatalogSnapshot, who: TableId, what: &str) -> SqlResult<()> {
     match catalog.access().is_superuser(who) {
         true => Ok(()),
@@ -123,7 +123,7 @@ fn relation(catalog: &CatalogSnapshot, id: TableId) -> Option<(Sort, &'static st
     Some((Sort::Sequence, "sequence", &found.name))
 }
 
-/// Names in a schema are for those who may use it.
+/// Checks that a role may use the schema of a name.
 fn check_schema(catalog: &CatalogSnapshot, who: TableId, name: &str) -> SqlResult<()> {
     let schema = parts(name).0;
     if is_temporary(schema) {
@@ -144,7 +144,7 @@ struct Checked<'a> {
 }
 
 impl Checked<'_> {
-    /// Something new of this name.
+    /// Checks that the role may create an object of this name.
     fn creates(&self, name: &str) -> SqlResult<()> {
         let schema = parts(name).0;
         if is_temporary(schema) {
@@ -154,7 +154,7 @@ impl Checked<'_> {
                 false => lacks("permission denied to create temporary tables in this database"),
             };
         }
-        // What is missing is said when it is made.
+        // A missing schema is reported when the object is created.
         let Ok(on) = self.catalog.object(Sort::Schema, schema) else { return Ok(()) };
         match self.access.rights(self.who, on, Sort::Schema).has(Rights::CREATE) {
             true => Ok(()),
@@ -162,7 +162,7 @@ impl Checked<'_> {
         }
     }
 
-    /// It is the role's, or a partition of something that is.
+    /// Checks that the role owns the object, or a table that the object is a partition of.
     fn owns(&self, sort: Sort, name: &str) -> SqlResult<()> {
         let Ok(on) = self.catalog.object(sort, name) else { return Ok(()) };
         let own = |on: &On| self.access.has_rights_of(self.who, self.access.owner(*on));
@@ -186,7 +186,7 @@ impl Checked<'_> {
         std::iter::successors(Some(on), parent).collect()
     }
 
-    /// It may be dropped: it is the role's, or its schema is.
+    /// Checks that the role may drop the objects: it owns them or their schema.
     fn drops(&self, sort: Sort, names: &[String]) -> SqlResult<()> {
         let drops = |name: &String| {
             let schema = self.catalog.object(Sort::Schema, parts(name).0).ok();
@@ -264,7 +264,7 @@ impl Checked<'_> {
         self.access.role(self.who).is_some_and(|role| role.can.create_role)
     }
 
-    /// Who makes roles makes and changes no superusers.
+    /// Checks a change of a role. `CREATEROLE` does not allow creating or changing superusers.
     fn changes_role(&self, name: &str, options: &RoleOptions) -> SqlResult<()> {
         let role = self.access.role_named(name);
         if role.is_some_and(|role| role.can.superuser) || options.superuser.is_some() {
@@ -323,7 +323,7 @@ impl Checked<'_> {
         }
     }
 
-    /// Who gives something away must be able to become its new owner.
+    /// Checks a transfer of ownership: the role must be able to become the new owner.
     fn gives_to(&self, name: &str) -> SqlResult<()> {
         match self.access.role_named(name) {
             Some(role) if !self.access.may_become(self.who, role.id) => {
@@ -359,7 +359,7 @@ impl Checked<'_> {
     fn rights(&self, op: &AccessOp) -> SqlResult<()> {
         let may_become = |name: &String| self.gives_to(name);
         match op {
-            // Whoever grants is looked at for each object.
+            // The grantor is checked for each object when the grant is applied.
             AccessOp::Grant { on: Objects::Later { makers, .. }, .. } => {
                 makers.iter().try_for_each(may_become)
             }
@@ -419,7 +419,7 @@ impl DdlOp {
                 checked.drops(Sort::Table, names)
             }
             Self::Truncate { names, cascade, .. } => {
-                // Why it cannot be emptied is said when it is.
+                // Other errors are reported when the truncation is applied.
                 let all = truncated(catalog, names, *cascade, &mut CatalogChange::default());
                 let all = all.unwrap_or_else(|_| names.clone());
                 all.iter().try_for_each(|name| checked.may(name, Rights::TRUNCATE))
@@ -429,7 +429,7 @@ impl DdlOp {
             Self::AlterTable { table, alterations, .. }
             | Self::AlterRelation { name: table, alterations, .. } => {
                 checked.owns_index(table)?;
-                // A default partition is looked at for rows that another takes.
+                // A default partition is scanned for rows that belong to another partition.
                 if !alterations.contains(&Alteration::LookAtBound) {
                     checked.owns(Sort::Table, table)?;
                 }
@@ -451,7 +451,7 @@ impl DdlOp {
             Self::Comment { on, .. } => checked.comment(on),
             Self::Role(op) => checked.role(op),
             Self::Access(op) => checked.rights(op),
-            // Steps of a change whose statement was looked at.
+            // These are steps of a statement that was checked already.
             Self::Advance(_) | Self::Finish(_) | Self::TakeBack(_) => Ok(()),
             Self::Hold(_) | Self::Load(_) => Ok(()),
         }

@@ -1,5 +1,5 @@
-//! What names in the text of a statement mean: while one is read, they are looked up in the catalog
-//! that it goes by, along the session's `search_path`.
+//! Name resolution. While a statement is parsed, its names are looked up in its catalog, along the
+//! session's `search_path`.
 
 use std::cell::RefCell;
 use std::sync::{Arc, LazyLock};
@@ -23,7 +23,7 @@ thread_local! {
     static NAMES: RefCell<Option<(Arc<CatalogSnapshot>, Path)>> = const { RefCell::new(None) };
 }
 
-/// Names are looked up so for as long as `work` takes on this thread.
+/// Runs `work` with names resolved in this catalog and path on this thread.
 pub fn with_names_of<T>(
     catalog: &Arc<CatalogSnapshot>,
     path: &Path,
@@ -39,12 +39,12 @@ pub fn with_names_of<T>(
     work()
 }
 
-/// The same where names without a schema are of `public`.
+/// Runs `work` with names resolved in this catalog, and unqualified ones in `public`.
 pub fn with_types_of<T>(catalog: &Arc<CatalogSnapshot>, work: impl FnOnce() -> T) -> T {
     with_names_of(catalog, &PUBLIC_ALONE, work)
 }
 
-/// What `work` makes of the catalog and the path; `None` where nothing is looked up yet.
+/// Calls `work` with the current catalog and path; `None` if none are set.
 pub fn looked_up<T>(work: impl FnOnce(&Arc<CatalogSnapshot>, &Path) -> T) -> Option<T> {
     NAMES.with_borrow(|names| names.as_ref().map(|(catalog, path)| work(catalog, path)))
 }
@@ -53,17 +53,17 @@ fn no_schema(schema: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
 }
 
-/// The full name of an object that is there, by the parts of the name that a statement has.
+/// The full name of an existing object, by the parts of the name that a statement has.
 ///
 /// # Errors
-/// `3F000` for a schema that is not there.
+/// `3F000` for a schema that does not exist.
 pub fn existing(parts: &[String]) -> SqlResult<String> {
     match parts {
         [name] => Ok(looked_up(|catalog, path| {
             let there = |full: &String| catalog.is_taken(full) || catalog.user_type(full).is_some();
             match path.iter().map(|schema| in_schema(schema, name)).find(there) {
                 Some(found) => found,
-                // Of what is not there, messages tell the name alone, which must not be found.
+                // Messages show a missing object without a schema, but that name must not resolve.
                 None if path.iter().any(|own| own == PUBLIC) => name.clone(),
                 None => in_schema("", name),
             }
@@ -80,7 +80,7 @@ pub fn existing(parts: &[String]) -> SqlResult<String> {
     }
 }
 
-/// What temporary objects are called by: `pg_temp.t`, and how the schemas of sessions begin.
+/// The schema name in `pg_temp.t`, and the prefix of the sessions' temporary schemas.
 pub const TEMPORARY: &str = "pg_temp";
 
 /// Whether a schema holds the temporary objects of a session.
@@ -113,7 +113,7 @@ pub fn created_temporary(parts: &[String]) -> SqlResult<String> {
 /// The full name of an object that is to be made.
 ///
 /// # Errors
-/// `3F000` for a schema that is not there, `42501` for one of the system's.
+/// `3F000` for a schema that does not exist, `42501` for one of the system's.
 pub fn created(parts: &[String]) -> SqlResult<String> {
     let schema = match parts {
         [_] => match looked_up(|_, path| path.iter().find(|own| !is_temporary(own)).cloned()) {

@@ -38,7 +38,7 @@ pub enum NewType {
     Known(PgType),
     /// One that a user made, or its arrays.
     Named {
-        /// Its name.
+        /// The type's name.
         name: String,
         /// `[]`
         array: bool,
@@ -52,7 +52,7 @@ impl From<PgType> for NewType {
 }
 
 impl NewType {
-    /// The type, and the user's type that it is if it is one.
+    /// The type, with its definition if it is user-defined.
     ///
     /// # Errors
     /// `42704` if there is none of this name.
@@ -110,15 +110,15 @@ impl NewCheck {
 /// A column of a `CREATE TABLE`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewColumn {
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type.
+    /// The column's type.
     pub ty: NewType,
-    /// Whether it may hold NULL.
+    /// Whether the column may hold NULL.
     pub nullable: bool,
-    /// Its DEFAULT.
+    /// The column's DEFAULT.
     pub default: Option<DefaultExpr>,
-    /// It counts: `serial`, or an identity.
+    /// Set for a `serial` or identity column.
     pub sequence: Option<NewSequence>,
     /// `GENERATED ALWAYS AS`
     pub generated: Option<String>,
@@ -137,7 +137,7 @@ impl NewColumn {
 pub struct NewSequence {
     /// An identity; `true`: `GENERATED ALWAYS`. Without it, `serial`.
     pub identity: Option<bool>,
-    /// How it counts.
+    /// The sequence's options.
     pub options: SequenceOptions,
 }
 
@@ -146,7 +146,7 @@ pub struct NewSequence {
 pub struct NewKey {
     /// The constraint's name, if it was given one.
     pub name: Option<String>,
-    /// Its columns.
+    /// The constraint's columns.
     pub columns: Vec<String>,
     /// `NULLS NOT DISTINCT`
     pub nulls_equal: bool,
@@ -165,17 +165,16 @@ pub enum Alteration {
         if_not_exists: bool,
         /// The column.
         column: NewColumn,
-        /// What it has in rows that are there already: a stored value, found out when the
-        /// statement is planned.
+        /// The stored value for existing rows, computed when the statement is planned.
         value: Option<Vec<u8>>,
-        /// Its default is another value for each row.
+        /// Whether the default must be evaluated for each row.
         computed: bool,
         /// How many of the next alterations are its constraints.
         constraints: usize,
     },
     /// `DROP COLUMN`
     DropColumn {
-        /// Its name.
+        /// The column's name.
         name: String,
         /// `IF EXISTS`
         if_exists: bool,
@@ -204,11 +203,11 @@ pub enum Alteration {
     Validate(String),
     /// `ALTER TABLE ONLY`: its partitions stay as they are.
     Only,
-    /// `ATTACH PARTITION`, said of the partition: the table, and which of its rows.
+    /// `ATTACH PARTITION`, applied to the partition: the parent table and the bound.
     Attach(String, NewBound),
-    /// `DETACH PARTITION`, said of the partition.
+    /// `DETACH PARTITION`, applied to the partition.
     Detach,
-    /// Its rows must be within its bound, which has changed.
+    /// Validates the partition's rows against its bound, which has changed.
     LookAtBound,
     /// `ADD CONSTRAINT … UNIQUE`
     AddUnique(NewKey),
@@ -218,7 +217,7 @@ pub enum Alteration {
     UseIndex(UseIndex),
     /// `DROP CONSTRAINT`
     DropConstraint {
-        /// Its name.
+        /// The constraint's name.
         name: String,
         /// `IF EXISTS`
         if_exists: bool,
@@ -227,13 +226,13 @@ pub enum Alteration {
     },
     /// `ALTER CONSTRAINT`: if it is `DEFERRABLE`, whether `INITIALLY DEFERRED`.
     SetDeferral(String, Option<bool>),
-    /// `ALTER COLUMN … SET GENERATED`, `RESTART` and their kind.
+    /// `ALTER COLUMN … SET GENERATED`, `RESTART` and so on.
     SetIdentity(String, NewSequence),
     /// An expression of an index has this type, since one of its columns has another.
     RetypeExpression(ColumnId, PgType),
     /// `DISABLE TRIGGER ALL`
     DisableTriggers,
-    /// What is a statement of its own, among other alterations: it is done after them.
+    /// An action that is a separate statement. It runs after the other alterations.
     Then(Box<DdlOp>),
     /// `ALTER COLUMN … ADD GENERATED … AS IDENTITY`
     AddIdentity(String, NewSequence),
@@ -243,7 +242,7 @@ pub enum Alteration {
     SetSchema(String),
     /// `SET (…)` and `RESET (…)` of a view.
     SetViewOptions(ViewOptions),
-    /// What means nothing here: `SET STATISTICS`, `REPLICA IDENTITY` and their kind.
+    /// An action without effect here, such as `SET STATISTICS` or `REPLICA IDENTITY`.
     Nothing,
 }
 
@@ -274,7 +273,7 @@ pub enum DdlOp {
         /// `PARTITION BY`
         #[serde(default)]
         partitioning: Option<Box<Partitioning>>,
-        /// `PARTITION OF`: the table, and which of its rows.
+        /// `PARTITION OF`: the parent table and the bound.
         #[serde(default)]
         partition_of: Option<Box<(String, NewBound)>>,
     },
@@ -289,7 +288,7 @@ pub enum DdlOp {
     },
     /// `CREATE INDEX`
     CreateIndex(NewIndex),
-    /// `CREATE VIEW`, `CREATE TABLE AS` and their kind
+    /// `CREATE VIEW`, `CREATE TABLE AS` and so on
     CreateOf(NewRelation),
     /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
     DropView {
@@ -304,25 +303,26 @@ pub enum DdlOp {
     },
     /// `REFRESH MATERIALIZED VIEW`
     Refresh {
-        /// Its name.
+        /// The view's name.
         name: String,
         /// `CONCURRENTLY`
         concurrently: bool,
         /// Unless `WITH NO DATA`.
         with_data: bool,
     },
-    /// Writers, who took entries of a new index away, add them from now on (rule D1).
+    /// Advances a new index from delete-only to write-only (rule D1).
     Advance(Work),
-    /// The first step of `DROP INDEX`: nobody reads by these any more.
+    /// The first step of `DROP INDEX`: readers stop using these indexes.
     Withdraw(Vec<String>),
-    /// What rows had to be looked at for is complete.
+    /// Completes a change whose scan of the rows has succeeded.
     Finish(Work),
-    /// It will not be completed; if it is complete already, that stays.
+    /// Reverts a pending change. A change that is already complete stays.
     TakeBack(Work),
-    /// A transaction block alters the table: until that ends nobody else writes to it.
+    /// Reserves the table for a transaction block that alters it: other writers are blocked until
+    /// the block ends.
     Hold(TableId),
-    /// More rows than a transaction can have are added to a table: it gets new storage, which
-    /// readers see when all are there.
+    /// Begins a load too large for one transaction. The table gets new storage, which readers see
+    /// once all rows are written.
     Load(TableId),
     /// `DROP INDEX`
     DropIndex {
@@ -355,32 +355,32 @@ pub enum DdlOp {
         table: String,
         /// `IF EXISTS`
         if_exists: bool,
-        /// What is done.
+        /// The alterations.
         alterations: Vec<Alteration>,
     },
     /// `ALTER VIEW`, `ALTER INDEX`, and another name for a sequence.
     AlterRelation {
         /// The command tag.
         tag: String,
-        /// Its name.
+        /// The relation's name.
         name: String,
         /// `IF EXISTS`
         if_exists: bool,
-        /// What is done.
+        /// The alterations.
         alterations: Vec<Alteration>,
     },
     /// `CREATE TYPE`, `CREATE DOMAIN`
     CreateType {
-        /// Its name.
+        /// The type's name.
         name: String,
-        /// What it is.
+        /// The kind of type, with its definition.
         kind: NewKind,
     },
     /// `ALTER TYPE`
     AlterType {
-        /// Its name.
+        /// The type's name.
         name: String,
-        /// What is done.
+        /// The alteration.
         alteration: TypeAlteration,
         /// `ALTER DOMAIN`
         domain: bool,
@@ -389,25 +389,25 @@ pub enum DdlOp {
     DropType {
         /// Names of the types.
         names: Vec<String>,
-        /// How.
+        /// The options of the drop.
         mode: DropMode,
     },
     /// `CREATE SEQUENCE`
     CreateSequence {
-        /// Its name.
+        /// The sequence's name.
         name: String,
         /// `IF NOT EXISTS`
         if_not_exists: bool,
-        /// How it counts.
+        /// The sequence's options.
         options: SequenceOptions,
     },
     /// `ALTER SEQUENCE`
     AlterSequence {
-        /// Its name.
+        /// The sequence's name.
         name: String,
         /// `IF EXISTS`
         if_exists: bool,
-        /// How it counts from now on.
+        /// The sequence's new options.
         options: SequenceOptions,
     },
     /// `DROP SEQUENCE`
@@ -419,11 +419,11 @@ pub enum DdlOp {
         /// `CASCADE`
         cascade: bool,
     },
-    /// `CREATE SCHEMA` and its kin
+    /// `CREATE SCHEMA` and related statements
     Schema(SchemaOp),
     /// `CREATE DATABASE`, `DROP DATABASE`
     Database(DatabaseOp),
-    /// `CREATE ROLE` and its kin
+    /// `CREATE ROLE` and related statements
     Role(RoleOp),
     /// `GRANT`, `REVOKE` and `OWNER TO`
     Access(AccessOp),
@@ -466,31 +466,31 @@ fn format_of(ty: PgType) -> u32 {
     }
 }
 
-/// The format that knows types of users, alterations of tables and CHECK constraints.
+/// The first format with user-defined types, alterations of tables and CHECK constraints.
 const NEW_FORMAT: u32 = 6;
-/// The format that knows indexes of expressions and of some rows, generated columns, and tables
-/// that are copied.
+/// The first format with expression and partial indexes, generated columns, and tables that are
+/// copied.
 const COPY_FORMAT: u32 = 7;
-/// The format that knows schemas, and the types of [`quorate_types::simple`].
+/// The first format with schemas, and the types of [`quorate_types::simple`].
 const SCHEMA_FORMAT: u32 = 8;
-/// The format that knows partitioned tables, and columns of type `regclass`.
+/// The first format with partitioned tables, and columns of type `regclass`.
 pub const PARTITION_FORMAT: u32 = 10;
 
-/// The format that knows roles and their rights.
+/// The first format with roles and their rights.
 pub const ROLE_FORMAT: u32 = 11;
 
-/// The first with ranges, bit strings, composite types and the settings of `ALTER SYSTEM`.
+/// The first format with ranges, bit strings, composite types and the settings of `ALTER SYSTEM`.
 const RANGE_FORMAT: u32 = 12;
 
-/// The format that knows views with `security_invoker`.
+/// The first format with views with `security_invoker`.
 const INVOKER_FORMAT: u32 = 13;
 
-/// The format that knows types with fewer digits of a second, databases, and indexes
-/// that are built beside writers.
+/// The first format with types with fewer digits of a second, databases, and indexes that are built
+/// concurrently.
 pub const ROUNDED_FORMAT: u32 = 9;
 
 impl DdlOp {
-    /// The temporary relation that it makes, and what happens to that at a commit.
+    /// The temporary relation that the statement creates, and its `ON COMMIT` action.
     pub fn temporary(&self) -> Option<(&str, Option<OnCommit>)> {
         let (name, on_commit) = match self {
             Self::CreateTable { name, options, .. } => (name, options.on_commit),
@@ -501,7 +501,7 @@ impl DdlOp {
         is_temporary(parts(name).0).then_some((name, on_commit))
     }
 
-    /// The types of the columns that it makes or changes.
+    /// The types of the columns that the statement creates or changes.
     fn types(&self) -> Vec<PgType> {
         let known = |ty: &NewType| match ty {
             NewType::Known(ty) => Some(*ty),
@@ -561,7 +561,7 @@ impl DdlOp {
             return INVOKER_FORMAT;
         }
         if self.temporary().is_some() {
-            // Its schema may come with it.
+            // The statement may create the schema too.
             return SCHEMA_FORMAT;
         }
         if self.is_about_partitions() {
@@ -648,7 +648,7 @@ impl DdlOp {
         }
     }
 
-    /// Whether it is about an object of the whole catalog, wherever that is.
+    /// Whether the statement applies to the whole catalog rather than to one database.
     pub fn is_of_all(&self) -> bool {
         matches!(
             self,
@@ -661,15 +661,15 @@ impl DdlOp {
         )
     }
 
-    /// Whether transactions that go by an older catalog would do something wrong: they are fenced
-    /// off. Storage parameters are read when they are needed.
+    /// Whether transactions that use an older catalog would misbehave, and so must be fenced off.
+    /// Storage parameters are read when they are needed.
     pub fn changes_meaning(&self) -> bool {
         !matches!(self, DdlOp::SetOptions { .. } | DdlOp::Comment { .. })
     }
 }
 
 impl DdlOp {
-    /// `CURRENT_USER` where a role is named is this one.
+    /// Replaces `CURRENT_USER` by this role wherever the statement names a role.
     pub fn name_current(&mut self, role: &str) {
         let named = match self {
             Self::Role(op) => op.roles(),
@@ -683,7 +683,7 @@ impl DdlOp {
         named.into_iter().filter(|name| *name == CURRENT).for_each(|name| *name = role.to_owned());
     }
 
-    /// Whose it says that the schema or database is that it makes.
+    /// The owner that the statement names for the schema or database it creates.
     pub fn owner(&mut self) -> Option<&mut Option<String>> {
         match self {
             Self::Schema(SchemaOp::Create { owner, .. })
@@ -692,10 +692,10 @@ impl DdlOp {
         }
     }
 
-    /// Whose what it makes is, if a role says it.
+    /// The owner of what the statement creates when role `by` executes it.
     ///
     /// # Errors
-    /// `42704` if it names another role, which is not there.
+    /// `42704` if it names a role that does not exist.
     pub fn maker(&self, catalog: &CatalogSnapshot, by: TableId) -> SqlResult<TableId> {
         match self {
             Self::Schema(SchemaOp::Create { owner: Some(owner), .. })
@@ -706,7 +706,7 @@ impl DdlOp {
         }
     }
 
-    /// The relation that it makes anew, to be filled by its query, and whether that is one.
+    /// The relation that the statement creates or refreshes and then fills from its query.
     pub fn fills(&self) -> Option<&str> {
         match self {
             Self::CreateOf(new) if new.kind != RelationKind::View && new.with_data => {
@@ -717,7 +717,7 @@ impl DdlOp {
         }
     }
 
-    /// How the identities of its columns count, in the order of the text.
+    /// The sequence options of the identity columns, in textual order.
     pub fn identity_options(&mut self) -> Vec<&mut SequenceOptions> {
         match self {
             Self::CreateTable { columns, .. } => columns.iter_mut().filter_map(of_column).collect(),

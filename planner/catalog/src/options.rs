@@ -1,6 +1,5 @@
 //! Storage parameters of tables: `WITH (…)` and `ALTER TABLE … SET (…)`. `gc_window`, `replicas`
-//! and `constraints` mean something here; those of PostgreSQL that tell its storage what to do are
-//! taken and do nothing.
+//! and `constraints` take effect. PostgreSQL's own storage parameters are accepted and ignored.
 
 use quorate_proto::{Locality, NoLocality};
 use quorate_types::PgType;
@@ -13,20 +12,20 @@ use crate::defs::TableDef;
 
 /// How long old versions of a table's rows stay readable.
 pub const GC_WINDOW: &str = "gc_window";
-/// How many replicas its ranges have.
+/// How many replicas a table's ranges have.
 pub const REPLICAS: &str = "replicas";
-/// Where they are, for instance `region=eu`.
+/// Where a table's replicas are placed, for instance `region=eu`.
 pub const CONSTRAINTS: &str = "constraints";
-/// The most replicas: beyond that more cost more than they give.
+/// The maximum number of replicas: more would cost more than they gain.
 const REPLICAS_MAX: u32 = 9;
 /// The least window, in seconds: what a transaction may have to be compared with stays that long.
 const GC_WINDOW_MIN_S: u64 = quorate_txn::config::TXN_FLOOR_LAG.as_secs();
-/// The greatest: ten years.
+/// The greatest window: ten years.
 const GC_WINDOW_MAX_S: u64 = 10 * 365 * DAY_S;
 const DAY_S: u64 = 86_400;
-/// As PostgreSQL takes a month where it must be a span of time.
+/// The length of a month when PostgreSQL converts an interval to a duration.
 const DAYS_PER_MONTH: i64 = 30;
-/// Parameters of PostgreSQL that say nothing here (chapter "CREATE TABLE" of its manual).
+/// Parameters of PostgreSQL that have no effect here (chapter "CREATE TABLE" of its manual).
 const WITHOUT_EFFECT: [&str; 6] = [
     "fillfactor",
     "parallel_workers",
@@ -35,7 +34,7 @@ const WITHOUT_EFFECT: [&str; 6] = [
     "log_autovacuum_min_duration",
     "vacuum_index_cleanup",
 ];
-/// And those that begin so.
+/// Prefixes of further PostgreSQL parameters that have no effect.
 const WITHOUT_EFFECT_PREFIXES: [&str; 3] = ["autovacuum_", "vacuum_", "toast."];
 
 /// What a statement sets.
@@ -46,7 +45,7 @@ pub struct TableOptions {
     /// How many replicas; `Some(None)`: the cluster's number again.
     #[serde(default)]
     pub replicas: Option<Option<u32>>,
-    /// Where; `Some(None)`: anywhere again.
+    /// Placement constraints; `Some(None)` removes them.
     #[serde(default)]
     pub constraints: Option<Option<String>>,
     /// What happens to a temporary table when a transaction commits.
@@ -82,7 +81,7 @@ impl TableOptions {
         }
     }
 
-    /// Changes the definition; whether anything is another now.
+    /// Applies the options to a definition. Returns whether anything changed.
     pub fn apply(&self, table: &mut TableDef) -> bool {
         let before = (table.gc_window_s, table.replicas, table.constraints.clone());
         table.gc_window_s = self.gc_window_s.unwrap_or(table.gc_window_s);
@@ -92,7 +91,7 @@ impl TableOptions {
     }
 }
 
-/// What a definition says of its parameters, as `pg_class.reloptions` has it.
+/// A table's storage parameters, as in `pg_class.reloptions`.
 pub fn shown(table: &TableDef) -> Vec<String> {
     let window = table.gc_window_s.map(|seconds| format!("{GC_WINDOW}={seconds}"));
     let replicas = table.replicas.map(|count| format!("{REPLICAS}={count}"));

@@ -13,7 +13,7 @@ use crate::expressions::quoted;
 use crate::snapshot::CatalogSnapshot;
 
 impl Partitioning {
-    /// Refuses what a table cannot be divided by, and keys that do not tell partitions apart.
+    /// Refuses invalid partition keys, and unique keys that do not include the partition key.
     pub(super) fn check(&self, table: &TableDef) -> SqlResult<()> {
         for name in self.columns() {
             if table.column_named(&name).is_none() {
@@ -23,7 +23,7 @@ impl Partitioning {
         }
         let hidden = |id| table.column(id).is_some_and(|column| column.hidden);
         let keys = table.indexes.iter().filter(|index| {
-            // The row numbers of a table without a primary key are its storage's, not a promise.
+            // Hidden row ids are a detail of storage, not a constraint.
             let numbers = index.columns.iter().any(|part| hidden(part.column));
             !numbers && (index.is_declared_unique() || table.is_primary_key(index))
         });
@@ -57,7 +57,7 @@ impl CatalogSnapshot {
             .filter(move |table| table.partition_of.as_ref().is_some_and(|of| of.parent == parent))
     }
 
-    /// The same with their own partitions, the table itself first.
+    /// The table, followed by its partitions at all levels.
     pub fn with_partitions(&self, table: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
         let mut all = vec![Arc::clone(table)];
         let mut at = 0;
@@ -69,7 +69,7 @@ impl CatalogSnapshot {
         all
     }
 
-    /// What all rows of a partition fulfil, never NULL.
+    /// The condition that all rows of a partition satisfy. It is never NULL.
     pub fn partition_condition(&self, table: &TableDef) -> Option<String> {
         let of = table.partition_of.as_ref()?;
         let parent = self.table_by_id(of.parent)?;
@@ -163,7 +163,7 @@ impl CatalogSnapshot {
     }
 }
 
-/// Refuses a change of a column that says to which partition rows go.
+/// Refuses a change of a partition key column.
 pub(super) fn refuse_key_change(table: &TableDef, column: &str, what: &str) -> SqlResult<()> {
     let by = table.partitioning.as_ref();
     if by.is_some_and(|by| by.columns().iter().any(|own| own == column)) {
@@ -246,7 +246,7 @@ fn take_constraints(
     Ok(())
 }
 
-/// The table is no partition any more, or its bound has changed and its rows must be within it.
+/// Detaches a partition, or schedules validation of its rows against a changed bound.
 pub(super) fn change_bound(table: &mut TableDef, detached: bool) {
     match detached {
         true => table.partition_of = None,

@@ -1,4 +1,4 @@
-//! `CREATE ROLE` and its kin.
+//! `CREATE ROLE` and related statements.
 
 use std::sync::Arc;
 
@@ -15,17 +15,17 @@ use crate::kv::WriteOp;
 use crate::roles::{Access, Attributes, FIRST, Membership, RoleDef};
 use crate::snapshot::CatalogSnapshot;
 
-/// What a role is called that is the session's own: `CURRENT_USER`.
+/// The placeholder name for `CURRENT_USER`.
 pub const CURRENT: &str = "\u{1}current";
 
 /// A password of a statement.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum NewPassword {
-    /// None from now on.
+    /// Removes the password.
     None,
-    /// As somebody typed it.
+    /// A plain-text password.
     Plain(String),
-    /// What proves it.
+    /// A password verifier.
     Proof(String),
 }
 
@@ -35,7 +35,7 @@ impl std::fmt::Debug for NewPassword {
     }
 }
 
-/// What `CREATE ROLE` and `ALTER ROLE` say of a role.
+/// The options of `CREATE ROLE` and `ALTER ROLE`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleOptions {
     /// `SUPERUSER`, `NOSUPERUSER`, and so on.
@@ -100,9 +100,9 @@ impl RoleOptions {
 pub enum RoleOp {
     /// `CREATE ROLE`
     Create {
-        /// Its name.
+        /// The role's name.
         name: String,
-        /// What it is.
+        /// The role's attributes.
         options: RoleOptions,
         /// `IN ROLE`
         member_of: Vec<String>,
@@ -111,7 +111,7 @@ pub enum RoleOp {
     },
     /// `ALTER ROLE`
     Alter {
-        /// Its name.
+        /// The role's name.
         name: String,
         /// What changes.
         options: RoleOptions,
@@ -120,23 +120,23 @@ pub enum RoleOp {
     Rename(String, String),
     /// `ALTER ROLE … SET`; `None`: `RESET`
     Set {
-        /// Its name.
+        /// The role's name.
         name: String,
         /// Which setting; `None`: all.
         setting: Option<String>,
-        /// Its value.
+        /// The new value.
         value: Option<String>,
     },
     /// `ALTER SYSTEM SET` and `ALTER ROLE ALL SET`
     SetForAll {
         /// Which setting; `None`: all.
         setting: Option<String>,
-        /// Its value; `None`: `RESET`
+        /// The new value; `None`: `RESET`
         value: Option<String>,
     },
     /// `DROP ROLE`
     Drop {
-        /// Their names.
+        /// The roles' names.
         names: Vec<String>,
         /// `IF EXISTS`
         if_exists: bool,
@@ -167,7 +167,7 @@ impl RoleOp {
         }
     }
 
-    /// The roles that it names.
+    /// The roles that the statement names.
     pub(super) fn roles(&mut self) -> Vec<&mut String> {
         match self {
             Self::Create { member_of, members, .. } => {
@@ -180,7 +180,7 @@ impl RoleOp {
         }
     }
 
-    /// Whether it sets a password.
+    /// Whether the statement sets a password.
     pub fn has_password(&self) -> bool {
         match self {
             Self::Create { options, .. } | Self::Alter { options, .. } => {
@@ -190,7 +190,7 @@ impl RoleOp {
         }
     }
 
-    /// The password that it sets.
+    /// The password that the statement sets.
     pub fn password(&mut self) -> Option<&mut NewPassword> {
         match self {
             Self::Create { options, .. } | Self::Alter { options, .. } => options.password.as_mut(),
@@ -228,7 +228,8 @@ impl RoleOp {
             }
             Self::SetForAll { setting, value } => {
                 let mut system = access.system.clone();
-                // The rules for logins go only by their name.
+                // Resetting all settings keeps the authentication rules: they must be reset by
+                // name.
                 system.0.retain(|own, _| setting.as_ref().map_or(own == HBA, |set| set != own));
                 system.0.extend(setting.clone().zip(value.clone()));
                 change.writes.push(codec::put_system(&system)?);
@@ -317,8 +318,8 @@ fn create(
     Ok(())
 }
 
-/// Makes a role a member of another, with or without `ADMIN OPTION`; `None`: no member any more, or
-/// without that option alone.
+/// Makes a role a member of another, with or without `ADMIN OPTION`; `None` revokes the membership,
+/// or with `option_alone` only that option.
 fn join(
     access: &Access,
     role: &mut RoleDef,

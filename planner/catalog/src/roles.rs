@@ -1,8 +1,7 @@
-//! Roles, and what each may do with which object.
+//! Roles and their privileges on objects.
 //!
-//! The first role is there from the beginning, a superuser; it has a row only once it was changed.
-//! An object without a row belongs to it, and others may do with it what PostgreSQL lets them do
-//! with a new one.
+//! The first role is a built-in superuser, and has a row only once it has been changed. An object
+//! without a row belongs to that role and has PostgreSQL's default privileges.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
@@ -12,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::defs::{ColumnId, TableId};
 
-/// The first role,
+/// The id of the first role.
 pub const FIRST: TableId = TableId(0);
-/// and what it is called.
+/// The name of the first role.
 pub const FIRST_NAME: &str = "quorate";
 
 /// Things that can be done with an object, as PostgreSQL numbers them.
@@ -42,40 +41,40 @@ pub const RIGHTS: [(Rights, char, &str); 12] = [
 impl Rights {
     /// Add rows.
     pub const INSERT: Self = Self(1);
-    /// Read them.
+    /// Read rows.
     pub const SELECT: Self = Self(1 << 1);
-    /// Change them.
+    /// Update rows.
     pub const UPDATE: Self = Self(1 << 2);
-    /// Remove them.
+    /// Delete rows.
     pub const DELETE: Self = Self(1 << 3);
-    /// Remove them all.
+    /// Truncate a table.
     pub const TRUNCATE: Self = Self(1 << 4);
-    /// Refer to them by a foreign key.
+    /// Reference a table in a foreign key.
     pub const REFERENCES: Self = Self(1 << 5);
-    /// There are no triggers.
+    /// Create triggers, which Quorate does not have.
     pub const TRIGGER: Self = Self(1 << 6);
     /// Use a schema, a sequence or a type.
     pub const USAGE: Self = Self(1 << 8);
-    /// Make something in it.
+    /// Create objects in a schema or database.
     pub const CREATE: Self = Self(1 << 9);
-    /// Make temporary tables in it.
+    /// Create temporary tables in a database.
     pub const TEMPORARY: Self = Self(1 << 10);
-    /// Connect to it.
+    /// Connect to a database.
     pub const CONNECT: Self = Self(1 << 11);
 
-    /// Both.
+    /// The union of two sets of privileges.
     #[must_use]
     pub const fn and(self, more: Self) -> Self {
         Self(self.0 | more.0)
     }
 
-    /// These but for those.
+    /// These privileges without `less`.
     #[must_use]
     pub const fn without(self, less: Self) -> Self {
         Self(self.0 & !less.0)
     }
 
-    /// Whether all of these are among them.
+    /// Whether these privileges include all of `wanted`.
     pub const fn has(self, wanted: Self) -> bool {
         self.0 & wanted.0 == wanted.0
     }
@@ -102,7 +101,7 @@ pub enum Sort {
 }
 
 impl Sort {
-    /// All that can be done with one.
+    /// All privileges that apply to this sort of object.
     pub const fn all(self) -> Rights {
         match self {
             Self::Table => Rights(0x7f),
@@ -113,7 +112,7 @@ impl Sort {
         }
     }
 
-    /// What everybody may do with one that nobody has granted anything on.
+    /// The default privileges of `PUBLIC` on this sort of object.
     pub const fn of_everybody(self) -> Rights {
         match self {
             Self::Table | Self::Sequence | Self::Schema => Rights(0),
@@ -122,7 +121,7 @@ impl Sort {
         }
     }
 
-    /// What one is called in messages.
+    /// The sort's name in messages.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Table => "table",
@@ -141,30 +140,30 @@ pub enum On {
     Object(TableId),
     /// A database.
     Database(TableId),
-    /// Its schema `public`.
+    /// A database's schema `public`.
     Public(TableId),
 }
 
 /// Rights that were given.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Grant {
-    /// To this role; `None`: to everybody.
+    /// The grantee; `None`: `PUBLIC`.
     pub to: Option<TableId>,
-    /// By this one.
+    /// The grantor.
     pub by: TableId,
-    /// What.
+    /// The privileges.
     pub rights: Rights,
-    /// What may be given on.
+    /// The privileges held with grant option.
     #[serde(default)]
     pub options: Rights,
 }
 
-/// Whose an object is, and who may do what with it.
+/// An object's owner and privileges.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AccessDef {
-    /// Which object.
+    /// The object.
     pub on: On,
-    /// Whose it is.
+    /// The owner.
     pub owner: TableId,
     /// `None`: the owner may do everything, and others what they may with any new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -174,32 +173,32 @@ pub struct AccessDef {
     pub columns: Vec<(ColumnId, Vec<Grant>)>,
 }
 
-/// What a role is and can do anywhere.
+/// A role's attributes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "they are the words of CREATE ROLE")]
 pub struct Attributes {
-    /// Everything.
+    /// `SUPERUSER`: the role may do everything.
     pub superuser: bool,
-    /// It has the rights of roles that it is a member of.
+    /// The role has the rights of roles that it is a member of.
     pub inherit: bool,
-    /// It makes and changes roles.
+    /// The role may create and change roles.
     pub create_role: bool,
-    /// It makes databases.
+    /// The role may create databases.
     pub create_db: bool,
-    /// Sessions can begin as it.
+    /// The role may log in.
     pub login: bool,
-    /// Kept for the catalog's sake, like the next.
+    /// `REPLICATION`. Stored only for the catalog.
     pub replication: bool,
-    /// There are no policies.
+    /// `BYPASSRLS`. Stored only for the catalog: there are no policies.
     pub bypass_rls: bool,
 }
 
 /// A role is a member of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Membership {
-    /// Which.
+    /// The role that the member belongs to.
     pub of: TableId,
-    /// It may make others members.
+    /// Whether the member may add other members.
     pub admin: bool,
 }
 
@@ -210,32 +209,32 @@ pub struct DefaultGrant {
     pub schema: Option<TableId>,
     /// Objects of this sort.
     pub sort: Sort,
-    /// What.
+    /// The grant.
     pub grant: Grant,
 }
 
 /// A role.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleDef {
-    /// Its id.
+    /// The role's id.
     pub id: TableId,
-    /// Its name.
+    /// The role's name.
     pub name: String,
-    /// What it can do.
+    /// The role's attributes.
     pub can: Attributes,
     /// `CONNECTION LIMIT`; `None`: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sessions_max: Option<u32>,
-    /// What proves its password, as `pg_authid.rolpassword` has it.
+    /// The password verifier, as in `pg_authid.rolpassword`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
-    /// Until when that is good, in microseconds since 1970.
+    /// When the password expires, in microseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until_us: Option<i64>,
     /// The roles that it is a member of.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub member_of: Vec<Membership>,
-    /// What its new objects are granted.
+    /// The default privileges on the role's new objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<DefaultGrant>,
     /// Settings that its sessions begin with.
@@ -290,7 +289,7 @@ impl SystemSettings {
     }
 }
 
-/// All roles, and all that was said of objects.
+/// All roles, and the owners and privileges of all objects.
 ///
 /// # Invariants
 /// * The first role is among them.
@@ -299,7 +298,7 @@ pub struct Access {
     roles: BTreeMap<TableId, Arc<RoleDef>>,
     names: HashMap<String, TableId>,
     objects: BTreeMap<On, Arc<AccessDef>>,
-    /// What holds for all roles.
+    /// The settings for all roles.
     pub system: SystemSettings,
 }
 
@@ -310,7 +309,7 @@ impl Default for Access {
 }
 
 impl Access {
-    /// Of these rows.
+    /// Builds the access data from catalog rows.
     pub fn new(roles: Vec<RoleDef>, objects: Vec<AccessDef>) -> Self {
         let mut known = BTreeMap::from([(FIRST, BEGINNING.clone())]);
         known.extend(roles.into_iter().map(|role| (role.id, Arc::new(role))));
@@ -324,7 +323,7 @@ impl Access {
         self.roles.values()
     }
 
-    /// All that was said of objects.
+    /// The recorded owners and privileges of all objects.
     pub fn objects(&self) -> impl Iterator<Item = &Arc<AccessDef>> {
         self.objects.values()
     }
@@ -355,12 +354,12 @@ impl Access {
         self.role(id).map_or("?", |role| &role.name)
     }
 
-    /// What was said of an object.
+    /// The recorded owner and privileges of an object.
     pub fn of(&self, on: On) -> Option<&Arc<AccessDef>> {
         self.objects.get(&on)
     }
 
-    /// Whose an object is.
+    /// The owner of an object.
     pub fn owner(&self, on: On) -> TableId {
         match (self.of(on), on) {
             (Some(def), _) => def.owner,
@@ -374,8 +373,8 @@ impl Access {
         self.role(who).is_some_and(|role| role.can.superuser)
     }
 
-    /// The role and those it is a member of, by way of others too; `inherited`: whose rights it
-    /// has without asking for them.
+    /// The role and those it is a direct or indirect member of. With `inherited`, only those whose
+    /// privileges it inherits.
     fn with_memberships(&self, who: TableId, inherited: bool) -> BTreeSet<TableId> {
         let (mut found, mut left) = (BTreeSet::new(), vec![who]);
         while let Some(id) = left.pop() {
@@ -460,7 +459,7 @@ pub fn denied(sort: &str, name: &str) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }
 
-/// `42501`: it is somebody else's.
+/// `42501`: the role does not own the object.
 pub fn not_owner(sort: &str, name: &str) -> SqlError {
     let message = format!("must be owner of {sort} {name}");
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)

@@ -16,7 +16,7 @@ use crate::named::is_temporary;
 use crate::snapshot::CatalogSnapshot;
 use crate::{codec, foreign_keys, sequences, views};
 
-/// The mark of a catalog whose schema `public` was dropped: a schema that nobody sees.
+/// The marker of a catalog whose schema `public` was dropped: a hidden schema.
 const NO_PUBLIC: &str = "pg_no_public";
 
 /// A change of schemas.
@@ -24,7 +24,7 @@ const NO_PUBLIC: &str = "pg_no_public";
 pub enum SchemaOp {
     /// `CREATE SCHEMA`
     Create {
-        /// Its name.
+        /// The schema's name.
         name: String,
         /// `IF NOT EXISTS`
         if_not_exists: bool,
@@ -33,7 +33,7 @@ pub enum SchemaOp {
     },
     /// `DROP SCHEMA`
     Drop {
-        /// Their names.
+        /// The schemas' names.
         names: Vec<String>,
         /// `IF EXISTS`
         if_exists: bool,
@@ -116,7 +116,7 @@ impl SchemaOp {
     }
 }
 
-/// The schema of a session's temporary objects comes with the first of them.
+/// Creates a session's temporary schema along with its first temporary object.
 pub(super) fn for_temporary(
     catalog: &CatalogSnapshot,
     object: &str,
@@ -274,7 +274,7 @@ fn rename(
     put(&SchemaDef { name: to.to_owned(), ..SchemaDef::clone(def) }, change)
 }
 
-/// The table and its indexes are in another schema from now on.
+/// Moves a table and its indexes to another schema.
 fn move_table(table: &mut TableDef, schema: &str) {
     table.name = in_schema(schema, local(&table.name));
     for index in &mut table.indexes {
@@ -342,7 +342,7 @@ impl CatalogSnapshot {
         self.kept_schemas().filter(|def| local_schema(&def.name) != NO_PUBLIC)
     }
 
-    /// Those that are kept: with the mark of databases whose schema `public` was dropped.
+    /// All stored schemas, including the markers of databases whose schema `public` was dropped.
     pub fn kept_schemas(&self) -> impl Iterator<Item = &Arc<SchemaDef>> {
         self.schemas.values()
     }
@@ -361,7 +361,7 @@ impl CatalogSnapshot {
         }
     }
 
-    /// The same with these schemas.
+    /// Returns the catalog with these schemas.
     #[must_use]
     pub fn with_schemas(mut self, schemas: impl IntoIterator<Item = SchemaDef>) -> Self {
         self.schemas.extend(schemas.into_iter().map(|def| (def.id, Arc::new(def))));

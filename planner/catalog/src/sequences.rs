@@ -1,5 +1,5 @@
-//! Sequences: what the catalog keeps of them, and how they count. Their value is a row of its own,
-//! which transactions do not take back.
+//! Sequences: their definitions and how they advance. A sequence's value is a separate row, which
+//! is not rolled back with a transaction.
 
 use std::cell::Cell;
 
@@ -17,17 +17,17 @@ use crate::expressions::{self, may_contain, parts_of_name, rename_sequences};
 use crate::kv::{Span, WriteOp};
 use crate::snapshot::CatalogSnapshot;
 
-/// Where a sequence is.
+/// The state of a sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SequenceState {
-    /// The last value,
+    /// The last value, or the next one if `called` is false.
     pub last: i64,
-    /// unless it was not given yet.
+    /// Whether `last` has been handed out.
     pub called: bool,
 }
 
 impl SequenceState {
-    /// From its row.
+    /// Decodes the state from its row.
     ///
     /// # Errors
     /// `XX001`
@@ -40,7 +40,7 @@ impl SequenceState {
         }
     }
 
-    /// As its row.
+    /// Encodes the state as a row.
     pub fn encode(self) -> Vec<u8> {
         let mut bytes = self.last.to_be_bytes().to_vec();
         bytes.push(u8::from(self.called));
@@ -51,9 +51,9 @@ impl SequenceState {
 /// Values that follow one another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Run {
-    /// The first one.
+    /// The first value.
     pub first: i64,
-    /// How many.
+    /// The number of values.
     pub count: i64,
 }
 
@@ -63,15 +63,15 @@ impl SequenceDef {
         [&quorate_txn::keys::table_prefix(self.id.0)[..], b"value"].concat().into()
     }
 
-    /// Where it is before anybody has asked.
+    /// The state before the first call.
     pub fn beginning(&self) -> SequenceState {
         SequenceState { last: self.start, called: false }
     }
 
-    /// The next values, at most `wanted`, and where the sequence is then.
+    /// The next values, at most `wanted`, and the sequence's new state.
     ///
     /// # Errors
-    /// `2200H` behind the last value.
+    /// `2200H` past the last value.
     pub fn take(&self, state: SequenceState, wanted: i64) -> SqlResult<(Run, SequenceState)> {
         let rises = self.increment > 0;
         let next = state.last.checked_add(if state.called { self.increment } else { 0 });
@@ -110,7 +110,7 @@ impl SequenceDef {
     }
 }
 
-/// What a statement says of a sequence.
+/// The sequence options of a statement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SequenceOptions {
     /// `AS`
@@ -148,10 +148,10 @@ fn bounds(ty: PgType) -> (i64, i64) {
 }
 
 impl SequenceOptions {
-    /// The sequence with what the options say of it.
+    /// Applies the options to a sequence.
     ///
     /// # Errors
-    /// `22023` for values that do not go together.
+    /// `22023` for values that conflict.
     pub fn apply(&self, mut def: SequenceDef, is_new: bool) -> SqlResult<SequenceDef> {
         if let Some(ty) = self.ty {
             if !ty.is_integer() {
@@ -281,7 +281,7 @@ pub(super) fn alter(
     Ok(())
 }
 
-/// Defaults name the sequence that they ask.
+/// Updates the defaults that call a renamed sequence.
 pub(super) fn renamed_in_defaults(
     catalog: &CatalogSnapshot,
     from: &str,
@@ -297,7 +297,7 @@ pub(super) fn renamed_in_defaults(
     Ok(())
 }
 
-/// Gives a sequence another name in the defaults of a table; whether it is in one.
+/// Renames a sequence in a table's defaults. Returns whether any of them changed.
 pub(super) fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
     let mut names = false;
     for default in table.columns.iter_mut().filter_map(|column| column.default.as_mut()) {
@@ -309,12 +309,12 @@ pub(super) fn rename_in(table: &mut TableDef, from: &str, to: &str) -> bool {
     names
 }
 
-/// The default of a column that counts.
+/// The default of a serial or identity column.
 pub fn next_value_of(sequence: &str) -> String {
     format!("nextval({}::regclass)", literal(&full_name::sql(sequence)))
 }
 
-/// Whether a default asks a sequence.
+/// Whether a default calls a sequence.
 pub fn asks(default: &str, sequence: &str) -> bool {
     renamed(default, sequence, sequence).is_some()
 }
@@ -333,7 +333,7 @@ fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
         (name == from).then(|| full_name::sql(to)).inspect(|_| found.set(true))
     });
     let (sql, usual) = (expr.to_sql(), next_value_of(to));
-    // Tools recognise a column that counts by the exact text of its default.
+    // Tools recognise a serial column by the exact text of its default.
     let is_usual =
         [&usual, &usual.replace("::regclass", "")].map(|own| own.eq_ignore_ascii_case(&sql));
     found.get().then(|| if is_usual.contains(&true) { usual } else { sql })

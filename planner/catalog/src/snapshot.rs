@@ -26,10 +26,11 @@ use crate::user_types::TypeDef;
 #[derive(Debug, Clone, Default)]
 pub struct CatalogSnapshot {
     version: u64,
-    /// Of what changes without raising the version: storage parameters.
+    /// A hash of the tables' `gc_window`, a storage parameter that changes without raising the
+    /// version.
     parameters: u64,
     tables: BTreeMap<TableId, Arc<TableDef>>,
-    /// Of tables, views and sequences.
+    /// The ids of tables, views and sequences by name.
     pub(super) names: HashMap<String, TableId>,
     index_names: HashMap<String, TableId>,
     storage: HashMap<TableId, TableId>,
@@ -41,9 +42,9 @@ pub struct CatalogSnapshot {
     in_conditions: HashSet<String>,
     /// Roles, and what they may do; the same from every database.
     access: Arc<Access>,
-    /// The database it is seen from,
+    /// The database that this catalog belongs to.
     pub(super) home: Home,
-    /// and its id; 0 for the first.
+    /// The id of the `home` database; 0 for the first.
     pub(super) home_id: TableId,
     /// The databases beside the first with their ids, where this is the catalog of one.
     pub other_databases: Vec<(String, TableId)>,
@@ -89,7 +90,7 @@ impl CatalogSnapshot {
         Ok(snapshot)
     }
 
-    /// The same with these types of users; `XX001` if two have one name.
+    /// Returns the catalog with these user-defined types; `XX001` if two have one name.
     pub fn with_types(mut self, types: impl IntoIterator<Item = TypeDef>) -> SqlResult<Self> {
         for def in types {
             if self.user_type(&def.name).is_some() {
@@ -104,7 +105,7 @@ impl CatalogSnapshot {
         Ok(self)
     }
 
-    /// The same with these sequences; `XX001` if two have one name.
+    /// Returns the catalog with these sequences; `XX001` if two have one name.
     pub fn with_sequences(
         mut self,
         sequences: impl IntoIterator<Item = impl Into<Arc<SequenceDef>>>,
@@ -120,7 +121,7 @@ impl CatalogSnapshot {
         Ok(self)
     }
 
-    /// The same with these roles and rights.
+    /// Returns the catalog with these roles and rights.
     #[must_use]
     pub fn with_access(self, access: impl Into<Arc<Access>>) -> Self {
         Self { access: access.into(), ..self }
@@ -146,7 +147,7 @@ impl CatalogSnapshot {
         self.sequences.get(self.names.get(name)?).map(AsRef::as_ref)
     }
 
-    /// The same catalog for somebody who does not find rows by these indexes.
+    /// Returns the catalog with these indexes hidden from readers.
     #[must_use]
     pub fn without_reading_by(mut self, indexes: &[(TableId, IndexId)]) -> Self {
         for (table, index) in indexes {
@@ -159,7 +160,7 @@ impl CatalogSnapshot {
         self
     }
 
-    /// The same catalog under another version.
+    /// Returns the catalog with another version number.
     #[must_use]
     pub fn as_version(&self, version: u64) -> Self {
         Self { version, seen_from: Arc::default(), ..self.clone() }
@@ -191,8 +192,8 @@ impl CatalogSnapshot {
         Some(RowType::anonymous(columns.iter().map(|own| (own.name.clone(), own.ty)).collect()))
     }
 
-    /// Another one for each catalog that a plan can tell apart: a plan may show what it was made
-    /// with.
+    /// A stamp that differs between any two catalogs that a plan can distinguish, since a plan may
+    /// return data from its catalog.
     pub fn stamp(&self) -> (u64, u64) {
         let mut parameters = DefaultHasher::new();
         (self.parameters, &self.home).hash(&mut parameters);

@@ -55,7 +55,7 @@ fn trials(
 }
 
 impl Alteration {
-    /// The same for a partition; `None` if it does not concern those.
+    /// The corresponding alteration of a partition; `None` if partitions are not affected.
     fn of_partition(&self) -> Option<Self> {
         let unnamed = |key: &NewKey| NewKey { name: None, ..key.clone() };
         Some(match self {
@@ -145,7 +145,7 @@ impl DdlOp {
             }
             all
         };
-        // What becomes another's rows must not be in the default partition.
+        // The default partition must hold no rows that now belong to another partition.
         let default = |parent: &String, table: &String| {
             let parent = catalog.table(parent)?;
             let is_default = |other: &&Arc<TableDef>| {

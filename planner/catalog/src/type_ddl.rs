@@ -25,7 +25,7 @@ pub enum NewKind {
     Composite(Vec<(String, NewType)>),
     /// A domain.
     Domain {
-        /// What it is made of.
+        /// The base type.
         ty: NewType,
         /// `NOT NULL`
         nullable: bool,
@@ -131,7 +131,7 @@ impl ColumnDef {
 }
 
 impl TypeDef {
-    /// Whether a column is of it.
+    /// Whether a column has this type.
     pub fn is_of(&self, column: &ColumnDef) -> bool {
         match self.kind {
             TypeKind::Enum(_) | TypeKind::Composite(_) => {
@@ -238,7 +238,7 @@ pub(super) fn drop(
     Ok(())
 }
 
-/// What is of a type: columns go with it if it is dropped with all of that.
+/// Lists what uses a type. With `cascade`, drops the columns of that type.
 fn uses_of(
     catalog: &CatalogSnapshot,
     def: &TypeDef,
@@ -270,7 +270,7 @@ fn uses_of(
     Ok(uses)
 }
 
-/// Tells of what goes with a type, or refuses because of it.
+/// Reports what is dropped with a type, or refuses the drop because of it.
 fn drop_with(
     def: &TypeDef,
     uses: &[String],

@@ -12,15 +12,15 @@ use crate::named::looked_up;
 /// A type that a user made.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TypeDef {
-    /// Its id: what `pg_type.oid` is derived from. The next one is that of its arrays.
+    /// The type's id: what `pg_type.oid` is derived from. The next one is that of its arrays.
     pub id: TableId,
-    /// Its name, unlike those of all tables.
+    /// The type's name, distinct from those of all tables.
     pub name: String,
-    /// What it is.
+    /// The kind of type, with its definition.
     pub kind: TypeKind,
 }
 
-/// What a type of a user is.
+/// The kind of a user-defined type.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TypeKind {
     /// `CREATE TYPE … AS ENUM`
@@ -34,9 +34,9 @@ pub enum TypeKind {
 /// What a domain adds to the type it is made of.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DomainDef {
-    /// That type.
+    /// The base type.
     pub ty: PgType,
-    /// Whether it may be NULL.
+    /// Whether values may be NULL.
     pub nullable: bool,
     /// What a column of it gets where an INSERT names none.
     pub default: Option<DefaultExpr>,
@@ -81,7 +81,7 @@ impl TypeDef {
         Some(DomainUse { oid: self.id.oid(), name: self.name.clone(), nullable, checks })
     }
 
-    /// The same type under another id: its own, and that of its arrays, change.
+    /// A copy of the type under another id, which changes its oid and that of its array type.
     #[must_use]
     pub fn with_id(&self, id: TableId) -> Self {
         let kind = match &self.kind {
@@ -97,7 +97,7 @@ impl TypeDef {
         Self { id, name: self.name.clone(), kind }
     }
 
-    /// Its name as messages have it.
+    /// The type's name as messages have it.
     pub fn sql_name(&self) -> String {
         full_name::sql(&self.name)
     }

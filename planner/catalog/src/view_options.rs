@@ -11,7 +11,7 @@ use crate::defs::ViewDef;
 
 const SECURITY_INVOKER: &str = "security_invoker";
 
-/// What a statement says of a view's options.
+/// The view options of a statement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ViewOptions {
     /// `None` if the statement leaves it alone.

@@ -1,8 +1,8 @@
 //! Views, and tables that are made of a query.
 //!
-//! A view keeps its query as text, and which tables it reads with how many columns they had: later
-//! ones are not there for it, so that `*` is what it was. A materialized view is a table that
-//! remembers its query.
+//! A view keeps its query as text, and which tables it reads with how many columns they had:
+//! columns added later are invisible to it, so `*` keeps its meaning. A materialized view is a
+//! table that remembers its query.
 
 use std::sync::Arc;
 
@@ -27,11 +27,11 @@ use crate::{codec, renames};
 /// The query of a statement that makes something of it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewQuery {
-    /// Its text.
+    /// The query's text.
     pub sql: String,
-    /// Its columns, found out when the statement is planned.
+    /// The query's columns, found out when the statement is planned.
     pub columns: Vec<(String, PgType)>,
-    /// What it reads, found out then.
+    /// The relations that the query reads, determined when the statement is planned.
     pub reads: Reads,
 }
 
@@ -56,7 +56,7 @@ pub enum RelationKind {
 /// A statement that makes something of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewRelation {
-    /// Its name.
+    /// The relation's name.
     pub name: String,
     /// What is made.
     pub kind: RelationKind,
@@ -70,9 +70,9 @@ pub struct NewRelation {
     pub query: NewQuery,
     /// Unless `WITH NO DATA`.
     pub with_data: bool,
-    /// Of a temporary table.
+    /// The `ON COMMIT` action of a temporary table.
     pub on_commit: Option<OnCommit>,
-    /// Of a view.
+    /// The options of a view.
     pub options: ViewOptions,
 }
 
@@ -86,7 +86,7 @@ fn wrong_type(name: &str, what: &str, hint: &str) -> SqlError {
 }
 
 impl NewRelation {
-    /// Its columns under their names.
+    /// The relation's columns, with their final names.
     fn columns(&self) -> SqlResult<Vec<(String, PgType)>> {
         let mut columns = self.query.columns.clone();
         if self.columns.len() > columns.len() {
@@ -200,7 +200,8 @@ pub fn reading(catalog: &CatalogSnapshot, of: &[TableId]) -> Vec<(TableId, Table
     views.chain(tables).collect()
 }
 
-/// The views that go with relations that are dropped; their client is told, or they are in the way.
+/// Drops the views that depend on dropped relations and sends a notice, or refuses the drop because
+/// of them.
 pub(super) fn before_drop(
     catalog: &CatalogSnapshot,
     dropped: &[TableId],
@@ -367,7 +368,7 @@ pub(super) fn refresh(
     changed(table, change)
 }
 
-/// Tells that a relation is none whose rows can be changed.
+/// Refuses a write to a relation whose rows cannot be changed.
 pub fn refuse_write(table: &TableDef) -> SqlResult<()> {
     match &table.materialized {
         Some(_) => {
@@ -394,7 +395,7 @@ impl CatalogSnapshot {
         self.views.get(&id)
     }
 
-    /// The same with these views; `XX001` if a name is taken.
+    /// Returns the catalog with these views; `XX001` if a name is taken.
     pub fn with_views(mut self, views: impl IntoIterator<Item = ViewDef>) -> SqlResult<Self> {
         for view in views {
             if self.is_taken(&view.name) {

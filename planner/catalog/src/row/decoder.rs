@@ -27,16 +27,16 @@ enum Source {
 pub struct RowLayout {
     prefix: Vec<u8>,
     key: Vec<(ColumnId, PgType)>,
-    /// The key columns of which the value knows more.
+    /// The key columns that are also stored in the value, because their key encoding is lossy.
     in_both: Vec<ColumnId>,
     columns: Vec<(ColumnId, PgType, String, bool)>,
-    /// What rows have that were written before a column was added, unless it is NULL.
+    /// The non-NULL values of added columns in rows that were written before.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     missing: Vec<(ColumnId, Vec<u8>)>,
 }
 
 impl RowLayout {
-    /// How the rows of a table lie, and which of their columns shall be decoded, in which order.
+    /// The layout of a table's rows, and the columns to decode, in order.
     pub fn new(table: &TableDef, projection: &[ColumnId]) -> SqlResult<Self> {
         let mut key = Vec::new();
         for part in &table.primary().columns {
@@ -77,7 +77,7 @@ pub struct Decoding {
 }
 
 impl Decoding {
-    /// Of rows that lie as `layout` says.
+    /// Prepares decoding for a layout.
     pub fn new(layout: RowLayout) -> Self {
         let source = |id: &ColumnId| {
             let at = layout.key.iter().position(|(key, _)| key == id);
@@ -102,7 +102,7 @@ impl Decoding {
         &self.schema
     }
 
-    /// How the rows lie.
+    /// The row layout.
     pub fn layout(&self) -> &RowLayout {
         &self.layout
     }
@@ -111,7 +111,7 @@ impl Decoding {
         self.layout.columns[at].1
     }
 
-    /// What a row has that was written before the column was there.
+    /// A column's value in rows that were written before it was added.
     fn missing(&self, id: ColumnId, at: usize) -> SqlResult<Datum<'_>> {
         match self.layout.missing.iter().find(|(missing, _)| *missing == id) {
             Some((_, value)) => value_from(value, self.ty(at)),

@@ -5,9 +5,9 @@
 //! one before) and, unless it is NULL, the length and bytes of its value. Columns that are not
 //! there were added later. Numbers are variable-length (seven bits a byte, the lowest first).
 //!
-//! Columns of the primary key whose key bytes do not tell everything (the digits a `numeric`
-//! shows, the sign of a float's zero) are in the value too. So are those of `bpchar`, for their
-//! blanks at the end; not every release writes or reads these, so the key stands in for them.
+//! Columns of the primary key whose key bytes lose information (the digits a `numeric` shows, the
+//! sign of a float's zero) are in the value too. So are those of `bpchar`, for their blanks at the
+//! end; not every release writes or reads these, so the key stands in for them.
 
 mod decoder;
 
@@ -214,7 +214,7 @@ pub struct Encoding {
 }
 
 impl Encoding {
-    /// Of the rows of a table.
+    /// Prepares encoding for a table.
     pub fn of(table: &TableDef) -> SqlResult<Self> {
         let known = |id: ColumnId| {
             let place = table.position(id);
@@ -244,7 +244,7 @@ impl Encoding {
         Ok(key.into())
     }
 
-    /// Its value.
+    /// The value of a row.
     pub fn value(&self, batch: &RecordBatch, row: usize) -> SqlResult<Bytes> {
         encode_columns(
             self.value
