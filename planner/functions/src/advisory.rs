@@ -1,17 +1,17 @@
-//! The functions of advisory locks, told apart by their names.
+//! The advisory lock functions, identified by their names.
 
-/// How a lock is asked for.
+/// The options of a lock request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Asked {
-    /// Others may share it.
+    /// Whether the lock is shared.
     pub shared: bool,
-    /// Until the transaction ends; else until the session gives it up.
+    /// Whether the lock lasts until the transaction ends; otherwise until the session releases it.
     pub in_txn: bool,
-    /// Waits for it.
+    /// Whether the call waits for the lock.
     pub waits: bool,
 }
 
-/// One of the functions.
+/// An advisory lock or sleep function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Function {
     /// `pg_advisory_lock`, `pg_try_advisory_xact_lock_shared` and so on
@@ -50,7 +50,7 @@ impl Function {
         }
     }
 
-    /// Whether it answers: those that wait have nothing to say.
+    /// Whether the function returns a value. The functions that wait return `void`.
     pub fn answers(self) -> bool {
         matches!(self, Self::Lock(Asked { waits: false, .. }) | Self::Unlock { .. })
     }

@@ -1,4 +1,4 @@
-//! The names of aggregates, for those who have to know them before anything is planned.
+//! The names of aggregates, for code that needs them before planning.
 
 const NAMES: &[&str] = &[
     "array_agg",

@@ -7,9 +7,9 @@ use quorate_types::keyenc::Datum;
 /// An argument as overload resolution sees it.
 #[derive(Debug, Clone)]
 pub struct Arg {
-    /// Its type.
+    /// The argument's type.
     pub ty: PgType,
-    /// Its value if it is a literal.
+    /// The argument's value if it is a literal.
     pub literal: Option<Datum<'static>>,
 }
 

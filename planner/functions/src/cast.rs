@@ -15,7 +15,7 @@ use quorate_types::{PgType, RowType, Simple, text, watchdog, zone};
 use crate::math::money::cast as cast_money;
 use crate::text::bits::cast as cast_bits;
 
-/// How a cast came to be: each allows what the ones before allow.
+/// The context of a cast. Each context also allows the casts of the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Context {
     /// Between an operator and its operand.
@@ -99,7 +99,8 @@ pub fn is_text(ty: PgType) -> bool {
     allowed(ty, PgType::Text) == Some(Context::Implicit)
 }
 
-/// A row without a name becomes any whose fields take its own; its texts may be untyped literals.
+/// An anonymous row casts to any row type whose fields accept its own. Its text fields may be
+/// untyped literals.
 fn allowed_for_rows(from: RowType, to: RowType) -> Option<Context> {
     let field = |(a, b): (PgType, PgType)| match allowed(a, b)? {
         context if to.is_anonymous() => Some(context),
@@ -316,7 +317,7 @@ fn to_clock_time(value: &Datum<'_>, from: PgType, to: PgType) -> SqlResult<Optio
     }))
 }
 
-/// From one type of a record to another.
+/// Converts between two `Simple` types.
 fn between(value: &Datum<'_>, from: Simple, to: Simple) -> SqlResult<Datum<'static>> {
     let Datum::Bytes(bytes) = value else { return Ok(owned(value.clone())) };
     Ok(match (from, to) {
@@ -347,7 +348,7 @@ fn between(value: &Datum<'_>, from: Simple, to: Simple) -> SqlResult<Datum<'stat
     })
 }
 
-/// Whether values of a type are whole numbers to the machine.
+/// Whether a type's values are represented as integers.
 fn whole(ty: PgType) -> bool {
     ty.is_integer() || ty.is_oid()
 }

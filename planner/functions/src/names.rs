@@ -6,8 +6,8 @@ pub const ROWS_OF: &str = "pg_rows_of_";
 /// See [`planned_name`].
 pub const PLANNED_REGEXP_REPLACE: &str = "pg_regexp_replace";
 
-/// The name of a function in plans. `regexp_replace` is another one there: in scan programs of
-/// version 0.1 it is DataFusion's.
+/// The name of a function in plans. `regexp_replace` is renamed, because in scan programs of
+/// version 0.1 that name means DataFusion's function.
 pub fn planned_name(name: &'static str) -> &'static str {
     if name == "regexp_replace" { PLANNED_REGEXP_REPLACE } else { name }
 }

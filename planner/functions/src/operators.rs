@@ -128,7 +128,7 @@ fn arithmetic(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
                     return Err(infinite_difference("timestamps"));
                 }
                 let diff = a.checked_sub(*b).ok_or_else(|| datetime::out_of_range("interval"))?;
-                // Whole days are told apart, as `timestamp_mi` does.
+                // Split off whole days, as `timestamp_mi` does.
                 let days = i32::try_from(diff / DAY).map_err(|_| overflow(PgType::Int4))?;
                 Ok(Datum::Interval(Interval { months: 0, days, micros: diff % DAY }))
             }
@@ -248,7 +248,7 @@ fn infinite_difference(what: &str) -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
 }
 
-/// The interval backwards.
+/// Negates an interval.
 fn opposite(by: Interval) -> SqlResult<Interval> {
     let range = || datetime::out_of_range("interval");
     Ok(Interval {

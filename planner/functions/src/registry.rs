@@ -90,7 +90,8 @@ impl Function {
         }
     }
 
-    /// Whether a plan passes the arguments to it. Otherwise a value takes the place of the call.
+    /// Whether a plan passes the arguments to the function. Otherwise a value takes the place of
+    /// the call.
     pub fn is_called(&self) -> bool {
         !matches!(self.code, Code::SessionValue(_) | Code::Constant(_))
     }

@@ -1,5 +1,5 @@
-//! Functions that ask or change the session. What has to be done for them is done where the plan is
-//! executed (`quorate_batch::exec`).
+//! Functions that read or change the session. They are evaluated where the plan is executed
+//! (`quorate_batch::exec`).
 
 use quorate_types::PgType;
 
@@ -9,78 +9,78 @@ use crate::registry::{Code, Registry};
 
 /// Reads a setting.
 pub const CURRENT_SETTING: &str = "current_setting";
-/// That of the client's encoding.
+/// Returns the client's encoding.
 pub const CLIENT_ENCODING: &str = "pg_client_encoding";
-/// Changes one.
+/// Changes a setting.
 pub const SET_CONFIG: &str = "set_config";
 
 /// Finds a type by its name, for drivers that ask at the start.
 pub const TO_REGTYPE: &str = "to_regtype";
 
-/// The same of a type that is there, or of its oid.
+/// Returns the oid of a type that must exist, given its name or oid.
 pub const TYPE_OID: &str = "pg_type_oid";
 
-/// The next value of a sequence,
+/// Returns the next value of a sequence.
 pub const NEXTVAL: &str = "nextval";
-/// its last one in this session,
+/// Returns this session's last value of a sequence.
 pub const CURRVAL: &str = "currval";
-/// the last one of any,
+/// Returns this session's last value of any sequence.
 pub const LASTVAL: &str = "lastval";
-/// and what it goes on from.
+/// Sets the value from which a sequence continues.
 pub const SETVAL: &str = "setval";
 
-/// Where one is: its last value, or whether that was given, for a query of its relation.
+/// Returns a sequence's `last_value` or `is_called`, for a query of its relation.
 pub const SEQUENCE_PLACE: &str = "pg_sequence_place";
 
-/// What a relation is called,
+/// Returns the name of a relation.
 pub const RELATION_NAME: &str = "pg_relation_name";
-/// and the oid of a name.
+/// Returns the oid of a relation, given its name.
 pub const RELATION_OID: &str = "pg_relation_oid";
-/// What another object is called, by its oid and the type that shows it.
+/// Returns the name of an object other than a relation, given its oid and its `reg…` type.
 pub const OBJECT_NAME: &str = "pg_object_name";
-/// and the other way round.
+/// Returns the oid of an object other than a relation, given its name.
 pub const OBJECT_OID: &str = "pg_object_oid";
-/// `pg_get_expr` with the schema of what it names,
+/// `pg_get_expr` with schema-qualified names.
 pub const QUALIFIED_EXPR: &str = "pg_qualified_expr";
-/// and `format_type`.
+/// `format_type` with schema-qualified names.
 pub const QUALIFIED_TYPE: &str = "pg_qualified_type";
-/// The same; NULL if there is none.
+/// Returns the oid of a relation, or NULL if there is none of that name.
 pub const TO_REGCLASS: &str = "to_regclass";
 /// Whether a relation is found without its schema.
 pub const IS_VISIBLE: &str = "pg_table_is_visible";
-/// How an index was made, or what one of its columns is,
+/// Returns the definition of an index, or of one of its columns.
 pub const INDEX: &str = "pg_get_indexdef";
-/// a constraint,
+/// Returns the definition of a constraint.
 pub const CONSTRAINT: &str = "pg_get_constraintdef";
-/// a view.
+/// Returns the query of a view.
 pub const VIEW: &str = "pg_get_viewdef";
-/// What a table is partitioned by,
+/// Returns a table's partition key.
 pub const PARTITION_KEY: &str = "pg_get_partkeydef";
-/// and which rows a partition has.
+/// Returns the condition that a partition's rows satisfy.
 pub const PARTITION: &str = "pg_get_partition_constraintdef";
 /// The sequence of a column.
 pub const SERIAL: &str = "pg_get_serial_sequence";
-/// The comment on an object,
+/// Returns the comment on an object.
 pub const COMMENT: &str = "obj_description";
-/// and on a column.
+/// Returns the comment on a column.
 pub const COLUMN_COMMENT: &str = "col_description";
 
-/// Cancels what another session does,
+/// Cancels another session's statement.
 pub const CANCEL: &str = "pg_cancel_backend";
-/// or ends it.
+/// Terminates another session.
 pub const TERMINATE: &str = "pg_terminate_backend";
 
-/// Forgets what statements have cost.
+/// Resets the statement statistics.
 pub const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
 
-/// Says something to those who listen.
+/// Sends a notification to a channel's listeners.
 pub const NOTIFY: &str = "pg_notify";
 
-/// What a role is called,
+/// Returns the name of a role.
 pub const USER_BY_ID: &str = "pg_get_userbyid";
-/// whether it may act as another,
+/// Returns whether a role may act as another.
 pub const HAS_ROLE: &str = "pg_has_role";
-/// and what it may do.
+/// Functions that report on roles and their privileges.
 pub const OF_RIGHTS: &[&str] = &[
     USER_BY_ID,
     HAS_ROLE,
@@ -93,7 +93,7 @@ pub const OF_RIGHTS: &[&str] = &[
     "has_any_column_privilege",
 ];
 
-/// Functions that tell of a relation.
+/// Functions that look up relations and other objects in the catalog.
 pub const OF_RELATIONS: &[&str] = &[
     TO_REGTYPE,
     TYPE_OID,

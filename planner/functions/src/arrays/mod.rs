@@ -77,7 +77,7 @@ fn element(ty: PgType) -> SqlResult<PgType> {
     element_of(ty).ok_or_else(|| SqlError::internal(format!("{ty} is no array")))
 }
 
-/// The array that a value is.
+/// Decodes a value as an array.
 pub fn array(value: &Datum<'_>, ty: PgType) -> SqlResult<PgArray> {
     match value {
         Datum::Bytes(bytes) => PgArray::from_bytes(bytes, element(ty)?),
@@ -233,7 +233,7 @@ pub fn concat(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     }
 }
 
-/// Two arrays, one behind the other.
+/// Concatenates two arrays.
 fn join(ty: PgType, a: &Datum<'_>, b: &Datum<'_>) -> SqlResult<Datum<'static>> {
     let (a, b) = match (a, b) {
         (Datum::Null, other) | (other, Datum::Null) => return Ok(owned(other.clone())),
@@ -356,7 +356,7 @@ fn split(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     PgArray::of(items).datum(PgType::Text)
 }
 
-/// An array of so many times the same.
+/// An array filled with copies of one value.
 fn fill(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let wrong = |message: &str| Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
     if v[1..].iter().any(|part| matches!(part, Datum::Null)) {

@@ -1,5 +1,5 @@
-//! `mode`, `percentile_cont` and `percentile_disc`: of the values that stand in WITHIN GROUP, in
-//! their order, as an array (`quorate_planner::parse::ordered_sets`).
+//! `mode`, `percentile_cont` and `percentile_disc`. They receive the sorted values of WITHIN GROUP
+//! as an array (`quorate_planner::parse::ordered_sets`).
 
 use quorate_types::PgType;
 use quorate_types::array::{PgArray, array_of, element_of};
@@ -36,9 +36,9 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
 
 /// The most frequent value.
 pub const MODE: &str = "mode";
-/// What lies at a part of the way through the values,
+/// The continuous percentile, interpolated between values.
 pub const CONTINUOUS: &str = "percentile_cont";
-/// or the value there.
+/// The discrete percentile, which is one of the values.
 pub const DISCRETE: &str = "percentile_disc";
 
 pub(crate) fn define(all: &mut Registry) {
@@ -56,7 +56,7 @@ fn values(call: &Call<'_>, v: &[Datum<'_>], at: usize) -> SqlResult<Vec<Datum<'s
     Ok(values)
 }
 
-/// The most frequent value, of several the first.
+/// The most frequent value; the first one in a tie.
 fn mode(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let own = element_of(call.types[0]).ok_or_else(|| SqlError::internal("an array expected"))?;
     let mut keyed = Vec::new();
@@ -106,7 +106,7 @@ fn percentiles(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     }
 }
 
-/// What lies so far on the way from one value to the next.
+/// Interpolates between two values.
 fn between(low: &Datum<'_>, high: &Datum<'_>, part: f64) -> SqlResult<Datum<'static>> {
     if part == 0.0 {
         return Ok(owned(low.clone()));

@@ -113,7 +113,7 @@ fn assign(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     replace(old, &part, array(&v[1], call.ret)?.items)?.datum(element)
 }
 
-/// An array with other elements in a part. One of one dimension grows for them.
+/// Replaces a slice of an array. A one-dimensional array grows as needed.
 fn replace(old: PgArray, part: &Bounds, values: Vec<Datum<'static>>) -> SqlResult<PgArray> {
     let before = bounds_of(&old);
     let count =

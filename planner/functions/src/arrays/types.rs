@@ -10,7 +10,7 @@ use crate::cast::is_text;
 use crate::resolve::common::common_type;
 use crate::resolve::{comparable, undefined};
 
-/// What arrays and the values beside them have in common: the types of both.
+/// The common array and element types of a call's arguments.
 fn both(name: &str, args: &[Arg], array_at: usize) -> SqlResult<(PgType, PgType)> {
     let mut types: Vec<Arg> =
         args.iter().take(if name == "array_replace" { 3 } else { 2 }).cloned().collect();
@@ -20,7 +20,7 @@ fn both(name: &str, args: &[Arg], array_at: usize) -> SqlResult<(PgType, PgType)
     Ok((array_of(ty)?, ty))
 }
 
-/// The one type of some types in a call, which does not exist without it.
+/// The common type of some arguments. Without one, the function does not exist.
 fn common(name: &str, args: &[Arg], types: &[Arg]) -> SqlResult<PgType> {
     let ty = common_type("ARRAY", types).map_err(|_| undefined(name, args))?;
     Ok(ty.without_modifier())

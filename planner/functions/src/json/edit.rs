@@ -1,4 +1,4 @@
-//! Functions that change a `jsonb`: `jsonb_set`, `jsonb_insert` and their kin.
+//! Functions that change a `jsonb`: `jsonb_set`, `jsonb_insert` and related functions.
 
 use quorate_types::PgType;
 use quorate_types::array::array_of;
@@ -15,7 +15,7 @@ use crate::registry::Registry;
 /// `#-`
 const DELETE: &str = "pg_json_delete";
 
-/// The one that says what NULL means.
+/// The variant of `jsonb_set` that specifies how to treat NULL.
 pub const SET_LAX: &str = "jsonb_set_lax";
 
 /// The types of a call; `None` if there is no such call.
@@ -57,16 +57,16 @@ fn is(value: Option<&Datum<'_>>, what: bool) -> bool {
     matches!(value, Some(Datum::Bool(own)) if *own == what)
 }
 
-/// What is done at a place.
+/// How a value is put at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum How {
-    /// What is there is replaced; what is not there is added,
+    /// Replaces an existing value, or adds a missing one.
     Set,
-    /// or not.
+    /// Replaces an existing value only.
     Replace,
-    /// It comes before the element of an array, or is a new key.
+    /// Inserts before an array element, or as a new key.
     Before,
-    /// It comes after the element.
+    /// Inserts after an array element.
     After,
 }
 
@@ -101,7 +101,7 @@ fn key_at<'a>(key: &'a Datum<'_>, nth: usize) -> SqlResult<&'a str> {
     string(key)
 }
 
-/// The same as a place among so many items, which may be before or behind them.
+/// A path key as an index among `items` items. It may be out of range on either side.
 fn place_at(key: &str, nth: usize, items: usize) -> SqlResult<i64> {
     let place: i32 = key.trim().parse().map_err(|_| {
         let message = format!("path element at position {nth} is not an integer: \"{key}\"");

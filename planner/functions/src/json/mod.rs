@@ -1,5 +1,5 @@
-//! Functions and operators of `json` and `jsonb`. A `json` gives its parts as they are written,
-//! a `jsonb` in their normal form.
+//! Functions and operators of `json` and `jsonb`. A `json` returns its parts as they are written, a
+//! `jsonb` in their normal form.
 
 pub(crate) mod edit;
 pub(crate) mod paths;
@@ -22,11 +22,11 @@ use crate::registry::Registry;
 pub const JSON_LINE: &str = "pg_json_line";
 /// `"a" : 1`
 pub const JSON_PAIR: &str = "pg_json_pair";
-/// An object of a list of such.
+/// Builds a `json` object from a list of pairs.
 pub const JSON_OBJECT: &str = "pg_json_object";
-/// The same as `jsonb`.
+/// Builds a `jsonb` object from a list of pairs.
 pub const JSONB_OBJECT: &str = "pg_jsonb_object";
-/// Before what stands on a line of its own in a list. No JSON has it.
+/// Marks a list item that goes on its own line. JSON text never contains this character.
 pub const OWN_LINE: char = '\u{1}';
 
 /// A row as `row_to_json` gives it, of names and values.
@@ -53,7 +53,7 @@ fn types_of_json(name: &str, args: &[Arg]) -> Option<Resolved> {
         "row_to_json" if matches!(value.ty, PgType::Simple(quorate_types::Simple::Row(_))) => {
             return Some(Resolved { args: vec![value.ty], ret: Json });
         }
-        // CASE does not tell the two apart.
+        // CASE does not distinguish `json` from `jsonb`.
         "row_to_json" => (matches!(value.ty, Json | Jsonb), Json),
         _ => return None,
     };
@@ -126,7 +126,7 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
     }
 }
 
-/// The same of those that make a JSON of lists, look for keys, or take parts out of it.
+/// The types of a call that builds JSON from lists, tests for keys, or extracts parts.
 fn types_of_lists(name: &str, args: &[Arg], own: PgType) -> SqlResult<Option<Resolved>> {
     use PgType::{Bool, Json, Jsonb, Text, Unknown};
     let is_jsonb = |arg: &Arg| arg.ty == Jsonb || arg.ty == Unknown && own == Jsonb;
@@ -624,7 +624,7 @@ pub fn scalar(value: &Datum<'_>, to: PgType) -> SqlResult<Datum<'static>> {
     }
 }
 
-/// What `jsonb_array_elements` and its like give, a row each.
+/// The rows that `jsonb_array_elements` and similar functions return.
 pub fn parts(function: &str, value: &Datum<'_>) -> SqlResult<Vec<Datum<'static>>> {
     let text = string(value)?;
     let wrong = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);

@@ -1,4 +1,4 @@
-//! `jsonb_path_query` and its kin, `@?` and `@@`.
+//! `jsonb_path_query` and related functions, `@?` and `@@`.
 
 use quorate_types::PgType;
 use quorate_types::array::PgArray;

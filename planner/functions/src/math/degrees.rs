@@ -8,7 +8,7 @@ use quorate_types::keyenc::Datum;
 use crate::operators::float_arg;
 use crate::registry::Registry;
 
-/// The values that results are made exact by, as the machine computes them.
+/// Machine-computed reference values that are used to make results exact.
 struct Known {
     sin_30: f64,
     one_minus_cos_60: f64,
@@ -123,7 +123,7 @@ macro_rules! to_angle {
 pub(crate) fn define(all: &mut Registry) {
     all.add("sind(float8) float8", of_angle!(|known, x, sine, _| sine * known.sine(x)));
     all.add("cosd(float8) float8", of_angle!(|known, x, _, cosine| cosine * known.cosine(x)));
-    // Never a zero below zero.
+    // Never return negative zero.
     all.add(
         "tand(float8) float8",
         of_angle!(|known, x, sine, cosine| {

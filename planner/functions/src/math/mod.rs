@@ -347,7 +347,7 @@ fn width_bucket(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         return match (before, after) {
             (true, _) => Ok(Datum::Int(0)),
             (_, true) => past(),
-            // Half of each, lest the width of all be infinite.
+            // Halve both, so that the total width cannot overflow to infinity.
             _ => {
                 let part = (x / 2.0 - low / 2.0) / (high / 2.0 - low / 2.0);
                 Ok(Datum::Int(((part * count as f64) as i64).min(count - 1) + 1))
@@ -379,7 +379,7 @@ fn width_bucket(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     fit(bucket.to_i64()?.and_then(|n| n.checked_add(1)), call.ret)
 }
 
-/// The digits behind the point of whichever has more.
+/// The larger of two numbers' scales.
 fn scale_of(a: &Numeric, b: &Numeric) -> i32 {
     let scale = |n: &Numeric| match n {
         Numeric::Finite { scale, .. } => i32::from(*scale),
@@ -429,7 +429,7 @@ fn inverse(call: &Call<'_>, v: &[Datum<'_>], f: fn(f64) -> f64) -> SqlResult<Dat
 /// Beyond this a square and the square plus one are the same number.
 const HUGE: f64 = (1 << 28) as f64;
 
-/// By the same formulas as the C library; Rust's overflows, and has other last digits.
+/// Uses the C library's formulas. Rust's version overflows and differs in the last digits.
 fn asinh(x: f64) -> f64 {
     let size = x.abs();
     let root = (x * x + 1.0).sqrt();
@@ -441,7 +441,7 @@ fn asinh(x: f64) -> f64 {
     of_size.copysign(x)
 }
 
-/// The same of its kin.
+/// Uses the C library's formulas, like `asinh`.
 fn acosh(x: f64) -> f64 {
     let beyond = x - 1.0;
     match x {

@@ -14,7 +14,7 @@ pub(crate) fn define(all: &mut Registry) {
             Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message))
         }
     });
-    // What `random()` gives, but always the same for one text.
+    // Like `random()`, but deterministic for a given text.
     all.add("pg_sample_draw(text) float8", |_, v| {
         let hash = Sha256::digest(v[0].bytes()?);
         let share = |below, byte: &u8| (below + f64::from(*byte)) / 256.0;

@@ -107,7 +107,7 @@ pub fn contained(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> 
     }))
 }
 
-/// `&&`: whether one has the other.
+/// `&&`: whether either network contains the other.
 pub fn overlap(v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let (a, b) = (address(&v[0])?, address(&v[1])?);
     Ok(Datum::Bool(a.contains(&b) || b.contains(&a)))

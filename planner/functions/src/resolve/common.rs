@@ -10,7 +10,7 @@ use crate::call::Arg;
 use crate::cast::{Context, allowed};
 use crate::registry::Overload;
 
-/// `typcategory`: types that are converted among themselves before others are looked at.
+/// `typcategory`: types that are converted among themselves before others are considered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Category {
     Bool,
@@ -136,9 +136,9 @@ fn with_digits(ty: PgType, args: &[Arg]) -> PgType {
 
 /// What was found among the overloads of a function.
 pub enum Choice<'a> {
-    /// This one is meant.
+    /// One overload matches best.
     One(&'a Overload),
-    /// Several are as good.
+    /// Several overloads match equally well.
     Several,
     /// None fits.
     None,

@@ -35,7 +35,7 @@ const CASTS: &[&str] = &[
 
 /// The types of a call of one of our functions, operators included.
 pub fn function(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
-    // Types with a record bring their own operators.
+    // `Simple` types define their own operators.
     if args.iter().any(|arg| matches!(arg.ty, PgType::Simple(_)))
         && let Choice::One(_) =
             choose(args, !names::operator_symbol(name).is_empty(), REGISTRY.overloads(name))
@@ -96,7 +96,7 @@ fn not_unique(name: &str, args: &[Arg]) -> SqlError {
     ))
 }
 
-/// The error for a function that there is not, with these arguments at least.
+/// The error for a function that does not exist, at least with these arguments.
 pub fn undefined_function(name: &str, args: &[Arg]) -> SqlError {
     let types: Vec<&str> = args.iter().map(|a| a.ty.sql_name()).collect();
     SqlError::new(
@@ -247,7 +247,7 @@ pub(crate) fn of_any_types(name: &'static str, args: &[Arg]) -> SqlResult<Option
     }
 }
 
-/// The number that a literal is, or that its text says.
+/// The number that a literal holds, as an integer or as text.
 fn whole_number<T: std::str::FromStr>(literal: &Datum<'_>) -> Option<T> {
     match literal {
         Datum::Int(number) => number.to_string().parse().ok(),
@@ -576,7 +576,7 @@ const COMPARING: &[&str] = &[
     "regexp_split_to_table",
 ];
 
-/// `0A000` for a function that compares texts, of which PostgreSQL's `citext` has its own.
+/// `0A000` for a function that compares texts, which PostgreSQL overloads for `citext`.
 pub fn refuse_citext(name: &str, args: &[Arg]) -> SqlResult<()> {
     let citext = PgType::Simple(Simple::Citext);
     if COMPARING.contains(&name)

@@ -1,5 +1,5 @@
-//! Functions and operators of PostgreSQL 15, to tell those that Quorate lacks from those that do
-//! not exist.
+//! Functions and operators of PostgreSQL 15, to distinguish those that Quorate lacks from those
+//! that do not exist.
 //!
 //! `postgres.txt` has a line for each name in `pg_catalog`, taken from PostgreSQL's own catalog:
 //! the name, then the types of its arguments for each way to call it. `()` takes none, `…` before a

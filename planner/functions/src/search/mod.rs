@@ -260,7 +260,7 @@ fn weights(call: &Call<'_>, value: &Datum<'_>) -> SqlResult<Weights> {
     for (weight, given) in weights.iter_mut().zip(given) {
         match given {
             Datum::Float4(own) if own > 1.0 => return Err(wrong("weight out of range")),
-            // Less than nothing stands for what is taken otherwise.
+            // A negative weight selects the default.
             Datum::Float4(own) if own >= 0.0 => *weight = own,
             Datum::Null => return Err(wrong("array of weight must not contain nulls")),
             _ => {}

@@ -43,7 +43,7 @@ fn lexemes(value: &Datum<'_>) -> SqlResult<BTreeSet<String>> {
     Ok(all)
 }
 
-/// What every document has that a node finds; `None` if it need have nothing.
+/// The part of a query that every matching document must contain; `None` if there is none.
 fn without_not(node: Node) -> Option<Node> {
     let (a, b, distance) = match node {
         Node::Value(_) | Node::Left => return Some(node),

@@ -99,7 +99,7 @@ fn set_bit(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     Ok(bits.into())
 }
 
-/// So many from a place on, which is counted from 1.
+/// The slice of `length` items from a position that is counted from 1.
 fn part(all: &[u8], from: i64, length: Option<i64>) -> SqlResult<&[u8]> {
     if length.is_some_and(|length| length < 0) {
         let message = "negative substring length not allowed";

@@ -21,8 +21,8 @@ const DAYS: [&str; 7] =
 const ROMAN: [&str; 12] =
     ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
-/// Patterns, longer ones before their beginnings. Letters of the same case as here are matched in
-/// any case where the value is a number.
+/// Patterns, longer ones before their prefixes. Letters of the same case as here are matched in any
+/// case where the value is a number.
 const PATTERNS: &[&str] = &[
     "Y,YYY", "YYYY", "YYY", "YY", "Y", "IYYY", "IYY", "IY", "MONTH", "MON", "MM", "MI", "MS",
     "DAY", "DDD", "DD", "DY", "D", "IDDD", "ID", "IW", "I", "HH24", "HH12", "HH", "SSSSS", "SSSS",
@@ -52,7 +52,7 @@ pub(crate) fn define(all: &mut Registry) {
             "to_char(interval, text) text stable",
         ],
         |call, v| match call.types[0] {
-            // Of numbers nothing is left then, of times NULL.
+            // An empty format returns an empty string for numbers, but NULL for times.
             PgType::Date | PgType::Timestamp | PgType::TimestampTz | PgType::Interval
                 if string(&v[1])?.is_empty() =>
             {
@@ -180,7 +180,7 @@ struct Shown {
     micros: i64,
     /// Seconds east of UTC, of a `timestamptz`.
     offset: Option<i64>,
-    /// What its zone is called then.
+    /// The zone's abbreviation at that time.
     called: String,
 }
 
@@ -393,7 +393,7 @@ impl Shown {
     }
 }
 
-/// What a text says, field by field.
+/// The fields parsed from a text.
 #[derive(Default)]
 struct Read {
     year: Option<i64>,
@@ -455,7 +455,7 @@ fn read(text: &str, format: &str) -> SqlResult<i64> {
 }
 
 impl Read {
-    /// Reads a field from the front of a text; answers what is left of it.
+    /// Reads a field from the front of a text; returns the rest.
     fn field<'a>(&mut self, name: &str, text: &'a str, fixed: bool) -> SqlResult<&'a str> {
         let width = match name {
             "YYYY" => 4,

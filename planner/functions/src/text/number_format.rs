@@ -44,7 +44,8 @@ fn picture(format: &str) -> SqlResult<Picture> {
     let upper = format.to_ascii_uppercase();
     let mut rest = upper.as_str();
     let mut seen_digit = false;
-    // Text before a digit moves the sign, and text alone has none: no case of either is known.
+    // In PostgreSQL, text before a digit moves the sign and text alone has none. Neither is
+    // supported.
     let mut seen_text = false;
     while let Some(c) = rest.chars().next() {
         let mut used = c.len_utf8();
@@ -142,7 +143,7 @@ fn float_digits(value: &Datum<'_>, wanted: usize) -> Option<(String, usize)> {
     Some((format!("{value:.decimals$}"), decimals))
 }
 
-/// `to_number(text, format)`: what lies otherwise than the format says is refused.
+/// `to_number(text, format)`: input that does not match the format is refused.
 pub fn to_number(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let (text, format) = (string(&v[0])?, string(&v[1])?);
     let picture = picture(format)?;

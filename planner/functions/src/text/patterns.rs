@@ -221,7 +221,7 @@ impl Iterator for Matches<'_> {
 }
 
 /// Where the match, or the group of it, is that the arguments ask for: after text and pattern come
-/// the start and which match, then at the places told the options and the group.
+/// the start and which match, then, at the given positions, the options and the group.
 fn nth(
     v: &[Datum<'_>],
     [options, group]: [usize; 2],

@@ -198,7 +198,7 @@ fn date_trunc(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         };
         let local = zone.local(micros);
         let cut = trunc_local(unit, local, call.ret)?;
-        // Parts of a day are cut where the clock stands, whole days are looked up again.
+        // Units below a day keep the offset; for days and above it is looked up again.
         let part = matches!(unit, "hour" | "minute" | "second" | "millisecond" | "microsecond");
         return Ok(Datum::Int(if part { cut - (local - micros) } else { zone.instant(cut)? }));
     }
@@ -276,7 +276,7 @@ fn field(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Option<Numeric>> {
         _ => (i64::MIN, i64::MAX),
     };
     if raw == first || raw == last {
-        // What only ever grows ends nowhere; the rest goes round and round.
+        // Monotonic fields of an infinite value are infinite; cyclic ones have no value.
         let grows = ["year", "decade", "century", "millennium", "julian", "isoyear", "epoch"];
         let end = if raw == last { Numeric::Infinity } else { Numeric::NegativeInfinity };
         return Ok(grows.contains(&unit).then_some(end));
@@ -312,7 +312,7 @@ fn field(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Option<Numeric>> {
 
 fn day_field(unit: &str, days: i64) -> Option<i64> {
     let (year, month, day) = civil_from_days(days);
-    // 1 BC is year −1 to whoever asks.
+    // 1 BC is reported as year −1.
     let shown = if year > 0 { year } else { year - 1 };
     let weekday = (days + 4).rem_euclid(7);
     Some(match unit {
@@ -422,8 +422,8 @@ fn make_time(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     Ok(Datum::Int((hour * 60 + minute) * 60 * SECOND + micros))
 }
 
-/// Whether two spans of time have a moment in common. One that ends where the other begins has
-/// none; an end that is not known makes the answer so where it counts.
+/// Whether two periods overlap. One that ends where the other begins does not. A NULL endpoint
+/// makes the result NULL where it matters.
 fn overlaps(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let moment = |value: &Datum<'_>| match value {
         Datum::Int(moment) => Some(*moment),
@@ -457,7 +457,7 @@ fn overlaps(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     })
 }
 
-/// `AT TIME ZONE`: what clocks there show at an instant, or the instant when they show this.
+/// `AT TIME ZONE`: converts an instant to a zone's local time, or a local time to an instant.
 fn at_time_zone(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     if let Datum::Int(infinite @ (i64::MAX | i64::MIN)) = v[1] {
         return Ok(Datum::Int(infinite));
@@ -501,7 +501,7 @@ fn make_timestamp(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>>
     Ok(Datum::Int(datetime::check_timestamp(days * DAY + time)?))
 }
 
-/// `make_timestamptz`: the time clocks show, in the session's zone or one that is named.
+/// `make_timestamptz`: a local time in the session's zone or a named one.
 fn make_timestamptz(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let local = int(&make_timestamp(call, v)?)?;
     let there = match v.get(6) {
@@ -518,7 +518,7 @@ fn make_timestamptz(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static
 
 /// `make_interval(years, months, weeks, days, hours, mins, secs)`
 fn make_interval(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
-    // There it wraps around.
+    // PostgreSQL wraps around on overflow.
     let range = || SqlError::unsupported("an interval this long");
     let parts = v[..6].iter().map(int).collect::<SqlResult<Vec<_>>>()?;
     let seconds = crate::operators::float_arg(call, v, 6)?;
