@@ -1,5 +1,5 @@
-//! `AS OF SYSTEM TIME`: which moment of the past a statement or transaction reads. sqlparser does
-//! not know it, so it is taken off the tokens.
+//! `AS OF SYSTEM TIME`: the past timestamp at which a statement or transaction reads. sqlparser
+//! does not know it, so it is taken off the tokens.
 
 use quorate_txn::config::FOLLOWER_READ_TIMESTAMP_LAG;
 use quorate_types::PgType;
@@ -14,27 +14,27 @@ use crate::tokens::{error_near, is_word, position};
 const WORDS: [&str; 4] = ["as", "of", "system", "time"];
 const SET_OPERATORS: [&str; 3] = ["union", "intersect", "except"];
 const DAY_US: i64 = 86_400_000_000;
-/// As PostgreSQL takes a month where it must be a span of time.
+/// The length of a month when PostgreSQL converts an interval to a duration.
 const DAYS_PER_MONTH: i64 = 30;
 
-/// The function that gives a moment followers can answer for.
+/// The function that returns a timestamp at which followers can serve reads.
 const FOLLOWERS: &str = "follower_read_timestamp";
 
-/// A moment of the past, as it is written.
+/// A past timestamp, as written in the statement.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum AsOf {
-    /// In quotes.
+    /// A string literal.
     Text {
-        /// What they hold.
+        /// The literal's text.
         text: String,
-        /// It says `INTERVAL`.
+        /// Whether the literal is marked `INTERVAL`.
         interval: bool,
     },
     /// `follower_read_timestamp()`: a little before now.
     Followers,
 }
 
-/// The moment that begins at a token, and how many tokens it has.
+/// The timestamp expression that begins at a token, and its length in tokens.
 fn at(tokens: &[TokenWithSpan], i: usize) -> Option<(AsOf, usize)> {
     let called = [Token::LParen, Token::RParen];
     if is_word(tokens.get(i), FOLLOWERS)
@@ -53,10 +53,11 @@ fn at(tokens: &[TokenWithSpan], i: usize) -> Option<(AsOf, usize)> {
     Some((as_of, place + 1 - i))
 }
 
-/// The moment after `AS OF SYSTEM TIME`, if these words are next, and how many tokens all have.
+/// The timestamp after `AS OF SYSTEM TIME`, if these words are next, and the clause's length in
+/// tokens.
 ///
 /// # Errors
-/// `42601` if no moment follows.
+/// `42601` if no timestamp follows.
 pub fn read(tokens: &[TokenWithSpan], i: usize, whole: &str) -> SqlResult<Option<(AsOf, usize)>> {
     if !WORDS.iter().enumerate().all(|(n, word)| is_word(tokens.get(i + n), word)) {
         return Ok(None);
@@ -73,16 +74,16 @@ pub fn read(tokens: &[TokenWithSpan], i: usize, whole: &str) -> SqlResult<Option
     Ok(Some((as_of, WORDS.len() + count)))
 }
 
-/// Takes `AS OF SYSTEM TIME` off a statement, all of which reads that moment.
+/// Takes `AS OF SYSTEM TIME` off a statement, all of which then reads at that timestamp.
 ///
 /// # Errors
-/// `42601` if no moment follows; `0A000` for two different ones, and where it seems to speak of a
-/// part of the statement: within brackets, or in some branches of a UNION only.
+/// `42601` if no timestamp follows; `0A000` for two different ones, and where it seems to apply to
+/// a part of the statement: within brackets, or in some branches of a UNION only.
 pub fn take(tokens: &mut Vec<TokenWithSpan>, whole: &str) -> SqlResult<Option<AsOf>> {
     let mut found: Option<AsOf> = None;
     let mut first = None;
     let (mut depth, mut i) = (0_usize, 0);
-    // Whether each branch of a UNION says it.
+    // Whether each branch of a UNION has the clause.
     let mut branches = vec![false];
     while i < tokens.len() {
         match &tokens[i].token {
@@ -131,8 +132,8 @@ fn of_a_part(place: usize) -> SqlError {
 }
 
 impl AsOf {
-    /// The moment, in microseconds since 1970: a timestamp in the zone of the session, or an
-    /// interval before now.
+    /// Resolves the clause to microseconds since 1970. It is a timestamp in the zone of the
+    /// session, or an interval before now.
     ///
     /// # Errors
     /// `22007` if it is neither; `22023` for the future.
@@ -179,7 +180,7 @@ fn interval_us(text: &str) -> SqlResult<i64> {
 }
 
 /// Whether a number without a sign follows one with a minus. To PostgreSQL `-1h30m` is half an hour
-/// ago, but hardly to those who write it.
+/// ago, which is hardly what the user means.
 fn minus_of_a_part(text: &str) -> bool {
     let (mut minus, mut last) = (false, ' ');
     for c in text.chars() {

@@ -7,7 +7,7 @@ use crate::tokens::{is_word, word};
 
 type Tokens = Vec<TokenWithSpan>;
 
-/// The tokens with each list of assignments rewritten that has such a one.
+/// Rewrites each assignment list that assigns to an element or field.
 pub fn to_calls(mut tokens: Tokens) -> Tokens {
     let verbs = ["update", "insert", "merge", "with", "explain"];
     if !verbs.iter().any(|verb| is_word(tokens.first(), verb)) {

@@ -1,9 +1,9 @@
 //! Long chains of operators: `a = 1 OR a = 2 OR …`, `1 + 1 + …`, `SELECT … UNION SELECT …`.
 //!
 //! sqlparser reads a chain in a loop, whatever its length, and makes a tree as deep as the chain is
-//! long; who walks such a tree, or only drops it, uses up its stack. So chains are counted in the
-//! tokens, before there is a tree, and ANDs and ORs, which programs do chain by the thousand, are
-//! put into a balanced tree.
+//! long; walking such a tree, or just dropping it, overflows the stack. So chains are counted in
+//! the tokens, before there is a tree, and ANDs and ORs, which programs do chain by the thousand,
+//! are put into a balanced tree.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -118,7 +118,7 @@ fn is_operand(token: &Token) -> bool {
     )
 }
 
-/// Whether what stands behind these tokens can only be an operand, whatever word it is: sqlparser
+/// Whether what stands after these tokens can only be an operand, whatever word it is: sqlparser
 /// takes `a.end + a.end` and `1 + end + on` as names. Only FROM with a relation may follow a star.
 fn wants_operand(tokens: &[TokenWithSpan], at: usize, word: Keyword) -> bool {
     let before = at.checked_sub(1).and_then(|before| tokens.get(before));
@@ -238,7 +238,7 @@ pub fn check_with(statement: &ast::Statement) -> SqlResult<()> {
         names: HashMap<*const Query, String>,
         /// The copies that one use of a name makes.
         of_name: HashMap<String, usize>,
-        /// Those counted so far in each query that is being visited.
+        /// The copies counted so far in each query that is being visited.
         open: Vec<usize>,
     }
     impl Copies {
@@ -301,7 +301,7 @@ pub fn balance(statement: &mut ast::Statement) {
             ControlFlow::Continue(())
         }
     }
-    // It never breaks off.
+    // The visitor never breaks.
     let _ = walk::visit_mut(statement, &mut Balance);
 }
 

@@ -22,7 +22,7 @@ pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpa
         if of_table && depth == i32::from(creates) && of_element(&mut r, creates, &mut out)? {
             continue;
         }
-        // What has no log in PostgreSQL has one here.
+        // Unlogged tables are logged like any other here.
         if creates && r.at == 1 && r.take("unlogged") {
             continue;
         }
@@ -48,7 +48,7 @@ pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpa
     Ok(out)
 }
 
-/// Takes what says where and how a relation is stored.
+/// Consumes a clause about where and how a relation is stored.
 fn of_storage(r: &mut Reader<'_>) -> SqlResult<bool> {
     let in_condition = r.tokens[..r.at].iter().any(|token| is_word(Some(token), "where"));
     if !in_condition && r.take("tablespace") {
@@ -109,7 +109,7 @@ fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -
     Ok(true)
 }
 
-/// Whether a constraint of a table begins behind these tokens.
+/// Whether a constraint of a table begins after these tokens.
 fn begins(out: &[TokenWithSpan]) -> bool {
     let [.., before, last] = out else { return false };
     matches!(last.token, Token::Comma | Token::LParen)

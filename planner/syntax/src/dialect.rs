@@ -17,7 +17,7 @@ pub struct Postgres;
 
 const INNER: PostgreSqlDialect = PostgreSqlDialect {};
 
-/// Answers that are PostgreSQL's.
+/// Methods that delegate to sqlparser's PostgreSQL dialect.
 macro_rules! same {
     ($($answer:ident),* $(,)?) => {
         $(fn $answer(&self) -> bool {
@@ -117,7 +117,7 @@ impl Dialect for Postgres {
         })
     }
 
-    /// sqlparser reads no `COLLATE` behind a cast.
+    /// sqlparser reads no `COLLATE` after a cast.
     fn parse_infix(
         &self,
         parser: &mut Parser,

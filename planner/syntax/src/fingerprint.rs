@@ -1,4 +1,4 @@
-//! What makes two texts the same plan.
+//! Fingerprints, which decide whether two statements share a plan.
 //!
 //! Literals are lifted into parameters only where PostgreSQL would plan the same with any other
 //! literal of the type: beside operators, in lists and VALUES, in WHERE, ON and SET. Ordinals,
@@ -20,11 +20,11 @@ use crate::tokens::{position, word};
 /// A literal lifted out of a statement: the value of a parameter after the client's own.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Literal {
-    /// Its type; `None` for a string, which gets its type from where it stands.
+    /// The literal's type; `None` for a string, which gets its type from where it stands.
     pub ty: Option<PgType>,
-    /// Its value; of a string, the text.
+    /// The literal's value; of a string, the text.
     pub value: Datum<'static>,
-    /// Where it stands: a character of the whole text, counted from 1.
+    /// The literal's position: a character of the whole text, counted from 1.
     pub position: usize,
 }
 
@@ -112,7 +112,7 @@ fn literal_of(token: &Token) -> Option<Literal> {
             let value = text.clone().into();
             Some(Literal { ty: None, value, position: 0 })
         }
-        // Its type depends on its sign.
+        // The number's type depends on its sign.
         Token::Number(digits, _) if digits == "2147483648" => None,
         Token::Number(digits, false) => number(digits),
         _ => None,
@@ -149,7 +149,7 @@ fn liftable_places(tokens: &[TokenWithSpan]) -> Vec<usize> {
     let mut out = Vec::new();
     // One entry per open bracket: whether literals may be lifted there now.
     let mut open = vec![false];
-    // In what ON CONFLICT finds an index by.
+    // Whether this is inside the conflict target of ON CONFLICT.
     let mut infers = false;
     for (i, token) in tokens.iter().enumerate() {
         let here = open.last_mut();
@@ -159,7 +159,7 @@ fn liftable_places(tokens: &[TokenWithSpan]) -> Vec<usize> {
                 let inner = *here && opens_expression(tokens, i);
                 open.push(inner);
             }
-            // All items of an array say together which type it has.
+            // The items of an array determine its type together.
             Token::LBracket => open.push(false),
             Token::RParen | Token::RBracket => {
                 open.pop();

@@ -1,5 +1,5 @@
-//! `ON CONFLICT (lower(email)) WHERE active`: of what stands there, sqlparser knows columns alone.
-//! All else travels as the name of a constraint, which [`Inference::of_name`] reads.
+//! `ON CONFLICT (lower(email)) WHERE active`: sqlparser accepts only columns as a conflict target.
+//! Anything else is encoded as the name of a constraint, which [`Inference::of_name`] reads.
 
 use std::borrow::Cow;
 
@@ -13,12 +13,12 @@ use crate::tokens::is_word;
 const MARK: &str = "quorate infers\u{1}";
 const BETWEEN: char = '\u{1}';
 
-/// By what a unique index is found for an ON CONFLICT clause.
+/// The conflict target from which ON CONFLICT infers a unique index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inference {
-    /// SQL of its columns and expressions.
+    /// The target's columns and expressions, as SQL.
     pub parts: Vec<String>,
-    /// SQL of its condition.
+    /// The target's predicate, as SQL.
     pub condition: Option<String>,
 }
 

@@ -6,6 +6,10 @@
 //!   [`inference`], [`regroup`] and [`chains`] close the gaps between sqlparser and PostgreSQL.
 //! * [`walk`] visits trees, and [`print`](mod@print) writes them as text that parses again.
 //! * [`names`] folds identifiers and names result columns; [`locate`] gives errors a position.
+//! * `asof` reads `AS OF SYSTEM TIME`; `locking` describes locking clauses; `balanced` builds
+//!   shallow trees from long lists.
+//! * `operators` splits operators as PostgreSQL does; `offsets` converts token positions;
+//!   `assignments` rewrites assignments to elements and fields; `lacking` names unsupported syntax.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod asof;

@@ -1,8 +1,8 @@
-//! Where in the text an error found by planning belongs.
+//! Finds the position in the text of an error raised during planning.
 //!
-//! Planning works on a tree without places, so an error that names something is placed where its
-//! name stands among the tokens: a column where no call or alias stands, a function before its
-//! bracket, a table behind FROM, a literal where its text stands.
+//! Planning works on a tree without positions, so an error that names something is placed at that
+//! name among the tokens: a column where the name is no call or alias, a function before its
+//! bracket, a table after FROM, a literal at its text.
 
 use quorate_types::error::{SqlError, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -17,7 +17,7 @@ struct Place<'a> {
     tokens: &'a [TokenWithSpan],
 }
 
-/// The error with its place, if it has none yet and its words tell of one.
+/// Adds a position to an error that has none, if its message names something in the tokens.
 pub fn located(error: SqlError, tokens: &[TokenWithSpan]) -> SqlError {
     if error.position.is_some() {
         return error;

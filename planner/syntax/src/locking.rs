@@ -1,4 +1,4 @@
-//! What a locking clause (`FOR UPDATE` and its kin) asks for.
+//! What a locking clause (`FOR UPDATE` and related clauses) asks for.
 
 /// The four row locks of Postgres, weakest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -28,11 +28,11 @@ impl LockStrength {
 /// What to do about rows that others have locked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LockWait {
-    /// Wait for them.
+    /// Wait for the locks.
     #[default]
     Block,
     /// `NOWAIT`: an error.
     NoWait,
-    /// `SKIP LOCKED`: leave them out.
+    /// `SKIP LOCKED`: skip the locked rows.
     SkipLocked,
 }

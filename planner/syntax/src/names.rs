@@ -5,7 +5,7 @@ use sqlparser::ast::{self, Expr as SqlExpr, Ident, SelectItem, SetExpr};
 
 /// A schema that nothing is in but the table of a statement's own rows.
 pub const OWN_SCHEMA: &str = "quorate_own";
-/// Their names.
+/// The names of the functions that report transaction status.
 pub const TXN_STATUS_FUNCTIONS: &[&str] = &[
     "txn_status",
     "pg_xact_status",

@@ -42,7 +42,7 @@ pub fn position(place: Location) -> usize {
     usize::try_from(place.column).unwrap_or(1)
 }
 
-/// The same as a number of bytes, counted from 0.
+/// A converted position as a byte offset, counted from 0.
 pub fn byte_at(place: Location) -> usize {
     usize::try_from(place.line.saturating_sub(1)).unwrap_or(0)
 }

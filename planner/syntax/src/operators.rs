@@ -13,7 +13,7 @@ use crate::offsets::{Offsets, byte_at};
 /// Characters that no operator of the SQL standard has.
 const SPECIAL: [char; 10] = ['~', '!', '@', '#', '^', '&', '|', '`', '?', '%'];
 
-/// Comments right behind an operator that are seen as such; what follows each is cut once more.
+/// Comments right after an operator that are seen as such; what follows each is cut once more.
 const COMMENTS_MAX: usize = 16;
 
 /// The tokens of a text, white space and comments among them.

@@ -69,7 +69,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// `AS OF SYSTEM TIME` and its moment, if that is next.
+    /// `AS OF SYSTEM TIME` and its timestamp, if that is next.
     pub fn as_of(&mut self) -> SqlResult<Option<AsOf>> {
         let found = asof::read(self.tokens, self.at, self.text)?;
         Ok(found.map(|(as_of, count)| {
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    /// What is left.
+    /// The remaining tokens.
     pub fn rest(&mut self) -> &'a [TokenWithSpan] {
         let rest = self.tokens.get(self.at..).unwrap_or_default();
         self.at = self.tokens.len();
@@ -103,7 +103,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Nothing may follow.
+    /// Fails if any token remains.
     pub fn end(&self) -> SqlResult<()> {
         if self.at < self.tokens.len() { Err(self.error()) } else { Ok(()) }
     }

@@ -1,7 +1,7 @@
-//! Expressions that sqlparser groups otherwise than PostgreSQL does, grouped as PostgreSQL does.
+//! Regroups expressions where sqlparser's precedence differs from PostgreSQL's.
 //!
-//! `a IS DISTINCT FROM b AND c` is read by sqlparser as if the AND stood in brackets, `- a ^ b` as
-//! if the power did. What the text has in brackets is a node of its own and is left alone.
+//! sqlparser reads `a IS DISTINCT FROM b AND c` as if the AND were in brackets, and `- a ^ b` as if
+//! the power were. Brackets in the text are a node of their own and are left alone.
 
 use sqlparser::ast::{BinaryOperator as Op, Expr, UnaryOperator};
 
@@ -78,7 +78,7 @@ impl Item {
     }
 }
 
-/// What `NOT` takes behind it binds tighter than this.
+/// The operand of `NOT` binds tighter than this.
 const NOT_STRENGTH: u8 = 3;
 
 fn flatten(expr: Expr, items: &mut Vec<Item>) {

@@ -1,5 +1,5 @@
-//! Syntax that sqlparser does not know, spelled as it does, token by token; what has no other
-//! spelling is refused by name.
+//! Rewrites syntax that sqlparser lacks into tokens that it accepts. Syntax with no such spelling
+//! is refused by name.
 
 use quorate_types::collation::{BYTEWISE, ICU_SUFFIX, collator};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -22,11 +22,11 @@ pub const CURRENT_OF: &str = "quorate_current_of";
 /// The column of an action that does nothing.
 pub const NOTHING: &str = "quorate_nothing";
 
-/// Words behind which a query begins.
+/// Words after which a query begins.
 const BEFORE_QUERY: [&str; 9] =
     ["as", "union", "intersect", "except", "all", "distinct", "explain", "analyze", "verbose"];
 
-/// Words behind which ONLY stands before a table.
+/// Words after which ONLY stands before a table.
 const BEFORE_ONLY: [&str; 4] = ["from", "join", "update", "into"];
 
 /// The tokens as sqlparser reads them.
@@ -95,7 +95,8 @@ pub fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
     Ok(out)
 }
 
-/// Clauses that are spelled otherwise: how many tokens they took. `None`: the word stays.
+/// Rewrites a clause that sqlparser spells differently, and returns the number of tokens consumed.
+/// `None`: the word stays.
 fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<Option<usize>> {
     let (token, next) = (&tokens[0], tokens.get(1));
     let before = out.last().and_then(word);
@@ -109,7 +110,8 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
             out.extend(mark.map(|own| TokenWithSpan::new(own, token.span)));
             2
         }
-        // `CREATE INDEX … ON ONLY t`: the parser is told by a word that changes nothing here.
+        // `CREATE INDEX … ON ONLY t`: passed to the parser as a keyword that has no other effect
+        // here.
         Some("only")
             if before == Some("on") && is_table(next) && is_word(out.first(), "create") =>
         {
@@ -118,7 +120,7 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         }
         // The partitions of a table are read with it.
         Some("only") if is_table(next) && follows_table_word(out) => 1,
-        // An index goes the same way whatever the statement says.
+        // An index is built or dropped the same way with or without `CONCURRENTLY`.
         Some("concurrently") if before == Some("index") && is_word(out.first(), "drop") => 1,
         // `WHEN … THEN DO NOTHING` of a MERGE
         Some("do") if before == Some("then") && is_word(next, "nothing") => {
@@ -180,7 +182,7 @@ fn is_of_query(next: Option<&TokenWithSpan>) -> bool {
 }
 
 /// `FETCH FIRST (n) ROWS ONLY` as `LIMIT (n)`: the parser knows numbers alone. With `WITH TIES`,
-/// the number stands in a call that says so. How many tokens that took.
+/// the number stands in a call that marks it. Returns the number of tokens consumed.
 fn fetch(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> usize {
     let ends = |at: &usize| is_word(tokens.get(*at), "row") || is_word(tokens.get(*at), "rows");
     let end = (2..tokens.len()).find(ends).unwrap_or(tokens.len());
@@ -230,7 +232,8 @@ fn open_symmetric(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> Sql
     Ok(end)
 }
 
-/// `USING`, or with an operator behind it the direction that this is; how many tokens that took.
+/// Rewrites `USING`, or `USING` with an operator as a sort direction. Returns the number of tokens
+/// consumed.
 fn using(
     token: &TokenWithSpan,
     next: Option<&TokenWithSpan>,
@@ -252,7 +255,7 @@ fn index_of_only(token: &TokenWithSpan, out: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// What stands for `DO NOTHING` behind `WHEN … THEN` of a MERGE.
+/// What stands for `DO NOTHING` after `WHEN … THEN` of a MERGE.
 fn do_nothing(token: &TokenWithSpan, out: &mut Vec<TokenWithSpan>) -> SqlResult<()> {
     let matched = out.iter().rposition(|t| is_word(Some(t), "matched"));
     let not = matched.and_then(|at| at.checked_sub(1));
@@ -294,7 +297,8 @@ fn slice(colon: &TokenWithSpan, next: Option<&TokenWithSpan>, out: &mut Vec<Toke
     }
 }
 
-/// `similar p escape e` within `substring(x …)`, as two arguments more; how many tokens it has.
+/// `similar p escape e` within `substring(x …)`, as two more arguments. Returns the number of
+/// tokens consumed.
 fn similar(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> usize {
     let escape = tokens.iter().position(|token| is_word(Some(token), "escape"));
     let end = escape.map_or(tokens.len(), |at| at + 1);
@@ -341,7 +345,7 @@ fn follows_table_word(out: &[TokenWithSpan]) -> bool {
     }
 }
 
-/// Whether `FROM` stands behind `trim(both`, with nothing to trim between them.
+/// Whether `FROM` stands after `trim(both`, with nothing to trim between them.
 fn is_trim_end(before: &str, out: &[TokenWithSpan]) -> bool {
     let opened = |at: usize| {
         let at = out.len().checked_sub(at);

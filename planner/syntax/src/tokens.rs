@@ -57,7 +57,7 @@ fn is_hexadecimal_number(token: &TokenWithSpan) -> bool {
         if start.line == end.line && end.column == start.column + digits.len() as u64 + 2)
 }
 
-/// Names have no character by which they could be taken for full ones.
+/// Refuses identifiers that contain the separator characters of full names.
 fn refuse_full_names(text: &str, tokens: &[TokenWithSpan]) -> SqlResult<()> {
     if !text.contains([BETWEEN, IN_DATABASE]) {
         return Ok(());
@@ -75,7 +75,7 @@ fn refuse_full_names(text: &str, tokens: &[TokenWithSpan]) -> SqlResult<()> {
     }
 }
 
-/// Where a colon may stand: once between the brackets behind a value.
+/// Where a colon may stand: once between the brackets after a value.
 #[derive(Debug, Default)]
 struct Slices {
     /// For each bracket that is open, whether a colon may follow.
@@ -123,7 +123,7 @@ fn joined(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     out
 }
 
-/// Cuts names that are too long, as PostgreSQL does, and tells of each.
+/// Truncates names that are too long, as PostgreSQL does, and returns a notice for each.
 pub fn cut_names(tokens: &mut [TokenWithSpan]) -> Vec<SqlError> {
     let mut notices = Vec::new();
     for token in tokens {
@@ -193,7 +193,7 @@ pub fn error_near(token: &TokenWithSpan, text: &str) -> SqlError {
     SqlError::syntax(format!("syntax error at or near \"{shown}\"")).at(position(token.span.start))
 }
 
-/// What PostgreSQL says where sqlparser gives up.
+/// PostgreSQL's error for the position where sqlparser gives up.
 pub fn syntax_error(error: &ParserError, tokens: &[TokenWithSpan], text: &str) -> SqlError {
     let message = match error {
         ParserError::RecursionLimitExceeded => {

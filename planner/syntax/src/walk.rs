@@ -123,7 +123,7 @@ pub fn queries(tree: &impl Visit) -> usize {
         }
     }
     let mut found = Queries(0);
-    // It never breaks off.
+    // The visitor never breaks.
     let _ = visit(tree, &mut found);
     found.0
 }
