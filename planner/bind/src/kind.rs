@@ -1,4 +1,4 @@
-//! The kinds of statements, with all that a command says.
+//! The kinds of statements, with the arguments of commands.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::commands::{
 };
 use crate::copy::Copy;
 
-/// What kind of statement it is, and all that commands say.
+/// The kind of a statement, with the arguments of a command.
 #[derive(Debug, Clone, PartialEq)]
 pub enum StatementKind {
     /// `LISTEN`, `UNLISTEN`, `NOTIFY`
@@ -41,7 +41,7 @@ pub enum StatementKind {
     SetCharacteristics(TxnModes),
     /// `SET`; `true`: `LOCAL`.
     Set(String, SetValue, bool),
-    /// `SELECT txn_status('token')` and its kind.
+    /// `SELECT txn_status('token')` and related functions.
     TxnStatus(TxnStatusCall),
     /// `SHOW`; `None`: `ALL`.
     Show(Option<String>),
@@ -55,23 +55,23 @@ pub enum StatementKind {
     SetConstraints {
         /// Which; none: all.
         names: Vec<String>,
-        /// Whether they are looked at when the transaction commits.
+        /// Whether they are checked when the transaction commits.
         deferred: bool,
     },
-    /// A command about something of which there is none (cursors, listeners, temporary tables): the
-    /// tag to answer.
+    /// A command about something that does not exist (cursors, listeners, temporary tables), with
+    /// the tag to return.
     Nothing(&'static str),
     /// `DEALLOCATE`; `None`: `ALL`.
     Deallocate(Option<String>),
     /// `PREPARE name (types) AS body`
     Prepare {
-        /// Its name.
+        /// The prepared statement's name.
         name: String,
-        /// Types of its parameters, as far as they are said.
+        /// The parameter types, as far as they are declared.
         types: Vec<String>,
         /// The statement.
         body: Arc<str>,
-        /// Characters of the text before it.
+        /// The number of characters before the body in the text.
         offset: usize,
     },
     /// `EXECUTE name (arguments)`
@@ -91,7 +91,7 @@ pub enum StatementKind {
     Do(Box<DoBlock>),
     /// A schedule of backups.
     Schedule(ScheduleCommand),
-    /// `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and their kind
+    /// `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and so on
     Cluster(ClusterCommand),
     /// `COPY`
     Copy(Arc<Copy>),
@@ -103,7 +103,7 @@ pub enum StatementKind {
     CloseCursor(Option<String>),
     /// `VACUUM`, `ANALYZE`
     Maintenance(Maintenance),
-    /// There is nothing to do, of which the client is told: the tag to answer, and why.
+    /// A command that only sends a notice: the tag to return, and the notice.
     Noted(String, Box<SqlError>),
     /// `LOCK TABLE`
     LockTable(LockTable),

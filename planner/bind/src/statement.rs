@@ -18,21 +18,21 @@ use crate::{StatementKind, internal};
 /// One statement of a text.
 #[derive(Debug, Clone)]
 pub struct Statement {
-    /// Its text, without the semicolon.
+    /// The statement's text, without the semicolon.
     pub text: Arc<str>,
-    /// What it is the same plan as: its tokens, literals lifted.
+    /// The plan cache key: the statement's tokens with literals lifted.
     pub fingerprint: Arc<str>,
     /// The literals that were lifted: parameters after the client's own.
     pub lifted: Vec<Literal>,
     /// The highest `$n` in the text.
     pub params: usize,
-    /// What it is.
+    /// The kind of statement.
     pub kind: StatementKind,
-    /// The moment of the past it reads.
+    /// The `AS OF SYSTEM TIME` timestamp at which the statement reads.
     pub as_of: Option<AsOf>,
-    /// What the client should know of the text up to its end.
+    /// Notices for the client about the text up to the end of this statement.
     pub notices: Vec<SqlError>,
-    /// It is the query of a cursor.
+    /// Whether the statement is the query of a cursor.
     pub of_cursor: bool,
     tokens: Arc<[TokenWithSpan]>,
     whole: Arc<str>,
@@ -45,7 +45,7 @@ pub fn parse(text: &str) -> SqlResult<Vec<Statement>> {
     statements(tokens, text)
 }
 
-/// The same for a text that the planner has written. It may call internal functions.
+/// Parses a text that the planner has generated, which may call internal functions.
 pub fn parse_generated(text: &str) -> SqlResult<Vec<Statement>> {
     statements(tokens::tokenize(text)?, text)
 }
@@ -69,7 +69,7 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
     let text: Arc<str> = tokens::text_of(whole, &tokens).into();
     let kind = commands::command(&tokens, whole)?.unwrap_or(StatementKind::Plan);
     let text = match &kind {
-        // Others see what a session runs.
+        // Other sessions can see the statement's text, so remove the password.
         StatementKind::Ddl(DdlOp::Role(op)) if op.has_password() => {
             Arc::from(fingerprint::without_values(&text))
         }
@@ -146,16 +146,16 @@ impl Statement {
         &self.whole
     }
 
-    /// The error with the place of the name it is about, if it tells of one.
+    /// Adds to an error the position of the name that it mentions, if any.
     pub fn located(&self, error: SqlError) -> SqlError {
         locate::located(error, &self.tokens)
     }
 
-    /// The statement with the names of a command looked up in a catalog; those of a plan are when
-    /// it is planned.
+    /// Resolves the names of a command in a catalog. The names of other statements are resolved
+    /// during planning.
     ///
     /// # Errors
-    /// `3F000` for a schema that is not there.
+    /// `3F000` for a schema that does not exist.
     pub fn looked_up(self, catalog: &Arc<CatalogSnapshot>, path: &Path) -> SqlResult<Self> {
         let names = matches!(
             self.kind,

@@ -1,5 +1,5 @@
-//! Objects of kinds that there are none of: functions, triggers, policies and so on. To make one is
-//! refused by its name; to drop one finds none, as `DROP … IF EXISTS` expects.
+//! Kinds of objects that Quorate lacks: functions, triggers, policies and so on. Creating one is
+//! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
 
 use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 use super::objects::ReadObjects;
 use crate::StatementKind;
 
-/// What a kind is called, and what is said of one that is missing.
+/// The name of each kind, and the SQLSTATE for a missing object of that kind.
 const KINDS: &[(&str, SqlState)] = &[
     ("function", SqlState::UNDEFINED_FUNCTION),
     ("procedure", SqlState::UNDEFINED_FUNCTION),
@@ -123,7 +123,8 @@ fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
 pub struct LockTable {
     /// The tables.
     pub tables: Vec<String>,
-    /// Nobody else may have the same lock: `SHARE UPDATE EXCLUSIVE`. Weaker ones meet nobody.
+    /// Whether the lock conflicts with itself: `SHARE UPDATE EXCLUSIVE`. Weaker locks conflict with
+    /// nothing.
     pub exclusive: bool,
     /// `NOWAIT`
     pub nowait: bool,

@@ -12,7 +12,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::objects::ReadObjects;
 use super::{roles, sequences, storage};
 
-/// Actions that mean nothing here; a name follows those that say `true`.
+/// Actions without effect here; `true`: a name follows.
 const WITHOUT_EFFECT: &[(&[&str], bool)] = &[
     (&["cluster", "on"], true),
     (&["set", "tablespace"], true),
@@ -129,7 +129,7 @@ fn action(
         named.then(|| r.name()).transpose()?;
         Alteration::Nothing
     } else if kind == ["index"] && r.take_all(&["attach", "partition"]) {
-        // The index of a partition is one already.
+        // The partition's index is attached already.
         r.object().map(|_| Alteration::Nothing)?
     } else if r.take_all(&["disable", "trigger", "all"]) {
         Alteration::DisableTriggers

@@ -18,7 +18,7 @@ pub enum BackupCommand {
         url: String,
         /// `INTO LATEST IN 'url'`: only what was changed since the newest one there.
         changes: bool,
-        /// `WITH revision_history`: also what was before the moment.
+        /// `WITH revision_history`: also the versions before the backup's timestamp.
         history: bool,
     },
     /// `RESTORE [TABLE a, b] FROM 'url' [AS OF SYSTEM TIME '…']`
@@ -27,7 +27,8 @@ pub enum BackupCommand {
         tables: Vec<String>,
         /// The folder of backups.
         url: String,
-        /// The moment, or the newest backup before it; without it, the newest.
+        /// The timestamp to restore, or else the newest backup before it; `None`: the newest
+        /// backup.
         as_of: Option<AsOf>,
     },
     /// `SHOW BACKUPS FROM 'url'`
@@ -37,7 +38,7 @@ pub enum BackupCommand {
     },
 }
 
-/// What comes behind `BACKUP`.
+/// Parses what follows `BACKUP`.
 pub(super) fn backup(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
     let tables = tables(r)?;
     if !r.take("into") {
@@ -58,7 +59,7 @@ pub(super) fn history(r: &mut Reader<'_>) -> SqlResult<bool> {
     }
 }
 
-/// What comes behind `RESTORE`.
+/// Parses what follows `RESTORE`.
 pub(super) fn restore(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
     let tables = tables(r)?;
     if !r.take("from") {
@@ -68,7 +69,7 @@ pub(super) fn restore(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
     Ok(BackupCommand::Restore { tables, url, as_of: r.as_of()? })
 }
 
-/// What comes behind `SHOW BACKUPS FROM`.
+/// Parses what follows `SHOW BACKUPS FROM`.
 pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<BackupCommand> {
     Ok(BackupCommand::Show { url: url(r)? })
 }

@@ -1,5 +1,5 @@
-//! `DO` blocks, as migration tools write them: statements, `IF`, `RAISE`, and errors that may
-//! happen. Anything else of PL/pgSQL is refused by its name.
+//! `DO` blocks, as migration tools write them: statements, `IF`, `RAISE`, and exception handlers.
+//! Anything else of PL/pgSQL is refused by its name.
 
 use std::sync::Arc;
 
@@ -11,9 +11,10 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 /// What a `DO` block does.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DoBlock {
-    /// One after another.
+    /// The steps, in order.
     pub steps: Vec<Step>,
-    /// What is done instead when one fails: all before is undone. The first that knows the error.
+    /// The exception handlers. When a step fails, all earlier steps are undone and the first
+    /// matching handler runs.
     pub handlers: Vec<Handler>,
 }
 
@@ -24,7 +25,7 @@ pub enum Step {
     Run(Arc<str>),
     /// Goes on with the steps of the first condition that is true.
     If(Vec<(Arc<str>, Vec<Step>)>),
-    /// Says something, or fails.
+    /// Raises a notice or an error.
     Raise(SqlState, String),
 }
 
@@ -33,7 +34,7 @@ pub enum Step {
 pub struct Handler {
     /// The errors; `None`: any.
     pub states: Vec<Option<SqlState>>,
-    /// What is done.
+    /// The handler's steps.
     pub steps: Vec<Step>,
 }
 
@@ -66,7 +67,7 @@ const STATEMENTS: [&str; 13] = [
     "revoke", "set", "truncate", "update",
 ];
 
-/// What comes behind `DO`.
+/// Parses what follows `DO`.
 pub(super) fn read(r: &mut Reader<'_>) -> SqlResult<DoBlock> {
     let language = |r: &mut Reader<'_>| match r.take("language") {
         true if r.take_token(&Token::SingleQuotedString(String::from("plpgsql"))) => Ok(()),
@@ -215,7 +216,7 @@ fn condition_steps(r: &mut Reader<'_>) -> SqlResult<Step> {
     }
 }
 
-/// What comes behind `RAISE`.
+/// Parses what follows `RAISE`.
 fn raise(r: &mut Reader<'_>) -> SqlResult<Step> {
     let levels = [
         ("exception", "P0001"),

@@ -6,14 +6,14 @@ use sqlparser::tokenizer::Token;
 
 use crate::StatementKind;
 
-/// What a session says of a channel.
+/// A command on a notification channel.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum ChannelCommand {
-    /// It hears what others say there.
+    /// `LISTEN`: subscribes the session to a channel.
     Listen(String),
-    /// Not any more; `None`: anywhere.
+    /// `UNLISTEN`; `None`: all channels.
     Unlisten(Option<String>),
-    /// It says something.
+    /// `NOTIFY`, with the channel and the payload.
     Notify(String, String),
 }
 

@@ -1,5 +1,5 @@
 //! Commands about nodes and ranges: `SHOW NODES`, `ALTER RANGE … RELOCATE TO`, `DECOMMISSION NODE`
-//! and their kind.
+//! and so on.
 
 use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 use super::objects::ReadObjects;
 use super::split::SplitTarget;
 
-/// What a job is told.
+/// An action on a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobAction {
     /// `PAUSE`
@@ -38,36 +38,36 @@ pub enum ClusterCommand {
     Job(JobAction, u64),
     /// `SHOW SYSTEM`: what `ALTER SYSTEM` has set.
     ShowSystem,
-    /// `PAUSE MOVES`, `RESUME MOVES`: whether replicas move but for those that are lost or leave.
+    /// `PAUSE MOVES`, `RESUME MOVES`. Replicas that are lost or leaving move even during a pause.
     PauseMoves(bool),
     /// `ALTER RANGE n RELOCATE TO (node, …)`
     Relocate {
         /// The range.
         range: u64,
-        /// Where its replicas shall be.
+        /// The nodes that should hold the replicas.
         nodes: Vec<u64>,
     },
     /// `ALTER RANGE n TRANSFER LEADER TO node`
     TransferLeader {
         /// The range.
         range: u64,
-        /// Who shall lead it.
+        /// The new leader.
         node: u64,
     },
-    /// `DRAIN NODE n`: it leads nothing and gets nothing.
+    /// `DRAIN NODE n`: the node leads no ranges and receives no replicas.
     Drain(u64),
-    /// `DECOMMISSION NODE n [DRY RUN]`: all it has goes elsewhere, then it is removed.
+    /// `DECOMMISSION NODE n [DRY RUN]`: moves all replicas off the node, then removes it.
     Decommission {
         /// The node.
         node: u64,
-        /// Only say what would be moved.
+        /// Only report what would be moved.
         dry_run: bool,
     },
-    /// `RECOMMISSION NODE n`: takes the two before back.
+    /// `RECOMMISSION NODE n`: reverts `DRAIN` or `DECOMMISSION`.
     Recommission(u64),
 }
 
-/// What comes behind `SHOW`.
+/// Parses what follows `SHOW`.
 pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     if r.take("nodes") {
         return Ok(Some(ClusterCommand::ShowNodes));
@@ -96,7 +96,7 @@ pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     Ok(Some(ClusterCommand::ShowRanges(Some(target))))
 }
 
-/// What comes behind `ALTER`; `None` if it is another statement.
+/// Parses what follows `ALTER`; `None` if it is another statement.
 pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     if !r.take("range") {
         return Ok(None);
@@ -108,7 +108,7 @@ pub(super) fn alter(r: &mut Reader<'_>) -> SqlResult<Option<ClusterCommand>> {
     if !r.take_all(&["relocate", "to"]) {
         return Err(r.error());
     }
-    // On a command line they would have to be quoted.
+    // The brackets are optional, because a shell would need them quoted.
     let in_brackets = r.take_token(&Token::LParen);
     let mut nodes = Vec::new();
     loop {

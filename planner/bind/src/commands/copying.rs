@@ -61,7 +61,7 @@ pub(super) fn copy(r: &mut Reader<'_>) -> SqlResult<Copy> {
     Ok(Copy { of, from, options: options.settle(from)?, condition })
 }
 
-/// A file or program of the server's, which nobody is let at.
+/// The error for a file or program on the server, which no role may access.
 fn of_server(r: &mut Reader<'_>, from: bool) -> SqlError {
     let program = r.take("program");
     if !matches!(r.peek().map(|t| &t.token), Some(Token::SingleQuotedString(_))) {

@@ -11,7 +11,7 @@ use crate::StatementKind;
 /// A `DECLARE … CURSOR`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Declare {
-    /// Its name.
+    /// The cursor's name.
     pub name: String,
     /// `SCROLL`
     pub scrolls: bool,
@@ -19,22 +19,22 @@ pub struct Declare {
     pub holds: bool,
     /// The query.
     pub query: Arc<str>,
-    /// Characters of the text before it.
+    /// The number of characters before the query in the text.
     pub offset: usize,
 }
 
-/// Which rows are wanted, from where a cursor stands.
+/// The rows to fetch, relative to the cursor's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
-    /// So many ahead, or back if it is below zero; none: the one where it stands.
+    /// So many rows forward, or backward if negative; 0: the current row.
     Ahead(i64),
-    /// The rest.
+    /// All remaining rows.
     All,
-    /// All before it, backwards.
+    /// All earlier rows, backwards.
     AllBack,
-    /// The one with this number, from the end if it is below zero.
+    /// The row with this number, counted from the end if negative.
     Absolute(i64),
-    /// The one so far ahead.
+    /// The row at this offset from the current one.
     Relative(i64),
 }
 
@@ -45,7 +45,7 @@ pub struct Fetch {
     pub cursor: String,
     /// Which rows.
     pub direction: Direction,
-    /// `MOVE`: they are not given out.
+    /// `MOVE`: the rows are not returned.
     pub moves: bool,
 }
 

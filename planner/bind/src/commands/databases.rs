@@ -19,7 +19,7 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
             DatabaseOp::Create { name, template, owner }
         }
         _ => {
-            // Whoever is connected to it finds nothing there from then on.
+            // Sessions connected to the database find it empty from then on.
             r.take("with");
             if r.take_token(&Token::LParen) && !(r.take("force") && r.take_token(&Token::RParen)) {
                 return Err(r.error());
@@ -31,7 +31,7 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
     Ok(Some(DdlOp::Database(op)))
 }
 
-/// The database that it is a copy of, and its owner; the other options say what is so here anyway.
+/// The template and the owner. The other options only restate what holds here anyway.
 fn options(r: &mut Reader<'_>) -> SqlResult<(Option<String>, Option<String>)> {
     let (mut template, mut owner) = (None, None);
     r.take("with");

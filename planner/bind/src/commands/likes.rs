@@ -8,7 +8,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::objects::ReadObjects;
 
-/// Takes them out of a statement.
+/// Removes the `LIKE` clauses from a statement and returns them.
 pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Like>> {
     let mut likes = Vec::new();
     let create = is_word(tokens.first(), "create");
@@ -24,7 +24,7 @@ pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Like>>
             let including = including(&mut r)?;
             likes.push(Like { source, at: columns, including });
             let end = tokens.len() - r.rest().len();
-            // With the comma behind it, or, if it is the last one, before it.
+            // Remove the comma after the clause too, or the one before it if the clause is last.
             let comma = |i: usize| tokens.get(i).is_some_and(|token| token.token == Token::Comma);
             let (from, to) = match (comma(end), comma(at - 1)) {
                 (true, _) => (at, end + 1),

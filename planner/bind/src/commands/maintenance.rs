@@ -6,14 +6,14 @@ use sqlparser::tokenizer::Token;
 
 use super::objects::ReadObjects;
 
-/// What they ask for. Old versions are collected without being asked.
+/// An `ANALYZE` or `VACUUM` command. Old versions are garbage-collected automatically.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Maintenance {
-    /// It is a `VACUUM`.
+    /// Whether the command is `VACUUM`.
     pub vacuums: bool,
     /// Statistics are to be gathered.
     pub analyzes: bool,
-    /// Of these tables; if it names none, of all.
+    /// The tables; if empty, all.
     pub tables: Vec<String>,
 }
 

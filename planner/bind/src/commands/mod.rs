@@ -51,11 +51,11 @@ pub enum IsolationLevel {
     ReadCommitted,
     /// One snapshot.
     RepeatableRead,
-    /// As if one after another.
+    /// Transactions behave as if they ran one after another.
     Serializable,
 }
 
-/// Modes of a transaction; `None` where nothing was said.
+/// Modes of a transaction; `None` where a mode is not specified.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct TxnModes {
     /// `ISOLATION LEVEL`
@@ -174,8 +174,8 @@ fn of_transaction(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Statement
     }))
 }
 
-/// What other databases need and Quorate takes: indexes keep their shape,
-/// and what is committed is on disk.
+/// Commands that other databases need and Quorate accepts without effect: indexes need no
+/// rebuilding, and commits are already on disk.
 fn without_effect(first: &str) -> Option<StatementKind> {
     Some(match first {
         "cluster" => StatementKind::Nothing("CLUSTER"),
@@ -217,7 +217,7 @@ fn of_catalog(first: &str, r: &mut Reader<'_>) -> Option<SqlResult<Option<Statem
     }
 }
 
-/// What comes behind `ALTER`; `None` if it is to be parsed.
+/// Parses what follows `ALTER`; `None` if it is to be parsed.
 fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     if let Some(split) = split::split_at(r)? {
         return Ok(Some(split));
@@ -256,7 +256,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     Ok(user_types::statement("alter", r)?.map(StatementKind::Ddl))
 }
 
-/// What comes behind `PREPARE` and `EXECUTE`.
+/// Parses what follows `PREPARE` and `EXECUTE`.
 fn named(r: &mut Reader<'_>, verb: &str) -> SqlResult<StatementKind> {
     if verb == "prepare" && r.take("transaction") {
         return Err(SqlError::unsupported("two-phase commit by the client"));

@@ -8,10 +8,10 @@ use sqlparser::tokenizer::Token;
 
 /// What a [`Reader`] can do with a catalog.
 pub(super) trait ReadObjects {
-    /// The full name of an object that is there.
+    /// The full name of an existing object.
     fn object(&mut self) -> SqlResult<String>;
 
-    /// The same behind `IF EXISTS`, if that was said: then its schema may be missing, too.
+    /// The full name of an object. After `IF EXISTS` its schema may be missing too.
     fn object_if(&mut self, if_exists: bool) -> SqlResult<String>;
 
     /// The rest of a `DROP`: the names, `IF EXISTS` and `CASCADE`.
@@ -20,10 +20,10 @@ pub(super) trait ReadObjects {
     /// The full name of an object that is to be made.
     fn new_object(&mut self) -> SqlResult<String>;
 
-    /// The same of one that may be temporary.
+    /// The full name of a new relation, which may be temporary.
     fn new_relation(&mut self, temporary: bool) -> SqlResult<String>;
 
-    /// The full name of a relation and that of one of its columns behind it.
+    /// The full name of a relation, followed by the name of one of its columns.
     fn column(&mut self) -> SqlResult<(String, String)>;
 }
 

@@ -1,4 +1,4 @@
-//! `CREATE ROLE` and its kin, `GRANT` and `REVOKE`, and whose an object is.
+//! `CREATE ROLE` and related statements, `GRANT` and `REVOKE`, and object ownership.
 
 use quorate_catalog::DdlOp;
 use quorate_catalog::grants::{AccessOp, Issuer, Named, Objects};
@@ -270,7 +270,7 @@ fn privileges(r: &mut Reader<'_>) -> SqlResult<Vec<Named>> {
     }
 }
 
-/// The sort of `TABLES`, `SEQUENCES` and so on; `None` for what there is none of.
+/// The sort of `TABLES`, `SEQUENCES` and so on; `None` for kinds that Quorate lacks.
 fn several(r: &mut Reader<'_>) -> SqlResult<Option<Sort>> {
     let sorts = [
         ("tables", Some(Sort::Table)),
@@ -285,7 +285,7 @@ fn several(r: &mut Reader<'_>) -> SqlResult<Option<Sort>> {
     found.map(|(_, sort)| *sort).ok_or_else(|| r.error())
 }
 
-/// What rights are on; `None`: functions and other things that there are none of.
+/// The objects of a grant; `None` for functions and other kinds that Quorate lacks.
 fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
     if r.take("all") {
         let sort = several(r)?;
@@ -377,7 +377,7 @@ pub(super) fn reassign(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     Ok(StatementKind::Ddl(DdlOp::Access(AccessOp::Reassign { from, to })))
 }
 
-/// Kinds of objects whose owner is said, and the tag to answer; without a sort, there are none.
+/// Kinds of objects that `OWNER TO` accepts, with the command tag; no sort if Quorate lacks them.
 const OWNED: [(&str, &str, Option<Sort>); 13] = [
     ("table", "ALTER TABLE", Some(Sort::Table)),
     ("materialized view", "ALTER MATERIALIZED VIEW", Some(Sort::Table)),

@@ -10,29 +10,29 @@ use super::backups::{BackupCommand, history, quoted, tables, url};
 pub enum ScheduleCommand {
     /// `CREATE SCHEDULE [IF NOT EXISTS] name FOR BACKUP … RECURRING '…' [FULL BACKUP '…' | ALWAYS]`
     Create {
-        /// Its name.
+        /// The schedule's name.
         name: String,
         /// Nothing is done if there is one of that name.
         if_not_exists: bool,
-        /// What is made each time; `changes` unless each is to be a full one.
+        /// The backup to run each time; it has `changes` set unless every backup is to be full.
         backup: BackupCommand,
-        /// When, as in a crontab.
+        /// When to run, in crontab format.
         recurring: String,
-        /// When it is to be a full one; `None`: when the backups need it.
+        /// When to take a full backup; `None`: whenever the backups need one.
         full: Option<String>,
     },
     /// `DROP SCHEDULE [IF EXISTS] name`
     Drop {
-        /// Its name.
+        /// The schedule's name.
         name: String,
         /// Nothing is done if there is none.
         if_exists: bool,
     },
     /// `PAUSE SCHEDULE name`, `RESUME SCHEDULE name`
     Pause {
-        /// Its name.
+        /// The schedule's name.
         name: String,
-        /// Whether it rests from now on.
+        /// Whether the schedule is paused from now on.
         paused: bool,
     },
     /// `SHOW SCHEDULES`

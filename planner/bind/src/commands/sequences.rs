@@ -1,4 +1,4 @@
-//! `CREATE`, `ALTER` and `DROP SEQUENCE`, and how the identities of columns count. The options may
+//! `CREATE`, `ALTER` and `DROP SEQUENCE`, and the options of identity columns. The options may
 //! stand in any order.
 
 use quorate_catalog::{DdlOp, SequenceOptions, type_named};
@@ -21,12 +21,12 @@ pub(super) fn number(r: &mut Reader<'_>) -> SqlResult<i64> {
     }
 }
 
-/// Options up to something else.
+/// Reads sequence options until something else follows.
 fn options(r: &mut Reader<'_>) -> SqlResult<SequenceOptions> {
     more_options(r, SequenceOptions::default())
 }
 
-/// The same, added to others.
+/// Reads further sequence options into existing ones.
 pub(super) fn more_options(
     r: &mut Reader<'_>,
     mut options: SequenceOptions,
@@ -108,7 +108,7 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
     Ok(Some(op))
 }
 
-/// Takes what stands in brackets behind each `AS IDENTITY` out of a statement: how it counts.
+/// Removes the bracketed options after each `AS IDENTITY` from a statement and returns them.
 pub fn take_identities(
     tokens: &mut Vec<TokenWithSpan>,
     text: &str,

@@ -1,4 +1,4 @@
-//! `SET`, `SHOW` and their kind, in all the spellings PostgreSQL takes.
+//! `SET`, `SHOW` and so on, in all the spellings PostgreSQL takes.
 
 use quorate_syntax::reader::Reader;
 use quorate_syntax::tokens::word;
@@ -23,7 +23,7 @@ impl SetValue {
     }
 }
 
-/// What comes behind `SET`.
+/// Parses what follows `SET`.
 pub(super) fn set(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     if r.take_all(&["session", "characteristics", "as", "transaction"]) {
         return Ok(StatementKind::SetCharacteristics(modes(r)?));
@@ -75,7 +75,7 @@ fn special(r: &mut Reader<'_>) -> SqlResult<(String, SetValue)> {
     }
 }
 
-/// What comes behind `SET CONSTRAINTS`.
+/// Parses what follows `SET CONSTRAINTS`.
 fn constraints(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     let mut names = Vec::new();
     if !r.take("all") {
@@ -91,7 +91,7 @@ fn constraints(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     }
 }
 
-/// What comes behind `SET TIME ZONE`.
+/// Parses what follows `SET TIME ZONE`.
 fn zone(r: &mut Reader<'_>) -> SqlResult<SetValue> {
     if r.take("local") {
         return Ok(SetValue::Default);
@@ -168,7 +168,7 @@ pub(super) fn setting_name(r: &mut Reader<'_>) -> SqlResult<String> {
     Ok(name)
 }
 
-/// What comes behind `SHOW`.
+/// Parses what follows `SHOW`.
 pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     if r.take_all(&["last", "transaction"]) {
         return Ok(StatementKind::Show(Some("last transaction".into())));
@@ -185,7 +185,7 @@ pub(super) fn show(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     })
 }
 
-/// What comes behind `RESET`.
+/// Parses what follows `RESET`.
 pub(super) fn reset(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     Ok(match setting_name(r)? {
         name if name == "all" => StatementKind::Reset(None),
@@ -193,7 +193,7 @@ pub(super) fn reset(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     })
 }
 
-/// What comes behind `DISCARD`. Plans are made anew when they must be.
+/// Parses what follows `DISCARD`. Plans are rebuilt automatically when needed.
 pub(super) fn discard(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     let kinds: [(&str, StatementKind); 5] = [
         ("all", StatementKind::DiscardAll),

@@ -42,7 +42,7 @@ pub(super) fn list(r: &mut Reader<'_>, set: bool) -> SqlResult<Parameters> {
     Ok(given)
 }
 
-/// What they mean for a table.
+/// Interprets storage parameters for a table.
 pub(super) fn of_table(given: &Parameters) -> SqlResult<TableOptions> {
     let mut options = TableOptions::default();
     for (name, value) in given {

@@ -1,5 +1,5 @@
-//! `SELECT txn_status('token')` and its kind: functions that tell how transactions end. They ask
-//! more than tables, so each stands alone in its `SELECT`; elsewhere it is not known.
+//! `SELECT txn_status('token')` and related functions, which report the outcome of transactions.
+//! They need more than table reads, so each must be alone in its `SELECT` and is unknown elsewhere.
 
 use quorate_syntax::names::TXN_STATUS_FUNCTIONS;
 use quorate_syntax::reader::Reader;
@@ -8,7 +8,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// The function that is asked, and what its result is called.
+/// A call of a status function, and the name of its result column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnStatusCall {
     /// The function.
@@ -17,7 +17,7 @@ pub struct TxnStatusCall {
     pub column: String,
 }
 
-/// A function that tells how transactions end.
+/// A function that reports the outcome of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TxnStatusQuery {
     /// `txn_status('token')`
@@ -27,7 +27,7 @@ pub enum TxnStatusQuery {
     /// `pg_current_xact_id()`, and `pg_current_xact_id_if_assigned()`, which does not give an id to
     /// a transaction that has written nothing.
     XactId {
-        /// Give it one.
+        /// Whether to assign an id if the transaction has none.
         assign: bool,
     },
 }
@@ -35,9 +35,9 @@ pub enum TxnStatusQuery {
 /// Where the token of `txn_status`, or the id of `pg_xact_status`, comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TokenSource {
-    /// It stands there.
+    /// A literal.
     Text(String),
-    /// It is the client's first parameter.
+    /// The client's first parameter.
     Parameter,
 }
 
@@ -45,7 +45,7 @@ pub enum TokenSource {
 const TEXTS: [&str; 2] = ["text", "varchar"];
 const NUMBERS: [&str; 3] = ["xid8", "bigint", "int8"];
 
-/// What the tokens behind `SELECT` ask for, if they are one of these functions and nothing else.
+/// Parses the tokens after `SELECT`, if they are one of these functions and nothing else.
 ///
 /// # Errors
 /// `0A000` for an argument that is computed, `42883` for one where none is taken.
@@ -72,7 +72,7 @@ pub(super) fn fate(r: &mut Reader<'_>) -> SqlResult<Option<TxnStatusCall>> {
     Ok(Some(TxnStatusCall { query, column: alias.unwrap_or(name) }))
 }
 
-/// The alias behind a call, if nothing else is there; `Some(None)`: nothing at all.
+/// The alias after a call, if nothing else is there; `Some(None)`: nothing at all.
 fn alias(r: &mut Reader<'_>) -> Option<Option<String>> {
     let name = match r.peek().map(|t| &t.token) {
         None => return Some(None),

@@ -65,7 +65,7 @@ fn create(r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let if_not_exists = r.take_all(&["if", "not", "exists"]);
     let is_table = kind == RelationKind::Table;
     let name = match r.new_relation(temporary) {
-        // Other forms of CREATE TABLE say what is wrong with a name.
+        // Other forms of CREATE TABLE report what is wrong with a name.
         Err(_) if is_table => return Ok(None),
         name => name?,
     };
@@ -135,7 +135,7 @@ fn on_commit(r: &mut Reader<'_>) -> SqlResult<Option<OnCommit>> {
     if r.take_all(&["preserve", "rows"]) { Ok(None) } else { Err(r.error()) }
 }
 
-/// The query behind `AS`, and whether it is run at once.
+/// The query after `AS`, and whether it is run at once.
 fn query_in(tokens: &[TokenWithSpan], kind: RelationKind) -> SqlResult<(&[TokenWithSpan], bool)> {
     let ends = |words: &[&str]| {
         let from = tokens.len().checked_sub(words.len())?;

@@ -1,4 +1,4 @@
-//! What a `COPY` statement says: what is copied, and the format of the file.
+//! A parsed `COPY` statement: what is copied, and the format of the file.
 
 pub mod options;
 
@@ -9,7 +9,7 @@ pub struct Copy {
     pub of: Of,
     /// `FROM STDIN`; else `TO STDOUT`.
     pub from: bool,
-    /// What the file is like.
+    /// The format of the file.
     pub options: options::CopyOptions,
     /// `WHERE`
     pub condition: Option<String>,

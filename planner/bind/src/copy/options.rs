@@ -18,24 +18,24 @@ pub enum FileFormat {
 /// Whether the first line names the columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Header {
-    /// There is none.
+    /// There is no header line.
     #[default]
     None,
-    /// It is skipped, or written.
+    /// The header line is skipped on input and written on output.
     Line,
-    /// It must have the names of the columns.
+    /// The header line must match the column names.
     Match,
 }
 
 /// Columns that an option is about.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Columns {
-    /// None.
+    /// No columns.
     #[default]
     None,
     /// `*`
     All,
-    /// These.
+    /// The named columns.
     Named(Vec<String>),
 }
 
@@ -50,7 +50,7 @@ impl Columns {
     }
 }
 
-/// What a file is like.
+/// The format of the file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CopyOptions {
     /// `FORMAT`
@@ -71,9 +71,9 @@ pub struct CopyOptions {
     pub force_not_null: Columns,
     /// `FORCE_NULL`
     pub force_null: Columns,
-    /// `ENCODING`; the client's if it is not said.
+    /// `ENCODING`; the client's if it is not specified.
     pub encoding: Option<TextEncoding>,
-    /// `ON_ERROR ignore`: rows with values that are none of their types are left out.
+    /// `ON_ERROR ignore`: rows with values that are invalid for their types are skipped.
     pub skips_errors: bool,
 }
 
@@ -98,7 +98,7 @@ impl Default for CopyOptions {
 /// A value of an option.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Given {
-    /// None, which switches it on.
+    /// No value, which switches the option on.
     Nothing,
     /// A text, word or number.
     Text(String),
@@ -225,7 +225,7 @@ impl Unsettled {
         Ok(())
     }
 
-    /// What is of one format alone.
+    /// Refuses options that do not apply to the format.
     fn check(&self, from: bool) -> SqlResult<()> {
         let csv = self.format == FileFormat::Csv;
         if self.format == FileFormat::Binary {
@@ -262,7 +262,7 @@ impl Unsettled {
     /// All options together, for a `COPY FROM` or `TO`.
     ///
     /// # Errors
-    /// What does not go together.
+    /// The options conflict.
     pub fn settle(self, from: bool) -> SqlResult<CopyOptions> {
         let csv = self.format == FileFormat::Csv;
         self.check(from)?;
