@@ -1,4 +1,4 @@
-//! Futures of DataFusion's that wait for nothing, run where no task is.
+//! Runs DataFusion futures that never wait, outside any task.
 
 use std::future::Future;
 use std::pin::pin;

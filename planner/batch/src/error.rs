@@ -11,7 +11,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState, regular_expression_or_
 
 /// Converts a result of DataFusion.
 pub trait OrSql<T> {
-    /// The same result with the error that the client receives.
+    /// Converts the error to the one that the client receives.
     fn or_sql(self) -> SqlResult<T>;
 }
 
@@ -23,7 +23,7 @@ impl<T> OrSql<T> for DfResult<T> {
 
 /// Converts a result for DataFusion.
 pub trait OrDf<T> {
-    /// The same result with its error wrapped as an external one.
+    /// Wraps the error as an external one.
     fn or_df(self) -> DfResult<T>;
 }
 
@@ -112,7 +112,7 @@ fn schema_error(error: &SchemaError) -> SqlError {
     }
 }
 
-/// How DataFusion tells of an operator that is only characters to it.
+/// The start of DataFusion's message for an operator that it does not know.
 const UNKNOWN_OPERATOR: &str = "Unsupported binary operator: Custom(";
 
 /// The operator is in double quotes.
@@ -150,8 +150,8 @@ fn is_close(name: &str, like: &str) -> bool {
     3 * levenshtein(name, like) <= longer
 }
 
-/// DataFusion's planner says what is wrong in words only. Those that PostgreSQL has a SQLSTATE for
-/// are told by their words; the rest is a statement we cannot plan, that is `0A000`.
+/// DataFusion's planner reports errors only as messages. Errors with a PostgreSQL SQLSTATE are
+/// recognized by their text; the rest are statements that we cannot plan: `0A000`.
 fn plan_error(message: &str) -> SqlError {
     if let Some((_, rest)) = message.split_once("Invalid function '") {
         return unknown_function(rest);

@@ -1,5 +1,5 @@
-//! A net under DataFusion and arrow: where they panic (an array whose offsets overflow, say), the
-//! statement fails, not the session.
+//! Catches panics of DataFusion and arrow: where they panic (an array whose offsets overflow, say),
+//! the statement fails, not the session.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

@@ -7,7 +7,8 @@
 //! * [`statistics`]: how many rows a plan will meet.
 //! * [`infoschema`]: the catalog as tables.
 //! * [`error`], [`scalar`], [`memory`]: errors, values and memory between Quorate and DataFusion.
-//! * [`guard`] catches panics; [`testing`] is a store in memory.
+//! * [`guard`] catches panics; `at_once` runs futures that never wait; [`testing`] is a store in
+//!   memory.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod aggregates;

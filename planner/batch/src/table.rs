@@ -24,7 +24,7 @@ pub struct KvTable {
     pub table: Arc<TableDef>,
     /// The cell of the plan instance being built; none before.
     pub cell: Option<Arc<RunCell>>,
-    /// What is known of its rows.
+    /// The table's statistics.
     pub statistics: Option<Arc<TableStatistics>>,
     /// The computed parts of its indexes, as conditions have them.
     parts: Parts,
@@ -52,13 +52,13 @@ impl KvTable {
         }
     }
 
-    /// Found by these parts of its indexes, too.
+    /// Lets scans use these computed parts of the table's indexes too.
     #[must_use]
     pub fn with_parts(self, parts: Parts) -> Self {
         Self { parts, ..self }
     }
 
-    /// The same table with its hidden columns.
+    /// The table with its hidden columns visible.
     #[must_use]
     pub fn showing_hidden(&self) -> Self {
         Self::new(Arc::clone(&self.table), true).with_parts(self.parts.clone())

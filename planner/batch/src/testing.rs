@@ -145,7 +145,7 @@ impl MemTxn {
         self.locks.lock().clone()
     }
 
-    /// From now on these rows are locked by somebody else.
+    /// Marks rows as locked by another transaction.
     pub fn others_hold(&self, keys: impl IntoIterator<Item = Bytes>) {
         self.others.lock().extend(keys);
     }

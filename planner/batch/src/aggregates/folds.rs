@@ -23,8 +23,8 @@ pub fn operator(name: &str, ret: PgType) -> Option<&'static str> {
     }
 }
 
-/// Results so far, each with how many values it is of. Two of as many are put together, so that
-/// results that grow are not copied for each value. In a frame that moves the values stay apart.
+/// Partial results, each with the number of values it covers. Two of equal size are merged, so that
+/// growing results are not copied for each value. In a moving frame the values stay separate.
 #[derive(Debug)]
 pub struct Folded {
     operator: &'static str,
@@ -34,7 +34,7 @@ pub struct Folded {
 }
 
 impl Folded {
-    /// No value yet.
+    /// An empty accumulator.
     pub fn new(operator: &'static str, ty: PgType, moves: bool) -> Self {
         Self { operator, ty, moves, parts: VecDeque::new() }
     }

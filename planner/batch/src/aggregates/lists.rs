@@ -17,7 +17,7 @@ use super::sort_key;
 use crate::error::{OrDf as _, OrSql as _};
 use crate::scalar::Scalar as _;
 
-/// Whether an aggregate is one of these.
+/// Whether an aggregate is one of this module's.
 pub fn is_one(name: &str) -> bool {
     matches!(name, "array_agg" | "json_agg" | "jsonb_agg")
 }
@@ -31,17 +31,17 @@ pub struct Listed {
     ty: PgType,
     ret: PgType,
     distinct: bool,
-    /// Of each sort key: whether `DESC`, and whether NULLs come first.
+    /// For each sort key: whether `DESC`, and whether NULLs come first.
     order: Vec<(bool, bool)>,
     items: Vec<Item>,
-    /// With `DISTINCT`: what they are compared by.
+    /// With `DISTINCT`: the comparison keys of the values seen so far.
     seen: HashSet<Vec<u8>>,
     /// How values look in JSON.
     style: Style,
 }
 
 impl Listed {
-    /// No value yet, of those of type `ty`.
+    /// An empty accumulator for values of type `ty`.
     pub fn new(
         ty: PgType,
         ret: PgType,

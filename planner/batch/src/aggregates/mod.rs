@@ -1,5 +1,5 @@
 //! Aggregates: `sum` and `avg` exact and checked, `min` and `max` in PostgreSQL's order,
-//! `string_agg`. What DataFusion has that is equal is passed on.
+//! `string_agg`. DataFusion's own aggregates are used where they behave the same.
 
 mod folds;
 pub mod lists;
@@ -61,12 +61,12 @@ pub const OURS: [&str; 14] = [
 pub struct PgAggregate {
     name: &'static str,
     signature: Signature,
-    /// For those that write values as text: the session's, when the statement was planned.
+    /// The session's style at planning time, for aggregates that write values as text.
     style: Style,
 }
 
 impl PgAggregate {
-    /// All of them, as DataFusion wants them.
+    /// All of our aggregates, as DataFusion UDAFs.
     pub fn all() -> Vec<Arc<AggregateUDF>> {
         OURS.into_iter()
             .filter(|name| !name.starts_with("pg_"))
@@ -88,7 +88,8 @@ fn udaf_in(name: &'static str, style: Style) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::new_from_impl(PgAggregate { name, signature, style }))
 }
 
-/// What computes an aggregate whose arguments are settled, if not what SQL text calls by its name.
+/// The implementation of an aggregate once its argument types are resolved, if it differs from the
+/// one registered under its name.
 pub fn settled(name: &str) -> Option<Arc<AggregateUDF>> {
     Some(match name {
         "json_agg" => udaf_in("json_agg", style::current()),
@@ -101,7 +102,7 @@ pub fn settled(name: &str) -> Option<Arc<AggregateUDF>> {
     })
 }
 
-/// Ours for one of DataFusion's that cannot follow a moving frame.
+/// Our replacement for a DataFusion aggregate that cannot follow a moving frame.
 pub fn for_windows(name: &str) -> Option<Arc<AggregateUDF>> {
     match name {
         "bool_and" => Some(udaf("pg_every")),
@@ -225,8 +226,8 @@ impl AggregateUDFImpl for PgAggregate {
         };
         let ty = match result_type(self.name, first) {
             Ok(ty) => ty,
-            // DataFusion asks while it plans, when it takes for text what begins with an untyped
-            // one; `arguments` refuses what is text.
+            // DataFusion calls this during planning, when it takes an expression that begins with
+            // an untyped value for text. `arguments` refuses real text.
             Err(_) if first == PgType::Text => {
                 return Ok(PgType::Unknown.field(self.name, true).into());
             }
@@ -464,7 +465,7 @@ impl Accumulator for SlidingExtreme {
 struct StringAgg {
     parts: Vec<Part>,
     distinct: bool,
-    /// Of each sort key: whether `DESC`, and whether NULLs come first.
+    /// For each sort key: whether `DESC`, and whether NULLs come first.
     descending: Vec<(bool, bool)>,
 }
 
@@ -494,7 +495,7 @@ pub(super) fn sort_key(
         out.push(1);
         let ty = PgType::of_arrow(array.data_type())
             .ok_or_else(|| SqlError::internal("a sort key of an unknown type"))?;
-        // Arrow does not tell arrays from other types that are in the order of their bytes.
+        // Arrow does not distinguish arrays from other types that are in the order of their bytes.
         let ty = if matches!(ty, PgType::Array(_)) { PgType::Bytea } else { ty };
         let mut bytes = ops::order_bytes(&value, ty)?;
         if *descending {

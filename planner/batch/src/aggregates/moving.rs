@@ -1,8 +1,8 @@
 //! Sums, statistics and lists over a window frame that moves.
 //!
 //! Not every value can be subtracted when it leaves: a float leaves its rounding behind, NaN and
-//! infinity stay, and so do the digits after the point of a `numeric`. Then the frame is added up
-//! anew, as PostgreSQL does it.
+//! infinity stay, and so do the digits after the point of a `numeric`. Then the frame is
+//! recomputed, as PostgreSQL does it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,13 +28,13 @@ pub struct Moving {
     ret: PgType,
     style: Style,
     empty: Empty,
-    /// It lists its values: none can be taken out.
+    /// Whether the aggregate lists its values, so that none can be retracted.
     lists: bool,
     /// The arguments in the order they came, a batch each.
     frame: VecDeque<Vec<ArrayRef>>,
     /// How many finite numerics of each scale the frame has.
     scales: BTreeMap<u16, usize>,
-    /// Of the frame; `None` when it must be added up anew.
+    /// The aggregate of the frame; `None` when it must be recomputed.
     total: Option<Box<dyn Accumulator>>,
 }
 

@@ -36,17 +36,17 @@ const OF_TWO: [&str; 12] = [
     "regr_syy",
 ];
 
-/// Names of all of them.
+/// The names of all statistical aggregates.
 pub fn names() -> impl Iterator<Item = &'static str> {
     OF_ONE.into_iter().chain(OF_TWO)
 }
 
-/// Whether the name is one of them.
+/// Whether the name is that of a statistical aggregate.
 pub fn is_statistic(name: &str) -> bool {
     names().any(|known| known == name)
 }
 
-/// Whether it takes two arguments.
+/// Whether the aggregate takes two arguments.
 pub fn is_of_two(name: &str) -> bool {
     OF_TWO.contains(&name)
 }
@@ -234,7 +234,7 @@ impl Floats {
             let scale = 1.0 / pairs;
             self.x.squares += match is_of_two(self.name) {
                 true => dx * dx * scale,
-                // `float8_accum` divides, and the last digit tells.
+                // `float8_accum` divides, which affects the last digit.
                 false => dx * dx / pairs,
             };
             self.y.squares += dy * dy * scale;

@@ -37,7 +37,7 @@ enum Exact {
 }
 
 impl Sum {
-    /// Of no values of a type yet.
+    /// An empty accumulator for values of a type.
     pub fn new(ty: PgType, ret: PgType, average: bool) -> Self {
         Self { ty, ret, exact: None, float: None, count: 0, average }
     }
@@ -229,7 +229,7 @@ pub struct IntervalSum {
 }
 
 impl IntervalSum {
-    /// Of no values yet.
+    /// An empty accumulator.
     pub fn new(average: bool) -> Self {
         Self { sum: Interval::default(), count: 0, average }
     }
@@ -307,7 +307,7 @@ pub struct DistinctSum {
 }
 
 impl DistinctSum {
-    /// Of no values yet.
+    /// An empty accumulator.
     pub fn new(sum: Sum) -> Self {
         Self { seen: BTreeSet::new(), sum }
     }

@@ -1,7 +1,8 @@
 //! `count` over a window.
 //!
-//! DataFusion takes its own for rising over a frame that moves, also where a partition begins or a
-//! NULL comes in, and leaves out an `ORDER BY` of it. This one counts alike and promises no order.
+//! DataFusion assumes that its own `count` is monotonic over a moving frame, even where a partition
+//! begins or a NULL enters, and drops an `ORDER BY` on it. This version counts the same way but
+//! promises no order.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use datafusion::logical_expr::{
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct WindowCount(Count);
 
-/// As DataFusion wants it.
+/// The aggregate as a DataFusion UDAF.
 pub fn udaf() -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::new_from_impl(WindowCount(Count::new())))
 }

@@ -2,12 +2,12 @@
 //! is planned and turned into keys when it is executed.
 //!
 //! An index is used for equalities on a prefix of its columns (single values, IN lists or `= ANY`
-//! of an array) and for one range on the column after them. `IS NULL` is an equality, too: NULL has
-//! a place behind all values, where ranges end. A part of an index may be an expression that the
-//! condition has, and the index may be one of some rows if the condition says that it wants no
-//! others. The rule that picks an index: the whole primary key by equality, then a whole unique
-//! index by equality, then the longest prefix, then a range, then the primary key in full; among
-//! equals one that holds every column needed.
+//! of an array) and for one range on the column after them. `IS NULL` is an equality, too: NULL
+//! sorts after all values, where ranges end. A part of an index may be an expression that the
+//! condition has, and the index may be partial if the condition implies its predicate. The rule
+//! that picks an index: the whole primary key by equality, then a whole unique index by equality,
+//! then the longest prefix, then a range, then the primary key in full; among equals one that holds
+//! every column needed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub type Parts = Vec<(ColumnId, Expr)>;
 pub enum Source {
     /// `IS NULL`
     Null,
-    /// It is known.
+    /// A constant.
     Literal(ScalarValue),
     /// A parameter or session value.
     Slot(Slot),
@@ -68,7 +68,7 @@ impl Source {
         if expr.is_volatile() { None } else { Self::asked_once(expr) }
     }
 
-    /// The same where the value is asked for once in an execution.
+    /// The source of an expression whose value is computed only once per execution.
     pub fn asked_once(expr: &Expr) -> Option<Source> {
         if !expr.column_refs().is_empty() {
             return None;
@@ -419,7 +419,7 @@ pub fn choices(
             found.push(candidate);
         }
     }
-    // Whoever reads all rows does so by the primary key.
+    // A full scan uses the primary key.
     let finds = |c: &Candidate| {
         c.path.index == IndexId::PRIMARY || c.rank.0 > 0 || c.rank.1 > 0 || c.rank.2
     };
@@ -508,7 +508,7 @@ impl AccessPath {
         self.keys_behind(table.index_prefix(index.id).to_vec(), &columns, state)
     }
 
-    /// The same for any columns whose values stand behind a prefix.
+    /// The keys of this execution for any columns that are encoded after a prefix.
     fn keys_behind(
         &self,
         prefix: Vec<u8>,
@@ -577,7 +577,8 @@ impl AccessPath {
 pub struct Pruning(AccessPath);
 
 impl Pruning {
-    /// What the conditions of a query say about the keys that a partition is chosen by, if they do.
+    /// What the conditions of a query imply for the keys that a partition is chosen by, if
+    /// anything.
     pub fn new(table: &TableDef, parts: &Parts, conjuncts: &[Expr]) -> Option<Self> {
         let of = table.partition_of.as_ref().filter(|of| of.bound != bounds::Bound::Default)?;
         let part = |id: &ColumnId| IndexColumn::of(*id);
@@ -593,7 +594,7 @@ impl Pruning {
         let Some(of) = &table.partition_of else { return Ok(false) };
         let columns: Vec<&ColumnDef> =
             of.columns.iter().filter_map(|id| table.column(*id)).collect();
-        // Something must stand before the keys for them to have an end.
+        // The keys need a prefix for their span to have an end.
         let KeySet::Spans(wanted) = self.0.keys_behind(vec![0], &columns, state)? else {
             return Ok(false);
         };

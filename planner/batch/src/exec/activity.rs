@@ -22,29 +22,29 @@ use crate::scalar::from_text;
 /// What a session is doing.
 #[derive(Debug, Clone, Default)]
 pub struct ActivityRow {
-    /// What its client knows as its backend's process id.
+    /// The backend process id that the client sees.
     pub pid: i32,
-    /// Its database.
+    /// The session's database.
     pub database: String,
-    /// Who it is for.
+    /// The session's user.
     pub user: String,
     /// `application_name`
     pub application: String,
-    /// Where its client is.
+    /// The client's address.
     pub address: Option<std::net::SocketAddr>,
-    /// When it began, in microseconds since 1970, as all times here;
+    /// When the session began. All times here are in microseconds since 1970.
     pub begun: i64,
-    /// the transaction that is open;
+    /// When the open transaction began.
     pub transaction: Option<i64>,
-    /// its last statement;
+    /// When the last statement began.
     pub statement: Option<i64>,
-    /// and what it does now.
+    /// When the state last changed.
     pub changed: i64,
     /// `active`, `idle`, `idle in transaction`, …
     pub state: &'static str,
-    /// The text of its last statement.
+    /// The text of the last statement.
     pub text: Arc<str>,
-    /// The `COPY` that it runs.
+    /// The `COPY` that the session is running.
     pub copy: Option<CopyProgress>,
 }
 
@@ -53,58 +53,58 @@ pub struct ActivityRow {
 pub struct CopyProgress {
     /// `COPY FROM` or `COPY TO`
     pub command: &'static str,
-    /// The oid of its table; for a query, of the table that its first column is from, or 0.
+    /// The oid of the table; for a query, of the table that its first column is from, or 0.
     pub table: u32,
     /// Bytes that were read or written.
     pub bytes: usize,
-    /// Rows that were copied,
+    /// Rows that were copied.
     pub rows: usize,
-    /// and that its `WHERE` has left out.
+    /// Rows that the `WHERE` clause excluded.
     pub excluded: usize,
 }
 
-/// What statements have cost that differ in their values alone.
+/// Statistics of statements that differ only in their values.
 #[derive(Debug, Clone, Default)]
 pub struct StatementRow {
-    /// Who ran them,
+    /// The user who ran the statements.
     pub user: String,
-    /// and where.
+    /// The database in which they ran.
     pub database: String,
-    /// A number of the text.
+    /// An id derived from the text.
     pub id: i64,
     /// The text without the values.
     pub text: Arc<str>,
-    /// How many there were.
+    /// The number of executions.
     pub calls: i64,
-    /// Rows that they gave or changed.
+    /// Rows returned or changed.
     pub rows: i64,
-    /// How long they took, in milliseconds: all,
+    /// The total execution time, in milliseconds.
     pub total: f64,
-    /// the quickest,
+    /// The shortest execution time, in milliseconds.
     pub least: f64,
-    /// the slowest,
+    /// The longest execution time, in milliseconds.
     pub most: f64,
-    /// one on average, and the standard deviation from that.
+    /// The mean execution time, in milliseconds.
     pub mean: f64,
-    /// See there.
+    /// The standard deviation of the execution time, in milliseconds.
     pub deviation: f64,
 }
 
 /// The sessions of a node, as one of them sees them.
 pub trait ActivityAccess: fmt::Debug + Send + Sync {
-    /// All of them.
+    /// All sessions of the node.
     fn all(&self) -> Vec<ActivityRow>;
 
-    /// Cancels what a session does; whether there is such a session.
+    /// Cancels a session's statement. Returns whether the session exists.
     fn cancel(&self, pid: i32) -> bool;
 
-    /// Ends a session; whether there is one.
+    /// Terminates a session. Returns whether it exists.
     fn terminate(&self, pid: i32) -> bool;
 
-    /// What their statements have cost.
+    /// The statement statistics of the node.
     fn statements(&self) -> Vec<StatementRow>;
 
-    /// Forgets that.
+    /// Resets the statement statistics.
     fn forget_statements(&self);
 }
 
@@ -204,7 +204,7 @@ pub(super) fn copies(session: &SessionValues, schema: &SchemaRef) -> SqlResult<R
             "bytes_processed" => count(copy.bytes),
             "tuples_processed" => count(copy.rows),
             "tuples_excluded" => count(copy.excluded),
-            // A client does not say how large its file is.
+            // A client does not report the size of its file.
             _ => count(0),
         })
     })
@@ -261,7 +261,7 @@ fn batch<T>(
     Ok(RecordBatch::try_new(Arc::clone(schema), columns)?)
 }
 
-/// What `pg_cancel_backend` and `pg_terminate_backend` give for rows of arguments.
+/// Evaluates `pg_cancel_backend` or `pg_terminate_backend` for rows of arguments.
 pub(super) fn call(
     session: &SessionValues,
     name: &str,

@@ -1,7 +1,7 @@
-//! Joins whose one side may have few rows: nobody knows before they are read.
+//! Joins whose one side may have few rows: that is unknown until they are read.
 //!
 //! [`AdaptiveJoinExec`] reads that side first. If it ends soon, the other side's rows are looked up
-//! by their keys; else both sides are hashed, and what was read is the beginning of one.
+//! by their keys; else both sides are hashed, starting with the rows already read.
 
 use std::fmt;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub struct ReadSideExec {
 }
 
 impl ReadSideExec {
-    /// In place of a side with this schema.
+    /// A placeholder for a side with this schema.
     pub fn new(schema: SchemaRef, estimate: Option<Estimate>) -> Self {
         Self { estimate, rows: Arc::default(), properties: properties(schema) }
     }
@@ -114,7 +114,7 @@ pub struct AdaptiveJoinExec {
     /// The join for few rows, and the one for many, over [`ReadSideExec`]s.
     joins: [Arc<dyn ExecutionPlan>; 2],
     rows: Arc<Handover>,
-    /// How many rows are few.
+    /// The most rows that count as few.
     few: usize,
     properties: Arc<PlanProperties>,
 }

@@ -1,4 +1,5 @@
-//! Advisory locks: numbers that programs lock by agreement, by `pg_advisory_lock` and its kin.
+//! Advisory locks: numbers that programs lock by agreement, by `pg_advisory_lock` and related
+//! functions.
 
 use std::fmt;
 
@@ -25,24 +26,24 @@ impl fmt::Display for AdvisoryKey {
 
 /// The advisory locks of a session.
 pub trait AdvisoryAccess: fmt::Debug + Send + Sync {
-    /// Whether it has the lock now.
+    /// Acquires a lock. Returns whether the session now holds it.
     ///
     /// # Errors
-    /// `55P03` after `lock_timeout`, `40P01` for a deadlock, and what a read may end with.
+    /// `55P03` after `lock_timeout`, `40P01` for a deadlock, and any error of a read.
     fn lock(&self, key: AdvisoryKey, asked: Asked) -> SqlResult<bool>;
 
-    /// Gives up one lock; whether the session had it.
+    /// Releases one lock. Returns whether the session held it.
     ///
     /// # Errors
-    /// What reading the session says.
+    /// Any error from reading the session's state.
     fn unlock(&self, key: AdvisoryKey, shared: bool) -> SqlResult<bool>;
 
-    /// Gives up all that the session has.
+    /// Releases all locks of the session.
     fn unlock_all(&self);
 
-    /// Lets so many microseconds pass.
+    /// Sleeps for this many microseconds.
     ///
     /// # Errors
-    /// What a read may end with.
+    /// Any error of a read.
     fn sleep(&self, micros: i64) -> SqlResult<()>;
 }

@@ -135,8 +135,8 @@ impl PhysicalOptimizerRule for WithoutTasks {
                 let sort = SortExec::new(merge.expr().clone(), concat).with_fetch(merge.fetch());
                 return Ok(Transformed::yes(Arc::new(sort) as Arc<dyn ExecutionPlan>));
             }
-            // Whoever wants or gives one partition and still has several gets them one after
-            // another: it would read only the first.
+            // A node that needs or returns one partition but has several as input would read only
+            // the first, so concatenate them.
             let gives_one = node.output_partitioning().partition_count() == 1;
             let gives_one = gives_one && node.downcast_ref::<ConcatExec>().is_none();
             let wanted = node.input_distribution_requirements();

@@ -1,11 +1,11 @@
-//! What a transaction looks at when it commits (`DEFERRABLE`): statements leave it here.
+//! Deferred constraint checks (`DEFERRABLE`), which statements queue and the commit runs.
 
 use parking_lot::Mutex;
 use quorate_catalog::TableId;
 use quorate_catalog::defs::ForeignKeyDef;
 use quorate_types::keyenc::Datum;
 
-/// What a statement has left to look at.
+/// A deferred check.
 #[derive(Debug, Clone)]
 pub struct Later {
     /// The table that has the constraint.
@@ -14,15 +14,15 @@ pub struct Later {
     pub key: String,
     /// The values that are referred to.
     pub values: Vec<Datum<'static>>,
-    /// The row that had them went; else one that refers came.
+    /// Whether the referenced row was removed; otherwise a referencing row was added.
     pub gone: bool,
 }
 
-/// What a transaction looks at when it commits.
+/// The deferred checks of a transaction.
 #[derive(Debug, Default)]
 pub struct Deferred {
     later: Mutex<Vec<Later>>,
-    /// What `SET CONSTRAINTS` has said: of one, or of all.
+    /// The modes from `SET CONSTRAINTS`, for one constraint or for all.
     said: Mutex<Vec<(Option<String>, bool)>>,
 }
 
@@ -36,29 +36,30 @@ impl Deferred {
         }
     }
 
-    /// Whether a foreign key is looked at later.
+    /// Whether a foreign key's check is deferred.
     pub fn waits(&self, key: &ForeignKeyDef) -> bool {
         key.deferrable && self.defers(&key.name, key.deferred)
     }
 
-    /// The same of any constraint that can be deferred.
+    /// Whether a deferrable constraint of any kind is deferred.
     pub fn defers(&self, constraint: &str, initially: bool) -> bool {
         let said = self.said.lock();
         let own = said.iter().rev().find(|(name, _)| name.as_ref().is_none_or(|n| n == constraint));
         own.map_or(initially, |(_, deferred)| *deferred)
     }
 
-    /// Leaves something for later.
+    /// Queues a check.
     pub fn add(&self, later: Later) {
         self.later.lock().push(later);
     }
 
-    /// Whether nothing waits.
+    /// Whether no check is queued.
     pub fn is_empty(&self) -> bool {
         self.later.lock().is_empty()
     }
 
-    /// What was left so far. It stays, for `ROLLBACK TO` makes due again what was looked at.
+    /// The checks queued so far. They stay queued, because `ROLLBACK TO` makes completed checks due
+    /// again.
     pub fn noted(&self) -> Vec<Later> {
         self.later.lock().clone()
     }

@@ -1,4 +1,4 @@
-//! From stored rows and index entries to Arrow: only the columns somebody needs are decoded.
+//! From stored rows and index entries to Arrow: only the needed columns are decoded.
 
 use std::sync::Arc;
 
@@ -122,7 +122,8 @@ impl RowReader {
 pub struct BatchRow<'a> {
     /// The table.
     pub table: &'a TableDef,
-    /// Its columns, in its order, and the computed parts of its indexes where they are needed.
+    /// The table's columns, in its order, and the computed parts of its indexes where they are
+    /// needed.
     pub batch: &'a RecordBatch,
     /// Which row.
     pub row: usize,

@@ -47,7 +47,7 @@ impl PhysicalOptimizerRule for IndexOrders {
     }
 }
 
-/// `few`: whoever reads the plan stops early.
+/// `few`: the plan's consumer stops early.
 fn ordered(plan: Arc<dyn ExecutionPlan>, few: bool) -> DfResult<Arc<dyn ExecutionPlan>> {
     if let Some(sort) = plan.downcast_ref::<SortExec>()
         && (few || sort.fetch().is_some())
@@ -94,7 +94,7 @@ fn in_order(
         }
         return Ok(match (by_keys, fetch) {
             (false, _) => Some(way),
-            // Rules to come do not see that the order is there, and sort these few again.
+            // Later rules do not see that the order is there, and sort these few again.
             (true, Some(_)) => Some(Arc::new(GlobalLimitExec::new(way, 0, fetch))),
             (true, None) => None,
         });

@@ -16,7 +16,7 @@ use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator, binary_expr};
 
 use crate::functions::once::{self, Pass};
 
-/// Functions that have an answer for every value.
+/// Functions that never fail.
 const CERTAIN: &[&str] = &[
     crate::exec::run::PARAMETER_FUNCTION,
     "pg_key",
@@ -70,7 +70,7 @@ pub fn may_fail(expr: &Expr) -> bool {
     calls(expr, &[CERTAIN])
 }
 
-/// Whether it may fail for values of ordinary size, as a division may.
+/// Whether an expression may fail for values of ordinary size, as a division may.
 pub fn may_fail_for_any_value(expr: &Expr) -> bool {
     calls(expr, &[CERTAIN, OVERFLOWING])
 }

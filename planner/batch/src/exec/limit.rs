@@ -173,7 +173,7 @@ impl ExecutionPlan for ParamLimitExec {
         vec![true]
     }
 
-    /// Which rows come first decides which are left: DataFusion would take a sort away that nobody
+    /// Which rows come first decides which are left: DataFusion would take a sort away that no node
     /// above needs.
     fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
         vec![self.input.output_ordering().cloned().map(OrderingRequirements::from)]

@@ -38,11 +38,11 @@ use crate::error::{OrDf as _, OrSql as _};
 /// How many rows the result takes of what is locked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Takes {
-    /// All.
+    /// All rows.
     All,
-    /// So many.
+    /// At most this many rows.
     AtMost(usize),
-    /// Only known at execution: they are locked one by one.
+    /// The number is known only at execution, so rows are locked one by one.
     Unknown,
 }
 
@@ -51,7 +51,7 @@ pub enum Takes {
 pub struct TableLock {
     /// The table.
     pub table: Arc<TableDef>,
-    /// How they are locked.
+    /// How the rows are locked.
     pub how: RowLock,
 }
 
@@ -62,7 +62,7 @@ pub struct LockRows {
     pub input: Arc<LogicalPlan>,
     /// Which tables.
     pub tables: Vec<TableLock>,
-    /// The columns of their primary keys, one table's after the other's.
+    /// The columns of the tables' primary keys, one table's after the other's.
     pub keys: Vec<Expr>,
     /// How many rows the result takes.
     pub takes: Takes,
@@ -175,7 +175,7 @@ impl LockRowsExec {
     }
 }
 
-/// As a query asks for it.
+/// The locking clause as SQL.
 fn words(how: RowLock) -> String {
     let strength = how.strength.clause().to_lowercase();
     let wait = match how.wait {

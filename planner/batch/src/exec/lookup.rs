@@ -51,9 +51,9 @@ const OUTER_ROWS: usize = 1024;
 /// Up to how many outer rows it is worth to scan a part of an index for each.
 const FEW_SCANS: usize = 128;
 
-/// Rows that a scan reads in the time of one lookup,
+/// Rows that a scan reads in the time of one lookup.
 const ROWS_PER_LOOKUP: f64 = 20.0;
-/// and outer rows that are kept at most until it is known whether they are few.
+/// The most outer rows to buffer while deciding whether they are few.
 const FEW_MAX: usize = 100_000;
 
 /// Joins outer rows with the inner rows their keys name.
@@ -82,7 +82,7 @@ pub struct LookupJoinExec {
 enum Mode {
     /// Outer and inner rows that match.
     Inner,
-    /// The same, and outer rows without a match with NULLs.
+    /// Matching rows, and unmatched outer rows padded with NULLs.
     Left,
     /// Inner rows that some outer row matches, each once.
     SemiInner,
@@ -119,7 +119,7 @@ impl LookupJoinExec {
         ))
     }
 
-    /// What statistics expect of it, with such outer rows.
+    /// The estimated output for these outer rows.
     pub(super) fn estimate(&self, outer: &Estimate) -> Option<Estimate> {
         let keys = self.on.iter().map(|(outer, inner)| (Some(*outer), Some(*inner)));
         let kind = match self.mode {
@@ -175,7 +175,7 @@ impl LookupJoinExec {
         Ok(keys)
     }
 
-    /// The inner rows of each distinct key: a batch of all of them, and which are whose.
+    /// The inner rows of each distinct key: a batch of all of them, and the rows of each key.
     async fn look_up(
         &self,
         keys: &[Option<Bytes>],
@@ -286,7 +286,7 @@ impl LookupJoinExec {
         Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)
     }
 
-    /// Of the pairs a key brought together, those for which everything else holds too.
+    /// Keeps the pairs matched by key that also satisfy the join's other conditions.
     fn matching(
         &self,
         outer: &RecordBatch,
@@ -468,7 +468,7 @@ impl PhysicalOptimizerRule for LookupJoins {
     }
 }
 
-/// Whether a plan reads few rows, as far as keys and limits tell.
+/// Whether a plan reads few rows, judging by keys and limits.
 fn is_selective(plan: &Arc<dyn ExecutionPlan>) -> bool {
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
         return scan.is_selective();
@@ -570,8 +570,8 @@ pub(super) fn replace(join: &HashJoinExec) -> DfResult<Option<Arc<dyn ExecutionP
     Ok(None)
 }
 
-/// The join that is by lookups if a side has few rows, which nothing tells before it is read.
-/// Without statistics, a side with a condition is the likelier one.
+/// The join that uses lookups if a side turns out to have few rows when it is read. Without
+/// statistics, a side with a condition is the likelier one.
 fn replace_if_few(node: &Arc<dyn ExecutionPlan>) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {
     let Some(join) = node.downcast_ref::<HashJoinExec>() else { return Ok(None) };
     let Some(candidate) = Candidate::of(join) else { return Ok(None) };

@@ -16,13 +16,19 @@
 //! * [`correlated`]: a query for each row of another.
 //! * [`values`]: rows handed to a plan at execution.
 //! * [`rows`]: VALUES with parameters.
-//! * `session_calls`: functions that ask the session, for its [`settings`], [`sequences`] and
+//! * `session_calls`: functions that access the session, for its [`settings`], [`sequences`] and
 //!   [`advisory`] locks.
 //! * [`series`] makes `generate_series`.
 //! * [`steps`]: filters and projections.
 //! * [`limit`]: LIMIT and OFFSET by parameters.
 //! * [`wide_rows`]: joins of rows with long values.
 //! * [`lock`]: the row locks of a query.
+//! * `adaptive`: joins that choose between lookups and hashing at execution.
+//! * `filter`: evaluates a condition over a batch.
+//! * `outer`, `window_order`: work around DataFusion's assumptions about constants and orders.
+//! * `deferred`: constraint checks that wait for the commit.
+//! * `activity`, `notify`, `relations`, `rights`: further functions called by `session_calls`.
+//! * `yielding`: lets other tasks run during long computations.
 
 pub mod access;
 pub mod activity;

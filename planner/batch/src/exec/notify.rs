@@ -6,7 +6,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::run::SessionValues;
 
-/// What the function gives for rows of arguments.
+/// Evaluates the function for rows of arguments.
 pub(super) fn call(
     session: &SessionValues,
     _name: &str,

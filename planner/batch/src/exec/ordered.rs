@@ -1,7 +1,7 @@
 //! ORDER BY in subqueries.
 //!
 //! PostgreSQL sorts there too, and whatever reads the rows gets them in that order: `string_agg`
-//! collects them in it. DataFusion takes a sort away that nobody above asks for. [`KeepOrders`]
+//! collects them in it. DataFusion takes a sort away that no node above requires. [`KeepOrders`]
 //! asks for each of them, with the nodes by which DataFusion keeps the order of the whole result;
 //! `OutputRequirements` removes these at the end.
 

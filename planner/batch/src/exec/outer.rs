@@ -1,10 +1,10 @@
 //! Columns that are constant below an outer join or grouping sets, and not above.
 //!
-//! DataFusion keeps of both sides of a join which columns have one value only, and leaves those out
-//! when it sorts. Where a row has no partner the columns of the other side are NULL, so there it
-//! would sort wrongly, and windows would take rows for peers that are none. [`OuterConstants`] puts
-//! a node between such a side and its join that does not pass this knowledge on. The same goes for
-//! the input of grouping sets, where a column is NULL in the sets that it is no part of.
+//! DataFusion tracks which columns of both sides of a join are constant, and leaves those out when
+//! it sorts. Where a row has no partner the columns of the other side are NULL, so there it would
+//! sort wrongly, and windows would take rows for peers that are not. [`OuterConstants`] puts a node
+//! between such a side and its join that does not pass this knowledge on. The same goes for the
+//! input of grouping sets, where a column is NULL in the sets that it is no part of.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use datafusion::physical_plan::{
 /// The name of [`OuterSideExec`].
 pub const OUTER_SIDE: &str = "OuterSideExec";
 
-/// The rows of its input, of whose columns none is known to be constant.
+/// Passes its input on, without the knowledge of which columns are constant.
 #[derive(Debug)]
 pub struct OuterSideExec {
     input: Arc<dyn ExecutionPlan>,

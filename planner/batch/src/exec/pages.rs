@@ -1,11 +1,11 @@
 //! The pages of a scan, in its order. A long scan reads several parts of its span at a time.
 //!
-//! Nobody knows where the rows of a span lie. The keys that the last page has covered tell how far
-//! the next ones may reach; a wrong guess costs time and changes no row.
+//! The distribution of rows in a span is unknown. The keys that the last page covered predict how
+//! far the next ones reach; a wrong guess costs time and changes no row.
 //!
 //! # Invariants
-//! * What was given, and the parts after it, cover the spans once, without gaps and in order.
-//! * Nothing is read between two calls: a scan that nobody asks does not touch its transaction.
+//! * The pages returned, and the parts after it, cover the spans once, without gaps and in order.
+//! * Nothing is read between two calls: an idle scan does not touch its transaction.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use quorate_types::error::SqlResult;
 /// Rows from which on a scan is long.
 const LONG: u64 = if cfg!(test) { 150 } else { 40_000 };
 
-/// Parts that are read at a time,
+/// Parts that are read concurrently.
 const PARTS: usize = 4;
-/// unless so many wait already for one before them.
+/// No further parts are read while this many wait for an earlier one.
 const PARTS_MAX: usize = 3 * PARTS;
 
 /// Bytes of a key that count for its distance to another.
@@ -27,7 +27,7 @@ const DIGITS: usize = 64;
 
 enum Part {
     Unread(Span),
-    /// An error is told when its rows are wanted.
+    /// A page that was read. An error is returned only when its rows are needed.
     Read(SqlResult<ScanPage>),
 }
 
@@ -40,7 +40,7 @@ pub struct Pages {
 }
 
 impl Pages {
-    /// Of these spans, one after the other.
+    /// The pages of these spans, in order.
     pub fn new(spans: Vec<Span>) -> Self {
         Self { parts: spans.into_iter().map(Part::Unread).collect(), rows_read: 0, stride: None }
     }
@@ -50,8 +50,8 @@ impl Pages {
         !self.parts.is_empty()
     }
 
-    /// The next page; `None` at the end. `request` says what is asked of a span. With `ahead`, rows
-    /// behind the page may be read too.
+    /// The next page; `None` at the end. `request` builds the request for a span. With `ahead`,
+    /// rows after the page may be read too.
     pub async fn next(
         &mut self,
         txn: &Arc<dyn KvTxn>,
@@ -74,7 +74,7 @@ impl Pages {
         Ok(Some(page))
     }
 
-    /// Reads a page of each part, and gives the first.
+    /// Reads a page of each part, and returns the first.
     async fn side_by_side(
         &mut self,
         txn: &Arc<dyn KvTxn>,
@@ -94,7 +94,7 @@ impl Pages {
         }
     }
 
-    /// What a page has left comes next. If it began at a known key, it tells how far one reaches.
+    /// Queues the rest of a page's span. A page that began at a known key also updates the stride.
     fn note(&mut self, start: Option<&Bytes>, page: &mut ScanPage) {
         self.rows_read += page.rows_read;
         let Some(rest) = page.resume.take().filter(|rest| !rest.is_empty()) else { return };
@@ -133,14 +133,14 @@ impl Distance {
         Self(digits)
     }
 
-    /// By a sixteenth, so that a part mostly fits into one page.
+    /// Shortens the distance by a sixteenth, so that a part mostly fits into one page.
     fn shortened(self) -> Self {
         let before = std::iter::once(&0).chain(&self.0);
         let sixteenth: Vec<u8> = before.zip(&self.0).map(|(a, b)| a << 4 | b >> 4).collect();
         Self::between(&sixteenth, &self.0)
     }
 
-    /// The key so far behind another; `None` beyond all keys.
+    /// The key at this distance after another; `None` if that is beyond all keys.
     fn after(&self, key: &[u8]) -> Option<Bytes> {
         let (mut digits, mut carry) = (self.0.clone(), 0);
         for (i, digit) in digits.iter_mut().enumerate().rev() {

@@ -1,4 +1,4 @@
-//! Aggregates beside the data: a scan gives their states for each page, not the rows.
+//! Aggregates beside the data: a scan returns their states for each page, not the rows.
 //!
 //! This is done for what cannot fail on the way and does not depend on how rows fall into pages:
 //! counts, exact sums and averages, and extremes, of plain columns. With `GROUP BY` only where
@@ -40,7 +40,7 @@ pub struct PartialScanExec {
 }
 
 impl PartialScanExec {
-    /// The rows that statistics expect it to read, with the columns of their groups.
+    /// The estimated rows that the node reads, with their grouping columns.
     pub fn estimate(&self) -> Option<Estimate> {
         let groups = self.summary.aggregates().groups.iter().copied().map(Some);
         Some(self.scan.estimate()?.projected(groups))

@@ -1,5 +1,5 @@
-//! Functions that tell what a relation of an oid is called and how it was defined, called by way of
-//! `session_calls`: they go by the catalog that the statement runs with.
+//! Functions that return the name or definition of a relation by oid, called through
+//! `session_calls`. They use the statement's catalog.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ struct Asked<'a> {
 }
 
 impl Asked<'_> {
-    /// The name of a type, one of a user with its schema.
+    /// The name of a type, schema-qualified if it is user-defined.
     fn ty(&self, oid: u32, typmod: Option<i32>) -> SqlResult<String> {
         for def in self.catalog.types() {
             let array = Element::of(def.ty()).map_or(0, Element::array_oid);
@@ -89,7 +89,7 @@ fn text_at(array: &dyn Array, row: usize) -> &str {
     array.as_string::<i32>().value(row)
 }
 
-/// The same of functions that find a relation, or tell whether one is found.
+/// Evaluates the functions that look up a relation or test its visibility.
 fn oids_and_visibility(
     asked: &Asked<'_>,
     name: &str,
@@ -125,7 +125,7 @@ fn oids_and_visibility(
     Ok(Arc::new(UInt32Array::from(oids)))
 }
 
-/// What a function gives for rows of arguments.
+/// Evaluates one of the functions for rows of arguments.
 pub(super) fn call(
     session: &SessionValues,
     name: &str,

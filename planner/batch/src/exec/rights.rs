@@ -1,5 +1,5 @@
-//! `has_table_privilege` and its kin, called by way of `session_calls`: what a role may do, and
-//! what it is called.
+//! `has_table_privilege` and related functions, called by way of `session_calls`: a role's
+//! privileges and name.
 
 use std::sync::Arc;
 
@@ -159,7 +159,7 @@ fn missing(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
 }
 
-/// What a function gives for rows of arguments.
+/// Evaluates one of the functions for rows of arguments.
 pub(super) fn call(
     session: &SessionValues,
     name: &str,
@@ -191,7 +191,7 @@ pub(super) fn call(
         let mut args: Vec<&ArrayRef> = args.iter().collect();
         let column =
             (name == "has_column_privilege").then(|| named(args.remove(args.len() - 2), row));
-        // Without a role it is about the session's own.
+        // Without a role argument, the session's own role is meant.
         let (who, what, list) = match args[..] {
             [what, list] => (asked.own, what, list),
             [who, what, list] => (asked.role(&named(who, row))?, what, list),

@@ -37,7 +37,7 @@ pub const PARAMETER_FUNCTION: &str = "quorate_parameter";
 
 /// The channels of a session.
 pub trait NotifyAccess: fmt::Debug + Send + Sync {
-    /// Says something there when the transaction commits.
+    /// Sends a notification when the transaction commits.
     ///
     /// # Errors
     /// `22023` for a name or a text that is too long.
@@ -63,7 +63,7 @@ pub struct SessionValues {
     pub statement_time_us: i64,
     /// `pg_postmaster_start_time()`
     pub node_started_us: i64,
-    /// How it reads and writes values as text.
+    /// How the session reads and writes values as text.
     pub style: Style,
     /// `current_schema()`
     pub schema: Option<String>,
@@ -71,20 +71,20 @@ pub struct SessionValues {
     pub names: Option<(Arc<CatalogSnapshot>, Path)>,
     /// The session's settings, for functions that read and change them.
     pub settings: Option<Arc<dyn SettingsAccess>>,
-    /// Sequences, as the session asks them.
+    /// The session's access to sequences.
     pub sequences: Option<Arc<dyn SequenceAccess>>,
-    /// Where it can say something to others.
+    /// The session's notification channels.
     pub notify: Option<Arc<dyn NotifyAccess>>,
-    /// The sessions of its node.
+    /// The sessions of the node.
     pub activity: Option<Arc<dyn ActivityAccess>>,
-    /// Its advisory locks.
+    /// The session's advisory locks.
     pub advisory: Option<Arc<dyn AdvisoryAccess>>,
-    /// The foreign keys that its transaction looks at when it commits; without, all are looked at
-    /// when a statement ends.
+    /// The transaction's deferred checks; without them, all constraints are checked when a
+    /// statement ends.
     pub deferred: Option<Arc<Deferred>>,
-    /// Its timeout and cancel requests.
+    /// The session's timeout and cancel requests.
     pub interrupt: Option<Arc<dyn Interrupt>>,
-    /// What each part of the statement gave that ran before this one.
+    /// The results of the statement's parts that ran before this one.
     pub handed: Arc<Vec<Vec<RecordBatch>>>,
 }
 
@@ -316,7 +316,7 @@ impl ParameterUdf {
         }
     }
 
-    /// Which value it reads.
+    /// The slot that the expression reads.
     pub fn slot(&self) -> Slot {
         self.slot
     }

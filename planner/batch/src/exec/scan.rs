@@ -64,9 +64,9 @@ pub struct ScanExec {
     pub(crate) first_page: Option<usize>,
     pub(crate) reverse: bool,
     pub(crate) cell: Arc<RunCell>,
-    /// What it was chosen for.
+    /// The request that the scan was chosen for.
     wanted: Option<Arc<Wanted>>,
-    /// What tells that a partition has none of the rows.
+    /// The test that skips a partition that has none of the rows.
     pruning: Option<Pruning>,
     schema: SchemaRef,
     properties: Arc<PlanProperties>,
@@ -107,13 +107,13 @@ impl ScanExec {
         Ok(self)
     }
 
-    /// Chosen for this.
+    /// Records the request that the scan was chosen for.
     #[must_use]
     pub fn wanted_by(self, wanted: Arc<Wanted>) -> Self {
         Self { wanted: Some(wanted), ..self }
     }
 
-    /// That does not begin where this tells that there is no row.
+    /// Makes the scan skip its partition when `pruning` shows that no row can match.
     #[must_use]
     pub fn pruned_by(self, pruning: Option<Pruning>) -> Self {
         Self { pruning, ..self }
@@ -129,14 +129,14 @@ impl ScanExec {
         }
     }
 
-    /// With at most so many rows put out.
+    /// Limits the number of rows returned.
     #[must_use]
     pub fn with_limit(mut self, limit: Option<usize>) -> Self {
         self.limit = limit;
         self
     }
 
-    /// With so many rows on its first page.
+    /// Sets the number of rows on the first page.
     #[must_use]
     pub fn with_first_page(mut self, rows: usize) -> Self {
         self.first_page = Some(rows);
@@ -148,7 +148,7 @@ impl ScanExec {
         self.layout.table()
     }
 
-    /// Whether the scan reads little, as far as its keys tell.
+    /// Whether the scan reads little, judging by its keys.
     pub fn is_selective(&self) -> bool {
         self.limit.is_some()
             || self.first_page.is_some()
@@ -195,7 +195,7 @@ impl ScanExec {
         ));
     }
 
-    /// The same rows, the last first.
+    /// The scan in reverse order.
     pub fn reversed(&self) -> Self {
         let mut scan = self.clone();
         scan.reverse = !scan.reverse;
@@ -212,7 +212,7 @@ impl ScanExec {
                 .is_some_and(|index| super::access::covers(table, index, self.layout.columns()))
     }
 
-    /// Its rows, or what a summary makes of each page of them.
+    /// The scan's rows, or a summary of each page of them.
     pub(super) fn batches(
         &self,
         summary: Option<Arc<Summary>>,
@@ -284,19 +284,19 @@ impl ScanExec {
         program::build(&self.layout, &Task { filter, projection, limit, summary, halvings: 0 })
     }
 
-    /// What statistics expect of it.
+    /// The scan's estimated output.
     pub fn estimate(&self) -> Option<Estimate> {
         let columns = self.projection.iter().map(|place| self.layout.columns()[*place]);
         Some(self.wanted.as_ref()?.estimate(columns)?.at_most(self.limit))
     }
 
-    /// Whether it reads spans of rows, not of entries.
+    /// Whether the scan reads spans of rows rather than index entries.
     pub(super) fn reads_rows(&self) -> bool {
         self.path.index == IndexId::PRIMARY && !self.path.points
     }
 }
 
-/// Of a node whose rows come in no order.
+/// The properties of a node whose rows are unordered.
 pub(super) fn plain_properties(schema: &SchemaRef) -> PlanProperties {
     PlanProperties::new(
         EquivalenceProperties::new(Arc::clone(schema)),
@@ -318,7 +318,7 @@ type Pairs = Vec<(Bytes, Bytes)>;
 /// What one read brought.
 enum Read {
     Pairs(Pairs),
-    /// Of a program.
+    /// The output of a scan program.
     Output(Bytes),
 }
 
@@ -332,7 +332,7 @@ struct ScanRun {
     /// Rows of the next page at most.
     page: Option<u64>,
     covering: bool,
-    /// It has read no page yet of all rows there are.
+    /// Whether this is a scan of all rows that has not read a page yet.
     reads_all: bool,
     program: Option<Arc<ScanProgram>>,
     /// What is put out in the place of the rows.

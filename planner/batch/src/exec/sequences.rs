@@ -20,12 +20,12 @@ pub enum SequenceName {
     Text(String),
 }
 
-/// Sequences, as a session asks them.
+/// A session's access to sequences.
 pub trait SequenceAccess: fmt::Debug + Send + Sync {
     /// The next value.
     ///
     /// # Errors
-    /// `42P01` if there is no such sequence, `2200H` behind its end.
+    /// `42P01` if there is no such sequence, `2200H` past its end.
     fn next(&self, of: &SequenceName) -> SqlResult<i64>;
 
     /// The value that the session got last.
@@ -46,7 +46,7 @@ pub trait SequenceAccess: fmt::Debug + Send + Sync {
     /// `42P01` if there is no such sequence.
     fn place(&self, of: &SequenceName) -> SqlResult<(i64, bool)>;
 
-    /// Says what the last value was, or without `called` what the next one is.
+    /// Sets the last value, or without `called` the next one.
     ///
     /// # Errors
     /// `22003` for a value that it cannot have.
@@ -60,7 +60,7 @@ fn name_at(array: &dyn Array, row: usize) -> SequenceName {
     }
 }
 
-/// What a function gives for rows of arguments.
+/// Evaluates one of the functions for rows of arguments.
 pub(super) fn call(
     session: &SessionValues,
     name: &str,

@@ -45,7 +45,7 @@ pub const ORDINALITY: &str = "ordinality";
 /// `generate_series(start, stop [, step])` in FROM, or another function that gives rows.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Series {
-    /// Its name.
+    /// The function's name.
     pub function: &'static str,
     /// Start, stop and step; of exactly the right types once the semantic pass has seen them.
     pub args: Vec<Expr>,
@@ -147,7 +147,7 @@ impl SeriesExec {
                 }
             };
             if value.is_null() {
-                // There a text without a separator is cut into characters.
+                // In PostgreSQL a NULL separator splits the text into characters.
                 return match (self.function, values.len()) {
                     ("string_to_table", 1..) => {
                         Err(SqlError::unsupported("NULL as an argument of string_to_table"))

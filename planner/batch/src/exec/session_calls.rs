@@ -1,7 +1,7 @@
-//! Functions that ask the session: its settings, sequences and advisory locks.
+//! Functions that access the session: its settings, sequences and advisory locks.
 //!
 //! In a logical plan they are functions like others. The plan that is executed has them bound to
-//! its instance, as it has parameters: only there is it known whose session asks.
+//! its instance, as it has parameters: only then is the session known.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -32,10 +32,10 @@ use crate::error::OrDf as _;
 use crate::functions::adapter::called;
 use crate::memory::column;
 
-/// What a function of a name gives for so many rows of arguments.
+/// Evaluates the named function for a number of rows of arguments.
 type Call = fn(&SessionValues, &str, &[ArrayRef], usize) -> SqlResult<ArrayRef>;
 
-/// How long a function sleeps, in microseconds: seconds, a span, or until a moment.
+/// How long a function sleeps, in microseconds: seconds, an interval, or until a timestamp.
 fn time_of(arg: &dyn Array, row: usize, now: i64) -> i64 {
     match arg.data_type() {
         DataType::Float64 => (arg.as_primitive::<Float64Type>().value(row) * 1e6) as i64,
@@ -50,7 +50,7 @@ fn time_of(arg: &dyn Array, row: usize, now: i64) -> i64 {
     }
 }
 
-/// What a function of advisory locks gives for rows of arguments.
+/// Evaluates an advisory lock function for rows of arguments.
 fn lock_or_unlock(
     session: &SessionValues,
     name: &str,
@@ -95,7 +95,7 @@ fn lock_or_unlock(
 
 /// One of the functions in a plan that can be executed.
 struct Bound {
-    /// What types and names it has.
+    /// The unbound function, which provides the types and names.
     plain: Arc<ScalarUDF>,
     call: Call,
     cell: Arc<RunCell>,

@@ -23,13 +23,13 @@ pub trait SettingsAccess: fmt::Debug + Send + Sync {
     /// `42704` if there is none of this name.
     fn get(&self, name: &str) -> SqlResult<String>;
 
-    /// Sets it for the session, or for the transaction alone. Answers what it is then.
+    /// Changes a setting for the session, or for the transaction alone. Returns the new value.
     ///
     /// # Errors
-    /// What `SET` would say.
+    /// As for `SET`.
     fn set(&self, name: &str, value: &str, local: bool) -> SqlResult<String>;
 
-    /// All of them: what `pg_settings` has in its columns of the same names.
+    /// All settings, as `pg_settings` shows them in the columns of the same names.
     fn all(&self) -> Vec<SettingRow>;
 
     /// The cursors that were open when the statement began.
@@ -39,7 +39,7 @@ pub trait SettingsAccess: fmt::Debug + Send + Sync {
 /// A row of `pg_cursors`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorRow {
-    /// Its name.
+    /// The cursor's name.
     pub name: String,
     /// The statement that declared it.
     pub statement: Arc<str>,
@@ -78,17 +78,17 @@ pub(super) fn cursors(session: &SessionValues, schema: &SchemaRef) -> SqlResult<
 /// A row of `pg_settings`.
 #[derive(Debug, Clone, Default)]
 pub struct SettingRow {
-    /// Its name.
+    /// The setting's name.
     pub name: String,
-    /// Its value, in `unit` if it has one.
+    /// The setting's value, in `unit` if it has one.
     pub setting: String,
-    /// What the value counts.
+    /// The unit of the value.
     pub unit: Option<&'static str>,
     /// `internal` for those that cannot be set, else `user`.
     pub context: &'static str,
     /// `bool`, `integer`, `real`, `string` or `enum`
     pub vartype: &'static str,
-    /// Its value if nobody sets it.
+    /// The default value.
     pub boot_val: String,
 }
 
@@ -135,7 +135,7 @@ fn answer(
         let value = args.get(1).and_then(text).unwrap_or_default();
         return access.set(&name, &value, is(args.get(2))).map(Some);
     }
-    // Strict: of NULL it is NULL.
+    // The function is strict: NULL in, NULL out.
     let (Some(name), true) = (name, args.iter().all(Option::is_some)) else { return Ok(None) };
     match access.get(&name) {
         Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT && is(args.get(1)) => Ok(None),
@@ -159,7 +159,7 @@ fn arg(array: &dyn Array, row: usize) -> Option<Arg<'_>> {
     }
 }
 
-/// What a function gives for rows of arguments.
+/// Evaluates one of the functions for rows of arguments.
 pub(super) fn call(
     session: &SessionValues,
     name: &str,

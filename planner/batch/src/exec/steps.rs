@@ -2,7 +2,7 @@
 //!
 //! DataFusion's own nodes register metrics for each expression whenever they are executed, which
 //! costs a short statement more than the rows it reads. [`Steps`] puts a [`StepsExec`] in the place
-//! of each chain of them, with the very same expressions: nothing means anything else.
+//! of each chain of them, with the very same expressions: the semantics do not change.
 
 use std::fmt;
 use std::pin::Pin;
@@ -102,7 +102,7 @@ impl Step {
 pub struct StepsExec {
     input: Arc<dyn ExecutionPlan>,
     steps: Arc<[Step]>,
-    /// The nodes in whose place it stands, the last on top.
+    /// The nodes that this one replaces, the topmost last.
     nodes: Vec<Arc<dyn ExecutionPlan>>,
 }
 
@@ -113,7 +113,7 @@ impl StepsExec {
         Some(Self { input, steps: steps.into(), nodes })
     }
 
-    /// The nodes in whose place it stands, the last on top.
+    /// The nodes that this one replaces, the topmost last.
     pub fn nodes(&self) -> &[Arc<dyn ExecutionPlan>] {
         &self.nodes
     }

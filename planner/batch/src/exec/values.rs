@@ -29,7 +29,7 @@ use crate::error::OrDf as _;
 pub enum Rows {
     /// From the execution: [`super::RunState::input`].
     Input(Option<Arc<RunCell>>),
-    /// They are known.
+    /// Constant rows.
     Fixed(RecordBatch),
     /// From a part of the statement that ran before: [`super::SessionValues::handed`].
     Part(usize, Option<Arc<RunCell>>),
@@ -39,18 +39,18 @@ pub enum Rows {
     Cursors(Option<Arc<RunCell>>),
     /// The sessions of the node.
     Activity(Option<Arc<RunCell>>),
-    /// How far their `COPY` has come.
+    /// The progress of the node's `COPY` statements.
     Copies(Option<Arc<RunCell>>),
-    /// What their statements have cost.
+    /// The node's statement statistics.
     Statements(Option<Arc<RunCell>>),
 }
 
 /// A table of such rows.
 #[derive(Debug, Clone)]
 pub struct ValuesTable {
-    /// Its columns.
+    /// The table's columns.
     pub schema: SchemaRef,
-    /// Its rows.
+    /// The table's rows.
     pub rows: Rows,
 }
 

@@ -21,7 +21,7 @@ use super::scan::ScanExec;
 use crate::error::OrDf as _;
 use crate::statistics::{Estimate, TableStatistics};
 
-/// An entry of an index and the row behind it cost as much as so many rows of a scan.
+/// An index entry and the fetch of its row cost as much as this many rows of a scan.
 const FETCH_COST: f64 = 10.0;
 
 /// What a query wants of a table.
@@ -31,14 +31,14 @@ pub struct Wanted {
     parts: Parts,
     /// What must hold, its columns named without the table.
     conjuncts: Vec<Expr>,
-    /// The columns it gets, as places in the table.
+    /// The output columns, as places in the table.
     output: Vec<usize>,
     cell: Arc<RunCell>,
     statistics: Option<Arc<TableStatistics>>,
 }
 
 impl Wanted {
-    /// These columns of the rows for which the filters hold.
+    /// A request for these columns of the rows that pass the filters.
     pub fn new(
         table: Arc<TableDef>,
         parts: Parts,
@@ -67,8 +67,9 @@ impl Wanted {
         needed
     }
 
-    /// The best first. Statistics choose among indexes that narrow the rows down. They never prefer
-    /// anything to a whole key, nor all rows to an index: the value asked for may be a rare one.
+    /// The access paths, best first. Statistics choose among indexes that narrow the rows down.
+    /// They never prefer anything to a whole key, nor all rows to an index: the value asked for may
+    /// be a rare one.
     fn choices(&self) -> Vec<(AccessPath, Vec<usize>)> {
         let needed = self.needed();
         let mut all = choices(&self.table, &self.parts, &self.conjuncts, &needed);

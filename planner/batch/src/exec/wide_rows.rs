@@ -32,7 +32,7 @@ pub struct BatchRows {
 }
 
 impl BatchRows {
-    /// Says whether the execution can begin again.
+    /// Sets whether the execution can begin again.
     pub fn set_can_restart(&self, can_restart: bool) {
         self.can_restart.store(can_restart, Relaxed);
     }

@@ -2,7 +2,7 @@
 //!
 //! Rows in the order of `a` are in the order of `a, f(a)`, too. DataFusion leaves a sort out for
 //! that reason, but its window looks for the order in another way, and fails. [`WindowOrders`]
-//! sorts there, above a node that does not tell how the columns hang together.
+//! sorts there, above a node that hides the dependencies between the columns.
 
 use std::sync::Arc;
 

@@ -1,12 +1,12 @@
-//! Statements that compute for long without waiting: others get their turn meanwhile, and a cancel
-//! request is heard.
+//! Statements that compute for long without waiting: other tasks get their turn meanwhile, and a
+//! cancel request is noticed.
 //!
-//! Storage is waited for page by page, which is turn enough for most plans. What makes many rows
-//! out of few (joins, series, recursion) can go on for hours between two pages, so it gives up its
-//! turn every few batches ([`YieldExec`]). A nested loop may even need long for one batch, and look
-//! at millions of pairs before it has one: it is polled where no other task waits for the thread
-//! ([`in_place`]), and gives up its turn with each batch it takes. There tokio's own budget does
-//! not count, so DataFusion's `CooperativeExec`, which relies on it, would never yield.
+//! Storage is waited for page by page, which yields often enough for most plans. What makes many
+//! rows out of few (joins, series, recursion) can go on for hours between two pages, so it gives up
+//! its turn every few batches ([`YieldExec`]). A nested loop may even need long for one batch, and
+//! look at millions of pairs before it has one: it is polled where no other task waits for the
+//! thread ([`in_place`]), and gives up its turn with each batch it takes. There tokio's own budget
+//! does not count, so DataFusion's `CooperativeExec`, which relies on it, would never yield.
 
 use std::fmt;
 use std::pin::Pin;
@@ -38,11 +38,11 @@ const BATCHES_PER_TURN: u32 = 8;
 /// of storage may have a hundred thousand.
 pub const ROWS_SEARCHED_PER_TURN: usize = 1024;
 
-/// What a node gives in one turn,
+/// The turn of a node's output.
 const GIVEN: Turn = Turn { batches: BATCHES_PER_TURN, rows: usize::MAX, is_joined: false };
-/// and what one that searches takes.
+/// The turn of a searching node's input.
 const SEARCHED: Turn = Turn { batches: 1, rows: ROWS_SEARCHED_PER_TURN, is_joined: true };
-/// What a hash join takes.
+/// The turn of a hash join's input.
 const HASHED: Turn = Turn { batches: u32::MAX, rows: usize::MAX, is_joined: true };
 
 /// The name of [`YieldExec`].
@@ -70,7 +70,7 @@ pub struct YieldExec {
     turn: Turn,
 }
 
-/// What is given in one turn.
+/// The limits of one turn.
 #[derive(Debug, Clone, Copy)]
 struct Turn {
     batches: u32,
@@ -141,14 +141,14 @@ impl ExecutionPlan for YieldExec {
     }
 }
 
-/// A stream that is pending for a moment when its turn is over.
+/// A stream that is pending once when its turn is over.
 struct Turns {
     inner: SendableRecordBatchStream,
     turn: Turn,
     measure: Option<Measure>,
-    /// Batches that are left of the turn,
+    /// Batches that are left of the turn.
     left: u32,
-    /// and rows of the last one that were not given yet.
+    /// Rows of the last batch that were not returned yet.
     rest: Option<RecordBatch>,
 }
 

@@ -1,4 +1,4 @@
-//! Functions of ours in DataFusion's plans: one type for all, told apart by name, so that they
+//! Functions of ours in DataFusion's plans: one type for all, distinguished by name, so that they
 //! travel in scan programs by name.
 
 use std::fmt::Write as _;
@@ -31,7 +31,7 @@ pub struct PgFunction {
     /// Whether the pass has settled the arguments' types. Before, a bare literal is what SQL text
     /// means by it: `1` is an `integer` though DataFusion reads a 64-bit number.
     settled: bool,
-    /// The session's, when the statement was planned.
+    /// The session's style at planning time.
     style: Style,
 }
 
@@ -47,7 +47,7 @@ impl PgFunction {
         Self { name, signature, settled, style }
     }
 
-    /// As DataFusion wants it, for calls in SQL text.
+    /// The function as a DataFusion UDF, for calls in SQL text.
     pub fn udf(name: &'static str) -> Arc<ScalarUDF> {
         Self::make(name, false)
     }
@@ -120,8 +120,8 @@ impl ScalarUDFImpl for PgFunction {
         self.name
     }
 
-    /// The same as the default in one pass: the default copies the name of every call within at
-    /// each level above it.
+    /// Computes the default name in one pass. The default implementation copies the name of each
+    /// nested call at every level above it.
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
         let mut name = String::new();
         write_call(self.name, args, &mut name);
@@ -155,14 +155,15 @@ impl ScalarUDFImpl for PgFunction {
             .or_df()?;
         let resolved = match resolve::function(self.name, &types) {
             Ok(resolved) => resolved,
-            // The pass finds out.
+            // The semantic pass resolves the type later.
             Err(error) if !self.settled && types.iter().any(|arg| is_a_guess(arg, &error)) => {
                 return Ok(PgType::Unknown.field(self.name, true).into());
             }
             Err(error) => return Err(to_datafusion(error)),
         };
         let field = resolved.ret.field(self.name, true);
-        // Only a cast or a label tells the client of a modifier; all else is just of the type.
+        // Only a cast or a label reports a modifier to the client; other results have the bare
+        // type.
         let told = match self.name {
             "pg_cast" | "pg_assign" | "pg_pad" | "pg_field" | "pg_domain" => true,
             _ if matches!(resolved.ret, PgType::Array(_)) => true,
@@ -182,8 +183,8 @@ impl ScalarUDFImpl for PgFunction {
     }
 }
 
-/// Whether how values look as text may be a matter of a function. Those that differ from what every
-/// node has do not travel in scan programs.
+/// Whether a function may depend on the session's text style. Such a function is not sent in a scan
+/// program if the style differs from the one that every node has.
 fn reads_or_writes_text(name: &str) -> bool {
     !matches!(
         name,

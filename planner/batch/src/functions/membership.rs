@@ -10,7 +10,7 @@ use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::{Datum, owned};
 
-/// The answer for each row; `None` for any other call.
+/// The result for each row; `None` for any other call.
 pub(super) fn of_rows(
     name: &str,
     types: &[PgType],

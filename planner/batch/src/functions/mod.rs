@@ -54,7 +54,7 @@ impl ScalarUDFImpl for SessionFunction {
     }
 }
 
-/// A function with a constant answer, whatever its arguments.
+/// A function with a constant result, whatever its arguments.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ConstantFunction {
     name: &'static str,

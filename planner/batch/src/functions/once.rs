@@ -118,7 +118,7 @@ pub fn is_volatile(expr: &Expr) -> bool {
     found.unwrap_or(true)
 }
 
-/// The same for all expressions of a plan.
+/// Whether any expression of a plan is volatile.
 pub fn has_volatile(plan: &LogicalPlan) -> bool {
     let found = plan.exists(|node| Ok(node.expressions().iter().any(is_volatile)));
     found.unwrap_or(true)
@@ -137,7 +137,7 @@ pub fn is_large(expr: &Expr) -> bool {
 /// The expression that `body` builds around an operand with this field.
 ///
 /// # Errors
-/// Those of `body`.
+/// Any error of `body`.
 pub fn with<E>(
     pass: Pass,
     (operand, field): (Expr, &FieldRef),

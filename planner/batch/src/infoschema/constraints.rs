@@ -24,12 +24,12 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
 /// A constraint as these tables show it.
 struct Constraint<'a> {
     table: &'a TableDef,
-    /// Its full name.
+    /// The constraint's full name.
     name: String,
     kind: &'static str,
-    /// The columns it is on.
+    /// The constrained columns.
     columns: Vec<&'a str>,
-    /// What they refer to, and the names of its columns.
+    /// The referenced table and the names of its columns.
     refers: Option<(&'a TableDef, Vec<&'a str>)>,
 }
 

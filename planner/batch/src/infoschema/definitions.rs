@@ -1,4 +1,4 @@
-//! What functions tell of relations by their oids, made once for each catalog.
+//! The names and definitions of relations by oid, computed once for each catalog.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -22,11 +22,11 @@ pub const PG_CATALOG: &str = "pg_catalog";
 pub struct Definitions {
     /// Full names.
     pub relations: HashMap<u32, String>,
-    /// The other way round.
+    /// Oids by full name.
     pub oids: HashMap<String, u32>,
-    /// What a kind of function answers.
+    /// Definition texts, by oid and kind of function.
     pub texts: HashMap<(u32, String), String>,
-    /// By the object, its catalog and its part.
+    /// Comments by object, each with its catalog and sub-object.
     comments: HashMap<u32, Vec<(u32, i32, String)>>,
     /// Names of schemas.
     schemas: HashMap<u32, String>,
@@ -150,10 +150,10 @@ impl Definitions {
     }
 }
 
-/// Of a catalog, with or without `public` in names.
+/// The definitions of one catalog, with or without `public` in names.
 type Known = (Weak<CatalogSnapshot>, bool, Arc<Definitions>);
 
-/// Those of the catalog that was asked last.
+/// The definitions of the catalog that was used last.
 static LAST: Mutex<Option<Known>> = Mutex::new(None);
 
 /// The definitions of a catalog; `bare`: what is in `public` is named without it.

@@ -1,4 +1,4 @@
-//! What depends on what, which tells pg_dump the order in which objects can be made again.
+//! Dependencies between objects, from which pg_dump derives the order in which to create them.
 
 use quorate_catalog::TableId;
 use quorate_catalog::defs::Reads;

@@ -8,7 +8,7 @@ use quorate_types::{DIGITS_MAX, Moment};
 use super::user_types::names_of;
 use super::{About, Relation, int, text, yes};
 
-/// Its tables.
+/// The tables of `information_schema`.
 pub(super) const NAMES: [&str; 10] = [
     "views",
     "check_constraints",

@@ -1,11 +1,11 @@
-//! The functions that read and write the values of types, by their names: drivers tell arrays by
-//! `pg_type.typinput`. None of them can be called.
+//! The functions that read and write the values of types, by their names: drivers recognize arrays
+//! by `pg_type.typinput`. None of them can be called.
 
 use datafusion::common::ScalarValue;
 
 use super::text;
 
-/// Types whose name the function's follows without a line between them.
+/// Types whose function names have no underscore after the type name.
 const PLAIN: [&str; 23] = [
     "bool",
     "bpchar",

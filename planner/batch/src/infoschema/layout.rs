@@ -1,5 +1,6 @@
 //! How PostgreSQL's own catalog is laid out. `layout.txt` has its tables, each with its oid and its
-//! columns; what Quorate does not know of a column, or has no rows for, has the value of nothing.
+//! columns; what Quorate does not know of a column, or has no rows for, gets an empty default
+//! value.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -13,9 +14,9 @@ pub const OWNER_OID: u32 = 10;
 /// A table of `pg_catalog`.
 #[derive(Debug)]
 pub struct Layout {
-    /// Its oid.
+    /// The table's oid.
     pub oid: u32,
-    /// Its columns.
+    /// The table's columns.
     pub columns: Vec<(&'static str, PgType)>,
 }
 
@@ -30,7 +31,7 @@ static LAYOUTS: LazyLock<HashMap<&'static str, Layout>> = LazyLock::new(|| {
     include_str!("layout.txt").lines().filter_map(layout).collect()
 });
 
-/// The type that stands for one of PostgreSQL's: functions are told by their oids.
+/// The type that stands for one of PostgreSQL's: functions are represented by their oids.
 fn type_of(name: &str) -> PgType {
     match name {
         "char" => PgType::Byte,

@@ -44,7 +44,7 @@ pub(crate) const OIDS: PgType = PgType::Array(Element::Oid);
 pub(crate) const INT2_VECTOR: PgType = PgType::Array(Element::Int2Vector);
 pub(crate) const OID_VECTOR: PgType = PgType::Array(Element::OidVector);
 
-/// What the tables tell about.
+/// The source of the tables' rows.
 pub(crate) struct About<'a> {
     /// The tables.
     pub catalog: &'a Arc<CatalogSnapshot>,
@@ -62,7 +62,7 @@ impl<'a> About<'a> {
     }
 }
 
-/// A table in the making.
+/// A system table that is being built.
 pub(crate) struct Relation {
     columns: &'static [(&'static str, PgType)],
     rows: Vec<Vec<ScalarValue>>,
@@ -78,7 +78,7 @@ impl Relation {
         self.rows.push(row);
     }
 
-    /// Full names become names, and tell the schema that stands beside them.
+    /// Splits full names into the plain name and the schema column beside it.
     fn settle_names(&mut self, about: &About<'_>) {
         let schema_of = |value: Option<&ScalarValue>| match value {
             Some(ScalarValue::Utf8(Some(name))) if name.contains(BETWEEN) => {
@@ -128,7 +128,7 @@ impl Relation {
             };
             columns.push((*name, *ty, array));
         }
-        // In PostgreSQL's order, and with the columns that nobody made.
+        // In PostgreSQL's order, and with defaults for the columns that were not filled.
         let layout = layout::of(name).map_or(&[][..], |layout| &layout.columns);
         for (place, (name, ty)) in layout.iter().enumerate() {
             let column = match columns.iter().position(|(own, ..)| own == name) {
@@ -166,7 +166,7 @@ pub(crate) fn numbers(items: impl IntoIterator<Item = i64>) -> ScalarValue {
     array(&PgArray::of(items.into_iter().map(Datum::Int).collect()), PgType::Int2)
 }
 
-/// The same of an `int2vector` or `oidvector`.
+/// An `int2vector` or `oidvector` of whole numbers.
 pub(crate) fn vector(items: impl IntoIterator<Item = i64>, element: PgType) -> ScalarValue {
     array(&PgArray::vector(items.into_iter().map(Datum::Int).collect()), element)
 }

@@ -276,7 +276,7 @@ fn check_constraints(about: &About<'_>, out: &mut Relation) {
     }
 }
 
-/// A default as PostgreSQL shows it: a string says its type.
+/// A default as PostgreSQL shows it: a string is cast to its type.
 fn default_shown(column: &ColumnDef) -> Option<String> {
     if let Some(generated) = &column.generated {
         return Some(format!("({})", without_brackets(generated)));
@@ -336,7 +336,7 @@ fn of_indexes(about: &About<'_>, out: &mut Relation) {
     }
 }
 
-/// What `pg_get_indexdef` and `pg_get_constraintdef` answer, by oid.
+/// What `pg_get_indexdef` and `pg_get_constraintdef` return, by oid.
 ///
 /// `bare`: whether what is in `public` is named without its schema.
 pub(super) fn definitions(about: &About<'_>, bare: bool) -> Relation {

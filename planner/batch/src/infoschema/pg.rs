@@ -143,7 +143,7 @@ pub(super) fn index_definition(table: &TableDef, index: &IndexDef) -> String {
     text
 }
 
-/// What rows of an index fulfil, if not all have entries.
+/// The predicate of a partial index.
 fn predicate<'t>(table: &'t TableDef, index: &IndexDef) -> Option<&'t str> {
     index.predicate.and_then(|id| table.part(id)).map(|part| part.name.as_str())
 }
@@ -658,7 +658,7 @@ const TYPES: [PgType; 24] = [
     PgType::Time,
 ];
 
-/// Those that are there from the beginning.
+/// The built-in types.
 fn all_types() -> impl Iterator<Item = PgType> + Clone {
     let simple = quorate_types::simple::RECORDS.iter().map(|record| PgType::Simple(record.ty));
     TYPES.into_iter().chain(simple)

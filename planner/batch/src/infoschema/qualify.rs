@@ -1,5 +1,5 @@
-//! Definitions as a session sees them whose `search_path` lacks `public`, as that of pg_dump does:
-//! what is in this schema is named with it.
+//! Definitions for a session whose `search_path` lacks `public`, as that of pg_dump does: names in
+//! that schema are qualified.
 
 use std::ops::ControlFlow;
 
@@ -36,7 +36,7 @@ impl Qualify<'_> {
             DataType::Custom(name, _) => {
                 self.name(name, |name| self.catalog.user_type(name).is_some());
             }
-            // Which the parser would write in capitals.
+            // The parser would print this type in capitals.
             DataType::Regclass => {
                 *ty = DataType::Custom(ObjectName::from(vec![Ident::new("regclass")]), vec![]);
             }

@@ -1,4 +1,4 @@
-//! Roles, and whose an object is, in `pg_catalog`. Nobody is shown what proves a password.
+//! Roles and object ownership in `pg_catalog`. Password verifiers are never shown.
 
 use datafusion::common::ScalarValue;
 use quorate_catalog::grants::shown;
@@ -21,7 +21,7 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     })
 }
 
-/// Whose an object is.
+/// The owner of an object.
 pub(super) fn owner(about: &About<'_>, on: On) -> ScalarValue {
     let access = about.catalog.access();
     match (on, access.of(on)) {
@@ -30,13 +30,13 @@ pub(super) fn owner(about: &About<'_>, on: On) -> ScalarValue {
     }
 }
 
-/// The same by name.
+/// The name of an object's owner.
 pub(super) fn owner_name(about: &About<'_>, on: On) -> ScalarValue {
     let access = about.catalog.access();
     text(access.name_of(access.owner(on)))
 }
 
-/// Who may do what with it; NULL while nobody has said so.
+/// An object's access control list; NULL while it has the default privileges.
 pub(super) fn rights(about: &About<'_>, on: On) -> ScalarValue {
     shown(about.catalog.access(), on).map_or(ScalarValue::Null, texts)
 }

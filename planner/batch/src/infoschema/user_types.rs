@@ -1,4 +1,4 @@
-//! Types of users, sequences and comments in `pg_catalog` and `information_schema`.
+//! User-defined types, sequences and comments in `pg_catalog` and `information_schema`.
 
 use datafusion::common::ScalarValue;
 use quorate_catalog::{ColumnDef, TypeDef, TypeKind};
@@ -34,7 +34,7 @@ fn labels(about: &About<'_>) -> Relation {
     for def in about.catalog.types() {
         let TypeKind::Enum(own) = def.kind else { continue };
         for (i, (place, label)) in own.def().labels.iter().enumerate() {
-            // Unlike for each label, and the same for as long as it exists.
+            // Unique to each label, and stable for as long as the label exists.
             let id = own.def().oid.wrapping_add((place >> 16) as u32) | 1 << 31;
             out.push(vec![oid(id), oid(own.def().oid), float(i as f32 + 1.0), text(label)]);
         }

@@ -33,7 +33,7 @@ pub(super) const ACTIVITY: &[(&str, PgType)] = &[
     ("backend_type", Text),
 ];
 
-/// What nobody measures of statements.
+/// The columns of `pg_stat_statements` that Quorate does not measure.
 const UNMEASURED: &str = "shared_blks_hit shared_blks_read shared_blks_dirtied \
     shared_blks_written local_blks_hit local_blks_read local_blks_dirtied local_blks_written \
     temp_blks_read temp_blks_written blk_read_time blk_write_time temp_blk_read_time \
@@ -158,7 +158,7 @@ const BLOCK_COUNTS: &[(&str, PgType)] = &[
     ("tidx_blks_hit", Int8),
 ];
 
-/// The tables with what nobody counts of them: tools look their names up here.
+/// A row for each table, with counters that Quorate does not keep. Tools look up table names here.
 fn uncounted(about: &About<'_>, columns: &'static [(&'static str, PgType)]) -> Relation {
     let mut out = Relation::new(columns);
     for table in about.catalog.tables() {

@@ -2,8 +2,8 @@
 //! them: `SELECT 1/0 WHERE false`.
 //!
 //! PostgreSQL works constants out while it plans (`eval_const_expressions`). It leaves out what a
-//! constant before it decides: branches of CASE, values behind the first of COALESCE, operands
-//! behind `false AND`, `true OR`.
+//! constant before it decides: branches of CASE, values after the first of COALESCE, operands after
+//! `false AND`, `true OR`.
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::Schema;
@@ -22,7 +22,7 @@ use quorate_types::error::SqlResult;
 use crate::error::from_datafusion;
 use crate::exec::lazy::may_fail;
 
-/// Functions whose answer depends on settings: PostgreSQL computes them when it executes.
+/// Functions whose result depends on settings: PostgreSQL computes them when it executes.
 const BY_SETTING: [&str; 8] = [
     "to_char",
     "to_date",
@@ -37,7 +37,7 @@ const BY_SETTING: [&str; 8] = [
 /// Computes the constants of a plan.
 ///
 /// # Errors
-/// What the first of them fails with.
+/// The error of the first constant that fails.
 pub fn check(plan: &LogicalPlan, config: &dyn OptimizerConfig) -> SqlResult<()> {
     let Err(error) = of_plan(plan) else { return Ok(()) };
     // Columns that nothing asks a subquery for are left out before.
@@ -68,7 +68,7 @@ fn may_fail_anywhere(expr: &Expr) -> DfResult<bool> {
         })?)
 }
 
-/// What an expression gives, if it is constant.
+/// The value of an expression, if it is constant.
 fn of_expression(expr: &Expr) -> DfResult<Option<ScalarValue>> {
     if is_constant(expr)? {
         return value_of(expr).map(Some);
@@ -87,7 +87,7 @@ fn of_expression(expr: &Expr) -> DfResult<Option<ScalarValue>> {
             of_expression(expr)?;
             of_plan(&subquery.subquery)?;
         }
-        // What it selects does not matter.
+        // The subquery's select list does not matter.
         Expr::Exists(Exists { subquery, .. }) => match subquery.subquery.as_ref() {
             LogicalPlan::Projection(projection) => of_plan(&projection.input)?,
             plan => of_plan(plan)?,
@@ -161,7 +161,7 @@ fn depends_on_settings(call: &ScalarFunction) -> DfResult<bool> {
     if expr_is_volatile(call) || BY_SETTING.contains(&call.func.name()) {
         return Ok(true);
     }
-    // Dates are read and written as settings say.
+    // Date input and output depend on settings.
     let dated = |expr: &Expr| -> DfResult<bool> {
         let field = datafusion::logical_expr::ExprSchemable::to_field(expr, &DFSchema::empty())?.1;
         Ok(matches!(

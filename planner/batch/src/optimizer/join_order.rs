@@ -62,7 +62,7 @@ impl<'a> Condition<'a> {
         }
     }
 
-    /// Its sides, if it is a key between these inputs.
+    /// The condition's two sides, if it is a key between these inputs.
     fn key_between(&self, left: Inputs, right: Inputs) -> Option<(&'a Expr, &'a Expr)> {
         let Self::Key([a, b]) = self else { return None };
         let within = |own: Inputs, all: Inputs| own != 0 && own & !all == 0;
@@ -163,7 +163,7 @@ impl<'a> Chain<'a> {
         Ok((!order.is_sorted()).then_some(plan))
     }
 
-    /// Joins one more input, with all conditions that can be looked at then.
+    /// Joins one more input, with all conditions that can be evaluated then.
     fn join(
         &mut self,
         left: Arc<LogicalPlan>,

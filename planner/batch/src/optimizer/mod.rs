@@ -13,7 +13,7 @@
 //! * `eliminate_filter`, `propagate_empty_relation`, `eliminate_limit`: constants that fail have
 //!   failed before ([`crate::optimizer::constants`]).
 //! * `eliminate_cross_join`: all keys of a chain of joins treat NULL alike, see [`CrossJoins`].
-//! * `eliminate_outer_join`: only operators are taken for strict, none of our functions.
+//! * `eliminate_outer_join`: only operators are treated as strict, none of our functions.
 //! * `push_down_limit`: an outer join has a row for each of its outer rows.
 //! * `push_down_filter`: columns that are equal are the same bytes. See also [`PushFilters`].
 //! * Ours for the order of inner joins ([`crate::optimizer::join_order`]).
@@ -37,13 +37,13 @@
 //! * Ours that keeps the order of subqueries ([`crate::exec::ordered`]).
 //! * `LimitedDistinctAggregation`: any of the groups will do.
 //! * `EnsureRequirements`, `CombinePartialFinalAggregate`, `OptimizeAggregateOrder`,
-//!   `ProjectionPushdown`, `LimitPushdown`, `PushdownSort`, `SanityCheckPlan`: scans say truly in
-//!   which order their rows come.
+//!   `ProjectionPushdown`, `LimitPushdown`, `PushdownSort`, `SanityCheckPlan`: scans report their
+//!   row order accurately.
 //! * Ours that sorts where a window no longer finds its order ([`crate::exec::window_order`]).
 //!
 //! Left out: `LimitPushPastWindows`, `TopKAggregation` and `WindowTopN`, which stop early by what
-//! they know of DataFusion's functions, not of ours; and the rules that answer from statistics,
-//! for dynamic filters and for several partitions.
+//! they know of DataFusion's functions, not of ours; and the rules that answer from statistics, for
+//! dynamic filters and for several partitions.
 
 pub mod constants;
 pub mod extremes;
@@ -262,7 +262,7 @@ fn member(expr: &Expr) -> Option<&Expr> {
     }
 }
 
-/// The same for an operand of OR, of which a single value will do and NOT IN will not.
+/// The value that an operand of OR tests for membership. A single equality counts; NOT IN does not.
 fn one_or_member(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, .. }) => Some(left),
@@ -345,7 +345,7 @@ impl OptimizerRule for CrossJoins {
 }
 
 /// DataFusion's rule that leaves out what has no rows, kept from outer joins: the NULLs that it
-/// puts for an empty side do not tell their types. The part of a union that is left is read here:
+/// puts for an empty side do not carry their types. The part of a union that is left is read here:
 /// DataFusion would leave its qualifiers out, and push filters past what it computes.
 #[derive(Debug)]
 struct EmptyRelations(PropagateEmptyRelation);
@@ -391,7 +391,7 @@ impl OptimizerRule for EmptyRelations {
 ///
 /// A condition without columns would go below an aggregation of all rows, which gives a row also
 /// for none: `SELECT count(*) … HAVING $1 > 2`. And `a = 5 AND a = 5` would be taken for false
-/// where only one of the literals tells its type.
+/// where only one of the literals carries its type.
 #[derive(Debug)]
 struct PushFilters(PushDownFilter);
 

@@ -24,7 +24,8 @@ use crate::error::{OrSql as _, to_datafusion};
 use crate::exec::run::ParameterUdf;
 use crate::functions;
 
-/// The functions every node has. By the name of DataFusion's `regexp_replace` version 0.1 means it.
+/// The functions every node has. In programs of version 0.1, `regexp_replace` means DataFusion's
+/// function.
 pub static FUNCTIONS: LazyLock<Arc<TaskContext>> = LazyLock::new(|| {
     let config = SessionConfig::new().with_target_partitions(1);
     let state = SessionStateBuilder::new().with_config(config).with_default_features().build();

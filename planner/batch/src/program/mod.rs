@@ -1,13 +1,13 @@
-//! Scan programs: the part of a scan that runs beside the data (filter, projection, limit,
-//! partial aggregates), as bytes that a gateway sends with a scan and a node runs over its rows.
+//! Scan programs: the part of a scan that runs beside the data (filter, projection, limit, partial
+//! aggregates), as bytes that a gateway sends with a scan and a node runs over its rows.
 //!
 //! A program is the layout of the rows, a filter over the columns decoded, the columns to put out
 //! and a limit. The filter is DataFusion's physical expression in its own protobuf form, with
 //! parameters replaced by their values; functions travel by name and must be ones every node has.
 //! The output is an Arrow IPC stream.
 //!
-//! A node of an older release overlooks a [`Summary`] or a sample and puts out the rows. So the
-//! output says what it is, and the gateway does what was left undone.
+//! A node of an older release ignores a [`Summary`] or a sample and puts out the rows. So the
+//! output is tagged with its kind, and the gateway does what was left undone.
 
 mod codec;
 mod summary;
@@ -62,15 +62,15 @@ struct Parts {
 
 /// What a program shall do with the columns that it decodes.
 pub struct Task<'a> {
-    /// Which rows it keeps.
+    /// The filter that selects rows.
     pub filter: &'a Arc<dyn PhysicalExpr>,
-    /// Which of their columns.
+    /// The columns to return.
     pub projection: &'a [usize],
-    /// How many of them at most.
+    /// The most rows to return.
     pub limit: Option<usize>,
-    /// What it puts out in their place.
+    /// The partial aggregates to return instead of rows.
     pub summary: Option<&'a Summary>,
-    /// For a sample: it looks at one row in two to the power of this.
+    /// For a sample: the program keeps one row in 2^`halvings`.
     pub halvings: u32,
 }
 
@@ -95,12 +95,12 @@ pub fn build(reader: &RowReader, task: &Task<'_>) -> SqlResult<Option<Arc<ScanPr
 pub enum Output {
     /// Rows.
     Rows(RecordBatch),
-    /// What its [`Summary`] has made of them.
+    /// The aggregate states that the program's [`Summary`] computed.
     States(RecordBatch),
 }
 
 impl Output {
-    /// Of a program for rows of this schema, with this summary.
+    /// Decodes the output of a program with this row schema and summary.
     pub fn decode(bytes: &[u8], rows: &SchemaRef, summary: Option<&Summary>) -> SqlResult<Self> {
         if bytes.is_empty() {
             return Ok(Self::Rows(RecordBatch::new_empty(Arc::clone(rows))));
@@ -114,13 +114,13 @@ impl Output {
     }
 }
 
-/// The same columns under other names.
+/// Renames the columns of a batch.
 fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> SqlResult<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), batch.columns().to_vec(), &options)?)
 }
 
-/// Runs programs. Whatever the bytes, it answers an error and never panics.
+/// Runs programs. Whatever the bytes, it returns an error and never panics.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ProgramEngine;
 
@@ -188,7 +188,7 @@ fn is_drawn(key: &[u8], halvings: u32) -> bool {
 }
 
 impl ProgramRun {
-    /// Takes a row; whether more are wanted.
+    /// Takes a row. Returns whether more are wanted.
     pub fn row(&mut self, key: &[u8], value: &[u8]) -> SqlResult<bool> {
         if self.left == Some(0) {
             return Ok(false);
@@ -226,7 +226,7 @@ impl ProgramRun {
         Ok(())
     }
 
-    /// What came out, and an end to the run.
+    /// Ends the run and returns its output.
     pub fn output(&mut self) -> SqlResult<Bytes> {
         self.flush()?;
         let mut batches = std::mem::take(&mut self.done);

@@ -34,7 +34,7 @@ pub struct Aggregates {
 #[derive(Debug)]
 pub struct Summary {
     aggregates: Aggregates,
-    /// Over no rows.
+    /// The aggregation, over an empty input.
     plan: AggregateExec,
     schema: SchemaRef,
 }
@@ -64,7 +64,7 @@ impl Summary {
         Ok(Self { aggregates, schema: plan.schema(), plan })
     }
 
-    /// What it computes.
+    /// The aggregates that the summary computes.
     pub fn aggregates(&self) -> &Aggregates {
         &self.aggregates
     }
@@ -74,7 +74,7 @@ impl Summary {
         &self.schema
     }
 
-    /// The states after these rows. A page is small: its memory is counted for nobody.
+    /// The states after these rows. A page is small: its memory is not accounted.
     pub fn of(&self, rows: &RecordBatch) -> SqlResult<RecordBatch> {
         if rows.num_rows() == 0 {
             return Ok(RecordBatch::new_empty(Arc::clone(&self.schema)));

@@ -1,4 +1,4 @@
-//! The rows that a part of a plan is expected to give.
+//! The rows that a part of a plan is expected to return.
 
 use datafusion::common::JoinType;
 
@@ -8,16 +8,16 @@ pub(super) const SOME: f64 = 1.0 / 3.0;
 /// Values that an expression is taken to have if nothing is known of it.
 const VALUES_GUESSED: f64 = 200.0;
 
-/// How many rows, and of how many values each of their columns takes its own.
+/// An estimated row count, with the number of distinct values in each column.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Estimate {
-    /// One at least.
+    /// The number of rows, at least one.
     pub rows: f64,
     distinct: Vec<Option<f64>>,
 }
 
 impl Estimate {
-    /// So many rows, with so many different values in each column.
+    /// An estimate from a row count and the distinct values of each column.
     pub fn new(rows: f64, distinct: impl IntoIterator<Item = Option<f64>>) -> Self {
         Self { rows: rows.max(1.0), distinct: distinct.into_iter().collect() }
     }
@@ -26,19 +26,19 @@ impl Estimate {
         *self.distinct.get(place?)?
     }
 
-    /// The same rows with these columns; `None` is one that is computed.
+    /// Projects the estimate to these columns; `None` is one that is computed.
     #[must_use]
     pub fn projected(&self, places: impl IntoIterator<Item = Option<usize>>) -> Self {
         Self::new(self.rows, places.into_iter().map(|place| self.distinct(place)))
     }
 
-    /// After a condition of which nothing is known.
+    /// The estimate after a condition of which nothing is known.
     #[must_use]
     pub fn filtered(self) -> Self {
         Self::new(self.rows * SOME, self.distinct)
     }
 
-    /// After a limit.
+    /// The estimate after a limit.
     #[must_use]
     pub fn at_most(self, limit: Option<usize>) -> Self {
         Self::new(limit.map_or(self.rows, |limit| self.rows.min(limit as f64)), self.distinct)

@@ -1,7 +1,7 @@
-//! What is known of the rows of tables, by which plans are chosen. It never changes an answer.
+//! Table statistics, which guide the choice of plans and never change a result.
 //!
-//! Each gateway gathers its own ([`sample`]) and keeps them in memory. Literals are parameters of
-//! a plan, so what counts is how many values a column has, not which.
+//! Each gateway gathers its own ([`sample`]) and keeps them in memory. Literals are parameters of a
+//! plan, so what counts is how many values a column has, not which.
 
 mod estimate;
 pub mod sample;
@@ -18,18 +18,18 @@ pub use table::TableStatistics;
 
 use quorate_catalog::{TableDef, TableId};
 
-/// The statistics of one table as time goes by.
+/// The current statistics of one table.
 #[derive(Debug)]
 struct Entry {
     table: TableId,
     current: Mutex<Option<Arc<TableStatistics>>>,
-    /// Raised whenever they are replaced.
+    /// Raised whenever the statistics are replaced.
     edition: AtomicU64,
-    /// Since they were gathered, a plan was used that they may change.
+    /// Whether a plan that new statistics may change was used since they were last gathered.
     wanted: AtomicBool,
 }
 
-/// What a plan has gone by for one of its tables.
+/// The statistics that a plan used for one of its tables.
 #[derive(Debug)]
 pub struct Basis {
     entry: Arc<Entry>,
@@ -38,7 +38,7 @@ pub struct Basis {
 }
 
 impl Basis {
-    /// Whether that still holds. Who asks is about to use the plan.
+    /// Whether the plan's statistics are still current. The caller is about to use the plan.
     pub fn holds(&self) -> bool {
         if self.has_choice && !self.entry.wanted.load(Ordering::Relaxed) {
             self.entry.wanted.store(true, Ordering::Relaxed);
@@ -62,7 +62,7 @@ impl Statistics {
         Arc::clone(self.0.lock().entry(table.storage_id).or_insert_with(|| Arc::new(new())))
     }
 
-    /// Those of a table, for a plan that they may change or only describe.
+    /// The statistics of a table, for a plan that they may change or only describe.
     pub fn consult(
         &self,
         table: &TableDef,
@@ -77,8 +77,8 @@ impl Statistics {
         (current, Basis { entry, edition, has_choice })
     }
 
-    /// Takes what was gathered. Plans are made anew, unless it is about what they went by. An empty
-    /// table is most likely about to be filled: nothing is known of it.
+    /// Stores gathered statistics. Plans are rebuilt unless the new figures are close to the old
+    /// ones. An empty table is most likely about to be filled, so it gets no statistics.
     pub fn put(&self, table: &TableDef, gathered: TableStatistics) {
         let entry = self.entry(table);
         entry.wanted.store(false, Ordering::Relaxed);
@@ -100,7 +100,7 @@ impl Statistics {
         let mut wanted = Vec::new();
         self.0.lock().retain(|storage, entry| {
             let Some(table) = find(entry.table).filter(|table| table.storage_id == *storage) else {
-                // It may only be that the block which makes it has not ended yet.
+                // The transaction block that creates the table may just not have ended yet.
                 entry.edition.fetch_add(1, Ordering::Relaxed);
                 return false;
             };

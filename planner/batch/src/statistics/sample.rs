@@ -20,15 +20,15 @@ use crate::exec::access::whole_prefix;
 use crate::exec::fetch::RowReader;
 use crate::program::{self, Output, Task};
 
-/// Rows of a sample at most,
+/// The most rows in a sample.
 const ROWS_MAX: usize = 40_000;
-/// and values.
+/// The most values in a sample.
 const VALUES_MAX: usize = 2_000_000;
 
-/// In the place of a hash.
+/// The hash that stands for NULL.
 const NULL: u64 = 0;
 
-/// Statistics in the making.
+/// A sample that is being gathered.
 pub struct Sample {
     reader: RowReader,
     left: Option<Span>,
@@ -39,7 +39,7 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Of no rows of a table yet.
+    /// An empty sample of a table.
     pub fn new(table: &Arc<TableDef>) -> SqlResult<Self> {
         let width = table.columns.len();
         Ok(Self {
@@ -51,7 +51,7 @@ impl Sample {
         })
     }
 
-    /// Reads one more page, in any transaction; whether others follow.
+    /// Reads one more page, in any transaction. Returns whether more follow.
     pub async fn read_page(&mut self, txn: &dyn KvTxn) -> SqlResult<bool> {
         let Some(span) = self.left.take() else { return Ok(false) };
         let (filter, projection) = (&lit(true), self.reader.columns());
@@ -86,7 +86,7 @@ impl Sample {
         while self.drawn.first().is_some_and(|column| column.len() > most) {
             self.halvings += 1;
             for drawn in &mut self.drawn {
-                // The same rows of each column, and not every other one: values may take turns.
+                // Keep the same rows in each column, but not every other row: values may alternate.
                 let mut lots = (u64::from(self.halvings) << 32..).map(|n| hash(&n.to_le_bytes()));
                 drawn.retain(|_| lots.next().is_some_and(|lot| lot % 2 == 0));
             }
@@ -94,7 +94,7 @@ impl Sample {
         Ok(())
     }
 
-    /// What the rows so far tell.
+    /// The statistics of the rows read so far.
     pub fn finish(self) -> TableStatistics {
         let rows = self.rows_read as f64;
         let ids = self.reader.table().columns.iter().map(|column| column.id);
@@ -109,8 +109,8 @@ fn hash(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// The values that were drawn only once tell how many were missed: the estimator `Duj1` of Haas and
-/// Stokes, "Estimating the Number of Classes in a Finite Population" (1998).
+/// The values that were drawn only once indicate how many were missed: the estimator `Duj1` of Haas
+/// and Stokes, "Estimating the Number of Classes in a Finite Population" (1998).
 fn of_column(mut drawn: Vec<u64>, rows: f64) -> ColumnStatistics {
     let all = drawn.len().max(1) as f64;
     drawn.retain(|hash| *hash != NULL);

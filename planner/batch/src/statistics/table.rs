@@ -16,7 +16,7 @@ const ELEMENTS: f64 = 10.0;
 /// Figures that differ by less than this factor give the same plans, more or less.
 const ALIKE: f64 = 1.1;
 
-/// What a sample has told of a column.
+/// The statistics of a column, estimated from a sample.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct ColumnStatistics {
     /// Different values, one at least.
@@ -28,13 +28,13 @@ pub(super) struct ColumnStatistics {
 /// What is known of the rows of a table.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TableStatistics {
-    /// How many there were.
+    /// The number of rows when the statistics were gathered.
     pub rows: f64,
     pub(super) columns: BTreeMap<ColumnId, ColumnStatistics>,
 }
 
 impl TableStatistics {
-    /// Whether plans need not be made anew for the others.
+    /// Whether two sets of statistics are so similar that plans need not be rebuilt.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let near = |a: f64, b: f64| a.max(b) <= a.min(b) * ALIKE;
         let alike = |(a, b): (&ColumnStatistics, &ColumnStatistics)| {

@@ -29,7 +29,7 @@ use crate::exec::filter::evaluate_filter;
 use crate::exec::run::{RunCell, RunState, is_stateless};
 use crate::exec::wide_rows::take;
 
-/// Rows of one batch: a limit above wants no more answers than it shows.
+/// Rows of one batch: a limit above needs no more results than it returns.
 const BATCH_ROWS: usize = 256;
 
 /// Queries in one turn, for those that wait for nothing.
@@ -38,7 +38,7 @@ const QUERIES_PER_TURN: usize = 32;
 /// Executions of one plan: its nodes add metrics with each of them.
 const USES_MAX: usize = 256;
 
-/// Answers that are remembered, and how large one may be in bytes.
+/// The number of results that are cached, and the largest size of one in bytes.
 const ANSWERS_MAX: usize = 4096;
 const ANSWER_BYTES_MAX: usize = 1024;
 
@@ -55,19 +55,19 @@ pub struct CorrelatedExec {
 /// The query of an [`CorrelatedExec`].
 #[derive(Debug, Clone)]
 pub struct ApplyQuery {
-    /// Its plan.
+    /// The query's plan.
     pub plan: Arc<dyn ExecutionPlan>,
-    /// The cell of its plan.
+    /// The cell of the query's plan.
     pub cell: Arc<RunCell>,
-    /// What it reads of an outer row, from `first_slot` on.
+    /// What the query reads of an outer row, from `first_slot` on.
     pub outer: Vec<Arc<dyn PhysicalExpr>>,
-    /// Which rows ask; without it, all.
+    /// The condition for rows that run the query; without it, all rows do.
     pub reached: Option<Arc<dyn PhysicalExpr>>,
-    /// See `outer`.
+    /// The slot of the first expression in `outer`.
     pub first_slot: usize,
-    /// What comes of it.
+    /// What each row gets from the query.
     pub gives: Gives,
-    /// Whether it may answer differently when it is asked twice.
+    /// Whether the query may return different results when run twice.
     pub volatile: bool,
 }
 
@@ -130,8 +130,8 @@ impl ExecutionPlan for CorrelatedExec {
         vec![&self.input]
     }
 
-    /// Not said of several partitions: DataFusion would merge them in order, and give that merge a
-    /// `LIMIT` from above the filter that reads the answers.
+    /// Not claimed for several partitions: DataFusion would merge them in order, and give that
+    /// merge a `LIMIT` from above the filter that reads the answers.
     fn maintains_input_order(&self) -> Vec<bool> {
         let several = self.input.properties().output_partitioning().partition_count() > 1;
         vec![!several && !self.input.is::<CoalescePartitionsExec>()]
@@ -195,7 +195,7 @@ impl ExecutionPlan for CorrelatedExec {
     }
 }
 
-/// The query, asked again and again.
+/// The query, executed repeatedly.
 struct Asked {
     query: ApplyQuery,
     /// Whether `query.plan` keeps something from one execution to the next.
@@ -232,7 +232,7 @@ impl Asked {
         self.query.plan.execute(0, Arc::clone(&self.context))
     }
 
-    /// What an outer row gets that does not ask.
+    /// The value for an outer row that does not run the query.
     fn unasked(&self) -> DfResult<ScalarValue> {
         match self.query.gives {
             Gives::Exists => Ok(ScalarValue::Boolean(Some(false))),
@@ -241,7 +241,7 @@ impl Asked {
         }
     }
 
-    /// What a query that gives a value gives for an outer row.
+    /// The result of a scalar query for an outer row.
     async fn answer(&mut self, outer: Vec<ScalarValue>) -> DfResult<ScalarValue> {
         if let Some(known) = self.answers.get(&outer) {
             return Ok(known.clone());
@@ -314,7 +314,7 @@ struct Applying {
 }
 
 impl Applying {
-    /// Sees to it that there is a row to ask about; false: there are no more.
+    /// Makes sure that an outer row is available; `false`: there are no more.
     async fn fill(&mut self) -> DfResult<bool> {
         while self.batch.as_ref().is_none_or(|(batch, _)| self.row >= batch.num_rows()) {
             let Some(batch) = self.input.next().await.transpose()? else { return Ok(false) };
@@ -344,7 +344,7 @@ impl Applying {
         let Some((batch, _)) = &self.batch else { return Ok(None) };
         let every_row = self.asked.query.reached.is_none();
         if self.asked.query.outer.is_empty() && every_row && !self.asked.query.volatile {
-            // One answer for all rows.
+            // One result for all rows.
             let part = batch.slice(self.row, batch.num_rows() - self.row);
             let answer = self.asked.answer(vec![]).await?;
             self.row += part.num_rows();

@@ -1,15 +1,15 @@
-//! Queries that run once for each row of another: correlated subqueries and LATERAL that no join
-//! stands for.
+//! Queries that run once for each row of another: correlated subqueries and LATERAL that cannot
+//! become a join.
 //!
 //! In the logical plan the node is an [`Apply`], in the physical one a [`CorrelatedExec`] (the
 //! operator of Galindo-Legaria and Joshi, "Orthogonal Optimization of Subqueries and Aggregation",
-//! SIGMOD 2001). What the query reads of the outer row are parameters of its own
-//! ([`Slot::Outer`]), so that its keys are looked up like those of any statement with parameters.
+//! SIGMOD 2001). What the query reads of the outer row are parameters of its own ([`Slot::Outer`]),
+//! so that its keys are looked up like those of any statement with parameters.
 //!
 //! # Invariants
 //!
 //! * The query's plan has a cell of its own, filled for one outer row at a time.
-//! * An answer is remembered only for the outer values it was computed from, and only within one
+//! * A result is cached only for the outer values it was computed from, and only within one
 //!   execution: a statement reads one snapshot.
 
 use std::cmp::Ordering;
@@ -40,7 +40,7 @@ pub enum Gives {
     Any,
     /// A row for each of the query's rows.
     Rows,
-    /// The same, and one of NULLs if there are none.
+    /// A row for each of the query's rows, or one row of NULLs if there are none.
     RowsOrNull,
 }
 
@@ -51,13 +51,14 @@ pub struct Apply {
     pub input: Arc<LogicalPlan>,
     /// What the query reads of a row: `outer[i]` is its slot `first_slot + i`.
     pub outer: Vec<Expr>,
-    /// See `outer`.
+    /// The slot of the first expression in `outer`.
     pub first_slot: usize,
     /// The query, optimized.
     pub query: Arc<LogicalPlan>,
-    /// What a row gets.
+    /// What each row gets from the query.
     pub gives: Gives,
-    /// Only rows for which this is true ask; the others get NULL, or false for [`Gives::Exists`].
+    /// Only rows for which this is true run the query; the others get NULL, or false for
+    /// [`Gives::Exists`].
     pub reached: Option<Expr>,
     schema: DFSchemaRef,
 }
@@ -97,13 +98,13 @@ impl Apply {
         Ok(Self { input, outer, first_slot, query, gives, reached: None, schema })
     }
 
-    /// The same, asked only by the rows for which `reached` is true.
+    /// Restricts the query to the rows for which `reached` is true.
     #[must_use]
     pub fn only_where(self, reached: Option<Expr>) -> Self {
         Self { reached, ..self }
     }
 
-    /// The column a value comes in; nobody types its name.
+    /// The internal name of the column that holds the query's value.
     pub fn column_name(first_slot: usize) -> String {
         format!("quorate_apply_{first_slot}")
     }
@@ -195,5 +196,5 @@ pub fn free_slot(plan: &LogicalPlan) -> DfResult<usize> {
     Ok(free)
 }
 
-/// Answers of a query by the outer values it was asked with.
+/// A query's cached results, by the outer values it ran with.
 type Answers = HashMap<Vec<datafusion::common::ScalarValue>, datafusion::common::ScalarValue>;
