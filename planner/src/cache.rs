@@ -1,4 +1,4 @@
-//! Planned statements, kept by what decides their plan.
+//! The cache of planned statements, keyed by everything that determines a plan.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-/// A map that forgets what was used longest ago once it is full.
+/// A map that evicts the least recently used entries once it is full.
 ///
 /// # Invariants
 ///
-/// * It never holds more than its capacity, nor more text than `TEXT_BYTES_MAX`.
+/// * The cache never holds more than its capacity, nor more text than `TEXT_BYTES_MAX`.
 #[derive(Debug)]
 pub struct PlanCache<K, V> {
     entries: Mutex<Entries<K, V>>,
@@ -37,14 +37,14 @@ struct Entry<V> {
 /// Bytes of text whose plans are kept: plans are several times as large.
 const TEXT_BYTES_MAX: usize = 16 << 20;
 
-/// How often something was found.
+/// The counters of a cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CacheStats {
-    /// Looked up and found.
+    /// Lookups that found an entry.
     pub hits: u64,
-    /// Looked up and not found.
+    /// Lookups that found none.
     pub misses: u64,
-    /// Held now.
+    /// The current number of entries.
     pub entries: usize,
 }
 
@@ -77,8 +77,8 @@ impl<K: Hash + Eq + Clone, V> PlanCache<K, V> {
         }
     }
 
-    /// Keeps a value that was made of so many bytes of text. Of two that were made at the same time
-    /// the first stays.
+    /// Inserts a value that was made from `text` bytes of text. Of two concurrent inserts the first
+    /// wins.
     pub fn insert(&self, key: K, value: Arc<V>, text: usize) -> Arc<V> {
         let now = self.clock.fetch_add(1, Ordering::Relaxed);
         let Entries { map, text: kept } = &mut *self.entries.lock();
@@ -89,7 +89,7 @@ impl<K: Hash + Eq + Clone, V> PlanCache<K, V> {
             return value;
         }
         while map.len() >= self.capacity || *kept + text > TEXT_BYTES_MAX {
-            // An eighth at once, so that a full cache is not sorted for every statement.
+            // Evict an eighth at once, so that a full cache is not sorted for every statement.
             let mut ages: Vec<u64> = map.values().map(|entry| entry.used).collect();
             ages.sort_unstable();
             let limit = ages[ages.len() / 8];
@@ -102,7 +102,7 @@ impl<K: Hash + Eq + Clone, V> PlanCache<K, V> {
         value
     }
 
-    /// Forgets what is kept under a key.
+    /// Removes an entry.
     pub fn remove(&self, key: &K) {
         let Entries { map, text } = &mut *self.entries.lock();
         *text -= map.remove(key).map_or(0, |entry| entry.text);

@@ -28,7 +28,7 @@ impl BinaryRecords {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// What stands before the first record; `false` if it is not here yet.
+    /// Reads the file header; `false` if it is not complete yet.
     fn begin(&mut self) -> SqlResult<bool> {
         let known = self.bytes.len().min(SIGNATURE.len());
         if self.bytes[..known] != SIGNATURE[..known] {

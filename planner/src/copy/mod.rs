@@ -1,10 +1,11 @@
-//! `COPY`: rows as files have them.
+//! `COPY`: conversion between files and rows.
 //!
-//! * [`options`]: what a statement says of the file.
-//! * [`records`]: bytes to records of fields, in text and CSV. * [`binary`]: the same in binary.
+//! * [`options`]: the file format that a statement specifies.
+//! * [`records`]: bytes to records of fields, in text and CSV.
+//! * [`binary`]: bytes to records in the binary format.
 //! * [`write`](mod@write): rows to bytes.
 //! * [`rows`]: fields to rows of a table.
-//! * `plan`: what is done with them.
+//! * `plan`: the query that `COPY TO` reads, and the writes of `COPY FROM`.
 
 pub mod binary;
 pub mod plan;
@@ -16,7 +17,7 @@ pub use quorate_bind::copy::{Copy, Of, options};
 
 use quorate_types::error::{SqlError, SqlState};
 
-/// `22P04` for a file that is not what the statement says.
+/// `22P04` for a file that does not match the statement's format.
 pub(crate) fn bad_copy(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }

@@ -22,7 +22,7 @@ use crate::plan::{Planner, Settings};
 /// The query whose rows a `COPY TO` writes.
 ///
 /// # Errors
-/// `42809` for a view, `42703` for a column that is not there.
+/// `42809` for a view, `42703` for a column that does not exist.
 pub fn query_of(copy: &Copy, catalog: &CatalogSnapshot) -> SqlResult<String> {
     let (name, columns) = match &copy.of {
         Of::Query(sql) => return Ok(sql.clone()),
@@ -51,7 +51,7 @@ pub fn query_of(copy: &Copy, catalog: &CatalogSnapshot) -> SqlResult<String> {
 /// A planned `COPY FROM`.
 pub struct CopyIn {
     table: Arc<TableDef>,
-    /// What adds rows to the table, or those that belong there to each of its partitions.
+    /// The insert plan of the table, or one for each of its partitions.
     plans: Vec<DmlPlan>,
     columns: Vec<(String, PgType)>,
     options: CopyOptions,
@@ -61,7 +61,7 @@ impl Planner {
     /// Plans a `COPY FROM`.
     ///
     /// # Errors
-    /// A table or column that is not there, or that cannot be written.
+    /// A table or column does not exist or cannot be written.
     pub fn copy_in(
         &self,
         copy: &Copy,
@@ -122,7 +122,7 @@ impl CopyIn {
         self.table.id
     }
 
-    /// The tables that have the rows: itself, or its partitions.
+    /// The tables that store the rows: the target table, or its partitions.
     pub fn tables(&self) -> impl Iterator<Item = TableId> {
         self.plans.iter().map(|plan| plan.table.id)
     }
@@ -134,8 +134,8 @@ impl CopyIn {
         Span::new(prefix, end)
     }
 
-    /// Whether its rows cannot be kept back from readers until all are there: those that they refer
-    /// to might go, and partitions would show theirs one by one.
+    /// Whether the rows cannot be hidden from readers until all are written: referenced rows might
+    /// be deleted, and partitions would become visible one by one.
     pub fn refers(&self) -> bool {
         !self.table.foreign_keys.is_empty()
             || self.table.partitioning.is_some()
@@ -153,7 +153,7 @@ impl CopyIn {
         self.columns.len()
     }
 
-    /// What the file is like.
+    /// The format of the file.
     pub fn options(&self) -> &CopyOptions {
         &self.options
     }
@@ -166,10 +166,10 @@ impl CopyIn {
         RowMaker::new(&self.table.name, self.columns.clone(), &self.options, style)
     }
 
-    /// Writes rows; how many. What they refer to is looked at when all are there.
+    /// Writes rows and returns their number. Foreign keys are checked when all rows are written.
     ///
     /// # Errors
-    /// What constraints say.
+    /// A constraint is violated.
     pub async fn write(
         &self,
         rows: RecordBatch,
@@ -189,7 +189,7 @@ impl CopyIn {
         Ok(written)
     }
 
-    /// Looks at what all rows refer to.
+    /// Checks the foreign keys of all written rows.
     ///
     /// # Errors
     /// `23503`

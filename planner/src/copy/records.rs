@@ -1,7 +1,7 @@
 //! From the bytes of a file to records of fields, in text and CSV.
 //!
-//! Bytes come in pieces of any size. They are brought to UTF-8 first (a byte-order mark says what
-//! they are, whatever the statement says), cut into records, and records into fields.
+//! Bytes come in pieces of any size. They are brought to UTF-8 first (a byte-order mark overrides
+//! the statement's encoding), cut into records, and records into fields.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::bad_copy;
 
-/// A record that is larger is none of a file that is meant so.
+/// The largest record. A larger one means that the file is not in the stated format.
 const RECORD_BYTES_MAX: usize = 256 << 20;
 
 /// The fields of a record; `None` is NULL.
@@ -30,12 +30,13 @@ enum LineEnd {
 pub struct Records {
     options: CopyOptions,
     decoder: Option<Decoder>,
-    /// What is said of the bytes behind the text, which are none. They may follow the end marker.
+    /// The error for undecodable bytes after the text. It is held back: they may follow the end
+    /// marker.
     broken: Option<SqlError>,
     text: Vec<u8>,
     /// Where the next record begins.
     from: usize,
-    /// How far it was looked at.
+    /// How far the text has been scanned.
     at: usize,
     in_quotes: bool,
     line_end: Option<LineEnd>,
@@ -135,7 +136,7 @@ impl Records {
     /// The next record, if there is a whole one. `last`: nothing more will be pushed.
     ///
     /// # Errors
-    /// `22P04` for a record that cannot be, `22021` for bytes that are no text.
+    /// `22P04` for a malformed record, `22021` for bytes that are no text.
     pub fn next(&mut self, last: bool) -> SqlResult<Option<Record>> {
         while !self.ended {
             let Some((end, next)) = self.find_end(last && self.broken.is_none())? else {
@@ -180,7 +181,7 @@ impl Records {
                     if following.is_none() && !last {
                         return Ok(None);
                     }
-                    // What it escapes ends nothing.
+                    // An escaped character does not end the record.
                     let escapes = following.is_some_and(|next| next == quote || next == escape);
                     self.at += 1 + usize::from(escapes);
                     continue;
@@ -190,7 +191,7 @@ impl Records {
                 if following.is_none() && !last {
                     return Ok(None);
                 }
-                // Of `\.` alone at the end of a line the line ends.
+                // Do not skip the dot: `\.` at the end of a line still ends that line.
                 let skipped = following.is_some_and(|next| next != b'.');
                 self.at += 1 + usize::from(skipped);
                 continue;

@@ -39,7 +39,7 @@ pub struct RowMaker {
     builders: Vec<ColumnBuilder>,
     rows: usize,
     bytes: usize,
-    /// Lines of which the rows of this batch are.
+    /// The range of lines that this batch's rows come from.
     lines: (u64, u64),
     names_checked: bool,
     /// Rows that were left out.
@@ -130,7 +130,7 @@ impl RowMaker {
         }
     }
 
-    /// Of which lines the last batch was.
+    /// Describes the lines that the last batch came from.
     pub fn of_lines(&self) -> String {
         let (first, last) = self.lines;
         format!("COPY {}, lines {first} to {last}", self.table)
@@ -247,7 +247,7 @@ impl RowMaker {
     }
 }
 
-/// What may be the reason that a line has not so many fields.
+/// A hint at why a line has the wrong number of fields.
 fn other_width(line: &str, delimiter: u8, wanted: usize) -> Option<String> {
     if line.trim_matches(' ').is_empty() {
         return Some(String::from("The line is empty: remove it."));
@@ -280,7 +280,7 @@ impl Fields {
         }
     }
 
-    /// About the line that they were.
+    /// An approximation of the line that the fields came from.
     fn shown(&self, delimiter: u8) -> String {
         let Self::Text(fields) = self else { return String::new() };
         let fields: Vec<&str> = fields.iter().map(|f| f.as_deref().unwrap_or_default()).collect();

@@ -24,7 +24,7 @@ impl RowWriter {
         Self { options: options.clone(), columns, cell: Vec::new() }
     }
 
-    /// What stands before the rows.
+    /// Writes the file header.
     pub fn begin(&self, out: &mut Vec<u8>) {
         if self.options.format == FileFormat::Binary {
             out.extend_from_slice(SIGNATURE);
@@ -38,7 +38,7 @@ impl RowWriter {
         }
     }
 
-    /// What stands behind them.
+    /// Writes the file trailer.
     pub fn end(&self, out: &mut Vec<u8>) {
         if self.options.format == FileFormat::Binary {
             out.extend_from_slice(&(-1i16).to_be_bytes());

@@ -38,7 +38,7 @@ const EXCLUDED: &str = "excluded";
 /// What an INSERT does with a row whose key is taken.
 #[derive(Debug)]
 pub enum Conflict {
-    /// It fails.
+    /// The statement fails.
     Fail,
     /// `DO NOTHING`; with a target, only where that index is in the way.
     Skip(Option<IndexId>),

@@ -54,7 +54,7 @@ pub fn plan(build: &mut Build<'_>, table: &TableDef) -> SqlResult<Option<Arc<Der
         let plan = assigned(plan, &targets)?;
         build.template(plan).map(Some)
     };
-    // The same values, whoever writes the row.
+    // The values must be the same for every session that writes the row.
     let (generated, parts) = style::with(Style::default(), || {
         let generated = template(places.iter().map(|place| &table.columns[*place]).collect())?;
         Ok::<_, SqlError>((generated, template(table.computed.iter().collect())?))

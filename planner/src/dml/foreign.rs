@@ -35,14 +35,14 @@ use crate::plan::instance::Template;
 /// The foreign keys that a statement has to keep.
 #[derive(Debug, Default)]
 pub struct References {
-    /// Those of its table, with what they refer to.
+    /// The table's own foreign keys, with the tables that they reference.
     parents: Vec<(ForeignKeyDef, Arc<TableDef>)>,
-    /// Those that refer to its table, with where they are.
+    /// The foreign keys that reference the table, with the tables that have them.
     children: Vec<(ForeignKeyDef, Arc<TableDef>)>,
 }
 
 impl References {
-    /// Those of a table that a statement may break. `assigned`: columns that it changes.
+    /// The foreign keys of a table that a statement may break. `assigned`: columns that it changes.
     pub fn of(
         catalog: &CatalogSnapshot,
         table: &Arc<TableDef>,

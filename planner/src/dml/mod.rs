@@ -50,7 +50,7 @@ pub enum DmlKind {
 }
 
 impl DmlKind {
-    /// Its name in messages and tags.
+    /// The command's name in messages and tags.
     pub fn command(self) -> &'static str {
         match self {
             Self::Insert => "INSERT",

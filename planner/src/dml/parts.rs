@@ -18,8 +18,8 @@ use super::derived::over_rows;
 use crate::plan::build::Build;
 use crate::plan::engine::Engine;
 
-/// The parts of a table's indexes that mean in this session what they meant to whoever wrote the
-/// entries.
+/// The parts of a table's indexes that mean in this session what they meant in the session that
+/// wrote the entries.
 pub fn as_read(catalog: &Arc<CatalogSnapshot>, database: &str, table: &TableDef) -> Parts {
     let parts = table.computed.iter().filter_map(|part| {
         let mut build = Build::new(Engine::shared(), catalog, database);

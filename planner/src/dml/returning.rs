@@ -31,9 +31,9 @@ pub(super) struct Clause<'a> {
 /// A planned RETURNING clause.
 #[derive(Debug)]
 pub struct Returning {
-    /// Its plan, over the rows written (or, for DELETE, removed).
+    /// The clause's plan, over the rows written (or, for DELETE, removed).
     pub rows: Arc<Template>,
-    /// Its columns.
+    /// The clause's columns.
     pub columns: Vec<OutColumn>,
     /// There are queries in it.
     pub reads_tables: bool,
@@ -104,7 +104,8 @@ impl<'a> Clause<'a> {
         columns.map(|(i, sql)| format!(", {sql} AS {}", carried_name(i))).collect()
     }
 
-    /// Its plan, once that query is planned; `None` if the statement returns nothing.
+    /// The clause's plan, once the statement's query is planned; `None` if the statement returns
+    /// nothing.
     pub fn plan(self, build: &mut Build<'_>, source: &Template) -> SqlResult<Option<Returning>> {
         if self.items.is_empty() {
             return Ok(None);
@@ -128,7 +129,8 @@ impl<'a> Clause<'a> {
 }
 
 impl Returning {
-    /// Its input, of rows before and after the statement, and those of the statement's query.
+    /// The clause's input, built from the rows before and after the statement and those of its
+    /// query.
     pub(super) fn input(
         &self,
         table: &TableDef,

@@ -165,8 +165,8 @@ impl Writes {
                     .deletes
                     .extend(old.filter(|old| new.as_ref() != Some(old)).map(|(key, _)| key)),
                 (Some((old_key, old_value)), Some((key, value))) if old_key == key => {
-                    // The row itself is written even if unchanged: whoever updates it too
-                    // conflicts.
+                    // The row itself is written even if unchanged: a concurrent update of it must
+                    // conflict.
                     if old_value != value || index == IndexId::PRIMARY {
                         self.bytes += key.len() + value.len();
                         self.puts.insert(key, value);

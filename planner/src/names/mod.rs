@@ -71,7 +71,7 @@ pub fn bind(query: &mut ast::Query, names: &Names<'_>, free_names: bool) -> SqlR
 struct Binder<'a> {
     names: &'a Names<'a>,
     free_names: bool,
-    /// Those that tables of the statement have so far.
+    /// The qualifiers that the statement's tables have so far.
     qualifiers: RefCell<HashSet<String>>,
     /// The views whose queries are being bound, the innermost last.
     inside: RefCell<Vec<Arc<ViewDef>>>,

@@ -18,7 +18,7 @@ pub struct Output {
     pub name: String,
     /// What it is called in the plan.
     pub inner: String,
-    /// Its type, as far as it is known before planning.
+    /// The column's type, as far as it is known before planning.
     pub ty: Option<PgType>,
     /// Where it is stored, if it is a plain column.
     pub origin: Option<Origin>,

@@ -13,7 +13,7 @@ pub(super) struct Column {
     pub name: String,
     /// The expression that reads it.
     pub read: Expr,
-    /// Its type, as far as it is known before planning.
+    /// The column's type, as far as it is known before planning.
     pub ty: Option<PgType>,
     /// Where it is stored.
     pub origin: Option<Origin>,
@@ -24,11 +24,11 @@ pub(super) struct Column {
 pub(super) struct Relation {
     /// What the client calls it.
     pub name: String,
-    /// Its schema, if it has no alias: it can be named with it.
+    /// The table's schema, if it has no alias: it can be named with it.
     pub schema: Option<String>,
     /// The name that an alias hides.
     pub hidden: Option<String>,
-    /// Its columns.
+    /// The table's columns.
     pub columns: Vec<Column>,
     /// A column that no stored row has NULL in.
     pub never_null: Option<usize>,
@@ -36,7 +36,8 @@ pub(super) struct Relation {
     pub key: Vec<Expr>,
     /// What its column `tableoid` is, which a star leaves out.
     pub tableoid: Option<Expr>,
-    /// Its rows are values, as those of a function: its name stands for its first column.
+    /// Whether the rows are plain values, as those of a function: the table's name then stands for
+    /// its first column.
     pub of_values: bool,
 }
 
@@ -121,7 +122,7 @@ pub(super) struct Level<'a> {
     pub around: Option<&'a Level<'a>>,
     /// The queries of its WITH, in their order.
     pub with: Vec<(String, Vec<Output>)>,
-    /// Its tables.
+    /// The scope's tables.
     pub tables: Tables,
 }
 

@@ -74,11 +74,12 @@ pub struct Parsed {
     pub statement: ast::Statement,
     /// Row locks by table name or alias; for all tables without a name.
     pub locks: Vec<LockClause>,
-    /// Those of subqueries, in the order in which these end; there they are still in the tree.
+    /// The locking clauses of subqueries, in the order in which these end; there they are still in
+    /// the tree.
     pub inner_locks: Vec<Vec<LockClause>>,
     /// `OVERRIDING … VALUE`
     pub overriding: Overriding,
-    /// It says `'today'::date` or the like.
+    /// Whether the statement has `'today'::date` or a similar literal.
     pub has_moments: bool,
 }
 

@@ -2,7 +2,8 @@
 //! subquery's rows.
 //!
 //! A condition keeps a row only if it is true, so that in a condition `x > ALL (q)` says: there is
-//! no row of `q` for which `x > …` is not true. Where false and NULL are told apart, a CASE does.
+//! no row of `q` for which `x > …` is not true. Where false and NULL must be distinguished, a CASE
+//! is used.
 
 use std::ops::ControlFlow;
 

@@ -37,9 +37,9 @@ const PARAMS_MAX: usize = 65_535;
 /// A column of a result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutColumn {
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type, with the modifier if it is a plain column.
+    /// The column's type, with the modifier if it is a plain column.
     pub ty: PgType,
     /// The table it is a column of; 0 if it is none.
     pub table_oid: u32,
@@ -59,9 +59,9 @@ pub struct Build<'a> {
     pub params: Vec<Option<PgType>>,
     /// From this one on they are literals of its text.
     pub first_literal: usize,
-    /// Its locking clauses.
+    /// The statement's locking clauses.
     pub locks: Vec<LockClause>,
-    /// It reads a moment of the past.
+    /// Whether the statement reads at a past timestamp.
     pub past: bool,
     /// `OVERRIDING … VALUE`
     pub overriding: Overriding,
@@ -71,9 +71,9 @@ pub struct Build<'a> {
     pub reads: Reads,
     /// The view whose query it is: columns that are younger are not there.
     pub inside: Option<Arc<ViewDef>>,
-    /// It fills a materialized view.
+    /// Whether the statement fills a materialized view.
     pub fills: bool,
-    /// It is the query of a cursor,
+    /// Whether the statement is the query of a cursor.
     pub cursor: bool,
     /// whose rows end with the primary key of this table.
     pub keyed_by: Option<TableId>,
@@ -98,7 +98,7 @@ pub const OWN_TABLE: &str = "\"quorate_own\".\"rows\"";
 pub struct Scope {
     /// The table called [`OWN_TABLE`].
     pub own: Option<Arc<dyn TableSource>>,
-    /// The rows go to the client, who is told the names of their columns by [`Build::columns`].
+    /// The rows go to the client, which receives the column names from [`Build::columns`].
     pub for_client: bool,
 }
 

@@ -92,7 +92,7 @@ fn config() -> SessionConfig {
     options.optimizer.repartition_sorts = false;
     options.optimizer.repartition_windows = false;
     options.optimizer.expand_views_at_output = false;
-    // Whoever reads a subquery gets its rows in its order.
+    // A subquery's rows keep their order for the query that reads them.
     options.sql_parser.enable_subquery_sort_elimination = false;
     options.sql_parser.map_string_types_to_utf8view = false;
     options.sql_parser.parse_float_as_decimal = true;

@@ -10,7 +10,7 @@ use quorate_batch::statistics::{Basis, Statistics};
 use quorate_batch::table::KvTable;
 use quorate_types::error::SqlResult;
 
-/// The plan with what is known of its tables, and what it goes by then.
+/// Attaches table statistics to a plan, and returns the statistics that it then depends on.
 pub fn informed(plan: LogicalPlan, known: &Statistics) -> SqlResult<(LogicalPlan, Vec<Basis>)> {
     let (mut scans, mut groups) = (0, false);
     plan.apply_with_subqueries(|node| {

@@ -178,7 +178,7 @@ fn is_matched(clause: &MergeClause) -> SqlResult<bool> {
     }
 }
 
-/// Whether a clause is `DO NOTHING`, which the parser is told so.
+/// Whether a clause is `DO NOTHING`, which is passed to the parser as a marker assignment.
 fn is_nothing(clause: &MergeClause) -> bool {
     match &clause.action {
         MergeAction::Update(update) => {

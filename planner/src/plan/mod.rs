@@ -72,15 +72,15 @@ pub(crate) enum Body {
 pub struct Prepared {
     /// Types of its parameters.
     pub param_types: Vec<PgType>,
-    /// Its result columns; `None` if it gives no rows.
+    /// The statement's result columns; `None` if it gives no rows.
     pub columns: Option<Arc<[OutColumn]>>,
     /// Types of all parameters, lifted literals included.
     all_types: Vec<PgType>,
     /// The literals are in the plan: none are bound.
     literal: bool,
-    /// Its strongest locking clause.
+    /// The statement's strongest locking clause.
     locks: Option<LockStrength>,
-    /// It calls `pg_advisory_lock` or one of its kin.
+    /// Whether the statement calls `pg_advisory_lock` or a related function.
     advisory: bool,
     pub(crate) body: Body,
     /// What its role must be allowed to do.

@@ -28,9 +28,9 @@ pub fn refers_outward(query: &LogicalPlan) -> DfResult<bool> {
 /// What a query refers to around it.
 #[derive(Default)]
 pub(super) struct References {
-    /// It does.
+    /// Whether the query has an outer reference.
     pub(super) any: bool,
-    /// It does so from within a subquery of its own.
+    /// Whether an outer reference is inside one of the query's own subqueries.
     pub(super) deep: bool,
     /// To what.
     pub(super) columns: Vec<Column>,

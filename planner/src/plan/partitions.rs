@@ -1,8 +1,8 @@
 //! Statements on partitioned tables, as statements on their partitions.
 //!
-//! Whoever reads such a table reads all partitions. New rows are computed first, then each goes to
-//! the partition that has its key; UPDATE and DELETE run on each partition. An UPDATE of the key
-//! takes the rows away and adds them again, wherever they belong.
+//! A query of such a table reads all partitions. New rows are computed first, then each goes to the
+//! partition that has its key; UPDATE and DELETE run on each partition. An UPDATE of the key takes
+//! the rows away and adds them again, wherever they belong.
 
 use std::sync::Arc;
 

@@ -33,12 +33,12 @@ pub struct Settings {
     pub style: Style,
     /// Where names without a schema are looked for.
     pub path: Path,
-    /// It reads a moment of the past, when later indexes were not there: rows are found by primary
-    /// keys alone.
+    /// Whether the statement reads at a past timestamp, when newer indexes did not exist: rows are
+    /// found by primary keys alone.
     pub past: bool,
     /// The statement fills a materialized view.
     pub fills: bool,
-    /// It is the query of a cursor.
+    /// Whether the statement is the query of a cursor.
     pub cursor: bool,
 }
 

@@ -78,7 +78,7 @@ pub(super) fn of_sequence(
 /// Finds out the columns of a query, and what it reads.
 pub(super) fn settle(query: &mut NewQuery, path: &Path, build: &mut Build<'_>) -> SqlResult<()> {
     if *path != public_alone() {
-        // Whoever reads it may have another path.
+        // A session that reads the view may have another search path.
         query.sql = with_schemas(&query.sql, path, build.catalog)?;
     }
     let tree = Statement::Query(Box::new(query_of(&query.sql, build.catalog)?));

@@ -2,8 +2,8 @@
 //! other values each time, and subqueries that lock rows. Their rows are handed to the rest as a
 //! table.
 //!
-//! All parts see the tables as they were before the first of them has written. Whoever is after a
-//! row that an earlier part has changed leaves it out, as PostgreSQL does.
+//! All parts see the tables as they were before the first of them has written. A part skips a row
+//! that an earlier part has changed, as PostgreSQL does.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -35,9 +35,9 @@ pub struct With {
     pub parts: Vec<Part>,
     /// The rest.
     pub main: Box<Body>,
-    /// It is a MERGE.
+    /// Set if the statement is a MERGE.
     pub merged: Option<Merged>,
-    /// It is one statement on several tables.
+    /// Set if this is one statement on several tables.
     pub spread: Option<Spread>,
 }
 
@@ -50,7 +50,7 @@ pub struct Spread {
     pub counted: DmlKind,
     /// The first of them.
     pub first: usize,
-    /// It has a RETURNING clause.
+    /// Whether the statement has a RETURNING clause.
     pub returns: bool,
 }
 

@@ -433,7 +433,7 @@ fn pattern_text(expr: Expr, schema: &DFSchema) -> SqlResult<Expr> {
 }
 
 /// The expression without a cast that DataFusion put around it by itself: the types that SQL text
-/// names are told by their metadata.
+/// names are recognized by their metadata.
 pub fn without_silent_cast(expr: Expr) -> Expr {
     match expr {
         Expr::Cast(cast)
@@ -490,7 +490,7 @@ fn case_expr(case: Case, schema: &DFSchema) -> SqlResult<Expr> {
     joined(case, ty, &told, schema)
 }
 
-/// A branch of an expression whose type is told around it.
+/// A branch of an expression whose type is labelled on the enclosing expression.
 fn value_of(expr: Expr, ty: PgType, schema: &DFSchema) -> SqlResult<Expr> {
     implicit(expr, ty, schema).map(bare)
 }
@@ -512,8 +512,8 @@ fn like_expr(like: Like, schema: &DFSchema) -> SqlResult<Expr> {
     Ok(Expr::Like(Like::new(like.negated, expr, pattern, None, false)))
 }
 
-/// Whether a constant pattern ends with a `\` that stands for nothing: an error for whoever is
-/// compared with it.
+/// Whether a constant pattern ends with a `\` that stands for nothing: an error for any value that
+/// is matched against it.
 fn ends_in_escape(pattern: &Expr) -> bool {
     let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = pattern else { return false };
     text.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1

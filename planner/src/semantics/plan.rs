@@ -174,7 +174,7 @@ fn work_tables(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         if !own {
             return Ok(Transformed::no(node));
         }
-        // The names of the columns may differ, their types are told by their places.
+        // The names of the columns may differ, their types are matched by position.
         let fields = scan
             .source
             .schema()

@@ -46,7 +46,7 @@ pub struct MemDb {
     block: Mutex<Option<Arc<MemTxn>>>,
 }
 
-/// What a statement gave.
+/// The result of a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// The command tag.
@@ -75,7 +75,7 @@ impl MemDb {
         }
     }
 
-    /// The catalog of now.
+    /// The current catalog.
     pub fn catalog(&self) -> SqlResult<Arc<CatalogSnapshot>> {
         let rows = self.store.rows(&catalog_span());
         let pairs = rows.iter().map(|(k, v)| (k.as_ref(), v.as_ref()));
@@ -254,7 +254,7 @@ pub async fn text_rows(
     shown_rows(stream, columns, &(Arc::new(|oid: u32| oid.to_string()) as Names)).await
 }
 
-/// The same with the names of relations.
+/// All rows of a result as text, with `regclass` values shown as relation names.
 async fn shown_rows(
     mut stream: SendableRecordBatchStream,
     columns: &[OutColumn],

@@ -1,4 +1,4 @@
-//! `AS OF SYSTEM TIME`, through the whole front.
+//! `AS OF SYSTEM TIME`, from text to result.
 
 use quorate_bind::{StatementKind, parse};
 

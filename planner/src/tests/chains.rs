@@ -1,4 +1,4 @@
-//! Long chains of operators, through the whole front.
+//! Long chains of operators, from text to result.
 
 use quorate_bind::parse;
 use quorate_syntax::chains::SUBQUERIES_DEEP_MAX;

@@ -4,7 +4,7 @@ use quorate_bind::parse;
 
 use crate::parse::Trees as _;
 
-/// Twice as long with each level, this would take days.
+/// If each level doubled the time, this would take days.
 #[test]
 fn calls_nest_deeply() {
     let sql = format!("SELECT {}1{}", "abs(".repeat(60), ")".repeat(60));

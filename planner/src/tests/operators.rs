@@ -1,4 +1,4 @@
-//! Operators as PostgreSQL cuts them from a text, through the whole front.
+//! Operators as PostgreSQL cuts them from a text, from text to result.
 
 use futures::executor::block_on;
 use quorate_types::error::SqlState;

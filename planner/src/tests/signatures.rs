@@ -279,7 +279,7 @@ impl Judge {
         Some(judge)
     }
 
-    /// The answers to expressions: text, `NULL`, or `ERROR` and the SQLSTATE.
+    /// The results of expressions: text, `NULL`, or `ERROR` and the SQLSTATE.
     fn ask(&self, expressions: &[String]) -> Vec<String> {
         let mut script = String::from("\\set VERBOSITY sqlstate\n\\pset null NULL\n");
         for e in expressions {
@@ -303,7 +303,7 @@ impl Judge {
         std::io::Read::read_to_string(child.stdout.as_mut().expect("piped"), &mut out)
             .expect("UTF-8");
         child.wait().expect("psql ends");
-        // Errors are on another stream, in the order of the empty answers.
+        // Errors are on another stream, in the order of the empty results.
         let errors =
             std::fs::read_to_string(self.folder.join("errors")).expect("what psql complained of");
         let mut errors = errors.lines().filter_map(|l| l.rsplit_once("ERROR:  ").map(|(_, c)| c));

@@ -1,4 +1,4 @@
-//! Syntax that sqlparser lacks, through the whole front.
+//! Syntax that sqlparser lacks, from text to result.
 
 use quorate_bind::parse;
 

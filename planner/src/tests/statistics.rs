@@ -1,4 +1,4 @@
-//! Statistics change plans, and no answer.
+//! Statistics change plans, but never results.
 
 use futures::executor::block_on;
 

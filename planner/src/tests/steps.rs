@@ -1,4 +1,4 @@
-//! The short path and DataFusion's own nodes give one answer.
+//! The short path and DataFusion's own nodes return the same results.
 
 use std::sync::Arc;
 

@@ -19,7 +19,7 @@ fn a_long_join_gives_up_its_turn() {
     }
 }
 
-/// One that finds a pair in billions comes back while it looks for it.
+/// A join that finds one pair in billions yields while it searches.
 #[tokio::test]
 async fn a_join_that_finds_little_gives_up_its_turn_meanwhile() {
     let db = MemDb::new();
