@@ -15,17 +15,9 @@ use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::schemas::SchemaOp;
 use quorate_planner::catalog::{DdlOp, IndexState, TableDef, TableId, Work};
 
-use crate::Gateway;
 use crate::backup::{DeadRestores, Watch};
-use crate::runtime;
-
-/// How often is looked.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// An index is not asked about before it was seen building for so long: its builder may not have
-/// said so yet.
-const ABANDONED_AFTER: Duration = Duration::from_secs(15);
-/// A node that does not answer for so long builds nothing.
-const SILENT_AFTER: Duration = Duration::from_secs(120);
+use crate::config::{ABANDONED_AFTER, BUILDER_TIMEOUT, MAINTENANCE_INTERVAL};
+use crate::{Gateway, runtime};
 
 /// The tables whose indexes are being built by this gateway, or that it restores, and how many on
 /// each.
@@ -102,7 +94,7 @@ impl Gateway {
         let (mut orphans, mut restores) = (Orphans::new(), DeadRestores::new());
         let (mut sessions, mut schedules) = (BTreeMap::new(), Watch::default());
         while Arc::strong_count(&self) > 1 {
-            runtime::pause(LOOK_EVERY).await;
+            runtime::pause(MAINTENANCE_INTERVAL).await;
             self.look_for_abandoned(&mut orphans).await;
             self.look_for_dead_sessions(&mut sessions).await;
             self.look_for_dead_restores(&mut restores).await;
@@ -174,7 +166,7 @@ impl Gateway {
                 *since = now;
                 false
             }
-            None => seen_for >= SILENT_AFTER,
+            None => seen_for >= BUILDER_TIMEOUT,
             Some(false) => true,
         }
     }

@@ -28,32 +28,22 @@ use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::config::TXN_FLOOR_LAG_MIN;
 use quorate_txn::keys;
 
-use crate::Gateway;
 use crate::absences::{self, ABSENCES_FORMAT};
-use crate::catalog::CATALOG_LEASE;
+use crate::config::{
+    ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER, FENCE_CHECK_INTERVAL,
+    FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT,
+};
 use crate::kvclient::sender::Outgoing;
-use crate::runtime;
-use crate::schema::RANGE_PATIENCE;
+use crate::{Gateway, runtime};
 
-/// How long one gateway may take to answer a barrier.
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Clocks that count time may drift apart by so much, in percent.
 const DRIFT_PERCENT: u32 = 10;
-
-/// A node that was silent for so long is fenced off, and how often that is looked at.
-const SILENT_MS: u64 = 5_000;
-const SILENT_LOOK: Duration = Duration::from_secs(5);
 
 /// Who has left the cluster.
 fn left(report: &pb::ReportResponse) -> BTreeSet<NodeId> {
     let left = report.nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Removed);
     left.map(|node| NodeId(node.node_id)).collect()
 }
-
-/// How long a statement waits for a format that the cluster is about to take, and how often it
-/// looks.
-const FORMAT_PATIENCE: Duration = Duration::from_secs(5);
-const FORMAT_LOOK: Duration = Duration::from_millis(100);
 
 fn lacks_format(format: u32) -> SqlError {
     let message = format!("the cluster does not have format {format} yet");
@@ -111,7 +101,7 @@ impl Gateway {
     /// Fences silent nodes off before a schema change has to wait for that. It does not return.
     pub async fn fence_silent_nodes(self: Arc<Self>) {
         loop {
-            runtime::pause(SILENT_LOOK).await;
+            runtime::pause(FENCE_CHECK_INTERVAL).await;
             if let Err(error) = self.look_for_silent_nodes().await {
                 tracing::debug!(%error, "silent nodes are fenced off later");
             }
@@ -122,7 +112,8 @@ impl Gateway {
     async fn look_for_silent_nodes(&self) -> Result<(), SqlError> {
         let report = self.report().await?;
         let first = report.loads.iter().filter(|load| load.up).map(|load| load.node_id).min();
-        let silent = report.loads.iter().filter(|load| load.silent_ms >= SILENT_MS);
+        let silent =
+            report.loads.iter().filter(|load| Duration::from_millis(load.silent_ms) >= FENCE_AFTER);
         let silent: BTreeSet<_> =
             silent.map(|load| NodeId(load.node_id)).chain(left(&report)).collect();
         let is_own = first.map(NodeId) == self.connector().own();
@@ -166,12 +157,12 @@ impl Gateway {
     /// `55000` if a node runs an older release.
     pub(crate) async fn check_format(&self, format: u32) -> Result<(), SqlError> {
         let clock = self.kv().clock();
-        let ends = clock.monotonic() + FORMAT_PATIENCE;
+        let ends = clock.monotonic() + FORMAT_TIMEOUT;
         while !self.has_format(format).await? {
             if clock.monotonic() >= ends {
                 return Err(lacks_format(format));
             }
-            runtime::pause(FORMAT_LOOK).await;
+            runtime::pause(FORMAT_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -211,7 +202,7 @@ impl Gateway {
             let raise = pb::RaiseSafePointRequest { safe_point: 0, txn_floor: floor.0 };
             let body = range_request::Body::RaiseSafePoint(raise);
             let request = Outgoing { key: key.clone(), body };
-            let raised = sender.settle(request, RANGE_PATIENCE).await;
+            let raised = sender.settle(request, ADMIN_REQUEST_TIMEOUT).await;
             raised.map_err(|e| failed(e.to_string()))?;
             // A split meanwhile gave both halves the floor.
             let route = sender.route(&key).await.map_err(|e| failed(e.to_string()))?;

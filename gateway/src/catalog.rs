@@ -26,25 +26,16 @@ use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::SystemClass;
 use tokio::sync::Notify;
 
+use crate::config::{
+    BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
+};
 use crate::kvclient::errors::check_own_clock;
 use crate::kvclient::intent::Hold;
 use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 
-/// How long a copy is good for commits after it was known to be the newest.
-pub const CATALOG_LEASE: Duration = Duration::from_secs(6);
-/// How often the copy is compared with the stored version.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a barrier lets older transactions go on before it takes their right to commit.
-const BARRIER_GRACE: Duration = Duration::from_secs(1);
-
 /// Changes of the schema that whoever lost against them is told of at most.
 const CHANGES_TOLD: usize = 3;
-
-const _: () = assert!(
-    CATALOG_LEASE.as_millis() >= 3 * REFRESH_INTERVAL.as_millis(),
-    "two refreshes may fail before a gateway loses the right to commit"
-);
 
 /// How a table wants its replicas to be placed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -388,7 +379,7 @@ impl CatalogStore {
             {
                 tracing::warn!(error = %e, "cannot refresh the catalog");
             }
-            runtime::pause(REFRESH_INTERVAL).await;
+            runtime::pause(CATALOG_REFRESH_INTERVAL).await;
         }
     }
 
@@ -404,7 +395,7 @@ impl CatalogStore {
             if !self.older_may_commit(version, waited >= BARRIER_GRACE) {
                 return Ok(self.current().version());
             }
-            runtime::within(Duration::from_millis(50), unpinned).await;
+            runtime::within(BARRIER_POLL_INTERVAL, unpinned).await;
         }
     }
 

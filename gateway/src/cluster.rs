@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
@@ -11,12 +10,9 @@ use quorate_proto::locality::{Locality, total_nearness};
 use quorate_proto::pb::{self, node_request, node_response, range_request};
 
 use crate::Gateway;
+use crate::config::{RANGE_STATUS_TIMEOUT, RELOCATE_TIMEOUT};
 use crate::kvclient::sender::Outgoing;
 
-/// How long replicas of one range may take to be moved by hand.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(300);
-/// How long a node may take to tell its ranges.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Ranges asked for at a time.
 const LOCATED_MAX: u32 = 1_000;
 
@@ -170,7 +166,7 @@ impl Gateway {
         let sender = self.kv().sender();
         let ask = async |node| {
             let body = node_request::Body::Status(pb::StatusRequest { ranges: true });
-            let reply = sender.call(node, Vec::new(), Some(body), STATUS_TIMEOUT).await;
+            let reply = sender.call(node, Vec::new(), Some(body), RANGE_STATUS_TIMEOUT).await;
             match reply.ok()?.node?.body? {
                 node_response::Body::Status(status) => Some(status.ranges),
                 _ => None,
@@ -248,7 +244,7 @@ impl Gateway {
             _ => None,
         };
         let request = Outgoing { key: found.descriptor.start, body };
-        let changed = self.kv().sender().settle(request, CHANGE_PATIENCE).await;
+        let changed = self.kv().sender().settle(request, RELOCATE_TIMEOUT).await;
         changed.map(|_| warning).map_err(|failure| {
             let message = format!("range {range} was not changed");
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)

@@ -9,8 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_planner::catalog::TableId;
 
-/// How long a table counts as contended after a race was lost on it.
-const MOMENT: Duration = Duration::from_secs(1);
+use crate::config::CONTENTION_TTL;
 
 /// The contended tables of a gateway.
 #[derive(Debug, Default)]
@@ -22,7 +21,7 @@ pub struct Contention {
 impl Contention {
     /// A race was lost on this table.
     pub fn note(&self, table: TableId, now: Duration) {
-        self.until.lock().insert(table, now + MOMENT);
+        self.until.lock().insert(table, now + CONTENTION_TTL);
         self.any.store(true, Ordering::Relaxed);
     }
 
@@ -49,6 +48,6 @@ mod tests {
         assert!(!contended.is(TableId(1), start));
         contended.note(TableId(1), start);
         assert!(contended.is(TableId(1), start) && !contended.is(TableId(2), start));
-        assert!(!contended.is(TableId(1), start + MOMENT));
+        assert!(!contended.is(TableId(1), start + CONTENTION_TTL));
     }
 }

@@ -11,13 +11,10 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::watchdog::Interrupt;
 
 use crate::activity::Activity;
+use crate::config::WORKER_HELD_MAX;
 use crate::kvclient::KvClient;
 use crate::runtime;
 use crate::stopping::{Stage, Stopping};
-
-/// How long a statement computes before other tasks move away from its thread. They include the
-/// one that receives a cancel request.
-const WORKER_HELD_MAX: Duration = Duration::from_millis(50);
 
 /// The interrupts of one session.
 pub struct Interrupts {

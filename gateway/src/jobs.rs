@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_planner::error::{SqlError, SqlState};
@@ -14,13 +13,12 @@ use quorate_proto::pb::{self, node_request, node_response};
 use tokio::sync::watch;
 
 use crate::Gateway;
+use crate::config::JOB_LIST_TIMEOUT;
 
 /// A job's number is that of its node times this, and a count.
 const PER_NODE: u64 = 1_000_000;
 /// Jobs that a node remembers, unless more of them run.
 const REMEMBERED: usize = 100;
-/// How long a node may take to tell its jobs.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Job = Arc<watch::Sender<pb::Job>>;
 
@@ -120,7 +118,7 @@ impl Gateway {
         let sender = self.kv().sender();
         let ask = async |node| {
             let body = node_request::Body::Jobs(request);
-            let reply = sender.call(node, Vec::new(), Some(body), ANSWER_TIMEOUT).await;
+            let reply = sender.call(node, Vec::new(), Some(body), JOB_LIST_TIMEOUT).await;
             match reply.ok()?.node?.body? {
                 node_response::Body::Jobs(answer) => Some(answer.jobs),
                 _ => None,

@@ -34,6 +34,7 @@ pub mod backup;
 mod barrier;
 pub mod catalog;
 mod cluster;
+pub mod config;
 mod contention;
 mod databases;
 pub mod executor;

@@ -12,12 +12,12 @@ use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableId, Work};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, Span, WriteOp};
 
-use crate::Gateway;
 use crate::abandoned::Building;
+use crate::config::ANNOUNCE_TIMEOUT;
 use crate::kvclient::Txn;
-use crate::runtime;
-use crate::schema::{WORD_PATIENCE, delete_all};
+use crate::schema::delete_all;
 use crate::schema_in_block::Releases;
+use crate::{Gateway, runtime};
 
 /// Writes of one transaction.
 const WRITES: usize = 8_192;
@@ -49,7 +49,7 @@ impl Load {
     pub async fn finish(mut self) -> Result<Option<SqlError>, SqlError> {
         let done = self.gateway.commit_change(&DdlOp::Finish(Work::Table(self.table))).await?;
         self.is_complete = true;
-        Ok(self.gateway.tell_of(Some(done.version), done.garbage, WORD_PATIENCE).await)
+        Ok(self.gateway.tell_of(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
     }
 }
 

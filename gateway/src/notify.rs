@@ -7,16 +7,15 @@
 //!    ([`Gateway::tell_listeners`]).
 //! 3. A gateway with listeners reads the rows that it has not seen (`Hub::read`) and hands them
 //!    to its sessions; also once a second, should nobody have told it.
-//! 4. Rows that are older than `KEPT` are deleted by whoever says something.
+//! 4. Rows that are older than `NOTIFICATION_TTL` are deleted by whoever says something.
 //!
 //! Because of step 2, what is said after somebody has heard that another transaction has committed
 //! is read after what that one has said: listeners hear it in the order of the commits. Only a node
-//! that does not answer within `PATIENCE` may hear the two in another one.
+//! that does not answer within `NOTIFY_TIMEOUT` may hear the two in another one.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -31,16 +30,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::activity::Activity;
+use crate::config::{NOTIFICATION_POLL_INTERVAL, NOTIFICATION_TTL, NOTIFY_TIMEOUT};
 use crate::kvclient::Txn;
 use crate::schema::delete_all;
 use crate::{Gateway, runtime};
 
-/// How long a row is kept: a gateway that cannot read for longer misses some.
-const KEPT: Duration = Duration::from_secs(60);
-/// How long the client of a commit may wait until every node has read what it says.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// How often a gateway with listeners reads though nobody has told it anything.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Bytes of a payload, and of a channel's name, less one, as in PostgreSQL.
 const PAYLOAD_BYTES_MAX: usize = 8000;
 const CHANNEL_BYTES_MAX: usize = 64;
@@ -308,10 +302,10 @@ impl Gateway {
         let sender = self.kv().sender();
         let asked = self.connector().nodes().into_iter().map(|node| {
             let body = node_request::Body::Barrier(request.clone());
-            sender.call(node, Vec::new(), Some(body), PATIENCE)
+            sender.call(node, Vec::new(), Some(body), NOTIFY_TIMEOUT)
         });
         join_all(asked).await;
-        let before = self.kv().clock().physical().bound_before(KEPT).0;
+        let before = self.kv().clock().physical().bound_before(NOTIFICATION_TTL).0;
         let old = Span::new(
             keys::system_prefix(SystemClass::Notifications),
             keys::system_key(SystemClass::Notifications, &before.to_be_bytes()),
@@ -327,7 +321,7 @@ impl Gateway {
 /// Reads for as long as somebody listens.
 async fn look_now_and_then(gateway: Weak<Gateway>) {
     loop {
-        runtime::pause(LOOK_EVERY).await;
+        runtime::pause(NOTIFICATION_POLL_INTERVAL).await;
         let Some(gateway) = gateway.upgrade() else { return };
         if gateway.hub.listeners().is_empty() {
             gateway.hub.looks.store(false, Ordering::SeqCst);

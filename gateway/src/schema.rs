@@ -32,30 +32,17 @@ use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_proto::Connector;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response};
-use quorate_txn::config::MAX_CLOCK_OFFSET_MAX;
 
-use crate::Gateway;
-use crate::catalog::{CATALOG_LEASE, read};
+use crate::catalog::read;
+use crate::config::{ADMIN_REQUEST_TIMEOUT, ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT};
 use crate::kvclient::{KvClient, Txn};
-use crate::runtime;
 use crate::schema_in_block::PendingSchema;
+use crate::{Gateway, runtime};
 
 /// How often a change that meets another one is tried again.
 pub(crate) const ATTEMPTS_MAX: usize = 20;
 /// Keys one clean-up transaction deletes.
 const GARBAGE_KEYS: u64 = 2_000;
-/// How long a split or another request to a range may take.
-pub(crate) const RANGE_PATIENCE: Duration = Duration::from_secs(30);
-/// How long the client of a change that is committed waits until every gateway knows it. Whoever
-/// begins a commit after that goes by the change: an older copy of the catalog is good for less.
-pub(crate) const WORD_PATIENCE: Duration = Duration::from_secs(60);
-/// The pause before gateways are told again.
-const WORD_PAUSE: Duration = Duration::from_secs(1);
-
-const _: () = assert!(
-    WORD_PATIENCE.as_millis() > 2 * CATALOG_LEASE.as_millis() + MAX_CLOCK_OFFSET_MAX.as_millis(),
-    "who is told that a change is done, told or not, finds nobody who begins a commit without it"
-);
 
 /// Takes a change back whose statement is given up: others would complete it.
 struct Unfinished(Option<(Arc<Gateway>, Work)>);
@@ -116,7 +103,7 @@ impl Gateway {
         }
         let Some(work) = change.work else {
             let version = op.changes_meaning().then_some(change.version);
-            notices.extend(self.tell_of(version, change.garbage, WORD_PATIENCE).await);
+            notices.extend(self.tell_of(version, change.garbage, ANNOUNCE_TIMEOUT).await);
             return Ok(notices);
         };
         notices.extend(self.complete(change.version, work, Some(role)).await?);
@@ -179,7 +166,7 @@ impl Gateway {
         }
         self.do_work(work, role).await?;
         let done = self.commit_change(&DdlOp::Finish(work)).await?;
-        Ok(self.tell_of(Some(done.version), done.garbage, WORD_PATIENCE).await)
+        Ok(self.tell_of(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
     }
 
     /// How far the index of some work has come.
@@ -270,7 +257,7 @@ impl Gateway {
     /// every gateway knows it yet.
     pub async fn publish(self: &Arc<Self>, pending: PendingSchema) -> Option<SqlError> {
         self.forget_sequences(&pending.sequences).await;
-        self.tell_of(pending.version, pending.garbage, WORD_PATIENCE).await
+        self.tell_of(pending.version, pending.garbage, ANNOUNCE_TIMEOUT).await
     }
 
     /// Tells every gateway of a change that is committed, for as long as that takes; then what it
@@ -300,7 +287,7 @@ impl Gateway {
                     }
                 }
                 drop(gateway);
-                runtime::pause(WORD_PAUSE).await;
+                runtime::pause(ANNOUNCE_RETRY_PAUSE).await;
             }
         });
         match runtime::within(patience, heard).await {
@@ -328,7 +315,7 @@ impl Gateway {
         let mut why = String::from("no node is known");
         for node in self.connector().nodes() {
             let sender = self.kv().sender();
-            match sender.call(node, Vec::new(), Some(body.clone()), RANGE_PATIENCE).await {
+            match sender.call(node, Vec::new(), Some(body.clone()), ADMIN_REQUEST_TIMEOUT).await {
                 Ok(reply) => match (reply.node.and_then(|n| n.body), reply.error) {
                     // The same from whomever is asked.
                     (Some(node_response::Body::Error(e)), _)

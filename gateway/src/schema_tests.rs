@@ -16,16 +16,16 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{NodeId, Timestamp, TxnId, pb};
 use quorate_txn::clock::NodeClock;
-use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
+use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::injected_bugs::Bug;
 
-use crate::Gateway;
 use crate::abandoned::Orphans;
-use crate::catalog::{CATALOG_LEASE, read};
-use crate::kvclient::sender::{ATTEMPT_TIMEOUT, Failure, Outgoing};
+use crate::catalog::read;
+use crate::config::CATALOG_LEASE;
+use crate::kvclient::sender::{Failure, Outgoing};
 use crate::kvclient::{History, SqlSide, Txn};
 use crate::testing::{Book, FakeNode, FaultKind, TestClock};
-use crate::{absences, runtime};
+use crate::{Gateway, absences, runtime};
 
 struct NoSql;
 

@@ -23,10 +23,10 @@ use quorate_planner::full_name::local;
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_proto::pb::{self, node_request};
 
-use crate::Gateway;
+use crate::config::{SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_INVALIDATE_TIMEOUT};
 use crate::kvclient::Txn;
-use crate::runtime;
 use crate::schema::ATTEMPTS_MAX;
+use crate::{Gateway, runtime};
 
 /// Either lets a role take numbers.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
@@ -34,10 +34,6 @@ const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
 const BLOCK: i64 = 32;
 /// The most that a block has.
 const BLOCK_MAX: i64 = 8192;
-/// How long a gateway may take to give its blocks up: one that is gone holds nobody up.
-const FORGET_PATIENCE: Duration = Duration::from_secs(1);
-/// The next block is larger if this one lasted less.
-const SHORT: Duration = Duration::from_millis(200);
 
 /// Blocks that a gateway has taken.
 #[derive(Debug, Default)]
@@ -79,7 +75,7 @@ impl Sequences {
             return def.cache;
         }
         match self.blocks.lock().get(&def.id) {
-            Some(block) if now.saturating_sub(block.taken_at) < SHORT => {
+            Some(block) if now.saturating_sub(block.taken_at) < SEQUENCE_BLOCK_LIFETIME_MIN => {
                 (block.size * 2).min(BLOCK_MAX)
             }
             _ => BLOCK,
@@ -156,7 +152,7 @@ impl Gateway {
         let sender = self.kv().sender();
         let asked = self.connector().nodes().into_iter().map(|node| {
             let body = node_request::Body::Barrier(request.clone());
-            sender.call(node, Vec::new(), Some(body), FORGET_PATIENCE)
+            sender.call(node, Vec::new(), Some(body), SEQUENCE_INVALIDATE_TIMEOUT)
         });
         join_all(asked).await;
     }

@@ -1,16 +1,12 @@
 //! Where ranges are cut because somebody asked for it, and where they may be merged again.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::{self, range_request, range_response};
 
 use crate::Gateway;
+use crate::config::SPLIT_TIMEOUT;
 use crate::kvclient::sender::Outgoing;
-
-/// How long one range may take.
-const PATIENCE: Duration = Duration::from_secs(15);
 
 fn refused(what: &str, why: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, what).with_detail(why)
@@ -25,7 +21,7 @@ impl Gateway {
         for key in keys {
             let split = pb::SplitRequest { key: key.clone(), by_itself: false };
             let request = Outgoing { key: key.clone(), body: range_request::Body::Split(split) };
-            match self.kv().sender().settle(request, PATIENCE).await {
+            match self.kv().sender().settle(request, SPLIT_TIMEOUT).await {
                 Ok(range_response::Body::Split(halves)) => {
                     let halves = halves.left.into_iter().chain(halves.right);
                     halves.for_each(|half| self.kv().sender().adopt(half, 0));
@@ -85,7 +81,7 @@ impl Gateway {
     async fn keep_apart(&self, key: &Bytes, apart: bool) -> Result<(), SqlError> {
         let body = range_request::Body::KeepApart(pb::KeepApartRequest { apart });
         let request = Outgoing { key: key.clone(), body };
-        match self.kv().sender().settle(request, PATIENCE).await {
+        match self.kv().sender().settle(request, SPLIT_TIMEOUT).await {
             Ok(_) => Ok(()),
             Err(failure) => Err(refused("the range could not be changed", failure.to_string())),
         }

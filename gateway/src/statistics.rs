@@ -9,11 +9,10 @@ use quorate_planner::catalog::{TableDef, TableId};
 use quorate_planner::error::SqlError;
 use quorate_planner::statistics::sample::Sample;
 
+use crate::config::ANALYZE_INTERVAL;
 use crate::kvclient::Txn;
 use crate::{Gateway, runtime};
 
-/// Between two looks for tables that are due. A new table waits as long once more.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// A table rests for so many times as long as it took to read it.
 const REST: u32 = 100;
 
@@ -39,7 +38,7 @@ impl Gateway {
         due.retain(|storage, at| *at > now() || is_wanted(storage));
         for table in &wanted {
             let began = now();
-            if *due.entry(table.storage_id).or_insert(began + LOOK_EVERY) > began {
+            if *due.entry(table.storage_id).or_insert(began + ANALYZE_INTERVAL) > began {
                 continue;
             }
             if let Err(error) = self.analyze(table).await {
@@ -53,7 +52,7 @@ impl Gateway {
     pub async fn keep_statistics_fresh(self: Arc<Self>) {
         let mut due = BTreeMap::new();
         loop {
-            runtime::pause(LOOK_EVERY).await;
+            runtime::pause(ANALYZE_INTERVAL).await;
             self.analyze_due(&mut due).await;
         }
     }

@@ -3,21 +3,14 @@
 //! of a commit hears how it ended.
 
 use std::future::Future;
-use std::time::Duration;
 
-use quorate_txn::config::{ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE};
 use tokio::sync::watch;
 
+use crate::config::{
+    SHUTDOWN_CLEANUP_GRACE, SHUTDOWN_COMMITS_GRACE, SHUTDOWN_STATEMENTS_GRACE,
+    SHUTDOWN_TRANSACTIONS_GRACE,
+};
 use crate::{Gateway, runtime};
-
-/// How long open transactions may go on,
-const TRANSACTIONS_GRACE: Duration = Duration::from_secs(3);
-/// how long it may take until those who are cut off, or have committed, have been told,
-const STATEMENTS_GRACE: Duration = Duration::from_secs(2);
-/// how long commits may take: no coordinator takes longer to answer,
-const COMMITS_GRACE: Duration = COMMIT_RETRY_DEADLINE.saturating_add(ABORT_RETRY_GRACE);
-/// and how long may be done what they leave to be done.
-const LEFT_OVER_GRACE: Duration = Duration::from_secs(1);
 
 /// What sessions do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,20 +80,20 @@ impl Gateway {
     pub async fn end_sessions(&self, sessions: impl Future<Output = ()>) {
         let mut sessions = std::pin::pin!(sessions);
         self.stop.reach(Stage::Draining);
-        let mut ended = runtime::within(TRANSACTIONS_GRACE, &mut sessions).await;
+        let mut ended = runtime::within(SHUTDOWN_TRANSACTIONS_GRACE, &mut sessions).await;
         if ended.is_none() {
             self.stop.reach(Stage::Ending);
-            ended = runtime::within(STATEMENTS_GRACE, &mut sessions).await;
+            ended = runtime::within(SHUTDOWN_STATEMENTS_GRACE, &mut sessions).await;
         }
         if ended.is_none() {
-            runtime::within(COMMITS_GRACE, self.kv().committed()).await;
-            ended = runtime::within(STATEMENTS_GRACE, &mut sessions).await;
+            runtime::within(SHUTDOWN_COMMITS_GRACE, self.kv().committed()).await;
+            ended = runtime::within(SHUTDOWN_STATEMENTS_GRACE, &mut sessions).await;
         }
         if ended.is_none() {
             self.stop.reach(Stage::Abandoned);
-            ended = runtime::within(STATEMENTS_GRACE, &mut sessions).await;
+            ended = runtime::within(SHUTDOWN_STATEMENTS_GRACE, &mut sessions).await;
         }
-        let settled = runtime::within(LEFT_OVER_GRACE, self.kv().settled()).await;
+        let settled = runtime::within(SHUTDOWN_CLEANUP_GRACE, self.kv().settled()).await;
         if ended.is_none() || settled.is_none() {
             tracing::warn!("some transactions are left for others to finish");
         }

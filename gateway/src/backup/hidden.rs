@@ -22,18 +22,14 @@ use bytes::Bytes;
 use quorate_planner::catalog::TableId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
-use quorate_txn::config::TXN_FLOOR_LAG;
 use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
-use crate::Gateway;
 use crate::abandoned::Building;
+use crate::config::LATE_COMMIT_WINDOW;
 use crate::kvclient::Txn;
-use crate::runtime;
 use crate::schema::delete_all;
-
-/// Longer than a commit can be admitted after it began.
-const LATE_COMMITS: Duration = TXN_FLOOR_LAG.saturating_mul(2);
+use crate::{Gateway, runtime};
 
 /// Ids of tables that nobody sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -144,7 +140,7 @@ impl Gateway {
         let now = self.kv().clock().monotonic();
         for hidden in restores {
             let since = dead.entry(hidden).or_insert(now);
-            let too_early = hidden.given_up > 0 && now.saturating_sub(*since) < LATE_COMMITS;
+            let too_early = hidden.given_up > 0 && now.saturating_sub(*since) < LATE_COMMIT_WINDOW;
             if too_early || !self.is_abandoned(TableId(hidden.first), since).await {
                 continue;
             }

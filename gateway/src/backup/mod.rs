@@ -60,12 +60,15 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use quorate_planner::error::SqlError;
 use quorate_proto::Timestamp;
 
 use crate::Gateway;
-pub use hidden::DeadRestores;
 use manifest::Kind;
+
+pub use hidden::DeadRestores;
 pub use schedules::{Schedule, Watch, missing};
 
 /// Ranges or files that are worked on at the same time: each needs memory for one file.

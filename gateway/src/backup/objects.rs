@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::env;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,13 +17,10 @@ use quorate_planner::error::{SqlError, SqlState};
 use url::Url;
 
 use super::store::Store;
+use crate::config::{OBJECT_REQUEST_TIMEOUT, OBJECT_RETRY_TIMEOUT};
 
-/// One request, with the file it carries, may take so long.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// A request that fails for a moment is repeated so often, with pauses that double from 0.1 s,
 const RETRIES: usize = 6;
-/// and no more once so much time has passed.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(180);
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
@@ -78,7 +74,7 @@ impl Objects {
         };
         let retry = RetryConfig {
             max_retries: RETRIES,
-            retry_timeout: RETRY_TIMEOUT,
+            retry_timeout: OBJECT_RETRY_TIMEOUT,
             ..RetryConfig::default()
         };
         let mut builder = AmazonS3Builder::new()
@@ -99,7 +95,7 @@ impl Objects {
             }
             builder = builder.with_region(region);
         }
-        let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+        let mut options = ClientOptions::new().with_timeout(OBJECT_REQUEST_TIMEOUT);
         if let Some((name, text)) = first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
             let endpoint = endpoint(name, &text)?;
             options = options.with_allow_http(endpoint.starts_with("http://"));

@@ -10,8 +10,9 @@ use super::definitions::Definitions;
 use super::hidden::Hidden;
 use crate::Gateway;
 use crate::catalog::read;
+use crate::config::ANNOUNCE_TIMEOUT;
 use crate::kvclient::Txn;
-use crate::schema::{ATTEMPTS_MAX, WORD_PATIENCE};
+use crate::schema::ATTEMPTS_MAX;
 
 /// Refuses tables whose names, or those of their indexes, others have.
 ///
@@ -48,7 +49,7 @@ impl Gateway {
         for _ in 0..ATTEMPTS_MAX {
             match self.try_reveal(&hidden, &tables, &others).await {
                 Ok(version) => {
-                    return Ok(self.tell_of(Some(version), Vec::new(), WORD_PATIENCE).await);
+                    return Ok(self.tell_of(Some(version), Vec::new(), ANNOUNCE_TIMEOUT).await);
                 }
                 // The next attempt sees whether this one was committed.
                 Err(error) if is_passing(&error) => last = Some(error),

@@ -14,19 +14,18 @@ use quorate_planner::kv::{KvTxn, ScanRequest, Span};
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{Timestamp, pb};
 use quorate_txn::clock::NodeClock;
-use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
+use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::keys;
 use tempfile::TempDir;
 
 use super::hidden::{DeadRestores, Hidden};
 use super::{Watch, store};
-use crate::Gateway;
 use crate::executor::{Executor, Hello, Outcome, Situation};
 use crate::kvclient::Txn;
-use crate::kvclient::sender::{ATTEMPT_TIMEOUT, Outgoing};
-use crate::runtime;
+use crate::kvclient::sender::Outgoing;
 use crate::sql_side::CatalogNames;
 use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
+use crate::{Gateway, runtime};
 
 mod failures;
 

@@ -14,7 +14,8 @@ use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_planner::parse::Statement;
 use quorate_planner::plan::ExecContext;
 
-use super::{Executor, Open, Params, State};
+use super::open::Open;
+use super::{Executor, Params, State};
 use crate::catalog::overtaken;
 use crate::kvclient::Txn;
 use crate::kvclient::buffer::BUFFER_BYTES_MAX;

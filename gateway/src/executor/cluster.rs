@@ -2,6 +2,7 @@
 //! kind.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use datafusion::common::ScalarValue;
@@ -18,6 +19,7 @@ use super::commands::tag;
 use super::rows::{int8, timestamptz};
 use super::{Executor, OutColumn, Outcome, RowSource};
 use crate::cluster::PlacedRange;
+use crate::config::NODE_SILENT_AFTER;
 
 const NODES: [(&str, PgType); 8] = [
     ("node", PgType::Int8),
@@ -51,8 +53,6 @@ const MOVES: [(&str, PgType); 9] = [
 ];
 /// Of moves that were not begun.
 const PLANNED: usize = 5;
-/// A node that has answered within this time is there.
-const SILENT_MS: u64 = 5_000;
 
 /// The columns of the command's rows; `None` if it has none.
 pub(super) fn columns(command: &ClusterCommand) -> Option<Arc<[OutColumn]>> {
@@ -92,7 +92,9 @@ fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<ScalarValue> {
         (_, pb::NodeStanding::Drained) => String::from("drained"),
         _ if load.disk_full => String::from("disk full"),
         (true, _) => String::from("up"),
-        (false, _) if load.silent_ms < SILENT_MS => String::from("does not lead"),
+        (false, _) if Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER => {
+            String::from("does not lead")
+        }
         (false, _) => format!("silent for {} s", load.silent_ms / 1_000),
     };
     vec![

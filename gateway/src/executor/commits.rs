@@ -6,7 +6,8 @@ use quorate_planner::full_name::local;
 use quorate_planner::parse::parse;
 
 use super::commands::tag;
-use super::{Executor, Open, Outcome, State};
+use super::open::Open;
+use super::{Executor, Outcome, State};
 use crate::loading::{Filled, is_unknown};
 
 impl Executor {

@@ -9,9 +9,10 @@ use quorate_planner::types::style;
 use quorate_proto::Timestamp;
 
 use super::commands::tag;
+use super::open::Open;
 use super::rights::NO_ROLE;
 use super::settings::joined;
-use super::{Executor, Open, Outcome, State, micros};
+use super::{Executor, Outcome, State, micros};
 
 /// What holds for a transaction; `AND CHAIN` hands it on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -2,8 +2,9 @@
 
 use quorate_planner::error::{SqlError, SqlState};
 
+use super::open::Open;
 use super::settings::Saved;
-use super::{Executor, Open, Outcome, State};
+use super::{Executor, Outcome, State};
 use crate::kvclient::Txn;
 use crate::kvclient::txn::TxnMark;
 use crate::schema_in_block::PendingSchema;

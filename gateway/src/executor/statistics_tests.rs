@@ -8,8 +8,8 @@ use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::tests::{gateway, run, session};
+use crate::config::ANALYZE_INTERVAL;
 use crate::sql_side::CatalogNames;
-use crate::statistics::LOOK_EVERY;
 use crate::testing::{FakeNode, TestClock};
 
 #[tokio::test]
@@ -37,7 +37,7 @@ async fn a_table_is_read_once_a_plan_has_a_choice_and_it_has_waited() {
     let mut due = BTreeMap::new();
     gateway.analyze_due(&mut due).await;
     assert_eq!(rows("t"), None);
-    time.advance(LOOK_EVERY);
+    time.advance(ANALYZE_INTERVAL);
     gateway.analyze_due(&mut due).await;
     assert_eq!((rows("t"), rows("idle")), (Some(20.0), None));
 }

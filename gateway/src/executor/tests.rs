@@ -14,11 +14,10 @@ use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::{Executor, Hello, Outcome, Situation};
-use crate::Gateway;
-use crate::catalog::CATALOG_LEASE;
-use crate::runtime;
+use crate::config::CATALOG_LEASE;
 use crate::sql_side::CatalogNames;
 use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
+use crate::{Gateway, runtime};
 
 pub(super) fn gateway(node: &Arc<FakeNode>, clock: &Arc<NodeClock>) -> Arc<Gateway> {
     Gateway::new(Arc::new(OneNode(node.clone())), clock.clone(), Bytes::new(), SAFE_POINT_LAG)

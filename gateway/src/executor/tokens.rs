@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
-
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{SetValue, TokenSource, TxnStatusCall, TxnStatusQuery};
 use quorate_planner::types::PgType;
 
+use super::open::Open;
 use super::rows::columns_of;
-use super::{Executor, Open, OutColumn, Outcome, RowSource, State};
+use super::{Executor, OutColumn, Outcome, RowSource, State};
 use crate::kvclient::Txn;
 use crate::runtime;
 

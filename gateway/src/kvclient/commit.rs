@@ -21,26 +21,22 @@ use futures::stream::FuturesUnordered;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
 use quorate_txn::coordinator::{AbortReason, Coordinator, Outcome, Plan};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::recovery::{AbandonedTxn, Recovery};
 use quorate_txn::state::{TxnMeta, Verdict};
 use quorate_txn::step::{Action, CallId, Group, Input, TimerId};
 
-use super::KvClient;
 use super::costs::add_micros;
-use super::errors;
 use super::intent::{Hold, Intent};
-use super::sender::{ATTEMPT_TIMEOUT, Failure, Outgoing};
-use super::txn::READ_PATIENCE;
+use super::sender::{Failure, Outgoing};
+use super::{KvClient, errors};
+use crate::config::{DECIDING_GRACE, DECIDING_POLL_INTERVAL, READ_TIMEOUT};
 use crate::runtime;
 
-/// How long a committer that may not wait looks on before it is refused.
-const DECIDING_GRACE: Duration = Duration::from_millis(200);
 /// Leftovers of dead coordinators that are finished at the same time.
 const CLEAN_UPS_MAX: usize = 16;
-/// Between two of its looks.
-const DECIDING_PAUSE: Duration = Duration::from_millis(2);
 
 /// Counters of commits.
 #[derive(Debug, Default)]
@@ -520,7 +516,7 @@ impl KvClient {
             if wait || verdict.is_some() || waited > DECIDING_GRACE {
                 return verdict;
             }
-            runtime::pause(DECIDING_PAUSE).await;
+            runtime::pause(DECIDING_POLL_INTERVAL).await;
         }
     }
 
@@ -530,8 +526,8 @@ impl KvClient {
         while Box::pin(self.verdict_of(lock, true)).await.is_none() {
             // Nobody is asked then, and no time passes by itself.
             errors::check_own_clock(self.clock())?;
-            runtime::pause(DECIDING_PAUSE).await;
-            if self.clock().monotonic() - started > READ_PATIENCE {
+            runtime::pause(DECIDING_POLL_INTERVAL).await;
+            if self.clock().monotonic() - started > READ_TIMEOUT {
                 return Err(errors::conflict(self, &lock.key)
                     .with_detail("A transaction on this row stays undecided."));
             }

@@ -15,24 +15,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_proto::pb::node_request;
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::pb::{self, node_request};
+use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
 
 use super::KvClient;
-use super::listing::{LIST_TIMEOUT, Silent};
+use super::listing::Silent;
 use super::locks::Owner;
+use crate::config::{
+    DEADLOCK_CHECK_AFTER, DEADLOCK_CHECK_INTERVAL_MAX, LOCK_LIST_TIMEOUT, LOCK_OWNER_TICK,
+};
 use crate::runtime;
 
-/// How often the owners are looked after.
-const TICK: Duration = Duration::from_millis(50);
-/// Who waits for longer may be in a circle.
-const SUSPICIOUS_AFTER: Duration = Duration::from_millis(50);
 /// For so many times the time that a look took there is no other, so that many who wait are not
 /// listed all the time.
 const REST: u32 = 9;
-/// The longest time between two looks.
-const REST_MAX: Duration = Duration::from_millis(400);
 /// The owners of row locks at this gateway.
 #[derive(Debug, Default)]
 pub struct LockOwners {
@@ -94,7 +91,7 @@ impl KvClient {
     async fn look_after_owners(self: Arc<Self>) {
         let mut told = self.clock().monotonic();
         loop {
-            runtime::pause(TICK).await;
+            runtime::pause(LOCK_OWNER_TICK).await;
             {
                 let mut owners = self.lock_owners.owners.lock();
                 if owners.by_id.is_empty() {
@@ -114,7 +111,8 @@ impl KvClient {
                     let kv = &looking.0;
                     if kv.find_deadlocks(now).await {
                         let took = kv.clock().monotonic().saturating_sub(now);
-                        runtime::pause(took.saturating_mul(REST).min(REST_MAX)).await;
+                        runtime::pause(took.saturating_mul(REST).min(DEADLOCK_CHECK_INTERVAL_MAX))
+                            .await;
                     }
                 });
             }
@@ -130,9 +128,9 @@ impl KvClient {
             let (kv, owner_ids) = (self.clone(), owner_ids.clone());
             let request = node_request::Body::KeepLocks(pb::KeepLocksRequest { owner_ids });
             runtime::spawn_if_running(async move {
-                let call = kv.sender().call(node, Vec::new(), Some(request), LIST_TIMEOUT);
+                let call = kv.sender().call(node, Vec::new(), Some(request), LOCK_LIST_TIMEOUT);
                 // The next one follows soon.
-                let _ = runtime::within(LIST_TIMEOUT, call).await;
+                let _ = runtime::within(LOCK_LIST_TIMEOUT, call).await;
             });
         }
     }
@@ -141,7 +139,7 @@ impl KvClient {
     async fn find_deadlocks(self: &Arc<Self>, now: Duration) -> bool {
         let waits = |owner: Arc<Owner>| {
             let since = owner.waits_since()?;
-            (now.saturating_sub(since) >= SUSPICIOUS_AFTER).then_some((owner, since))
+            (now.saturating_sub(since) >= DEADLOCK_CHECK_AFTER).then_some((owner, since))
         };
         let waiting: Vec<_> = self.lock_owners.all().into_iter().filter_map(waits).collect();
         if waiting.is_empty() {

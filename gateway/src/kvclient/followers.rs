@@ -13,17 +13,14 @@ use quorate_proto::pb::range_request::Body as Ask;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{NodeId, Timestamp, pb};
 use quorate_txn::clock::NodeClock;
-use quorate_txn::config::FOLLOWER_READ_AGE;
+use quorate_txn::config::{ATTEMPT_TIMEOUT, FOLLOWER_READ_AGE};
 
 use super::KvClient;
 use super::ranges::Route;
-use super::sender::{ATTEMPT_TIMEOUT, Failure, Outgoing, addressed};
+use super::sender::{Failure, Outgoing, addressed};
 use super::txn::Txn;
+use crate::config::{FOLLOWER_TIMEOUT, SLOW_FOLLOWER_TTL};
 
-/// How long a replica that lags behind may take to answer, and a leader to close a moment.
-const FOLLOWER_PATIENCE: Duration = Duration::from_millis(200);
-/// One that did not manage that is left alone about the range for so long.
-const SLOW_FOR: Duration = Duration::from_secs(5);
 /// Ranges of which something is remembered at most.
 const REMEMBERED_MAX: usize = 10_000;
 
@@ -141,7 +138,7 @@ impl KvClient {
         // Of exactly this range: another one may hold the key by now.
         let ask = Ask::CloseTimestamp(pb::CloseTimestampRequest { ts: ts.0 });
         let asked = vec![addressed(route, ask)];
-        let reply = self.sender.call_in_passing(leader, asked, None, FOLLOWER_PATIENCE).await;
+        let reply = self.sender.call_in_passing(leader, asked, None, FOLLOWER_TIMEOUT).await;
         if let Ok(pb::Reply { responses, .. }) = reply
             && let Some(Answer::CloseTimestamp(answer)) = responses.into_iter().find_map(|r| r.body)
             && let Some(closed) = answer.closed
@@ -150,7 +147,7 @@ impl KvClient {
         }
         let closed = self.followers.closed(range, ts);
         if closed.is_none() {
-            self.followers.leave_alone(range, leader, self.clock().monotonic() + SLOW_FOR);
+            self.followers.leave_alone(range, leader, self.clock().monotonic() + SLOW_FOLLOWER_TTL);
         }
         (closed, true)
     }
@@ -185,7 +182,7 @@ impl KvClient {
         // Where nobody leads, nobody else answers any sooner.
         let patience = match self.sender.is_suspect(NodeId(route.leader_node_id)) {
             true => ATTEMPT_TIMEOUT,
-            false => FOLLOWER_PATIENCE,
+            false => FOLLOWER_TIMEOUT,
         };
         let reply = self.sender.call_in_passing(node, asked, None, patience).await;
         let answer = reply.ok().and_then(|reply| reply.responses.into_iter().next()?.body);
@@ -196,7 +193,7 @@ impl KvClient {
             }
             _ => {
                 let range = route.range.range_id;
-                let until = self.clock().monotonic() + SLOW_FOR;
+                let until = self.clock().monotonic() + SLOW_FOLLOWER_TTL;
                 self.followers.leave_alone(range, node, until);
                 tracing::debug!(%node, range, "a follower lags behind");
             }

@@ -9,16 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_proto::pb::{node_request, node_response};
-use quorate_proto::{NodeId, pb};
+use quorate_proto::NodeId;
+use quorate_proto::pb::{self, node_request, node_response};
 
 use super::KvClient;
+use crate::config::{LOCK_LIST_TIMEOUT, LOCK_LIST_TIMEOUT_UNRESPONSIVE};
 use crate::runtime;
 
-/// How long a node may take to tell its locks.
-pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same for one that let the last look wait in vain.
-const LIST_TIMEOUT_SILENT: Duration = Duration::from_millis(100);
 /// Locks that a node is asked for at most.
 pub const LISTED_MAX: u32 = 10_000;
 
@@ -53,7 +50,7 @@ impl Silent {
 impl KvClient {
     /// The row locks of all nodes that answer.
     pub async fn list_locks(&self) -> Vec<pb::RowLock> {
-        let ask = |node| self.ask_for_locks(node, false, LIST_TIMEOUT);
+        let ask = |node| self.ask_for_locks(node, false, LOCK_LIST_TIMEOUT);
         let nodes = self.sender().connector().nodes();
         let lists = futures::future::join_all(nodes.into_iter().map(ask)).await;
         lists.into_iter().flatten().flatten().collect()
@@ -68,7 +65,8 @@ impl KvClient {
 
     async fn list_waits_at(self: &Arc<Self>, node: NodeId) -> Vec<pb::RowLock> {
         let silent = &self.lock_owners.silent;
-        let limit = if silent.is(node) { LIST_TIMEOUT_SILENT } else { LIST_TIMEOUT };
+        let limit =
+            if silent.is(node) { LOCK_LIST_TIMEOUT_UNRESPONSIVE } else { LOCK_LIST_TIMEOUT };
         let answer = self.ask_for_locks(node, true, limit).await;
         if answer.is_none() {
             silent.note(node);
@@ -84,7 +82,7 @@ impl KvClient {
         }
         let kv = self.clone();
         runtime::spawn_if_running(async move {
-            let answer = kv.ask_for_locks(node, true, LIST_TIMEOUT).await;
+            let answer = kv.ask_for_locks(node, true, LOCK_LIST_TIMEOUT).await;
             kv.lock_owners.silent.ended(node, answer.is_some());
         });
     }

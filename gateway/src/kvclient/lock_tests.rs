@@ -4,10 +4,11 @@ use bytes::Bytes;
 use quorate_planner::kv::{KvTxn as _, LockStrength, LockWait, RowLock};
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{Timestamp, pb};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::Txn;
 use super::locks::{Locks, Wanted};
-use super::sender::{ATTEMPT_TIMEOUT, Outgoing};
+use super::sender::Outgoing;
 use super::statement_info::StatementInfo;
 use super::tests::{cluster, write};
 use crate::testing::FaultKind;

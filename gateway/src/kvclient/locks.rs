@@ -18,24 +18,19 @@ use parking_lot::Mutex;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{LockStrength, LockWait};
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::pb::{range_request, range_response};
-use quorate_proto::{Timestamp, TxnId, pb};
-use quorate_txn::config::{LOCK_TTL, LOCK_WAIT};
+use quorate_proto::pb::{self, range_request, range_response};
+use quorate_proto::{Timestamp, TxnId};
+use quorate_txn::config::{ATTEMPT_TIMEOUT, LOCK_WAIT};
 use tokio::sync::Notify;
 
-use super::errors::Change;
-use super::sender::{ATTEMPT_TIMEOUT, Failure, Outgoing};
-use super::{KvClient, errors};
+use super::KvClient;
+use super::errors::{self, Change};
+use super::sender::{Failure, Outgoing};
+use crate::config::{LOCK_RELEASE_TIMEOUT, UNLOCK_RETRY_PAUSE, UNLOCK_TIMEOUT};
 use crate::runtime;
 
 /// Rows that a transaction locks at most; those beyond are only checked at commit.
 pub const ROWS_LOCKED_MAX: usize = 20_000;
-/// How long `NOWAIT` and `SKIP LOCKED` wait for locks that are being given up here.
-const RELEASE_PATIENCE: Duration = Duration::from_millis(200);
-/// How long it is tried to give up locks: longer than it takes until somebody leads again.
-const UNLOCK_PATIENCE: Duration = LOCK_TTL.saturating_mul(2);
-/// Pause between two attempts.
-const UNLOCK_PAUSE: Duration = Duration::from_millis(20);
 /// Rows that one request locks at most.
 const ROWS_PER_REQUEST: usize = 512;
 
@@ -342,7 +337,7 @@ impl Locks {
         let going_on = self.kv.releases.begin();
         runtime::spawn_if_running(self.kv.left_over.track_future(async move {
             let mut unlock = std::pin::pin!(kv.unlock(owner_id, keys, sequence));
-            if runtime::within(RELEASE_PATIENCE, &mut unlock).await.is_none() {
+            if runtime::within(LOCK_RELEASE_TIMEOUT, &mut unlock).await.is_none() {
                 // Nobody waits for it any more.
                 drop(going_on);
                 unlock.await;
@@ -365,7 +360,7 @@ impl Locks {
         if wanted.wait != LockWait::Block {
             // A transaction that has ended here holds nothing any more, though its leader may not
             // have heard of it yet.
-            runtime::within(RELEASE_PATIENCE, self.kv.releases.done()).await;
+            runtime::within(LOCK_RELEASE_TIMEOUT, self.kv.releases.done()).await;
         }
         let mut keys: Vec<Bytes> = {
             let state = self.owner.state.lock();
@@ -544,7 +539,7 @@ impl Locks {
                 if let Some(silent) = self.kv.sender().hopeless(now.saturating_sub(since)) {
                     return Err(errors::no_majority(&silent, "locking rows"));
                 }
-                if now.saturating_sub(since) > super::txn::READ_PATIENCE {
+                if now.saturating_sub(since) > super::txn::READ_TIMEOUT {
                     return Err(self.kv.read_error(failure));
                 }
                 runtime::pause(Duration::from_millis(10)).await;
@@ -566,7 +561,7 @@ impl KvClient {
             let unlock = pb::UnlockRequest { owner_id: owner_id.clone(), keys, sequence };
             Outgoing { key, body: range_request::Body::Unlock(unlock) }
         };
-        let ends = self.clock().monotonic() + UNLOCK_PATIENCE;
+        let ends = self.clock().monotonic() + UNLOCK_TIMEOUT;
         let mut left: Vec<Outgoing> = groups.into_iter().map(request).collect();
         loop {
             let answers = self.sender().round(left.clone(), ATTEMPT_TIMEOUT).await;
@@ -575,7 +570,7 @@ impl KvClient {
             if left.is_empty() || self.clock().monotonic() > ends {
                 return;
             }
-            runtime::pause(UNLOCK_PAUSE).await;
+            runtime::pause(UNLOCK_RETRY_PAUSE).await;
         }
     }
 }

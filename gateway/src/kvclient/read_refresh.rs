@@ -7,15 +7,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::IsolationLevel;
+use quorate_proto::Timestamp;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::pb::range_request;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::pb::{self, range_request};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::costs::add_micros;
 use super::errors::{self, Change, Stuck};
 use super::reads::ReadSet;
-use super::sender::{ATTEMPT_TIMEOUT, Failure, Outgoing};
+use super::sender::{Failure, Outgoing};
 use super::txn::Txn;
+use crate::config::READ_REFRESH_RETRY_PAUSE;
 use crate::runtime;
 
 /// Moves of the read timestamp within one statement before it gives up with `40001`.
@@ -130,7 +132,7 @@ impl Txn {
             }
             if !left.is_empty() {
                 self.patience(started, "checking earlier reads")?;
-                runtime::pause(Duration::from_millis(5)).await;
+                runtime::pause(READ_REFRESH_RETRY_PAUSE).await;
             }
         }
         Ok(None)

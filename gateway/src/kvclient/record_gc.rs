@@ -4,7 +4,6 @@
 //! is found by the sweep of its range.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_proto::pb;
@@ -13,10 +12,9 @@ use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::KvClient;
 use super::sender::Outgoing;
+use crate::config::RECORD_GC_DELAY;
 use crate::runtime;
 
-/// How long they wait for each other.
-const DROP_AFTER: Duration = Duration::from_millis(500);
 /// Sent in one round at most.
 const ROUND_MAX: usize = 256;
 /// Waiting at most; more are left to the sweep.
@@ -69,7 +67,7 @@ impl KvClient {
     /// Until none is left.
     async fn drop_records(&self) {
         loop {
-            runtime::pause(DROP_AFTER).await;
+            runtime::pause(RECORD_GC_DELAY).await;
             let taken = self.drops.take();
             if taken.is_empty() {
                 return;

@@ -8,20 +8,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::pb::{node_request, node_response, range_request, range_response};
-use quorate_proto::{CallError, Connector, NodeId, RetryClass, pb};
+use quorate_proto::pb::{self, node_request, node_response, range_request, range_response};
+use quorate_proto::{CallError, Connector, NodeId, RetryClass};
 use quorate_txn::clock::{NodeClock, Standing};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
 
 use super::observed::Observed;
 use super::ranges::{RangeCache, Route};
+use crate::config::{
+    MAJORITY_TIMEOUT, NO_MAJORITY_TTL, SEND_RETRY_PAUSE_MAX, SEND_RETRY_PAUSE_MIN, SUSPECT_TTL,
+    UNRESPONSIVE_TTL,
+};
 use crate::runtime;
-
-/// Pause before the same place is asked again.
-const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// Longest pause between two attempts.
-const RETRY_DELAY_MAX: Duration = Duration::from_millis(200);
-/// How long one attempt at a node may take before another replica is asked.
-pub const ATTEMPT_TIMEOUT: Duration = quorate_txn::config::ATTEMPT_TIMEOUT;
 
 /// Why a request was not answered.
 #[derive(Debug, Clone)]
@@ -116,7 +114,7 @@ impl Sender {
         let known = self.connector.node(node).is_some();
         let reply = self.send_in_passing(node, call).await;
         if known && reply.is_err() {
-            self.doubted.lock().insert(node, self.clock.monotonic() + DOUBT);
+            self.doubted.lock().insert(node, self.clock.monotonic() + SUSPECT_TTL);
         }
         reply
     }
@@ -447,7 +445,7 @@ impl Sender {
         let now = self.clock.monotonic();
         let doubted = self.doubted.lock();
         let is_silent = |node: &u64| {
-            doubted.get(&NodeId(*node)).is_some_and(|until| now < *until + SILENCE_COUNTS)
+            doubted.get(&NodeId(*node)).is_some_and(|until| now < *until + UNRESPONSIVE_TTL)
         };
         let voters = route.range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
         let voters: Vec<u64> = voters.map(|replica| replica.node_id).collect();
@@ -456,13 +454,13 @@ impl Sender {
             return;
         }
         let names: Vec<String> = silent.iter().map(|node| NodeId(*node).to_string()).collect();
-        *self.stuck.lock() = Some((now + STUCK_COUNTS, names.join(", ")));
+        *self.stuck.lock() = Some((now + NO_MAJORITY_TTL, names.join(", ")));
     }
 
     /// Whoever has waited for so long while a range has no majority need not wait for longer: the
     /// nodes that are silent, if there is such a range now.
     pub(super) fn hopeless(&self, waited: Duration) -> Option<String> {
-        if waited < MAJORITY_PATIENCE {
+        if waited < MAJORITY_TIMEOUT {
             return None;
         }
         let stuck = self.stuck.lock().clone();
@@ -529,21 +527,13 @@ impl Sender {
     }
 }
 
-/// How long a node that did not answer is not asked if another one can be.
-const DOUBT: Duration = Duration::from_secs(2);
-/// A node that did not answer counts as silent for so long after that, until it answers.
-const SILENCE_COUNTS: Duration = Duration::from_secs(3);
-/// What was found of a range's majority holds for so long.
-const STUCK_COUNTS: Duration = Duration::from_secs(1);
-/// How long a statement waits for a range that has no majority: the others may be starting.
-const MAJORITY_PATIENCE: Duration = Duration::from_secs(3);
 /// Rounds over all nodes before a range counts as not to be found.
 const LOCATE_ATTEMPTS: u32 = 40;
 /// Routes asked for at a time.
 const LOCATE_RANGES: u32 = 64;
 
 fn backoff(attempt: u32) -> Duration {
-    RETRY_DELAY.saturating_mul(1 << attempt.min(10)).min(RETRY_DELAY_MAX)
+    SEND_RETRY_PAUSE_MIN.saturating_mul(1 << attempt.min(10)).min(SEND_RETRY_PAUSE_MAX)
 }
 
 fn lost(sent: bool, why: impl Into<String>) -> Failure {
@@ -726,16 +716,16 @@ mod tests {
     async fn a_range_that_has_lost_its_majority_is_known_until_it_is_back() {
         let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
         sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
-        assert_eq!(sender.hopeless(MAJORITY_PATIENCE), None);
+        assert_eq!(sender.hopeless(MAJORITY_TIMEOUT), None);
         pair.first_is_down.store(true, Ordering::Relaxed);
         sender.settle(request.clone(), Duration::ZERO).await.expect_err("nobody leads");
-        assert_eq!(sender.hopeless(MAJORITY_PATIENCE).as_deref(), Some("n1"));
-        assert_eq!(sender.hopeless(MAJORITY_PATIENCE / 2), None, "it may come back");
+        assert_eq!(sender.hopeless(MAJORITY_TIMEOUT).as_deref(), Some("n1"));
+        assert_eq!(sender.hopeless(MAJORITY_TIMEOUT / 2), None, "it may come back");
         *pair.route.lock() = route(&[1, 2, 3], 2);
         sender.cache.lock().forget(&request.key);
         *sender.stuck.lock() = None;
         sender.settle(request, Duration::ZERO).await.expect("two of three are a majority");
-        assert_eq!(sender.hopeless(MAJORITY_PATIENCE), None);
+        assert_eq!(sender.hopeless(MAJORITY_TIMEOUT), None);
     }
 
     /// T3: the clock of the leader jumps. A gateway that knows its own to be right goes on with

@@ -13,11 +13,11 @@ use quorate_planner::parse::IsolationLevel;
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{NodeId, Timestamp, TxnId, pb};
 use quorate_txn::clock::{NodeClock, PhysicalClock as _, Standing};
-use quorate_txn::config::{MAX_CLOCK_OFFSET, TXN_TTL};
+use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, TXN_TTL};
 use quorate_txn::recovery::AbandonedTxn;
 
 use super::commit::Committed;
-use super::sender::{ATTEMPT_TIMEOUT, Outgoing, Sender};
+use super::sender::{Outgoing, Sender};
 use super::statement_info::StatementInfo;
 use super::{History, KvClient, SqlSide, Txn};
 use crate::runtime;

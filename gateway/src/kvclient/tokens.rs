@@ -7,7 +7,7 @@
 //!
 //! # Invariants
 //! * A row once written for a token says for ever how it ended (until it is forgotten after
-//!   [`KEPT`]): committed, or that nothing can be committed under it any more.
+//!   [`COMMIT_TOKEN_TTL`]): committed, or that nothing can be committed under it any more.
 //! * "aborted" is told only once that row stands.
 
 use std::sync::Arc;
@@ -22,10 +22,9 @@ use quorate_txn::keys::{self, SystemClass};
 
 use super::statement_info::StatementInfo;
 use super::{KvClient, Txn};
+use crate::config::COMMIT_TOKEN_TTL;
 use crate::runtime;
 
-/// How long a token is remembered.
-pub const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 /// The longest token, in bytes.
 const TOKEN_BYTES_MAX: usize = 200;
 const COMMITTED: u8 = b'c';
@@ -79,7 +78,7 @@ pub fn all() -> Span {
 
 /// Whether the row of a token is remembered at `now`.
 pub fn is_kept(value: &[u8], now: Timestamp) -> bool {
-    read(value).is_some_and(|(_, at)| at >= now.bound_before(KEPT))
+    read(value).is_some_and(|(_, at)| at >= now.bound_before(COMMIT_TOKEN_TTL))
 }
 
 /// The token of a key.
@@ -190,7 +189,7 @@ impl KvClient {
             let kv = self.clone();
             runtime::spawn_if_running(async move {
                 // What is left is found by the next.
-                let _ = kv.sweep_tokens(KEPT).await;
+                let _ = kv.sweep_tokens(COMMIT_TOKEN_TTL).await;
             });
         }
     }

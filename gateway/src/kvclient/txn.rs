@@ -21,8 +21,8 @@ use quorate_planner::kv::{
 use quorate_planner::memory::{Charge, Ledger};
 use quorate_planner::parse::IsolationLevel;
 use quorate_proto::pb::range_error::Kind;
-use quorate_proto::pb::{range_request, range_response};
-use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_proto::pb::{self, range_request, range_response};
+use quorate_proto::{Timestamp, TxnId};
 
 use super::KvClient;
 use super::active_readers::Reader;
@@ -37,10 +37,8 @@ use super::sender::{Failure, Outgoing};
 use super::snapshot::Snapshot;
 use super::statement_info::StatementInfo;
 use crate::catalog::ReadRight;
+use crate::config::{READ_RETRY_PAUSE, READ_TIMEOUT};
 use crate::runtime;
-
-/// How long a read keeps trying while leaders change before the statement fails.
-pub const READ_PATIENCE: Duration = Duration::from_secs(30);
 
 /// An open transaction. Reads of one statement may run in parallel.
 ///
@@ -522,7 +520,7 @@ impl Txn {
             }
             failure if failure.curable() => {
                 tracing::debug!(why = %failure, "a read is tried again");
-                runtime::pause(Duration::from_millis(10)).await;
+                runtime::pause(READ_RETRY_PAUSE).await;
                 Ok(())
             }
             failure => {
@@ -541,10 +539,10 @@ impl Txn {
         if let Some(silent) = self.kv.sender().hopeless(waited) {
             return Err(errors::no_majority(&silent, doing));
         }
-        if waited < READ_PATIENCE {
+        if waited < READ_TIMEOUT {
             return Ok(());
         }
-        let seconds = READ_PATIENCE.as_secs();
+        let seconds = READ_TIMEOUT.as_secs();
         Err(SqlError::new(
             SqlState::CANNOT_CONNECT_NOW,
             format!("no leader answered within {seconds} s while {doing}"),

@@ -7,6 +7,7 @@ use pgwire::messages::PgWireFrontendMessage;
 use quorate_planner::error::SqlError;
 
 use super::wire::{Phase, Wire, WireError};
+use crate::executor::Status;
 use crate::notify::Listener;
 use crate::session::portals::{Binding, Failure, violation};
 use crate::session::{Request, Session, ended_by_another, ends_session, node_stops, passed};
@@ -44,7 +45,7 @@ impl Connection {
 
     /// Serves until the client leaves, the bytes make no sense, or the node stops.
     pub async fn serve(&mut self) -> Result<(), WireError> {
-        self.wire.put(&super::reply::ready(super::Status::Idle))?;
+        self.wire.put(&super::reply::ready(Status::Idle))?;
         self.wire.flush().await?;
         loop {
             if self.stopping.has_reached(Stage::Ending) {

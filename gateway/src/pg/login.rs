@@ -16,17 +16,11 @@ use quorate_proto::tls::{Identity, NODE};
 
 use super::scram::{self, Binding, Exchange};
 use super::wire::{Phase, Wire, WireError};
+use crate::config::{LOGIN_CATALOG_TIMEOUT, LOGIN_FAILURE_TTL, LOGIN_PAUSE_MAX, LOGIN_PAUSE_MIN};
 use crate::executor::Hello;
 use crate::session::portals::violation;
 use crate::{Gateway, runtime};
 
-/// The pause before the first failed attempt is answered; it doubles with each that follows.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// How long a login to an open cluster waits for the node's first catalog.
-const CATALOG_WAIT: Duration = Duration::from_secs(10);
-/// A failure is forgotten after so long.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// Addresses and roles that failures are counted of; then the oldest are forgotten.
 const COUNTED_MAX: usize = 10_000;
 
@@ -43,7 +37,7 @@ fn keys(from: Option<IpAddr>, role: &str) -> [Tried; 2] {
 }
 
 fn pause_after(failures: u32) -> Duration {
-    (PAUSE_MIN * 2u32.pow(failures.saturating_sub(1).min(10))).min(PAUSE_MAX)
+    (LOGIN_PAUSE_MIN * 2u32.pow(failures.saturating_sub(1).min(10))).min(LOGIN_PAUSE_MAX)
 }
 
 impl Attempts {
@@ -61,15 +55,15 @@ impl Attempts {
     fn failed(&self, from: Option<IpAddr>, role: &str, now: Duration) -> Duration {
         let mut counted = self.0.lock();
         if counted.len() >= COUNTED_MAX {
-            counted.retain(|_, (_, last)| *last + FORGOTTEN_AFTER > now);
+            counted.retain(|_, (_, last)| *last + LOGIN_FAILURE_TTL > now);
             if counted.len() >= COUNTED_MAX {
                 counted.clear();
             }
         }
-        let mut pause = PAUSE_MIN;
+        let mut pause = LOGIN_PAUSE_MIN;
         for key in keys(from, role) {
             let (count, last) = counted.entry(key).or_insert((0, now));
-            if *last + FORGOTTEN_AFTER <= now {
+            if *last + LOGIN_FAILURE_TTL <= now {
                 *count = 0;
             }
             (*count, *last) = (count.saturating_add(1), now);
@@ -120,7 +114,7 @@ pub async fn check(
     if gateway.is_open() {
         // A node that has just started does not know roles and defaults yet. One that cannot learn
         // them lets the client in all the same: its statements tell what is wrong.
-        let _ = runtime::within(CATALOG_WAIT, gateway.catalog().loaded()).await;
+        let _ = runtime::within(LOGIN_CATALOG_TIMEOUT, gateway.catalog().loaded()).await;
         let catalog = gateway.catalog().current();
         return match catalog.access().role_named(user) {
             Some(role) => may_log_in(role).map_err(Refusal::Told),
@@ -250,14 +244,14 @@ mod tests {
         let attempts = Attempts::default();
         let from = Some(IpAddr::from([10, 0, 0, 1]));
         let at = Duration::from_secs;
-        assert_eq!(attempts.failed(from, "ann", at(1)), PAUSE_MIN);
-        assert_eq!(attempts.failed(from, "bob", at(1)), PAUSE_MIN * 2);
-        assert_eq!(attempts.failed(None, "bob", at(1)), PAUSE_MIN * 2);
+        assert_eq!(attempts.failed(from, "ann", at(1)), LOGIN_PAUSE_MIN);
+        assert_eq!(attempts.failed(from, "bob", at(1)), LOGIN_PAUSE_MIN * 2);
+        assert_eq!(attempts.failed(None, "bob", at(1)), LOGIN_PAUSE_MIN * 2);
         for _ in 0..20 {
             attempts.failed(from, "ann", at(2));
         }
-        assert_eq!(attempts.failed(from, "ann", at(3)), PAUSE_MAX);
-        assert_eq!(attempts.failed(from, "ann", at(1_000)), PAUSE_MIN);
+        assert_eq!(attempts.failed(from, "ann", at(3)), LOGIN_PAUSE_MAX);
+        assert_eq!(attempts.failed(from, "ann", at(1_000)), LOGIN_PAUSE_MIN);
     }
 
     #[test]
@@ -268,7 +262,10 @@ mod tests {
         attempts.failed(here, "ann", now);
         let pause = attempts.failed(here, "ann", now);
         assert_eq!(attempts.pause_left(here, "bob", now), pause);
-        assert_eq!(attempts.pause_left(there, "ann", now + PAUSE_MIN), pause - PAUSE_MIN);
+        assert_eq!(
+            attempts.pause_left(there, "ann", now + LOGIN_PAUSE_MIN),
+            pause - LOGIN_PAUSE_MIN
+        );
         assert_eq!(attempts.pause_left(there, "bob", now), Duration::ZERO);
         assert_eq!(attempts.pause_left(here, "ann", now + pause), Duration::ZERO);
     }

@@ -16,7 +16,6 @@ pub mod startup;
 pub mod wire;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::link::{begins_encrypted, encrypt_for_client};
@@ -25,23 +24,19 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
 use crate::audit::Event;
-use crate::executor::{Hello, Notice, Status};
+use crate::config::{ACCEPT_RETRY_PAUSE, CLOSE_TIMEOUT, STARTUP_TIMEOUT};
+use crate::executor::{Hello, Notice};
 use crate::session::Session;
 use crate::session::output::Answer;
 use crate::session::portals::violation;
 use crate::stopping::{Stage, Stopping};
 use crate::{Gateway, runtime};
+use cancel::Registration;
+use connection::Connection;
+use lobby::{Lobby, Seat};
+use login::Refusal;
+use wire::{Wire, WireError};
 
-use self::cancel::Registration;
-use self::connection::Connection;
-use self::lobby::{Lobby, Seat};
-use self::login::Refusal;
-use self::wire::{Wire, WireError};
-
-/// How long a client may take to send its startup packet.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long closing a connection waits for a client that does not read.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Sessions at a time; one more is told `53300`.
 pub const SESSIONS_MAX: usize = 10_000;
 
@@ -76,7 +71,7 @@ async fn accept(gateway: &Arc<Gateway>, listener: &TcpListener, sessions: &TaskT
             Err(e) => {
                 // Out of file descriptors, most likely: others may end meanwhile.
                 tracing::warn!(error = %e, "cannot accept a connection");
-                runtime::pause(Duration::from_millis(50)).await;
+                runtime::pause(ACCEPT_RETRY_PAUSE).await;
             }
         }
     }

@@ -6,7 +6,6 @@
 use std::hash::{DefaultHasher, Hasher};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use datafusion::arrow::array::RecordBatch;
@@ -23,6 +22,7 @@ use quorate_proto::tls::{Certs, Identity, Link};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 
 use super::{encoding, reply, shape};
+use crate::config::DISCONNECT_POLL_INTERVAL;
 use crate::runtime;
 use crate::session::output::{Answer, Mark, Output, Piece};
 
@@ -30,8 +30,6 @@ use crate::session::output::{Answer, Mark, Output, Piece};
 const OUT_BYTES_MAX: usize = 64 << 10;
 /// Read at a time.
 const IN_CHUNK: usize = 8 << 10;
-/// How often it is looked whether a client that has sent more is still there.
-const GONE_LOOK: Duration = Duration::from_millis(500);
 /// Largest message a client may send, as in Postgres (1 GiB less one).
 const MESSAGE_BYTES_MAX: usize = 0x3fff_ffff;
 /// Largest startup packet, as in Postgres.
@@ -145,7 +143,7 @@ impl Wire {
         while let Ok(ready) = self.socket.tcp().ready(Interest::READABLE).await
             && !ready.is_read_closed()
         {
-            runtime::pause(GONE_LOOK).await;
+            runtime::pause(DISCONNECT_POLL_INTERVAL).await;
         }
     }
 

@@ -6,8 +6,9 @@ use quorate_planner::error::{SqlError, SqlState};
 
 use super::output::{Answer, Output, Piece};
 use super::portals::{Failure, violation};
-use super::{Session, client_gone, closed, passed, timed_out};
+use super::{Session, client_gone, closed, passed};
 use crate::executor::{Copying, Incoming, RowSource};
+use crate::interrupt::timed_out;
 
 impl Session {
     /// Carries a `COPY` out; its tag.

@@ -10,10 +10,7 @@ use std::time::Duration;
 
 use quorate_planner::error::SqlState;
 
-/// How long after a statement began it may be begun once more.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The longest pause between two attempts.
-const PAUSE_MAX: Duration = Duration::from_millis(64);
+use crate::config::{STATEMENT_RETRY_PAUSE_MAX, STATEMENT_RETRY_TIMEOUT};
 
 /// What can be run again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +46,8 @@ pub struct Retry {
 impl Retry {
     /// The first attempt begins now, by monotonic time; `limit` is how long the statement may take.
     pub fn begin(now: Duration, limit: Option<Duration>) -> Self {
-        let patience = limit.map_or(PATIENCE, |limit| limit.min(PATIENCE));
+        let patience =
+            limit.map_or(STATEMENT_RETRY_TIMEOUT, |limit| limit.min(STATEMENT_RETRY_TIMEOUT));
         Self { since: now, patience, count: 0 }
     }
 
@@ -70,7 +68,7 @@ impl Retry {
         if !lost || !in_time || !is_unseen {
             return Next::Report;
         }
-        let pause = Duration::from_millis(1 << self.count.min(10)).min(PAUSE_MAX);
+        let pause = Duration::from_millis(1 << self.count.min(10)).min(STATEMENT_RETRY_PAUSE_MAX);
         self.count += 1;
         Next::Again { pause, keeps_locks: !deadlock }
     }

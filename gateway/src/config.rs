@@ -1,0 +1,186 @@
+//! The timeouts and intervals of the gateway, and the relations between them. Those of the
+//! transaction protocol are in [`quorate_txn::config`].
+
+use std::time::Duration;
+
+use quorate_txn::config::{
+    ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE, LOCK_TTL, MAX_CLOCK_OFFSET_MAX, TXN_FLOOR_LAG,
+};
+
+// Connections and logins
+
+/// How long a client may take to send its startup packet, and again to authenticate.
+pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long closing a connection waits for a client that does not read.
+pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause after accepting a connection failed.
+pub const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How often a connection with unread input is checked for a disconnect.
+pub const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The delay before the first failed login is answered. Each further failure doubles it.
+pub const LOGIN_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The longest delay after a failed login.
+pub const LOGIN_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How long a failed login counts towards that delay.
+pub const LOGIN_FAILURE_TTL: Duration = Duration::from_secs(600);
+/// How long a login to an open cluster waits for the node's first catalog.
+pub const LOGIN_CATALOG_TIMEOUT: Duration = Duration::from_secs(10);
+
+// Statements
+
+/// How long after its start a statement may still be retried.
+pub const STATEMENT_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest pause between two attempts at a statement.
+pub const STATEMENT_RETRY_PAUSE_MAX: Duration = Duration::from_millis(64);
+/// How long a table counts as contended after a write conflict on it.
+pub const CONTENTION_TTL: Duration = Duration::from_secs(1);
+/// How long a statement computes before the other tasks of its thread move to another one. They
+/// include the task that receives a cancel request.
+pub const WORKER_HELD_MAX: Duration = Duration::from_millis(50);
+/// How long a commit token is kept.
+pub const COMMIT_TOKEN_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+
+// Requests to ranges
+
+/// The first pause before a request is resent to the same node.
+pub const SEND_RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The longest pause before a request is resent.
+pub const SEND_RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
+/// How long a node that did not answer is avoided if another replica can be used.
+pub const SUSPECT_TTL: Duration = Duration::from_secs(2);
+/// How long after [`SUSPECT_TTL`] the node still counts as unresponsive, unless it answers.
+pub const UNRESPONSIVE_TTL: Duration = Duration::from_secs(3);
+/// How long the finding that a range has no majority stays valid.
+pub const NO_MAJORITY_TTL: Duration = Duration::from_secs(1);
+/// How long a statement waits for a range without a majority: other nodes may be starting.
+pub const MAJORITY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a read is retried while leaders change before the statement fails.
+pub const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause before a failed read is retried.
+pub const READ_RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// The pause before a failed check of earlier reads is retried.
+pub const READ_REFRESH_RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// How long a lagging replica may take to answer, and a leader to close a timestamp.
+pub const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long a replica that missed [`FOLLOWER_TIMEOUT`] gets no reads for that range.
+pub const SLOW_FOLLOWER_TTL: Duration = Duration::from_secs(5);
+/// How long a committer that may not wait for an undecided transaction polls it before failing.
+pub const DECIDING_GRACE: Duration = Duration::from_millis(200);
+/// The interval between those polls.
+pub const DECIDING_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How long finished transaction records are collected, to be deleted in one batch.
+pub const RECORD_GC_DELAY: Duration = Duration::from_millis(500);
+
+// Row locks and deadlocks
+
+/// How long `NOWAIT` and `SKIP LOCKED` wait for locks that this gateway is releasing.
+pub const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long releasing locks is retried: longer than a leader election takes.
+pub const UNLOCK_TIMEOUT: Duration = LOCK_TTL.saturating_mul(2);
+/// The pause between two attempts to release locks.
+pub const UNLOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How often lock owners are checked for due keep-alives and for deadlocks.
+pub const LOCK_OWNER_TICK: Duration = Duration::from_millis(50);
+/// A transaction that waits for a lock longer than this may be in a deadlock.
+pub const DEADLOCK_CHECK_AFTER: Duration = Duration::from_millis(50);
+/// The longest interval between two deadlock checks.
+pub const DEADLOCK_CHECK_INTERVAL_MAX: Duration = Duration::from_millis(400);
+/// How long a node may take to list its locks.
+pub const LOCK_LIST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for a node that did not answer the previous listing.
+pub const LOCK_LIST_TIMEOUT_UNRESPONSIVE: Duration = Duration::from_millis(100);
+
+// The catalog and schema changes
+
+/// How long a catalog version permits commits after it was last read as the newest.
+pub const CATALOG_LEASE: Duration = Duration::from_secs(6);
+/// How often the stored catalog is read again.
+pub const CATALOG_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a barrier lets older transactions run before it revokes their right to commit.
+pub const BARRIER_GRACE: Duration = Duration::from_secs(1);
+/// How often a waiting barrier rechecks older transactions if none of them ends.
+pub const BARRIER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long one gateway may take to answer a barrier.
+pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
+/// A node that has not answered for this long is fenced off.
+pub const FENCE_AFTER: Duration = Duration::from_secs(5);
+/// How often the gateway checks for nodes to fence off.
+pub const FENCE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the client of a committed schema change waits for every gateway to adopt it. Any commit
+/// that begins later uses the change, because older catalog leases have expired.
+pub const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause before a failed announcement is repeated.
+pub const ANNOUNCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often the gateway checks for abandoned work and for scheduled backups that are due.
+pub const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long work must have been seen in progress before nodes are asked about it: its gateway may
+/// not have registered it yet.
+pub const ABANDONED_AFTER: Duration = Duration::from_secs(15);
+/// A node that has not answered for this long is assumed to have no work in progress.
+pub const BUILDER_TIMEOUT: Duration = Duration::from_secs(120);
+
+const _: () = assert!(
+    CATALOG_LEASE.as_millis() >= 3 * CATALOG_REFRESH_INTERVAL.as_millis(),
+    "two refreshes may fail before a gateway loses the right to commit"
+);
+const _: () = assert!(
+    ANNOUNCE_TIMEOUT.as_millis() > 2 * CATALOG_LEASE.as_millis() + MAX_CLOCK_OFFSET_MAX.as_millis(),
+    "once a change is acknowledged, even after the timeout, no commit may begin without it"
+);
+
+// Cluster administration
+
+/// How long an administrative request to a node or a range may take.
+pub const ADMIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a statement waits for a storage format that the cluster is about to adopt.
+pub const FORMAT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often that statement checks the format.
+pub const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a manual move of the replicas of one range may take.
+pub const RELOCATE_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a node may take to list its ranges.
+pub const RANGE_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a manual split or unsplit of one range may take.
+pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a node may take to list its jobs.
+pub const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// `SHOW NODES` reports a node as silent when it has not answered for this long.
+pub const NODE_SILENT_AFTER: Duration = Duration::from_secs(5);
+
+// Sequences, notifications and statistics
+
+/// How long a gateway may take to discard cached sequence values, so that a dead one blocks no
+/// statement.
+pub const SEQUENCE_INVALIDATE_TIMEOUT: Duration = Duration::from_secs(1);
+/// If a block of sequence values lasts less than this, the next one is larger.
+pub const SEQUENCE_BLOCK_LIFETIME_MIN: Duration = Duration::from_millis(200);
+/// How long a notification is stored. A gateway that cannot read for longer misses some.
+pub const NOTIFICATION_TTL: Duration = Duration::from_secs(60);
+/// How long the client of a commit waits for every node to read its notifications.
+pub const NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often a gateway with listeners reads notifications without being prompted.
+pub const NOTIFICATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the gateway checks for tables that need statistics. A new table waits one more
+/// interval.
+pub const ANALYZE_INTERVAL: Duration = Duration::from_secs(60);
+
+// Backups
+
+/// Longer than a commit can be admitted after it began.
+pub const LATE_COMMIT_WINDOW: Duration = TXN_FLOOR_LAG.saturating_mul(2);
+/// How long one request to an object store may take, including its file.
+pub const OBJECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a failing request to an object store is retried.
+pub const OBJECT_RETRY_TIMEOUT: Duration = Duration::from_secs(180);
+
+// Shutdown
+
+/// How long open transactions may continue.
+pub const SHUTDOWN_TRANSACTIONS_GRACE: Duration = Duration::from_secs(3);
+/// How long interrupted or committed sessions get to send their last answer.
+pub const SHUTDOWN_STATEMENTS_GRACE: Duration = Duration::from_secs(2);
+/// How long running commits may take. No coordinator takes longer to answer.
+pub const SHUTDOWN_COMMITS_GRACE: Duration =
+    COMMIT_RETRY_DEADLINE.saturating_add(ABORT_RETRY_GRACE);
+/// How long the clean-up after those commits may take.
+pub const SHUTDOWN_CLEANUP_GRACE: Duration = Duration::from_secs(1);
