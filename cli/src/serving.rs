@@ -122,7 +122,7 @@ impl GatewayHook for Barrier {
     }
 
     async fn poll_notifications(&self) {
-        self.0.hear().await;
+        self.0.poll_notifications().await;
     }
 
     fn building_tables(&self) -> Vec<u64> {

@@ -34,7 +34,7 @@ fn is_live(job: &pb::Job) -> bool {
     matches!(job.state(), State::Running | State::Paused)
 }
 
-fn steer(job: &Job, wanted: State) {
+fn set_state(job: &Job, wanted: State) {
     job.send_modify(|job| {
         if is_live(job) {
             job.set_state(wanted);
@@ -47,7 +47,7 @@ impl Jobs {
     pub fn answer(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
         let jobs = self.0.lock();
         if let Some(job) = jobs.values().find(|job| job.borrow().job_id == request.job_id) {
-            steer(job, request.wanted());
+            set_state(job, request.wanted());
         }
         jobs.values().map(|job| job.borrow().clone()).collect()
     }
@@ -68,7 +68,7 @@ struct Running(Job);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        steer(&self.0, State::Canceled);
+        set_state(&self.0, State::Canceled);
     }
 }
 
@@ -124,8 +124,8 @@ impl Gateway {
                 _ => None,
             }
         };
-        let told = futures::future::join_all(self.members().await?.into_iter().map(ask)).await;
-        let mut jobs: Vec<pb::Job> = told.into_iter().flatten().flatten().collect();
+        let answers = futures::future::join_all(self.members().await?.into_iter().map(ask)).await;
+        let mut jobs: Vec<pb::Job> = answers.into_iter().flatten().flatten().collect();
         jobs.sort_by_key(|job| std::cmp::Reverse(job.began));
         Ok(jobs)
     }

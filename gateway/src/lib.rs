@@ -5,7 +5,7 @@
 //! 2. [`pg::connection`] takes its messages one at a time and hands each to a
 //!    [`session::Session`], which runs its statements by an [`executor::Executor`].
 //! 3. The executor finds the plan in the planner's cache, or has it made against the catalog copy
-//!    of [`catalog::CatalogStore`].
+//!    of [`schema::catalog::CatalogStore`].
 //! 4. The plan reads through [`kvclient::Txn`]: keys are grouped by range
 //!    ([`kvclient::ranges::RangeCache`]), ranges by leader, and asked in one round
 //!    ([`kvclient::sender::Sender::round`]). What is in the way is waited for or recovered
@@ -25,45 +25,24 @@
 )]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
-pub mod abandoned;
-mod absences;
-pub mod activity;
-pub mod advisory;
-pub mod audit;
 pub mod backup;
-mod barrier;
-pub mod catalog;
-mod cluster;
+pub mod cluster;
 pub mod config;
-mod contention;
-mod databases;
 pub mod executor;
-mod filling;
-pub mod http;
-mod interrupt;
 pub mod jobs;
 pub mod kvclient;
-pub mod loading;
-pub mod metrics;
-pub mod notify;
-mod password;
+pub mod monitor;
+pub mod notifications;
 pub mod pg;
 pub mod runtime;
 pub mod schema;
-pub mod schema_in_block;
-#[cfg(test)]
-mod schema_tests;
 pub mod sequences;
 pub mod session;
-pub mod splits;
-mod sql_side;
-pub mod statements;
+mod shutdown;
 mod statistics;
-mod stopping;
 #[cfg(test)]
 mod testing;
 
-use crate::kvclient::commit::Committed;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,12 +54,16 @@ use quorate_planner::plan::{Planner, PlannerConfig};
 use quorate_proto::{Connector, NodeId, Timestamp, tls};
 use quorate_txn::clock::NodeClock;
 
-use catalog::{CatalogStore, Pin};
+use kvclient::commit::Committed;
 use kvclient::sender::Sender;
 use kvclient::{KvClient, Txn};
 use pg::cancel::CancelRegistry;
-use sql_side::CatalogNames;
-use stopping::Stop;
+use schema::catalog::{CatalogStore, Pin};
+use schema::key_names::CatalogNames;
+use shutdown::Stop;
+
+pub use monitor::{audit, http};
+pub use schema::catalog;
 
 /// The first database.
 pub use quorate_planner::catalog::databases::MAIN as DATABASE;
@@ -90,8 +73,8 @@ pub struct Gateway {
     kv: Arc<KvClient>,
     planner: Planner,
     catalog: Arc<CatalogStore>,
-    builds: abandoned::Builds,
-    contended: contention::Contention,
+    builds: schema::abandoned::Builds,
+    contended: executor::contention::Contention,
     /// Nodes that have left, and whose last commits every range refuses.
     fenced: Mutex<BTreeSet<NodeId>>,
     /// What it works on for long.
@@ -102,13 +85,13 @@ pub struct Gateway {
     pub sequences: sequences::Sequences,
     /// Sessions that can be cancelled.
     pub cancels: Arc<CancelRegistry>,
-    hub: notify::Hub,
+    hub: notifications::Hub,
     /// Logins that failed.
     pub attempts: pg::login::Attempts,
     /// Tells sessions that the node stops.
     pub stop: Stop,
     /// What sessions have measured.
-    pub measured: metrics::Measured,
+    pub measured: monitor::metrics::Measured,
 }
 
 impl Gateway {
@@ -130,16 +113,16 @@ impl Gateway {
             kv,
             planner: Planner::new(PlannerConfig::default()),
             catalog,
-            builds: abandoned::Builds::default(),
-            contended: contention::Contention::default(),
+            builds: schema::abandoned::Builds::default(),
+            contended: executor::contention::Contention::default(),
             fenced: Mutex::default(),
             jobs: jobs::Jobs::default(),
             sequences: sequences::Sequences::default(),
             cancels: Arc::new(CancelRegistry::default()),
-            hub: notify::Hub::default(),
+            hub: notifications::Hub::default(),
             attempts: pg::login::Attempts::default(),
             stop: Stop::default(),
-            measured: metrics::Measured::default(),
+            measured: monitor::metrics::Measured::default(),
         })
     }
 

@@ -25,7 +25,7 @@ use quorate_proto::pb::{self, node_request};
 
 use crate::config::{SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_INVALIDATE_TIMEOUT};
 use crate::kvclient::Txn;
-use crate::schema::ATTEMPTS_MAX;
+use crate::schema::changer::ATTEMPTS_MAX;
 use crate::{Gateway, runtime};
 
 /// Either lets a role take numbers.

@@ -18,17 +18,16 @@ use quorate_txn::keys::prefix_end;
 
 use super::chain::Base;
 use super::files::{FILE_BYTES, FileInfo, GONE, PRESENT, Rows};
+use super::history::{add_history, unchanged_since};
 use super::manifest::{CHANGES_FORMAT, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup};
-use super::moments::{add_history, unchanged_since};
 use super::store::{self, Store};
 use super::{PARALLEL, Summary, Wanted};
-use crate::Gateway;
-use crate::catalog::read;
 use crate::kvclient::changes::{Changes, Past};
 use crate::kvclient::errors::too_old;
 use crate::kvclient::statement_info::StatementInfo;
 use crate::kvclient::{Txn, tokens};
-use crate::runtime;
+use crate::schema::catalog::read;
+use crate::{Gateway, runtime};
 
 /// Files after which a backup that is being made is written down.
 const NOTED_EVERY: usize = 32;
@@ -121,7 +120,7 @@ impl Gateway {
             true => Base::newest(&*store, &self.cluster(), &mut warnings).await?,
             false => None,
         };
-        let txn = self.settled_moment().await?;
+        let txn = self.begin_snapshot().await?;
         let export = self.export(txn, tables, store, base, wanted.history);
         Ok((self.as_job("BACKUP".into(), export).await?, warnings))
     }
@@ -210,7 +209,7 @@ impl Gateway {
     }
 
     /// A transaction that reads a moment after everything acknowledged by now (rule Z1).
-    pub(super) async fn settled_moment(&self) -> Result<Txn, SqlError> {
+    pub(super) async fn begin_snapshot(&self) -> Result<Txn, SqlError> {
         let txn = Txn::begin(self.kv().clone(), false);
         txn.defer().await;
         self.check_clock()?;

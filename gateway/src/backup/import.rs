@@ -13,15 +13,14 @@ use quorate_proto::Timestamp;
 
 use super::chain::Chain;
 use super::files::{self, FileInfo, damaged, states};
-use super::hidden::Hidden;
 use super::listing::{check_origin, find};
 use super::manifest::{Manifest, TableBackup};
-use super::publish::{check_names, is_passing};
+use super::markers::RestoreMarker;
+use super::publish::{check_names, is_retryable};
 use super::store::{self, Store};
 use super::{PARALLEL, Summary};
-use crate::Gateway;
 use crate::kvclient::{Txn, tokens};
-use crate::runtime;
+use crate::{Gateway, runtime};
 
 /// Bytes of rows that one transaction writes at most, unless it is one row,
 const TXN_BYTES: usize = 1 << 20;
@@ -37,7 +36,7 @@ pub(super) struct Import {
     folder: String,
     /// What was later is left out.
     pub(super) moment: Timestamp,
-    pub(super) hidden: Hidden,
+    pub(super) marker: RestoreMarker,
     /// Rows of tables that were written.
     written: AtomicU64,
 }
@@ -91,14 +90,14 @@ impl Gateway {
         let other_ids = first + count.max(1);
         refer_to_new(&mut definitions, &before, first);
         let others = others.settle(&catalog, other_ids, &before, &mut definitions)?;
-        let hidden = Hidden::new(first, count);
-        let restoring = self.hide(&hidden).await?;
+        let marker = RestoreMarker::new(first, count);
+        let restoring = self.hide(&marker).await?;
         let import = Arc::new(Import {
             gateway: self.clone(),
             store,
             folder,
             moment,
-            hidden,
+            marker,
             written: AtomicU64::new(0),
         });
         import.split(&tables, &definitions).await?;
@@ -118,7 +117,7 @@ impl Gateway {
         // It is ended also if the client goes: others are to be told of what is committed.
         let revealed = runtime::spawn(async move {
             let _restoring = restoring;
-            gateway.reveal(hidden, definitions, others).await
+            gateway.reveal(marker, definitions, others).await
         });
         warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
         // The tables are there, whatever becomes of schedules.
@@ -233,7 +232,7 @@ impl Import {
         file: FileInfo,
     ) -> BoxFuture<'static, Result<(), SqlError>> {
         Box::pin(async move {
-            self.gateway.check_hidden(&self.hidden).await?;
+            self.gateway.check_marker(&self.marker).await?;
             let rows = self.rows(&self.folder, &file).await?;
             let states = states(&file, rows, self.moment)?;
             let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
@@ -295,7 +294,7 @@ impl Import {
                 txn.write(WriteOp { must_be_absent: false, ..write.clone() })?;
             }
             match self.gateway.commit_of_restore(&txn).await {
-                Err(error) if is_passing(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
+                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
                 done => return done,
             }
         }
@@ -320,7 +319,7 @@ impl Import {
                     txn.write(WriteOp::put(key.clone(), value.clone()))?;
                 }
                 match self.gateway.commit_of_restore(&txn).await {
-                    Err(error) if is_passing(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
+                    Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
                     done => break done?,
                 }
             }

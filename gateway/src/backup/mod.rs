@@ -19,11 +19,11 @@
 //! Pages also tell what happened to their rows before the moment, as far as that is remembered.
 //! Files then have several states of a key, each with its timestamp, and a restore takes those of
 //! the moment it is asked for. Definitions are those of the backup's own moment, so only moments
-//! after the last change of the schema can be restored (`moments`).
+//! after the last change of the schema can be restored (`history`).
 //!
 //! # `RESTORE`, step by step (`import`)
 //! 1. A name that is taken is refused. The tables get new ids, and a row of the system keyspace
-//!    names these before anything is written (`hidden`).
+//!    names these before anything is written (`markers`).
 //! 2. Rows and their index entries are written in small transactions at timestamps of now. No
 //!    catalog names the tables yet, so nobody sees them.
 //! 3. One transaction puts all definitions into the catalog and takes the row away (`publish`).
@@ -46,12 +46,12 @@ mod definitions;
 mod export;
 mod files;
 mod folder;
-mod hidden;
+mod history;
 mod import;
 mod listing;
 mod manifest;
+mod markers;
 mod merge;
-mod moments;
 mod objects;
 mod publish;
 mod schedules;
@@ -68,7 +68,7 @@ use quorate_proto::Timestamp;
 use crate::Gateway;
 use manifest::Kind;
 
-pub use hidden::DeadRestores;
+pub use markers::DeadRestores;
 pub use schedules::{Schedule, Watch, missing};
 
 /// Ranges or files that are worked on at the same time: each needs memory for one file.

@@ -7,12 +7,12 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 
 use super::definitions::Definitions;
-use super::hidden::Hidden;
+use super::markers::RestoreMarker;
 use crate::Gateway;
-use crate::catalog::read;
 use crate::config::ANNOUNCE_TIMEOUT;
 use crate::kvclient::Txn;
-use crate::schema::ATTEMPTS_MAX;
+use crate::schema::catalog::read;
+use crate::schema::changer::ATTEMPTS_MAX;
 
 /// Refuses tables whose names, or those of their indexes, others have.
 ///
@@ -40,19 +40,19 @@ impl Gateway {
     /// `42P07` if a name was taken meanwhile, `55000` if the restore was given up.
     pub(super) async fn reveal(
         self: Arc<Self>,
-        hidden: Hidden,
+        marker: RestoreMarker,
         tables: Vec<TableDef>,
         others: Definitions,
     ) -> Result<Option<SqlError>, SqlError> {
-        self.check_hidden(&hidden).await?;
+        self.check_marker(&marker).await?;
         let mut last = None;
         for _ in 0..ATTEMPTS_MAX {
-            match self.try_reveal(&hidden, &tables, &others).await {
+            match self.try_reveal(&marker, &tables, &others).await {
                 Ok(version) => {
-                    return Ok(self.tell_of(Some(version), Vec::new(), ANNOUNCE_TIMEOUT).await);
+                    return Ok(self.announce(Some(version), Vec::new(), ANNOUNCE_TIMEOUT).await);
                 }
                 // The next attempt sees whether this one was committed.
-                Err(error) if is_passing(&error) => last = Some(error),
+                Err(error) if is_retryable(&error) => last = Some(error),
                 Err(error) => return Err(error),
             }
         }
@@ -61,18 +61,18 @@ impl Gateway {
 
     async fn try_reveal(
         &self,
-        hidden: &Hidden,
+        marker: &RestoreMarker,
         tables: &[TableDef],
         others: &Definitions,
     ) -> Result<u64, SqlError> {
         let txn = Txn::begin(self.kv().clone(), true);
         let catalog = read(&txn).await?;
-        if catalog.table_by_id(TableId(hidden.first)).is_some() {
+        if catalog.table_by_id(TableId(marker.first)).is_some() {
             return Ok(catalog.version());
         }
         check_names(&catalog, tables)?;
         others.check_names(&catalog)?;
-        hidden.reveal(&txn).await?;
+        marker.reveal(&txn).await?;
         // They have their storage from this commit on.
         let storage_since = self.kv().clock().now();
         for table in tables {
@@ -89,7 +89,7 @@ impl Gateway {
 }
 
 /// Whether the same may succeed if it is done once more.
-pub fn is_passing(error: &SqlError) -> bool {
+pub fn is_retryable(error: &SqlError) -> bool {
     [SqlState::SERIALIZATION_FAILURE, SqlState::STATEMENT_COMPLETION_UNKNOWN]
         .contains(&error.sqlstate)
 }

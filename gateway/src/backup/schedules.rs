@@ -5,7 +5,7 @@
 //! * *One backup of a schedule at a time.* Who begins one writes that into the row, in a
 //!   transaction that fails if another gateway was first.
 //! * *What a dead gateway began is begun again.* The row then says that a backup is made, and
-//!   nobody answers that it makes it ([`crate::abandoned`]).
+//!   nobody answers that it makes it ([`crate::schema::abandoned`]).
 //! * *With history nothing is missing between two backups.* All gateways read the moment of the
 //!   last one until the next one is there, so that nothing after it is forgotten.
 
@@ -25,7 +25,7 @@ use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
 use super::crontab::{self, next_time};
-use super::publish::is_passing;
+use super::publish::is_retryable;
 use super::{Wanted, store};
 use crate::Gateway;
 use crate::kvclient::Txn;
@@ -235,7 +235,7 @@ impl Gateway {
                 (None, _) => txn.write(WriteOp::delete(key(name)))?,
             }
             match self.commit_of_restore(&txn).await {
-                Err(error) if is_passing(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
+                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
                 done => return done,
             }
         }
@@ -421,7 +421,7 @@ mod tests {
         assert_eq!(changes("2026-12-18T10:59:59Z"), None);
         assert_eq!(changes("2026-12-18T11:00:00Z"), Some(true));
         assert_eq!(changes("2026-12-18T12:00:03Z"), Some(false));
-        let rests = Schedule { paused: true, ..schedule };
-        assert_eq!(rests.due(at("2026-12-19T11:00:00Z")), None);
+        let paused_schedule = Schedule { paused: true, ..schedule };
+        assert_eq!(paused_schedule.due(at("2026-12-19T11:00:00Z")), None);
     }
 }

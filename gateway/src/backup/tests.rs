@@ -18,12 +18,12 @@ use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::keys;
 use tempfile::TempDir;
 
-use super::hidden::{DeadRestores, Hidden};
+use super::markers::{DeadRestores, RestoreMarker};
 use super::{Watch, store};
 use crate::executor::{Executor, Hello, Outcome, Situation};
 use crate::kvclient::Txn;
 use crate::kvclient::sender::Outgoing;
-use crate::sql_side::CatalogNames;
+use crate::schema::key_names::CatalogNames;
 use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
 use crate::{Gateway, runtime};
 
@@ -174,7 +174,7 @@ async fn tables_come_back_in_another_cluster_with_all_they_had() {
     assert_eq!(tables, from.tables().await);
     let twice = to.refused("INSERT INTO types (id, t, i4) VALUES (9, 'x', 3)").await;
     assert_eq!(twice.sqlstate, SqlState::UNIQUE_VIOLATION);
-    assert!(to.gateway.hidden_tables().await.unwrap().is_empty());
+    assert!(to.gateway.restore_markers().await.unwrap().is_empty());
 }
 
 /// Rule Z1: whatever happens to a table while it is written out, the backup has it as it was.
@@ -185,7 +185,7 @@ async fn a_backup_is_of_one_moment_whatever_comes_after_it() {
     from.ok("CREATE TABLE truncated (a int PRIMARY KEY); INSERT INTO truncated VALUES (2)").await;
     from.ok("CREATE TABLE kept (a int PRIMARY KEY, b int); INSERT INTO kept VALUES (3, 4)").await;
     let dropped = from.gateway.newest_catalog().await.unwrap().table("dropped").unwrap().id.0;
-    let moment = from.gateway.settled_moment().await.unwrap();
+    let moment = from.gateway.begin_snapshot().await.unwrap();
     from.ok("DROP TABLE dropped; TRUNCATE truncated").await;
     from.ok("UPDATE kept SET b = 5; INSERT INTO kept VALUES (6, 6); CREATE INDEX ON kept (b)")
         .await;
@@ -408,7 +408,7 @@ async fn a_backup_that_was_cut_off_is_gone_on_with() {
 async fn a_backup_whose_versions_are_gone_fails() {
     let (from, (folder, url)) = (cluster(), place());
     from.ok("CREATE TABLE t (a int); INSERT INTO t VALUES (1)").await;
-    let moment = from.gateway.settled_moment().await.unwrap();
+    let moment = from.gateway.begin_snapshot().await.unwrap();
     let rows = from.gateway.newest_catalog().await.unwrap().table("t").unwrap().prefix();
     // The catalog is in another range.
     from.node.split(&rows);
@@ -468,7 +468,7 @@ async fn what_cannot_be_done_is_refused_before_anything_is_written() {
     let index = cluster.refused(&format!("RESTORE FROM {url}")).await;
     assert_eq!(index.sqlstate, SqlState::DUPLICATE_TABLE);
     assert!(index.message.contains("\"t_pkey\""), "{index}");
-    assert!(cluster.gateway.hidden_tables().await.unwrap().is_empty());
+    assert!(cluster.gateway.restore_markers().await.unwrap().is_empty());
     let missing = folder.path().join("no/such");
     for (text, state) in [
         (format!("BEGIN; BACKUP INTO {url}"), SqlState::ACTIVE_SQL_TRANSACTION),
@@ -537,25 +537,25 @@ async fn a_restore_that_died_is_given_up() {
     })));
     let restore = format!("RESTORE FROM {url}");
     assert!(runtime::within(Duration::from_secs(5), to.run(&restore)).await.is_none());
-    let hidden = to.gateway.hidden_tables().await.unwrap();
-    assert_eq!((hidden.len(), to.keys_of(hidden[0].first).await), (1, 2));
+    let marker = to.gateway.restore_markers().await.unwrap();
+    assert_eq!((marker.len(), to.keys_of(marker[0].first).await), (1, 2));
     assert!(to.tables().await.is_empty());
     to.node.set_fault(None);
-    let (id, mut dead) = (hidden[0].first, DeadRestores::new());
+    let (id, mut dead) = (marker[0].first, DeadRestores::new());
     let idle = async || {
         while to.gateway.building().contains(&TableId(id)) {
             runtime::pause(Duration::from_millis(1)).await;
         }
     };
     idle().await;
-    to.gateway.look_for_dead_restores(&mut dead).await;
+    to.gateway.check_dead_restores(&mut dead).await;
     idle().await;
     assert_eq!(to.keys_of(id).await, 2, "somebody may carry it out");
     for (rows, restores) in [(0, 1), (0, 1), (0, 0)] {
         to.physical.advance(Duration::from_secs(70));
-        to.gateway.look_for_dead_restores(&mut dead).await;
+        to.gateway.check_dead_restores(&mut dead).await;
         idle().await;
-        let left = to.gateway.hidden_tables().await.unwrap().len();
+        let left = to.gateway.restore_markers().await.unwrap().len();
         assert_eq!((to.keys_of(id).await, left), (rows, restores));
     }
 }
@@ -563,18 +563,18 @@ async fn a_restore_that_died_is_given_up() {
 #[tokio::test]
 async fn a_restore_that_was_given_up_and_lives_makes_nothing_visible() {
     let to = cluster();
-    let hidden = Hidden::new(7_000, 1);
-    let _restoring = to.gateway.hide(&hidden).await.unwrap();
-    to.gateway.check_hidden(&hidden).await.unwrap();
-    to.gateway.give_up(hidden).await.unwrap();
-    let marked = to.gateway.hidden_tables().await.unwrap();
+    let marker = RestoreMarker::new(7_000, 1);
+    let _restoring = to.gateway.hide(&marker).await.unwrap();
+    to.gateway.check_marker(&marker).await.unwrap();
+    to.gateway.give_up(marker).await.unwrap();
+    let marked = to.gateway.restore_markers().await.unwrap();
     to.gateway.give_up(marked[0]).await.unwrap();
-    assert!(to.gateway.hidden_tables().await.unwrap().is_empty());
+    assert!(to.gateway.restore_markers().await.unwrap().is_empty());
     let error =
-        to.gateway.clone().reveal(hidden, Vec::new(), Default::default()).await.unwrap_err();
+        to.gateway.clone().reveal(marker, Vec::new(), Default::default()).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
     // What it wrote since is looked for again.
-    assert_eq!(to.gateway.hidden_tables().await.unwrap().len(), 1);
+    assert_eq!(to.gateway.restore_markers().await.unwrap().len(), 1);
 }
 
 /// Rule Z3: a payment that is repeated by its token after a restore is not made twice.
@@ -636,7 +636,7 @@ async fn types_conditions_and_sequences_come_back_with_their_tables() {
     third.ok("CREATE TYPE mood AS ENUM ('sad')").await;
     let refused = third.refused(&format!("RESTORE FROM {url}")).await;
     assert_eq!(refused.sqlstate, SqlState::DUPLICATE_OBJECT);
-    assert!(third.gateway.hidden_tables().await.unwrap().is_empty());
+    assert!(third.gateway.restore_markers().await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,11 +7,11 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::watchdog::{Interrupt, watched};
 
+use super::interrupt::Interrupts;
 use super::{Executor, Status, micros};
 use crate::Gateway;
-use crate::activity::Activity;
-use crate::audit::Event;
-use crate::interrupt::Interrupts;
+use crate::monitor::activity::Activity;
+use crate::monitor::audit::Event;
 use crate::pg::cancel::Registration;
 
 /// The interrupts of the session that has this activity.
@@ -26,7 +26,7 @@ impl Executor {
         self.activity = own.activity.clone();
         self.interrupts = interrupts(&self.gateway, &self.activity);
         let now = micros(self.gateway.kv().clock().physical());
-        self.activity.begins(address, &self.user, &self.database, now);
+        self.activity.start(address, &self.user, &self.database, now);
         self.name_application();
     }
 
@@ -77,20 +77,20 @@ impl Executor {
     }
 
     /// It waits for its client.
-    pub fn rests(&self) {
+    pub fn set_idle(&self) {
         let state = match self.status() {
             Status::Idle => "idle",
             Status::InTransaction => "idle in transaction",
             Status::Failed => "idle in transaction (aborted)",
         };
-        self.activity.rests(state, micros(self.gateway.kv().clock().physical()));
+        self.activity.set_idle(state, micros(self.gateway.kv().clock().physical()));
     }
 
     /// The client's name for itself may have changed.
     pub(super) fn name_application(&self) {
         let reported = self.settings.reported();
         if let Some((_, name)) = reported.iter().find(|(name, _)| *name == "application_name") {
-            self.activity.is_of(name);
+            self.activity.set_application(name);
         }
     }
 }

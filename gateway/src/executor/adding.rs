@@ -1,5 +1,5 @@
 //! Rows that are added to a table in batches: by `COPY`, and where a table is made of a query. What
-//! is too much for the transaction goes to storage that nobody sees yet ([`crate::loading`]).
+//! is too much for the transaction goes to storage that nobody sees yet ([`crate::schema::bulk_load`]).
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use quorate_planner::plan::ExecContext;
 
 use super::open::Open;
 use super::{Executor, Params, State};
-use crate::catalog::overtaken;
 use crate::kvclient::Txn;
 use crate::kvclient::buffer::BUFFER_BYTES_MAX;
-use crate::loading::Load;
+use crate::schema::bulk_load::Load;
+use crate::schema::catalog::overtaken;
 
 /// Bytes in the transaction from which on rows go another way.
 const BUFFERED_MAX: usize = 16 << 20;

@@ -80,7 +80,7 @@ impl Executor {
             BackupCommand::Restore { tables, url, as_of } => {
                 self.outside_a_block("RESTORE")?;
                 self.check_may_write("RESTORE")?;
-                let upto = as_of.as_ref().map(|as_of| self.moment_of(as_of)).transpose()?;
+                let upto = as_of.as_ref().map(|as_of| self.timestamp_of(as_of)).transpose()?;
                 let tables = self.in_whole(tables);
                 let before = self.catalog();
                 let restore = self.gateway.restore(&tables, url, upto);
@@ -98,7 +98,7 @@ impl Executor {
     }
 
     /// The end of the microsecond that is named: moments are shown without what follows it.
-    fn moment_of(&self, as_of: &AsOf) -> Result<Timestamp, SqlError> {
+    fn timestamp_of(&self, as_of: &AsOf) -> Result<Timestamp, SqlError> {
         let now = micros(self.gateway.kv().clock().physical());
         let moment = style::with(self.settings.style(), || as_of.moment(now))?;
         let since_1970 = Duration::from_micros(u64::try_from(moment).unwrap_or(0));

@@ -9,7 +9,7 @@ use quorate_planner::parse::ChannelCommand;
 use super::commands::tag;
 use super::{Executor, Outcome, State};
 use crate::kvclient::Txn;
-use crate::notify::{Listener, Notification, Said};
+use crate::notifications::{Listener, Notification, PendingNotifications};
 
 impl Executor {
     pub(super) fn channel(&mut self, command: &ChannelCommand) -> Result<Outcome, SqlError> {
@@ -18,17 +18,27 @@ impl Executor {
         }
         if let State::Implicit(open) | State::Block(open) = &self.state {
             match command {
-                ChannelCommand::Listen(channel) => open.said.listen(Some(channel.clone()), true),
-                ChannelCommand::Unlisten(channel) => open.said.listen(channel.clone(), false),
-                ChannelCommand::Notify(channel, payload) => open.said.notify(channel, payload)?,
+                ChannelCommand::Listen(channel) => {
+                    open.notifications.listen(Some(channel.clone()), true)
+                }
+                ChannelCommand::Unlisten(channel) => {
+                    open.notifications.listen(channel.clone(), false)
+                }
+                ChannelCommand::Notify(channel, payload) => {
+                    open.notifications.notify(channel, payload)?
+                }
             }
         }
         Ok(tag(command.tag()))
     }
 
     /// What a transaction says goes with it, and its session hears that if it listens from now on.
-    pub(super) async fn before_saying(&mut self, said: &Said, txn: &Txn) -> Result<(), SqlError> {
-        let changes = said.channels();
+    pub(super) async fn before_saying(
+        &mut self,
+        notifications: &PendingNotifications,
+        txn: &Txn,
+    ) -> Result<(), SqlError> {
+        let changes = notifications.channels();
         if changes.iter().any(|(_, listens)| *listens) {
             let new = || Listener::new(self.home.clone(), self.activity.clone());
             let listener = self.listener.get_or_insert_with(new).clone();
@@ -38,16 +48,16 @@ impl Executor {
             // Should the commit fail, it hears too much rather than too little.
             listener.change(changes.iter().filter(|(_, listens)| *listens));
         }
-        said.write(txn, &self.home, self.backend_pid)
+        notifications.write(txn, &self.home, self.backend_pid)
     }
 
     /// The commit has gone well: everybody hears what was said.
-    pub(super) async fn after_saying(&self, said: &Said) {
+    pub(super) async fn after_saying(&self, notifications: &PendingNotifications) {
         if let Some(listener) = &self.listener {
-            listener.change(said.channels().iter());
+            listener.change(notifications.channels().iter());
         }
-        if !said.is_silent() {
-            self.gateway.tell_listeners().await;
+        if !notifications.is_empty() {
+            self.gateway.broadcast().await;
         }
     }
 
@@ -57,7 +67,7 @@ impl Executor {
     }
 
     /// What others have said since the last call.
-    pub fn take_heard(&self) -> Vec<Notification> {
+    pub fn take_notifications(&self) -> Vec<Notification> {
         self.listener.as_ref().map_or_else(Vec::new, |listener| listener.take())
     }
 

@@ -18,7 +18,7 @@ use quorate_proto::pb::{self, range_request};
 use super::commands::tag;
 use super::rows::{int8, timestamptz};
 use super::{Executor, OutColumn, Outcome, RowSource};
-use crate::cluster::PlacedRange;
+use crate::cluster::placement::PlacedRange;
 use crate::config::NODE_SILENT_AFTER;
 
 const NODES: [(&str, PgType); 8] = [
@@ -183,7 +183,7 @@ impl Executor {
             }
             ClusterCommand::Rebalance(table) => return self.rebalance(table.as_ref()).await,
             ClusterCommand::ShowJobs => ("SHOW", self.job_rows().await?),
-            ClusterCommand::Job(action, job) => return self.steer_job(*action, *job).await,
+            ClusterCommand::Job(action, job) => return self.control_job(*action, *job).await,
             ClusterCommand::ShowSystem => {
                 let settings = self.catalog().access().system.0.clone().into_iter();
                 ("SHOW", settings.map(|(name, value)| vec![text(name), text(value)]).collect())

@@ -12,12 +12,11 @@ use quorate_planner::parse::{
 };
 use quorate_proto::OLDEST_FORMAT;
 
-use crate::schema_in_block::Block;
-
 use super::rows::text_columns;
 use super::settings::spelled;
 use super::tokens::TOKEN_SETTING;
 use super::{Executor, OutColumn, Outcome, Params, Ready, RowSource, State, reports};
+use crate::schema::in_block::Block;
 
 /// Columns of `SHOW`.
 pub(super) fn show_columns(name: Option<&str>) -> Result<Arc<[OutColumn]>, SqlError> {
@@ -128,7 +127,7 @@ impl Executor {
 
     async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
         self.check_may_write(op.tag())?;
-        let (notice, op) = (crate::password::notice(op), &self.issued(op)?);
+        let (notice, op) = (crate::schema::password::notice(op), &self.issued(op)?);
         notice.iter().for_each(|notice| self.note(notice));
         if let DdlOp::Database(database) = op {
             self.outside_a_block(op.tag())?;

@@ -8,7 +8,7 @@ use quorate_planner::parse::parse;
 use super::commands::tag;
 use super::open::Open;
 use super::{Executor, Outcome, State};
-use crate::loading::{Filled, is_unknown};
+use crate::schema::bulk_load::{Filled, is_unknown};
 
 impl Executor {
     /// Commits the implicit transaction, if there is one.
@@ -49,9 +49,9 @@ impl Executor {
     pub(super) async fn commit_open(&mut self, mut open: Open) -> Result<(), SqlError> {
         self.cursors.before_commit().await?;
         self.write_token(&open)?;
-        let said = open.said.clone();
-        if !said.is_silent() || !said.channels().is_empty() {
-            Box::pin(self.before_saying(&said, &open.txn)).await?;
+        let notifications = open.notifications.clone();
+        if !notifications.is_empty() || !notifications.channels().is_empty() {
+            Box::pin(self.before_saying(&notifications, &open.txn)).await?;
         }
         let before = (self.monotonic(), open.txn.costs());
         let done = self.gateway.commit(&open.txn, &open.pin).await;
@@ -70,7 +70,7 @@ impl Executor {
             let late = Box::pin(self.gateway.publish(open.schema)).await;
             late.iter().for_each(|late| self.note(late));
         }
-        self.after_saying(&said).await;
+        self.after_saying(&notifications).await;
         Ok(())
     }
 

@@ -62,7 +62,11 @@ impl Executor {
             Copying::In(rows) => ("COPY FROM", rows.adding.plan.table().oid()),
             Copying::Out(rows, _) => ("COPY TO", rows.columns.first().map_or(0, |c| c.table_oid)),
         };
-        self.activity.copies(Some(CopyProgress { command, table, ..CopyProgress::default() }));
+        self.activity.set_copy_progress(Some(CopyProgress {
+            command,
+            table,
+            ..CopyProgress::default()
+        }));
         Ok(Outcome::Copy(copying))
     }
 
@@ -85,7 +89,7 @@ impl Executor {
 
     async fn copy_in(&mut self, statement: &Statement, copy: &Copy) -> Result<Copying, SqlError> {
         self.check_may_write("COPY FROM")?;
-        self.go_by_newest();
+        self.use_newest_catalog();
         if let State::Implicit(open) | State::Block(open) = &self.state {
             let (now, costs) = (self.monotonic(), open.txn.costs());
             self.current.statement(now, &statement.text, costs);
@@ -112,13 +116,13 @@ impl Executor {
         last: bool,
     ) -> Result<(), SqlError> {
         copy.maker.push(bytes, last)?;
-        self.activity.copied(bytes.len(), 0, 0);
+        self.activity.add_copy_progress(bytes.len(), 0, 0);
         while let Some(rows) = copy.maker.next(last)? {
             let (read, before) = (rows.num_rows(), copy.adding.rows);
             let added = self.add(&mut copy.adding, rows).await;
             added.map_err(|error| error.in_context(copy.maker.of_lines()))?;
             let added = copy.adding.rows - before;
-            self.activity.copied(0, added, read.saturating_sub(added));
+            self.activity.add_copy_progress(0, added, read.saturating_sub(added));
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::{Executor, Hello, Outcome, Situation};
 use crate::Gateway;
-use crate::sql_side::CatalogNames;
+use crate::schema::key_names::CatalogNames;
 use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
 
 pub(super) fn cluster() -> (Arc<NodeClock>, Arc<FakeNode>, Executor) {

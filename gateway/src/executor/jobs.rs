@@ -61,7 +61,7 @@ impl Executor {
         Ok(moves_job(&moves).into_iter().chain(jobs).map(row).collect())
     }
 
-    pub(super) async fn steer_job(
+    pub(super) async fn control_job(
         &self,
         action: JobAction,
         job_id: u64,

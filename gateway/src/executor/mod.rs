@@ -12,18 +12,22 @@
 mod access;
 mod activity;
 mod adding;
+mod advisory;
 #[cfg(test)]
 mod altering_tests;
 mod backups;
 mod blocks;
+mod cached;
 mod channels;
 mod cluster;
 mod commands;
 mod commits;
+pub(crate) mod contention;
 mod copying;
 mod cursors;
 #[cfg(test)]
 mod implicit_tests;
+pub(crate) mod interrupt;
 mod jobs;
 mod known;
 mod maintenance;
@@ -49,7 +53,6 @@ mod temporary;
 mod tests;
 mod timeline;
 mod tokens;
-mod usual;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -69,23 +72,22 @@ use quorate_planner::plan::{ExecContext, Execution, Prepared, Settings};
 use quorate_planner::types::{PgType, Style};
 use quorate_proto::Timestamp;
 
+use crate::kvclient::Txn;
+use crate::kvclient::statement_info::StatementInfo;
+use crate::monitor::activity::Activity;
+use crate::notifications::Listener;
+use crate::schema::in_block::Releases;
+use crate::{Gateway, sequences};
+use advisory::Advisory;
+use interrupt::Interrupts;
+use open::Open;
+use timeline::Timeline;
+
 pub use copying::{Copying, Incoming};
 pub use quorate_planner::plan::OutColumn;
 pub use ready::Ready;
 pub use rows::{RowSource, Written};
 pub use settings::SessionSettings;
-
-use crate::Gateway;
-use crate::activity::Activity;
-use crate::advisory::Advisory;
-use crate::interrupt::Interrupts;
-use crate::kvclient::Txn;
-use crate::kvclient::statement_info::StatementInfo;
-use crate::notify::Listener;
-use crate::schema_in_block::Releases;
-use crate::sequences;
-use open::Open;
-use timeline::Timeline;
 
 /// How often a statement is begun once more because rows it has locked were changed before.
 const ATTEMPTS_MAX: usize = 100;
@@ -312,8 +314,8 @@ impl Executor {
 
     /// Longest the session may wait for its client now.
     pub fn idle_timeout(&self) -> Option<Duration> {
-        let usual = self.settings.usual();
-        if self.in_block() { usual.idle_in_block } else { usual.idle }
+        let cached = self.settings.cached();
+        if self.in_block() { cached.idle_in_block } else { cached.idle }
     }
 
     /// Monotonic time.
@@ -323,7 +325,7 @@ impl Executor {
 
     /// Longest a statement may take.
     pub fn statement_timeout(&self) -> Option<Duration> {
-        self.settings.usual().statement_timeout
+        self.settings.cached().statement_timeout
     }
 
     /// Whether settings were changed that are put back if what comes before the next `Sync` fails.
@@ -333,12 +335,12 @@ impl Executor {
 
     /// Whether a statement of its own that lost a race is run again.
     pub fn repeats_statements(&self) -> bool {
-        self.settings.usual().repeats_statements
+        self.settings.cached().repeats_statements
     }
 
     /// Whether a block that lost a race is run again.
     pub fn repeats_transactions(&self) -> bool {
-        self.settings.usual().repeats_transactions
+        self.settings.cached().repeats_transactions
     }
 
     /// Begins the open block anew: it has not run anything, as of the same `now()`. Answers whether
@@ -432,7 +434,7 @@ impl Executor {
         self.advisory.check()?;
         self.releases.done().await;
         let statement = &ready.statement;
-        self.activity.runs(&statement.text, micros(self.gateway.kv().clock().physical()));
+        self.activity.set_active(&statement.text, micros(self.gateway.kv().clock().physical()));
         self.refuse_when_failed(statement)?;
         self.settle_meaning(statement);
         if let StatementKind::TxnStatus(fate) = &statement.kind {
@@ -634,7 +636,7 @@ impl Executor {
                     .with_rights_of(self.newer_catalog())
                     .after_restarts(&open.txn, &open.schema.restarted),
                 )),
-                notify: Some(open.said.clone()),
+                notify: Some(open.notifications.clone()),
                 activity: Some(self.gateway.cancels.clone()),
                 advisory: Some(self.advisory.clone()),
                 deferred: Some(open.deferred.clone()),
@@ -652,7 +654,7 @@ impl Executor {
 
     fn begin_txn(&self, explicit: bool) -> Open {
         let pin = self.gateway.catalog().pin_of(&self.home);
-        let level = self.settings.usual().isolation;
+        let level = self.settings.cached().isolation;
         let txn = Txn::begin_at(self.gateway.kv().clone(), explicit, level);
         Open::new(txn, pin, &self.advisory)
     }
@@ -667,9 +669,9 @@ impl Executor {
 
     fn terms(&self, text: &Arc<str>) -> StatementInfo {
         StatementInfo {
-            application: self.settings.usual().application_name.clone(),
+            application: self.settings.cached().application_name.clone(),
             statement: text.clone(),
-            lock_timeout: self.settings.usual().lock_timeout,
+            lock_timeout: self.settings.cached().lock_timeout,
             session: self.advisory.session(),
         }
     }

@@ -174,13 +174,13 @@ impl Executor {
             as_of = open.txn.as_of();
             // Of one that is under way it is settled.
             let level = open.txn.isolation();
-            if level != self.settings.usual().isolation {
+            if level != self.settings.cached().isolation {
                 isolation = spelled(level).to_owned();
             }
         }
         Modes {
             isolation,
-            read_only: self.settings.usual().read_only,
+            read_only: self.settings.cached().read_only,
             deferrable: of("transaction_deferrable") == "on",
             as_of,
         }
@@ -193,7 +193,7 @@ impl Executor {
         set("transaction_read_only", on_or_off(modes.read_only))?;
         set("transaction_deferrable", on_or_off(modes.deferrable))?;
         let State::Block(open) = &self.state else { return Ok(()) };
-        open.txn.set_isolation(self.settings.usual().isolation)?;
+        open.txn.set_isolation(self.settings.cached().isolation)?;
         modes.as_of.map_or(Ok(()), |moment| open.txn.set_as_of(moment))
     }
 
@@ -233,7 +233,7 @@ impl Executor {
             return Ok(());
         }
         if let State::Block(open) = &self.state {
-            let isolation = settings.usual().isolation;
+            let isolation = settings.cached().isolation;
             if name == "transaction_isolation" && isolation != open.txn.isolation() {
                 if !open.savepoints.is_empty() {
                     let text =
@@ -242,7 +242,7 @@ impl Executor {
                 }
                 open.txn.set_isolation(isolation)?;
             }
-            if self.settings.usual().read_only && !settings.usual().read_only {
+            if self.settings.cached().read_only && !settings.cached().read_only {
                 may_write_again(open)?;
             }
         }
@@ -310,7 +310,7 @@ impl Executor {
     }
 
     pub(super) fn check_may_write(&self, what: &str) -> Result<(), SqlError> {
-        if self.settings.usual().read_only || self.is_of_the_past() {
+        if self.settings.cached().read_only || self.is_of_the_past() {
             return Err(SqlError::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {what} in a read-only transaction"),
@@ -340,7 +340,7 @@ impl Executor {
     /// it cannot fail because of others.
     pub(super) async fn defer(&self) -> Result<(), SqlError> {
         let (State::Implicit(open) | State::Block(open)) = &self.state else { return Ok(()) };
-        let defers = self.settings.usual().read_only
+        let defers = self.settings.cached().read_only
             && open.txn.isolation() == IsolationLevel::Serializable
             && self.settings.known("transaction_deferrable") == "on";
         if defers && !open.txn.has_begun() && open.txn.as_of().is_none() {

@@ -23,7 +23,7 @@ impl Executor {
     /// Notices since the last call.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         let mut notices = std::mem::take(&mut self.notices);
-        notices.retain(|notice| self.settings.tells_of(notice.severity));
+        notices.retain(|notice| self.settings.wants_notice(notice.severity));
         notices
     }
 

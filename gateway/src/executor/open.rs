@@ -5,13 +5,13 @@ use std::sync::Arc;
 use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::exec::deferred::Deferred;
 
+use super::advisory::{Advisory, OfTransaction};
 use super::savepoints::Savepoint;
-use crate::advisory::{Advisory, OfTransaction};
-use crate::catalog::Pin;
 use crate::kvclient::Txn;
-use crate::loading::Filled;
-use crate::notify::Said;
-use crate::schema_in_block::{Held, PendingSchema};
+use crate::notifications::PendingNotifications;
+use crate::schema::bulk_load::Filled;
+use crate::schema::catalog::Pin;
+use crate::schema::in_block::{Held, PendingSchema};
 
 /// A transaction with the catalog it goes by.
 pub(super) struct Open {
@@ -30,7 +30,7 @@ pub(super) struct Open {
     /// Its commit token: once given it stays, whatever is rolled back or reset.
     pub(super) token: Option<String>,
     /// What it says to other sessions when it commits.
-    pub(super) said: Arc<Said>,
+    pub(super) notifications: Arc<PendingNotifications>,
     /// Advisory locks that end with it.
     #[expect(dead_code, reason = "it is there to be dropped")]
     pub(super) advisory: OfTransaction,
@@ -39,13 +39,24 @@ pub(super) struct Open {
 impl Open {
     /// A transaction that goes by a pinned catalog.
     pub(super) fn new(txn: Txn, pin: Pin, advisory: &Arc<Advisory>) -> Self {
-        txn.goes_by(pin.right());
+        txn.use_catalog(pin.right());
         let (schema, savepoints) = (PendingSchema::default(), Vec::new());
         let (txn, held, filled) = (Arc::new(txn), Vec::new(), Vec::new());
         let advisory = OfTransaction(advisory.clone());
         let deferred = Arc::default();
-        let (token, said) = (None, Arc::default());
-        Self { txn, pin, schema, held, filled, savepoints, deferred, token, said, advisory }
+        let (token, notifications) = (None, Arc::default());
+        Self {
+            txn,
+            pin,
+            schema,
+            held,
+            filled,
+            savepoints,
+            deferred,
+            token,
+            notifications,
+            advisory,
+        }
     }
 
     /// Whether it may go by another catalog from its next statement on: what it has written or

@@ -100,7 +100,7 @@ impl Executor {
     /// The plan of a statement that is run now: its own, unless the catalog or the settings are
     /// others by now.
     pub(super) async fn current_plan(&mut self, ready: &Ready) -> Result<Arc<Prepared>, SqlError> {
-        self.go_by_newest();
+        self.use_newest_catalog();
         if let Some(Planned { plan, catalog, settings }) = &*ready.latest.lock()
             && catalog.as_ptr() == Arc::as_ptr(&self.catalog())
             && *settings == self.planner_settings
@@ -136,7 +136,7 @@ impl Executor {
 
     /// Where names are looked for in the catalog that the session goes by.
     fn settle_path(&mut self) {
-        self.go_by_newest();
+        self.use_newest_catalog();
         let catalog = self.catalog();
         let path = self.settings.path().in_catalog(&catalog, &self.user);
         self.planner_settings.path = self.temporary.before(path, &catalog);
@@ -217,13 +217,13 @@ impl Executor {
 
     /// A statement that takes a snapshot goes by the newest catalog: its client may have heard of
     /// schema changes since the transaction began.
-    pub(super) fn go_by_newest(&mut self) {
+    pub(super) fn use_newest_catalog(&mut self) {
         let may = self.may_change_catalog();
         let (State::Implicit(open) | State::Block(open)) = &mut self.state else { return };
         let store = self.gateway.catalog();
         if may && store.current().version() > open.pin.catalog().version() {
             open.pin = store.pin_of(&self.home);
-            open.txn.goes_by(open.pin.right());
+            open.txn.use_catalog(open.pin.right());
         }
     }
 

@@ -90,7 +90,7 @@ pub(super) fn begin(
     let role = access.role(own).filter(|role| role.name == hello.user);
     if let Some(most) = role.filter(|role| !role.can.superuser).and_then(|role| role.sessions_max) {
         let sessions = gateway.cancels.activities();
-        let open = sessions.iter().filter(|(_, activity)| activity.is_by(&hello.user)).count();
+        let open = sessions.iter().filter(|(_, activity)| activity.has_user(&hello.user)).count();
         if open >= most as usize {
             let message = format!("too many connections for role \"{}\"", hello.user);
             return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
@@ -107,7 +107,7 @@ pub(super) fn begin(
         becomes.check(name, value)?;
         settings.set_at_start(name, value)?;
     }
-    let acting = settings.usual().role.as_ref().map(|name| role_called(catalog, name, false));
+    let acting = settings.cached().role.as_ref().map(|name| role_called(catalog, name, false));
     settings.set_superuser(access.is_superuser(acting.unwrap_or(own)));
     // The client receives all reported settings when the session begins.
     settings.take_changes();
@@ -122,7 +122,7 @@ impl Executor {
 
     /// The role that it acts as.
     pub(super) fn role(&self) -> TableId {
-        match &self.settings.usual().role {
+        match &self.settings.cached().role {
             Some(name) => role_called(&self.catalog(), name, false),
             None => self.own_role(),
         }
@@ -130,7 +130,7 @@ impl Executor {
 
     /// `current_user`
     pub(super) fn role_name(&self) -> String {
-        self.settings.usual().role.as_ref().unwrap_or(&self.user).clone()
+        self.settings.cached().role.as_ref().unwrap_or(&self.user).clone()
     }
 
     /// Updates `is_superuser` after a change of the role.
@@ -171,17 +171,17 @@ impl Executor {
 
     /// An error as the client is told it: without values of rows that its role may not read. A
     /// denial goes into the audit log.
-    pub fn told_of(&self, error: &SqlError) -> SqlError {
+    pub fn redact(&self, error: &SqlError) -> SqlError {
         if error.sqlstate == SqlState::INSUFFICIENT_PRIVILEGE {
             self.audit(Some(error));
         }
-        let (catalog, role, mut told) = (self.catalog(), self.role(), error.clone());
+        let (catalog, role, mut redacted) = (self.catalog(), self.role(), error.clone());
         let access = catalog.access();
         let quotes_rows = ["23", "40", "55P03", "57014"]
             .iter()
             .any(|class| error.sqlstate.code().starts_with(class));
         if !quotes_rows || access.is_superuser(role) {
-            return told;
+            return redacted;
         }
         // An error that names no table may quote rows of any; one about a foreign key, of both.
         let is_meant = |table: &&Arc<TableDef>| {
@@ -193,9 +193,9 @@ impl Executor {
             broken.map(|key| key.parent).chain([table.id])
         });
         if !meant.all(|id| access.rights(role, On::Object(id), Sort::Table).has(Rights::SELECT)) {
-            told.detail = None;
+            redacted.detail = None;
         }
-        told
+        redacted
     }
 
     /// Whether the owner of a materialized view may read what its query does.
@@ -266,7 +266,7 @@ impl Executor {
                 if let Some(password) = role.password()
                     && let NewPassword::Plain(plain) = password
                 {
-                    *password = crate::password::stored(plain)?;
+                    *password = crate::schema::password::stored(plain)?;
                 }
             }
             DdlOp::Access(access) => {

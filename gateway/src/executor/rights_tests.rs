@@ -12,7 +12,7 @@ use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::tests::{gateway, run, session};
 use super::{Executor, Hello};
-use crate::sql_side::CatalogNames;
+use crate::schema::key_names::CatalogNames;
 use crate::testing::{FakeNode, TestClock};
 
 const SET_UP: &str =
@@ -132,7 +132,7 @@ async fn errors_quote_rows_only_to_those_who_may_read_them() {
         run(&mut first, &format!("GRANT {right} ON t TO nobody")).await.unwrap();
         let mut nobody = session(&first.gateway);
         let error = run(&mut nobody, "SET ROLE nobody; UPDATE t SET c = NULL").await.unwrap_err();
-        assert_eq!(format!("{:?}", nobody.told_of(&error)).contains("secret"), is_quoted);
+        assert_eq!(format!("{:?}", nobody.redact(&error)).contains("secret"), is_quoted);
     }
 }
 

@@ -7,7 +7,7 @@ use super::settings::Saved;
 use super::{Executor, Outcome, State};
 use crate::kvclient::Txn;
 use crate::kvclient::txn::TxnMark;
-use crate::schema_in_block::PendingSchema;
+use crate::schema::in_block::PendingSchema;
 
 /// What `ROLLBACK TO` goes back to.
 pub(super) struct Savepoint {
@@ -17,7 +17,7 @@ pub(super) struct Savepoint {
     mark: TxnMark,
     settings: Saved,
     schema: PendingSchema,
-    said: (usize, usize),
+    notifications: (usize, usize),
 }
 
 impl Savepoint {
@@ -54,7 +54,7 @@ impl Executor {
             mark: open.txn.mark(),
             settings: self.settings.saved(),
             schema: open.schema.clone(),
-            said: open.said.mark(),
+            notifications: open.notifications.mark(),
         });
         Ok(tag("SAVEPOINT"))
     }
@@ -76,7 +76,7 @@ impl Executor {
         let savepoint = &open.savepoints[at];
         open.txn.back_to(&savepoint.mark);
         open.schema = savepoint.schema.clone();
-        open.said.back_to(savepoint.said);
+        open.notifications.back_to(savepoint.notifications);
         self.settings.back_to(&savepoint.settings);
         self.undone_since = Some(savepoint.number);
         self.cursors.end_since(savepoint.number);

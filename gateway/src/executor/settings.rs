@@ -13,10 +13,10 @@ use quorate_planner::parse::SearchPath;
 use quorate_planner::types::style::{DateStyle, IntervalStyle};
 use quorate_planner::types::{Style, Zone};
 
+use super::cached::CachedSettings;
 use super::known::{
     INTERVAL_STYLES, Kind, Known, MESSAGE_LEVELS, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted,
 };
-use super::usual::Usual;
 
 /// What is said of a single transaction.
 const OF_A_TRANSACTION: &[&str] = &[
@@ -48,7 +48,7 @@ type Values = BTreeMap<Name, String>;
 ///
 /// # Invariants
 /// * `values` holds names of the table, as the table spells them, and custom ones.
-/// * `style` and `path` are what the values say; so is `usual`, or it is empty.
+/// * `style` and `path` are what the values say; so is `cached`, or it is empty.
 #[derive(Debug, Clone)]
 pub struct SessionSettings {
     values: Arc<Values>,
@@ -62,7 +62,7 @@ pub struct SessionSettings {
     custom: Arc<BTreeSet<String>>,
     style: Style,
     path: SearchPath,
-    usual: OnceLock<Arc<Usual>>,
+    cached: OnceLock<Arc<CachedSettings>>,
 }
 
 /// Settings as they were at a savepoint, shared until they are changed.
@@ -166,7 +166,7 @@ impl SessionSettings {
             custom: Arc::default(),
             style: Style::default(),
             path: SearchPath::default(),
-            usual: OnceLock::new(),
+            cached: OnceLock::new(),
         }
     }
 
@@ -181,7 +181,7 @@ impl SessionSettings {
             .with_hint("It is of one transaction: set it there."));
         }
         Arc::make_mut(&mut self.at_start).insert(name, value);
-        self.usual.take();
+        self.cached.take();
         self.find_meaning();
         Ok(())
     }
@@ -241,13 +241,13 @@ impl SessionSettings {
     }
 
     fn values_mut(&mut self) -> &mut Values {
-        self.usual.take();
+        self.cached.take();
         Arc::make_mut(&mut self.values)
     }
 
     /// What every statement asks for.
-    pub fn usual(&self) -> &Usual {
-        self.usual.get_or_init(|| Arc::new(Usual::of(self)))
+    pub fn cached(&self) -> &CachedSettings {
+        self.cached.get_or_init(|| Arc::new(CachedSettings::of(self)))
     }
 
     pub(super) fn own_value(&self, name: &str) -> Option<&String> {
@@ -372,7 +372,7 @@ impl SessionSettings {
     }
 
     /// Whether the client wants to be told of a notice or warning.
-    pub fn tells_of(&self, severity: &str) -> bool {
+    pub fn wants_notice(&self, severity: &str) -> bool {
         let rank = |level: &str| MESSAGE_LEVELS.iter().position(|l| l.eq_ignore_ascii_case(level));
         rank(severity) >= rank(&self.known("client_min_messages"))
     }
@@ -451,7 +451,7 @@ impl SessionSettings {
         let changed = names.filter(|name| self.values.get(*name) != saved.values.get(*name));
         self.changed.extend(changed.cloned().collect::<Vec<_>>());
         self.values.clone_from(&saved.values);
-        self.usual.take();
+        self.cached.take();
         self.undo.clone_from(&saved.undo);
         self.local.clone_from(&saved.local);
         self.find_meaning();
@@ -470,7 +470,7 @@ mod tests {
     fn a_name_is_cut_off_and_a_longer_text_refused() {
         let mut s = settings();
         s.set("application_name", Some(&"ä".repeat(40)), false, false).unwrap();
-        assert_eq!(s.usual().application_name, "ä".repeat(31));
+        assert_eq!(s.cached().application_name, "ä".repeat(31));
         let long = "x".repeat(TEXT_BYTES_MAX + 1);
         let error = s.set("search_path", Some(&long), false, false).unwrap_err();
         assert_eq!(error.sqlstate, SqlState::INVALID_PARAMETER_VALUE);
@@ -535,7 +535,7 @@ mod tests {
         ] {
             s.set("statement_timeout", Some(given), false, false).unwrap();
             assert_eq!(s.get("statement_timeout").unwrap(), shown);
-            assert_eq!(s.usual().statement_timeout, Some(Duration::from_millis(millis)));
+            assert_eq!(s.cached().statement_timeout, Some(Duration::from_millis(millis)));
         }
         for wrong in ["2147483648", "-1", "1 fortnight", "", "."] {
             let state = s.set("lock_timeout", Some(wrong), false, false).unwrap_err().sqlstate;
@@ -543,9 +543,9 @@ mod tests {
         }
         s.set("statement_timeout", Some("0"), false, false).unwrap();
         assert_eq!(s.get("statement_timeout").unwrap(), "0");
-        assert_eq!(s.usual().statement_timeout, None);
+        assert_eq!(s.cached().statement_timeout, None);
         s.set("statement_timeout", None, false, false).unwrap();
-        assert_eq!(s.usual().statement_timeout, None);
+        assert_eq!(s.cached().statement_timeout, None);
     }
 
     #[test]

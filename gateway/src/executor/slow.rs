@@ -14,7 +14,7 @@ impl Executor {
         let (user, database) = (self.user.as_str(), self.database.as_str());
         let statements = &self.gateway.cancels.statements;
         statements.note((user, database), (&text, &fingerprint), took, rows);
-        if self.settings.usual().log_after.is_some_and(|limit| took >= limit) {
+        if self.settings.cached().log_after.is_some_and(|limit| took >= limit) {
             let took_ms = took.as_millis();
             tracing::warn!(took_ms, rows, user, database, text = without_values(&text), "slow");
         }

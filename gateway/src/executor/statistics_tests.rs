@@ -9,7 +9,7 @@ use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::tests::{gateway, run, session};
 use crate::config::ANALYZE_INTERVAL;
-use crate::sql_side::CatalogNames;
+use crate::schema::key_names::CatalogNames;
 use crate::testing::{FakeNode, TestClock};
 
 #[tokio::test]

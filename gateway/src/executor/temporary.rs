@@ -1,5 +1,5 @@
 //! Temporary objects: they are in a schema of their session, which goes with it. Of a session whose
-//! node died, others drop it ([`crate::abandoned`]).
+//! node died, others drop it ([`crate::schema::abandoned`]).
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use quorate_planner::parse::{Statement, StatementKind, parse};
 use super::commands::tag;
 use super::{Executor, Outcome, Params};
 use crate::Gateway;
-use crate::abandoned::{Building, drop_schema};
 use crate::runtime::spawn_if_running;
+use crate::schema::abandoned::{BuildGuard, drop_schema};
 
 /// The temporary objects of a session.
 pub(super) struct Temporary {
@@ -27,7 +27,7 @@ pub(super) struct Temporary {
     /// The statement under way makes one.
     making: bool,
     /// Others hear that the schema is in use for as long as this lives.
-    in_use: Option<Building>,
+    in_use: Option<BuildGuard>,
     /// What happens at each commit.
     on_commit: Vec<(String, OnCommit)>,
 }

@@ -15,7 +15,7 @@ use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::{Executor, Hello, Outcome, Situation};
 use crate::config::CATALOG_LEASE;
-use crate::sql_side::CatalogNames;
+use crate::schema::key_names::CatalogNames;
 use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
 use crate::{Gateway, runtime};
 

@@ -79,7 +79,7 @@ impl Txn {
                     resume,
                 });
             }
-            self.patience(started, "scanning")?;
+            self.check_timeout(started, "scanning")?;
         }
     }
 }

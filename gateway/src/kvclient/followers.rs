@@ -180,11 +180,11 @@ impl KvClient {
         }
         let asked = vec![addressed(route, body)];
         // Where nobody leads, nobody else answers any sooner.
-        let patience = match self.sender.is_suspect(NodeId(route.leader_node_id)) {
+        let timeout = match self.sender.is_suspect(NodeId(route.leader_node_id)) {
             true => ATTEMPT_TIMEOUT,
             false => FOLLOWER_TIMEOUT,
         };
-        let reply = self.sender.call_in_passing(node, asked, None, patience).await;
+        let reply = self.sender.call_in_passing(node, asked, None, timeout).await;
         let answer = reply.ok().and_then(|reply| reply.responses.into_iter().next()?.body);
         match answer {
             Some(answer @ (Answer::Read(_) | Answer::Scan(_))) => return Some(answer),

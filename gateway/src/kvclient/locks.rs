@@ -400,7 +400,7 @@ impl Locks {
             *self.owner.doom.circle.lock() = None;
         }
         let mut left = keys;
-        let mut patience = None;
+        let mut failing_since = None;
         while !left.is_empty() {
             found.rounds += 1;
             // Who may wait asks one range after the other, all in one order: else two would each
@@ -418,7 +418,7 @@ impl Locks {
                     }
                     Ok(_) => return Err(SqlError::internal("a lock was answered wrongly")),
                     Err(failure) => {
-                        self.overcome(failure, wanted, &asking, &mut patience).await?;
+                        self.overcome(failure, wanted, &asking, &mut failing_since).await?;
                         left.extend(keys);
                     }
                 }
@@ -509,7 +509,7 @@ impl Locks {
         failure: Failure,
         wanted: &Wanted,
         asking: &Asking<'_>,
-        patience: &mut Option<Duration>,
+        failing_since: &mut Option<Duration>,
     ) -> Result<(), SqlError> {
         let now = self.kv.clock().monotonic();
         let waited = now.saturating_sub(asking.since);
@@ -521,7 +521,7 @@ impl Locks {
                 if wanted.timeout.is_some_and(|limit| waited >= limit) {
                     return Err(errors::not_available(&self.kv, &busy, Some(waited)));
                 }
-                *patience = None;
+                *failing_since = None;
                 Ok(())
             }
             Failure::Range(pb::RangeError { kind: Some(Kind::Locked(locked)), .. }) => {
@@ -535,7 +535,7 @@ impl Locks {
                 }
             }
             failure if failure.curable() => {
-                let since = *patience.get_or_insert(now);
+                let since = *failing_since.get_or_insert(now);
                 if let Some(silent) = self.kv.sender().hopeless(now.saturating_sub(since)) {
                     return Err(errors::no_majority(&silent, "locking rows"));
                 }

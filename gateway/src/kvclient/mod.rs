@@ -181,7 +181,7 @@ impl KvClient {
             return format!("Commit token \"{token}\"");
         }
         if let Some(lock) = keys::advisory_lock(key) {
-            return format!("Advisory lock {}", crate::advisory::described(lock));
+            return format!("Advisory lock {}", crate::executor::advisory::described(lock));
         }
         match self.sql.describe(key) {
             Some(names) => {

@@ -131,7 +131,7 @@ impl Txn {
                 }
             }
             if !left.is_empty() {
-                self.patience(started, "checking earlier reads")?;
+                self.check_timeout(started, "checking earlier reads")?;
                 runtime::pause(READ_REFRESH_RETRY_PAUSE).await;
             }
         }
@@ -184,10 +184,10 @@ mod tests {
     use quorate_planner::kv::KvTxn as _;
     use quorate_planner::parse::IsolationLevel;
 
-    use crate::catalog::CatalogStore;
     use crate::kvclient::Txn;
     use crate::kvclient::statement_info::StatementInfo;
     use crate::kvclient::tests::{cluster_of, node_clock, write};
+    use crate::schema::catalog::CatalogStore;
     use crate::testing::TestClock;
 
     /// Whether the deferred one or another: both see what a node whose clock is ahead has committed
@@ -232,7 +232,7 @@ mod tests {
         let pins = [store.pin(), store.pin()];
         let [beside, before] = pins.each_ref().map(|pin| {
             let txn = Txn::begin(kv.clone(), true);
-            txn.goes_by(pin.right());
+            txn.use_catalog(pin.right());
             txn.statement(StatementInfo::default())
         });
         let get = async |txn: &Txn, key: &'static str| txn.get(vec![Bytes::from(key)]).await;

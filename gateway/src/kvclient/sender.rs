@@ -393,12 +393,12 @@ impl Sender {
     }
 
     /// Like [`Sender::round`] for one request, again and again until it is answered or refused for
-    /// a reason a better route does not cure, or `patience` is over. Only for requests that may be
+    /// a reason a better route does not cure, or `timeout` is over. Only for requests that may be
     /// repeated.
     pub async fn settle(
         &self,
         request: Outgoing,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<range_response::Body, Failure> {
         let started = self.clock.monotonic();
         let mut attempt = 0;
@@ -409,7 +409,7 @@ impl Sender {
                 Some(Err(failure)) => failure,
                 None => lost(false, "no request"),
             };
-            if !failure.curable() || self.clock.monotonic() - started > patience {
+            if !failure.curable() || self.clock.monotonic() - started > timeout {
                 return Err(failure);
             }
             self.metrics.rerouted.fetch_add(1, Ordering::Relaxed);
@@ -678,8 +678,8 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_did_not_answer_is_not_asked_while_others_can_be() {
         let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
-        let patience = Duration::from_secs(5);
-        sender.settle(request.clone(), patience).await.expect("the first node leads");
+        let timeout = Duration::from_secs(5);
+        sender.settle(request.clone(), timeout).await.expect("the first node leads");
         pair.first_is_down.store(true, Ordering::Relaxed);
         let before = pair.calls_to_first.load(Ordering::Relaxed);
         let asked = || pair.calls_to_first.load(Ordering::Relaxed) - before;
@@ -690,7 +690,7 @@ mod tests {
         assert_eq!(asked(), 1);
         *pair.route.lock() = route(&[1, 2], 2);
         for _ in 0..20 {
-            sender.settle(request.clone(), patience).await.expect("the second node leads");
+            sender.settle(request.clone(), timeout).await.expect("the second node leads");
         }
         assert_eq!(asked(), 1);
     }
@@ -699,14 +699,14 @@ mod tests {
     #[tokio::test]
     async fn a_leader_that_others_reach_answers_through_them() {
         let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
-        let patience = Duration::from_secs(5);
-        sender.settle(request.clone(), patience).await.expect("the first node leads");
+        let timeout = Duration::from_secs(5);
+        sender.settle(request.clone(), timeout).await.expect("the first node leads");
         pair.first_is_down.store(true, Ordering::Relaxed);
         sender.settle(request.clone(), Duration::ZERO).await.expect_err("nobody passes it on");
         pair.reaches_first.store(true, Ordering::Relaxed);
         let before = pair.calls_to_first.load(Ordering::Relaxed);
         for _ in 0..20 {
-            sender.settle(request.clone(), patience).await.expect("the second node reaches it");
+            sender.settle(request.clone(), timeout).await.expect("the second node reaches it");
         }
         assert_eq!(pair.calls_to_first.load(Ordering::Relaxed), before);
     }
@@ -733,24 +733,24 @@ mod tests {
     #[tokio::test]
     async fn a_leader_whose_clock_is_off_is_left_by_who_agrees_with_the_others() {
         let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
-        let patience = Duration::from_secs(5);
-        sender.settle(request.clone(), patience).await.expect("the first node leads");
+        let timeout = Duration::from_secs(5);
+        sender.settle(request.clone(), timeout).await.expect("the first node leads");
         pair.first_is_ahead.store(true, Ordering::Relaxed);
         let skewed = |answer: Result<_, Failure>| match answer {
             Err(Failure::Range(e)) => matches!(e.kind, Some(Kind::ClockSkew(_))),
             _ => false,
         };
-        assert!(skewed(sender.settle(request.clone(), patience).await));
+        assert!(skewed(sender.settle(request.clone(), timeout).await));
         assert!(sender.clock.refusals() > 0);
         *pair.route.lock() = route(&[1, 2], 2);
         sender.clock.set_standing(Standing::Agrees);
-        sender.settle(request.clone(), patience).await.expect("the second node leads");
+        sender.settle(request.clone(), timeout).await.expect("the second node leads");
         sender.clock.set_standing(Standing::Off { ahead_us: Some(-812_000) });
         let before = sender.metrics.calls.load(Ordering::Relaxed);
-        let refused = sender.settle(request.clone(), patience).await;
+        let refused = sender.settle(request.clone(), timeout).await;
         assert!(matches!(&refused, Err(e) if e.to_string().contains("-812 ms")), "{refused:?}");
         sender.cache.lock().forget(&request.key);
-        assert!(skewed(sender.settle(request, patience).await));
+        assert!(skewed(sender.settle(request, timeout).await));
         assert_eq!(sender.metrics.calls.load(Ordering::Relaxed), before);
     }
 
@@ -767,10 +767,10 @@ mod tests {
     #[tokio::test]
     async fn a_route_whose_replicas_are_all_silent_is_located_anew() {
         let (pair, sender, request) = pair_led_by_the_first(&[1]);
-        let patience = Duration::from_secs(5);
-        sender.settle(request.clone(), patience).await.expect("the first node leads");
+        let timeout = Duration::from_secs(5);
+        sender.settle(request.clone(), timeout).await.expect("the first node leads");
         *pair.route.lock() = route(&[1, 2], 2);
         pair.first_is_down.store(true, Ordering::Relaxed);
-        sender.settle(request, patience).await.expect("the second node leads");
+        sender.settle(request, timeout).await.expect("the second node leads");
     }
 }

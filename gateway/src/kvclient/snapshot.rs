@@ -13,7 +13,7 @@ use quorate_txn::clock::NodeClock;
 
 use super::observed::Observed;
 use super::reads::ReadSet;
-use crate::catalog::ReadRight;
+use crate::schema::catalog::ReadRight;
 
 /// A snapshot.
 ///

@@ -36,9 +36,9 @@ use super::reads::{LockedRows, ReadSet};
 use super::sender::{Failure, Outgoing};
 use super::snapshot::Snapshot;
 use super::statement_info::StatementInfo;
-use crate::catalog::ReadRight;
 use crate::config::{READ_RETRY_PAUSE, READ_TIMEOUT};
 use crate::runtime;
+use crate::schema::catalog::ReadRight;
 
 /// An open transaction. Reads of one statement may run in parallel.
 ///
@@ -251,7 +251,7 @@ impl Txn {
     }
 
     /// Snapshots from now on are read by another catalog.
-    pub fn goes_by(&self, right: ReadRight) {
+    pub fn use_catalog(&self, right: ReadRight) {
         self.own.lock().right = Some(Arc::new(right));
     }
 
@@ -534,7 +534,7 @@ impl Txn {
         }
     }
 
-    pub(super) fn patience(&self, started: Duration, doing: &str) -> Result<(), SqlError> {
+    pub(super) fn check_timeout(&self, started: Duration, doing: &str) -> Result<(), SqlError> {
         let waited = self.kv.clock().monotonic() - started;
         if let Some(silent) = self.kv.sender().hopeless(waited) {
             return Err(errors::no_majority(&silent, doing));
@@ -618,7 +618,7 @@ impl Txn {
                     Err(failure) => Box::pin(self.overcome(failure)).await?,
                 }
             }
-            self.patience(started, "reading")?;
+            self.check_timeout(started, "reading")?;
         }
     }
 }
@@ -669,7 +669,7 @@ impl KvTxn for Txn {
                     break (page, covered, resume);
                 }
             }
-            self.patience(started, "scanning")?;
+            self.check_timeout(started, "scanning")?;
         };
         let rows_read = page.rows_read;
         self.counters.rows_read.fetch_add(rows_read, Ordering::Relaxed);

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use pgwire::messages::startup::SecretKey;
 use tokio::sync::Notify;
 
-use crate::activity::Activity;
-use crate::statements::Statements;
+use crate::monitor::activity::Activity;
+use crate::monitor::statements::Statements;
 
 /// The sessions that can be cancelled.
 ///

@@ -8,10 +8,10 @@ use quorate_planner::error::SqlError;
 
 use super::wire::{Phase, Wire, WireError};
 use crate::executor::Status;
-use crate::notify::Listener;
+use crate::notifications::Listener;
 use crate::session::portals::{Binding, Failure, violation};
 use crate::session::{Request, Session, ended_by_another, ends_session, node_stops, passed};
-use crate::stopping::{Stage, Stopping};
+use crate::shutdown::{Stage, Stopping};
 
 /// Bytes of answers from which on none is held back.
 const HELD_BYTES_MAX: usize = 4 << 20;
@@ -25,9 +25,9 @@ pub struct Connection {
 }
 
 /// Returns when other sessions have said something to one that listens.
-async fn heard(listener: Option<Arc<Listener>>) {
+async fn notified(listener: Option<Arc<Listener>>) {
     match listener {
-        Some(listener) => listener.heard().await,
+        Some(listener) => listener.notified().await,
         None => std::future::pending().await,
     }
 }
@@ -64,8 +64,8 @@ impl Connection {
                     return self.say_goodbye(&ended_by_another()).await;
                 }
                 message = self.wire.next(Phase::Running) => message,
-                () = heard(listener) => {
-                    self.session.put_heard(&mut self.wire)?;
+                () = notified(listener) => {
+                    self.session.put_notifications(&mut self.wire)?;
                     self.wire.flush().await?;
                     continue;
                 }

@@ -76,21 +76,21 @@ impl Attempts {
 /// Why a client is not let in.
 pub enum Refusal {
     /// It is told.
-    Told(SqlError),
+    Rejected(SqlError),
     /// It is gone.
     Lost(WireError),
 }
 
 impl From<SqlError> for Refusal {
     fn from(error: SqlError) -> Self {
-        Self::Told(error)
+        Self::Rejected(error)
     }
 }
 
 impl From<WireError> for Refusal {
     fn from(error: WireError) -> Self {
         match error {
-            WireError::Protocol(text) => Self::Told(violation(text)),
+            WireError::Protocol(text) => Self::Rejected(violation(text)),
             other => Self::Lost(other),
         }
     }
@@ -117,7 +117,7 @@ pub async fn check(
         let _ = runtime::within(LOGIN_CATALOG_TIMEOUT, gateway.catalog().loaded()).await;
         let catalog = gateway.catalog().current();
         return match catalog.access().role_named(user) {
-            Some(role) => may_log_in(role).map_err(Refusal::Told),
+            Some(role) => may_log_in(role).map_err(Refusal::Rejected),
             None => Ok(()),
         };
     }

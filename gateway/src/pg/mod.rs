@@ -23,13 +23,13 @@ use quorate_proto::tls::{self, Link};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
-use crate::audit::Event;
 use crate::config::{ACCEPT_RETRY_PAUSE, CLOSE_TIMEOUT, STARTUP_TIMEOUT};
 use crate::executor::{Hello, Notice};
+use crate::monitor::audit::Event;
 use crate::session::Session;
 use crate::session::output::Answer;
 use crate::session::portals::violation;
-use crate::stopping::{Stage, Stopping};
+use crate::shutdown::{Stage, Stopping};
 use crate::{Gateway, runtime};
 use cancel::Registration;
 use connection::Connection;
@@ -162,7 +162,7 @@ async fn serve_one(
     let opened = match runtime::within(STARTUP_TIMEOUT, login).await {
         None => return Ok(()),
         Some(Ok(())) => Session::open(gateway.clone(), hello),
-        Some(Err(Refusal::Told(why))) => Err(why),
+        Some(Err(Refusal::Rejected(why))) => Err(why),
         Some(Err(Refusal::Lost(why))) => return Err(why),
     };
     drop(seat);

@@ -99,7 +99,7 @@ pub fn message(answer: Answer<'_>) -> PgWireBackendMessage {
         }
         Answer::CopyDone => Message::CopyDone(CopyDone::new()),
         Answer::Notice(told) => notice(told),
-        Answer::Heard(said) => Message::NotificationResponse(NotificationResponse::new(
+        Answer::Notification(said) => Message::NotificationResponse(NotificationResponse::new(
             said.pid,
             said.channel.clone(),
             said.payload.clone(),

@@ -7,8 +7,8 @@ use quorate_planner::error::{SqlError, SqlState};
 use super::output::{Answer, Output, Piece};
 use super::portals::{Failure, violation};
 use super::{Session, client_gone, closed, passed};
+use crate::executor::interrupt::timed_out;
 use crate::executor::{Copying, Incoming, RowSource};
-use crate::interrupt::timed_out;
 
 impl Session {
     /// Carries a `COPY` out; its tag.
@@ -24,7 +24,7 @@ impl Session {
             Copying::Out(rows, options) => self.copy_out(rows, &options, out).await,
             Copying::In(copy) => self.copy_in(copy, out).await,
         };
-        self.executor.activity().copies(None);
+        self.executor.activity().set_copy_progress(None);
         Ok(format!("COPY {}", rows?))
     }
 
@@ -60,7 +60,7 @@ impl Session {
             };
             let Some((batch, row)) = next else { break };
             written.with(|| writer.row(batch, row, &mut line))?;
-            self.executor.activity().copied(line.len(), 1, 0);
+            self.executor.activity().add_copy_progress(line.len(), 1, 0);
             count += 1;
         }
         writer.end(&mut line);

@@ -30,19 +30,19 @@ use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::types::{Format, style};
 use tokio::sync::Notify;
 
-use crate::activity::Activity;
+use crate::executor::interrupt::timed_out;
 use crate::executor::{Executor, Hello, Outcome, Params, Ready, RowSource, Situation, Status};
-use crate::interrupt::timed_out;
-pub use crate::interrupt::{ended_by_another, node_stops};
-use crate::notify::Listener;
+use crate::monitor::activity::Activity;
+use crate::notifications::Listener;
 use crate::pg::cancel::Registration;
-use crate::stopping::{Stage, Stopping};
+use crate::shutdown::{Stage, Stopping};
 use crate::{Gateway, runtime};
-
 use output::{Answer, Mark, Output};
 use portals::{Binding, Failure, Portal, Portals};
 use statement_retry::Replay;
 use transaction_retry::ReplayLog;
+
+pub use crate::executor::interrupt::{ended_by_another, node_stops};
 
 /// What a client asks for.
 #[derive(Debug)]
@@ -149,8 +149,11 @@ impl Session {
     ///
     /// # Errors
     /// It cannot be written.
-    pub fn put_heard(&self, out: &mut impl Output) -> io::Result<()> {
-        self.executor.take_heard().iter().try_for_each(|said| out.put(Answer::Heard(said)))
+    pub fn put_notifications(&self, out: &mut impl Output) -> io::Result<()> {
+        self.executor
+            .take_notifications()
+            .iter()
+            .try_for_each(|notification| out.put(Answer::Notification(notification)))
     }
 
     /// What tells that they have said something.
@@ -233,9 +236,9 @@ impl Session {
     /// Nobody takes the answers any more.
     pub fn report(&mut self, error: &SqlError, out: &mut impl Output) -> io::Result<()> {
         self.executor.statement_failed(error);
-        let told = self.executor.told_of(error);
+        let redacted = self.executor.redact(error);
         self.executor.fail();
-        out.put(Answer::Error(&told))
+        out.put(Answer::Error(&redacted))
     }
 
     /// The last words. What is open is rolled back before, whether the client gets them or not, and
@@ -291,9 +294,9 @@ impl Session {
             self.portals.drop_portals();
         }
         self.put_asides(out)?;
-        self.executor.rests();
+        self.executor.set_idle();
         if !self.executor.in_block() {
-            self.put_heard(out)?;
+            self.put_notifications(out)?;
         }
         out.put(Answer::Ready(self.executor.status()))?;
         self.held = None;

@@ -11,7 +11,7 @@ use quorate_planner::error::SqlError;
 use quorate_planner::types::{Format, PgType, encode_cell};
 
 use crate::executor::{Notice, OutColumn, Status};
-use crate::notify::Notification;
+use crate::notifications::Notification;
 
 /// One answer, rows apart.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ pub enum Answer<'a> {
     /// Something beside the result.
     Notice(&'a Notice),
     /// What another session has said.
-    Heard(&'a Notification),
+    Notification(&'a Notification),
     /// The value of a setting that clients follow.
     Setting(String, String),
     /// A statement has failed.

@@ -39,16 +39,16 @@ pub enum Next {
 #[derive(Debug)]
 pub struct Retry {
     since: Duration,
-    patience: Duration,
+    timeout: Duration,
     count: u32,
 }
 
 impl Retry {
     /// The first attempt begins now, by monotonic time; `limit` is how long the statement may take.
     pub fn begin(now: Duration, limit: Option<Duration>) -> Self {
-        let patience =
+        let timeout =
             limit.map_or(STATEMENT_RETRY_TIMEOUT, |limit| limit.min(STATEMENT_RETRY_TIMEOUT));
-        Self { since: now, patience, count: 0 }
+        Self { since: now, timeout, count: 0 }
     }
 
     /// An attempt has failed. `is_unseen`: its answers were not sent.
@@ -63,7 +63,7 @@ impl Retry {
         let lost = deadlock || state == SqlState::SERIALIZATION_FAILURE;
         // What takes long by itself gets a second chance all the same: a large query of a table
         // that is being loaded.
-        let in_time = now.saturating_sub(self.since) < self.patience
+        let in_time = now.saturating_sub(self.since) < self.timeout
             || (scope == Scope::Statement && self.count == 0);
         if !lost || !in_time || !is_unseen {
             return Next::Report;

@@ -275,7 +275,7 @@ async fn a_schedule_that_is_created_again_outlives_the_backup_of_the_old_one() {
 async fn restore_markers_have_their_own_class_and_older_ones_are_still_cleaned_up() {
     let to = cluster();
     let (old, new) = (7_000_u64, 8_000_u64);
-    let _restoring = to.gateway.hide(&Hidden::new(new, 1)).await.unwrap();
+    let _restoring = to.gateway.hide(&RestoreMarker::new(new, 1)).await.unwrap();
     let txn = Txn::begin(to.gateway.kv().clone(), true);
     let marker = r#"{"first":7000,"count":1,"given_up":0}"#;
     txn.write(WriteOp::put(keys::advisory_key(&old.to_be_bytes()), marker)).unwrap();
@@ -290,8 +290,8 @@ async fn restore_markers_have_their_own_class_and_older_ones_are_still_cleaned_u
     assert!(stored(SystemClass::RestoreMarkers, new).await.is_some());
     // The older gateway finds the mark where it wrote the row.
     for left in [Some(marker.replace(":0}", ":1}").into()), None] {
-        let found = to.gateway.hidden_tables().await.unwrap();
-        assert_eq!(found.iter().map(|hidden| hidden.first).collect::<Vec<_>>(), [old, new]);
+        let found = to.gateway.restore_markers().await.unwrap();
+        assert_eq!(found.iter().map(|marker| marker.first).collect::<Vec<_>>(), [old, new]);
         to.gateway.give_up(found[0]).await.unwrap();
         assert_eq!(stored(SystemClass::AdvisoryLocks, old).await, left);
     }

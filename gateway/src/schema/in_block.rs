@@ -10,7 +10,7 @@
 //! 3. The block reads the rows as they are now, whatever its snapshot, and writes entries and the
 //!    definition, which is not held.
 //! 4. Its commit makes all of that the table's. If it is rolled back or its gateway dies, the table
-//!    is let go as an abandoned index is ([`crate::abandoned`]).
+//!    is let go as an abandoned index is ([`crate::schema::abandoned`]).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -22,14 +22,12 @@ use quorate_planner::catalog::{
 };
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, Span};
-
 use tokio::sync::oneshot;
 
-use crate::Gateway;
-use crate::abandoned::Building;
-use crate::catalog::{Pin, overtaken, read};
+use super::abandoned::BuildGuard;
+use super::catalog::{Pin, overtaken, read};
 use crate::kvclient::Txn;
-use crate::runtime;
+use crate::{Gateway, runtime};
 
 /// Above every version of a stored catalog.
 const PRIVATE_VERSION: u64 = 1 << 62;
@@ -63,7 +61,7 @@ impl Releases {
         self.0.lock().push(release);
         let gateway = gateway.clone();
         runtime::spawn(async move {
-            gateway.take_back(work).await;
+            gateway.roll_back(work).await;
             let _ = done.send(());
         });
     }
@@ -83,7 +81,7 @@ pub struct Held {
     gateway: Weak<Gateway>,
     table: TableId,
     releases: Arc<Releases>,
-    _building: Building,
+    _building: BuildGuard,
 }
 
 impl Drop for Held {
@@ -204,7 +202,7 @@ impl Gateway {
         if pin.catalog().version() != change.version || went_by + 1 != change.version {
             return Err(overtaken());
         }
-        block.txn.goes_by(pin.right());
+        block.txn.use_catalog(pin.right());
         // The barrier would wait for our own.
         *block.pin = pin;
         self.barrier_everywhere(change.version).await?;

@@ -12,11 +12,11 @@ use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableId, Work};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, Span, WriteOp};
 
-use crate::abandoned::Building;
+use super::abandoned::BuildGuard;
+use super::changer::delete_all;
+use super::in_block::Releases;
 use crate::config::ANNOUNCE_TIMEOUT;
 use crate::kvclient::Txn;
-use crate::schema::delete_all;
-use crate::schema_in_block::Releases;
 use crate::{Gateway, runtime};
 
 /// Writes of one transaction.
@@ -30,7 +30,7 @@ pub struct Load {
     pub done: Arc<CatalogSnapshot>,
     releases: Arc<Releases>,
     is_complete: bool,
-    _building: Building,
+    _building: BuildGuard,
 }
 
 impl Drop for Load {
@@ -49,7 +49,7 @@ impl Load {
     pub async fn finish(mut self) -> Result<Option<SqlError>, SqlError> {
         let done = self.gateway.commit_change(&DdlOp::Finish(Work::Table(self.table))).await?;
         self.is_complete = true;
-        Ok(self.gateway.tell_of(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
+        Ok(self.gateway.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
     }
 }
 

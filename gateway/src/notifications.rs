@@ -1,10 +1,10 @@
 //! `LISTEN` and `NOTIFY` between the sessions of all gateways.
 //!
 //! # The way of a notification
-//! 1. The transaction that says it writes a row for it when it commits ([`Said::write`]): it is
+//! 1. The transaction that says it writes a row for it when it commits ([`PendingNotifications::write`]): it is
 //!    there if the transaction is, and not before.
 //! 2. Its gateway then tells every node, and waits a moment until each has read
-//!    ([`Gateway::tell_listeners`]).
+//!    ([`Gateway::broadcast`]).
 //! 3. A gateway with listeners reads the rows that it has not seen (`Hub::read`) and hands them
 //!    to its sessions; also once a second, should nobody have told it.
 //! 4. Rows that are older than `NOTIFICATION_TTL` are deleted by whoever says something.
@@ -29,10 +29,10 @@ use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::activity::Activity;
 use crate::config::{NOTIFICATION_POLL_INTERVAL, NOTIFICATION_TTL, NOTIFY_TIMEOUT};
 use crate::kvclient::Txn;
-use crate::schema::delete_all;
+use crate::monitor::activity::Activity;
+use crate::schema::changer::delete_all;
 use crate::{Gateway, runtime};
 
 /// Bytes of a payload, and of a channel's name, less one, as in PostgreSQL.
@@ -56,11 +56,11 @@ pub struct Notification {
 
 /// What a transaction says, and the channels that its session listens to from its commit on.
 #[derive(Debug, Default)]
-pub struct Said(Mutex<Pending>);
+pub struct PendingNotifications(Mutex<Pending>);
 
 #[derive(Debug, Default)]
 struct Pending {
-    said: Vec<(String, String)>,
+    queued: Vec<(String, String)>,
     /// The same, to be found in.
     known: HashSet<(String, String)>,
     channels: Vec<(Option<String>, bool)>,
@@ -70,7 +70,7 @@ fn too_long(what: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("{what} too long"))
 }
 
-impl NotifyAccess for Said {
+impl NotifyAccess for PendingNotifications {
     fn notify(&self, channel: &str, payload: &str) -> Result<(), SqlError> {
         if channel.len() >= CHANNEL_BYTES_MAX {
             return Err(too_long("channel name"));
@@ -82,28 +82,28 @@ impl NotifyAccess for Said {
         let mut pending = self.0.lock();
         // The same is said once.
         if pending.known.insert(new.clone()) {
-            pending.said.push(new);
+            pending.queued.push(new);
         }
         Ok(())
     }
 }
 
-impl Said {
+impl PendingNotifications {
     /// From the commit on the session listens to a channel, or not any more; `None`: to none.
     pub fn listen(&self, channel: Option<String>, listens: bool) {
         self.0.lock().channels.push((channel, listens));
     }
 
-    /// Where it is, for [`Said::back_to`].
+    /// Where it is, for [`PendingNotifications::back_to`].
     pub fn mark(&self) -> (usize, usize) {
         let pending = self.0.lock();
-        (pending.said.len(), pending.channels.len())
+        (pending.queued.len(), pending.channels.len())
     }
 
     /// Forgets what came later.
-    pub fn back_to(&self, (said, channels): (usize, usize)) {
+    pub fn back_to(&self, (queued, channels): (usize, usize)) {
         let mut pending = self.0.lock();
-        for later in pending.said.split_off(said) {
+        for later in pending.queued.split_off(queued) {
             pending.known.remove(&later);
         }
         pending.channels.truncate(channels);
@@ -115,8 +115,8 @@ impl Said {
     }
 
     /// Whether something is said.
-    pub fn is_silent(&self) -> bool {
-        self.0.lock().said.is_empty()
+    pub fn is_empty(&self) -> bool {
+        self.0.lock().queued.is_empty()
     }
 
     /// Adds the rows to the transaction.
@@ -124,10 +124,10 @@ impl Said {
     /// # Errors
     /// They are too much for it.
     pub fn write(&self, txn: &Txn, home: &Home, pid: i32) -> Result<(), SqlError> {
-        let said = self.0.lock().said.clone();
+        let queued = self.0.lock().queued.clone();
         let mut prefix = txn.kv().clock().now().0.to_be_bytes().to_vec();
         prefix.extend_from_slice(&runtime::random_i32().to_be_bytes());
-        for (number, (channel, payload)) in (0u32..).zip(said) {
+        for (number, (channel, payload)) in (0u32..).zip(queued) {
             let home = home.as_deref().map(str::to_owned);
             let row = Notification { home, channel, payload, pid };
             let row = serde_json::to_vec(&row)
@@ -172,7 +172,7 @@ impl Listener {
     }
 
     /// Whether it listens to anything.
-    pub fn is_deaf(&self) -> bool {
+    pub fn has_no_channels(&self) -> bool {
         self.channels.lock().is_empty()
     }
 
@@ -182,15 +182,15 @@ impl Listener {
     }
 
     /// Returns when something has come.
-    pub async fn heard(&self) {
+    pub async fn notified(&self) {
         while self.waiting.lock().is_empty() {
             self.woken.notified().await;
         }
     }
 
-    fn hear(&self, said: &Notification) {
-        if said.home.as_deref() != self.home.as_deref()
-            || !self.channels.lock().contains(&said.channel)
+    fn deliver(&self, notification: &Notification) {
+        if notification.home.as_deref() != self.home.as_deref()
+            || !self.channels.lock().contains(&notification.channel)
         {
             return;
         }
@@ -200,7 +200,7 @@ impl Listener {
             self.activity.end();
             return;
         }
-        waiting.push_back(said.clone());
+        waiting.push_back(notification.clone());
         self.woken.notify_one();
     }
 }
@@ -221,7 +221,7 @@ pub struct Hub {
     seen: tokio::sync::Mutex<Seen>,
     /// How often somebody has asked for a reading.
     asked: AtomicU64,
-    looks: AtomicBool,
+    is_polling: AtomicBool,
 }
 
 fn span() -> Span {
@@ -234,7 +234,7 @@ impl Hub {
     fn listeners(&self) -> Vec<Arc<Listener>> {
         let mut listeners = self.listeners.lock();
         listeners.retain(|listener| listener.strong_count() > 0);
-        listeners.iter().filter_map(Weak::upgrade).filter(|own| !own.is_deaf()).collect()
+        listeners.iter().filter_map(Weak::upgrade).filter(|own| !own.has_no_channels()).collect()
     }
 
     /// Reads what was said since the last time and hands it out.
@@ -262,8 +262,8 @@ impl Hub {
         let listeners = self.listeners();
         for row in new {
             // A row of a later release may have another form.
-            let Ok(said) = serde_json::from_slice::<Notification>(&row) else { continue };
-            listeners.iter().for_each(|listener| listener.hear(&said));
+            let Ok(notification) = serde_json::from_slice::<Notification>(&row) else { continue };
+            listeners.iter().for_each(|listener| listener.deliver(&notification));
         }
         Ok(())
     }
@@ -280,14 +280,14 @@ impl Gateway {
         if !listeners.iter().any(|known| known.as_ptr() == Arc::as_ptr(listener)) {
             listeners.push(Arc::downgrade(listener));
         }
-        if !self.hub.looks.swap(true, Ordering::SeqCst) {
-            runtime::spawn(look_now_and_then(Arc::downgrade(self)));
+        if !self.hub.is_polling.swap(true, Ordering::SeqCst) {
+            runtime::spawn(poll_while_listening(Arc::downgrade(self)));
         }
         Ok(())
     }
 
     /// Somebody may have said something.
-    pub async fn hear(&self) {
+    pub async fn poll_notifications(&self) {
         if self.hub.listeners().is_empty() {
             return;
         }
@@ -297,7 +297,7 @@ impl Gateway {
     }
 
     /// After a commit that has said something: everybody reads it.
-    pub async fn tell_listeners(self: &Arc<Self>) {
+    pub async fn broadcast(self: &Arc<Self>) {
         let request = pb::BarrierRequest { notified: true, ..pb::BarrierRequest::default() };
         let sender = self.kv().sender();
         let asked = self.connector().nodes().into_iter().map(|node| {
@@ -319,17 +319,17 @@ impl Gateway {
 }
 
 /// Reads for as long as somebody listens.
-async fn look_now_and_then(gateway: Weak<Gateway>) {
+async fn poll_while_listening(gateway: Weak<Gateway>) {
     loop {
         runtime::pause(NOTIFICATION_POLL_INTERVAL).await;
         let Some(gateway) = gateway.upgrade() else { return };
         if gateway.hub.listeners().is_empty() {
-            gateway.hub.looks.store(false, Ordering::SeqCst);
+            gateway.hub.is_polling.store(false, Ordering::SeqCst);
             if gateway.hub.listeners().is_empty() {
                 return;
             }
-            gateway.hub.looks.store(true, Ordering::SeqCst);
+            gateway.hub.is_polling.store(true, Ordering::SeqCst);
         }
-        gateway.hear().await;
+        gateway.poll_notifications().await;
     }
 }

@@ -10,7 +10,7 @@ use super::settings::SessionSettings;
 
 /// What the settings of a session say, until one of them changes.
 #[derive(Debug)]
-pub struct Usual {
+pub struct CachedSettings {
     /// Whether the open transaction, or the next, may not write.
     pub read_only: bool,
     /// The level of the open transaction, or of the next.
@@ -35,7 +35,7 @@ pub struct Usual {
     pub role: Option<String>,
 }
 
-impl Usual {
+impl CachedSettings {
     pub(super) fn of(settings: &SessionSettings) -> Self {
         let is_on = |name| settings.known(name) == "on";
         let span = |shown: &str| millis(shown).map(Duration::from_millis);

@@ -147,10 +147,10 @@ impl Gateway {
                 // One without a leader, as just after it was cut, says nothing.
                 let (leader, apart) = (route.leader_node_id, true);
                 let mut placed = PlacedRange { leader, apart, ..PlacedRange::default() };
-                if let Some(told) = known.get(&descriptor.range_id) {
-                    placed.leader = told.leader_node_id;
-                    (placed.bytes, placed.requests) = (told.bytes, told.requests);
-                    placed.apart = told.apart;
+                if let Some(status) = known.get(&descriptor.range_id) {
+                    placed.leader = status.leader_node_id;
+                    (placed.bytes, placed.requests) = (status.bytes, status.requests);
+                    placed.apart = status.apart;
                 }
                 Some(PlacedRange { descriptor, ..placed })
             }));
@@ -173,8 +173,8 @@ impl Gateway {
             }
         };
         let nodes = self.members().await?;
-        let told = futures::future::join_all(nodes.into_iter().map(ask)).await;
-        let led = told.into_iter().flatten().flatten().filter(|range| range.leader);
+        let status = futures::future::join_all(nodes.into_iter().map(ask)).await;
+        let led = status.into_iter().flatten().flatten().filter(|range| range.leader);
         let id = |range: &pb::RangeStatus| range.descriptor.as_ref().map_or(0, |d| d.range_id);
         Ok(led.map(|range| (id(&range), range)).collect())
     }

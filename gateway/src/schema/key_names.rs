@@ -10,7 +10,7 @@ use quorate_planner::error::SqlError;
 use quorate_planner::kv::ScanProgram;
 use quorate_planner::program::ProgramEngine;
 
-use crate::catalog::{CatalogStore, overtaken};
+use super::catalog::{CatalogStore, overtaken};
 use crate::kvclient::{History, SqlSide};
 
 /// Names keys by the newest catalog known here.

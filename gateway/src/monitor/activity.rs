@@ -29,24 +29,24 @@ impl Default for Activity {
 
 impl Activity {
     /// It has begun, for a client.
-    pub fn begins(&self, address: Option<SocketAddr>, user: &str, database: &str, now: i64) {
+    pub fn start(&self, address: Option<SocketAddr>, user: &str, database: &str, now: i64) {
         let mut row = self.row.lock();
         (row.address, row.begun, row.changed, row.state) = (address, now, now, "idle");
         (row.user, row.database) = (user.to_owned(), database.to_owned());
     }
 
     /// Whether it is a user's.
-    pub fn is_by(&self, user: &str) -> bool {
+    pub fn has_user(&self, user: &str) -> bool {
         self.row.lock().user == user
     }
 
     /// Its client calls itself so.
-    pub fn is_of(&self, application: &str) {
+    pub fn set_application(&self, application: &str) {
         application.clone_into(&mut self.row.lock().application);
     }
 
     /// It runs a statement.
-    pub fn runs(&self, text: &Arc<str>, now: i64) {
+    pub fn set_active(&self, text: &Arc<str>, now: i64) {
         let mut row = self.row.lock();
         row.text.clone_from(text);
         row.transaction.get_or_insert(now);
@@ -54,7 +54,7 @@ impl Activity {
     }
 
     /// It waits for its client; outside of a transaction, or in one.
-    pub fn rests(&self, state: &'static str, now: i64) {
+    pub fn set_idle(&self, state: &'static str, now: i64) {
         let mut row = self.row.lock();
         if state == "idle" {
             row.transaction = None;
@@ -63,12 +63,12 @@ impl Activity {
     }
 
     /// It begins a `COPY`, or has ended one.
-    pub fn copies(&self, copy: Option<CopyProgress>) {
+    pub fn set_copy_progress(&self, copy: Option<CopyProgress>) {
         self.row.lock().copy = copy;
     }
 
     /// Its `COPY` has come further by so many bytes, rows, and rows left out.
-    pub fn copied(&self, bytes: usize, rows: usize, excluded: usize) {
+    pub fn add_copy_progress(&self, bytes: usize, rows: usize, excluded: usize) {
         if let Some(copy) = &mut self.row.lock().copy {
             copy.bytes += bytes;
             copy.rows += rows;

@@ -25,15 +25,15 @@ use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
-use crate::abandoned::Building;
 use crate::config::LATE_COMMIT_WINDOW;
 use crate::kvclient::Txn;
-use crate::schema::delete_all;
+use crate::schema::abandoned::BuildGuard;
+use crate::schema::changer::delete_all;
 use crate::{Gateway, runtime};
 
 /// Ids of tables that nobody sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Hidden {
+pub struct RestoreMarker {
     /// The first id, of table and storage.
     pub first: u64,
     /// How many there are.
@@ -46,13 +46,13 @@ pub struct Hidden {
 }
 
 /// Since when each row was seen without anybody who works on it.
-pub type DeadRestores = BTreeMap<Hidden, Duration>;
+pub type DeadRestores = BTreeMap<RestoreMarker, Duration>;
 
 fn class(legacy: bool) -> SystemClass {
     if legacy { SystemClass::AdvisoryLocks } else { SystemClass::RestoreMarkers }
 }
 
-impl Hidden {
+impl RestoreMarker {
     /// These ids.
     pub fn new(first: u64, count: u64) -> Self {
         Self { first, count, given_up: 0, legacy: false }
@@ -84,10 +84,10 @@ impl Hidden {
     }
 }
 
-fn decode(value: &[u8], legacy: bool) -> Result<Hidden, SqlError> {
-    let hidden: Hidden = serde_json::from_slice(value)
+fn decode(value: &[u8], legacy: bool) -> Result<RestoreMarker, SqlError> {
+    let marker: RestoreMarker = serde_json::from_slice(value)
         .map_err(|error| SqlError::corrupt(format!("the row of a restore is damaged: {error}")))?;
-    Ok(Hidden { legacy, ..hidden })
+    Ok(RestoreMarker { legacy, ..marker })
 }
 
 fn given_up() -> SqlError {
@@ -98,26 +98,26 @@ fn given_up() -> SqlError {
 
 impl Gateway {
     /// Writes down that these ids are being restored; they are for as long as the value lives.
-    pub(super) async fn hide(&self, hidden: &Hidden) -> Result<Building, SqlError> {
-        let building = self.begin_build(TableId(hidden.first));
-        self.store_hidden(hidden).await?;
+    pub(super) async fn hide(&self, marker: &RestoreMarker) -> Result<BuildGuard, SqlError> {
+        let building = self.begin_build(TableId(marker.first));
+        self.store_marker(marker).await?;
         Ok(building)
     }
 
-    async fn store_hidden(&self, hidden: &Hidden) -> Result<(), SqlError> {
+    async fn store_marker(&self, marker: &RestoreMarker) -> Result<(), SqlError> {
         let txn = Txn::begin(self.kv().clone(), true);
-        txn.write(hidden.put()?)?;
+        txn.write(marker.put()?)?;
         self.commit_of_restore(&txn).await
     }
 
     /// Makes sure that nobody has given the restore up. What was written since is deleted, too.
-    pub(super) async fn check_hidden(&self, hidden: &Hidden) -> Result<(), SqlError> {
+    pub(super) async fn check_marker(&self, marker: &RestoreMarker) -> Result<(), SqlError> {
         let txn = Txn::begin(self.kv().clone(), true);
-        match hidden.stored(&txn).await? {
-            Some(stored) if stored == *hidden => Ok(()),
+        match marker.stored(&txn).await? {
+            Some(stored) if stored == *marker => Ok(()),
             stored => {
-                let mark = stored.map_or(hidden.given_up, |stored| stored.given_up) + 1;
-                self.store_hidden(&Hidden { given_up: mark, ..*hidden }).await?;
+                let mark = stored.map_or(marker.given_up, |stored| stored.given_up) + 1;
+                self.store_marker(&RestoreMarker { given_up: mark, ..*marker }).await?;
                 Err(given_up())
             }
         }
@@ -134,22 +134,22 @@ impl Gateway {
     /// One look for restores that nobody carries out any more. They are given up in the background:
     /// first each is marked and what it has written is deleted; when nothing can come any more, it
     /// is deleted once more, and the row too.
-    pub async fn look_for_dead_restores(self: &Arc<Self>, dead: &mut DeadRestores) {
-        let Ok(restores) = self.hidden_tables().await else { return };
-        dead.retain(|hidden, _| restores.contains(hidden));
+    pub async fn check_dead_restores(self: &Arc<Self>, dead: &mut DeadRestores) {
+        let Ok(restores) = self.restore_markers().await else { return };
+        dead.retain(|marker, _| restores.contains(marker));
         let now = self.kv().clock().monotonic();
-        for hidden in restores {
-            let since = dead.entry(hidden).or_insert(now);
-            let too_early = hidden.given_up > 0 && now.saturating_sub(*since) < LATE_COMMIT_WINDOW;
-            if too_early || !self.is_abandoned(TableId(hidden.first), since).await {
+        for marker in restores {
+            let since = dead.entry(marker).or_insert(now);
+            let too_early = marker.given_up > 0 && now.saturating_sub(*since) < LATE_COMMIT_WINDOW;
+            if too_early || !self.is_abandoned(TableId(marker.first), since).await {
                 continue;
             }
             let gateway = self.clone();
             // From now on somebody says so.
-            let building = self.begin_build(TableId(hidden.first));
+            let building = self.begin_build(TableId(marker.first));
             runtime::spawn(async move {
                 let _building = building;
-                if let Err(error) = gateway.give_up(hidden).await {
+                if let Err(error) = gateway.give_up(marker).await {
                     tracing::warn!(%error, "a restore that died could not be taken back yet");
                 }
             });
@@ -157,7 +157,7 @@ impl Gateway {
     }
 
     /// All restores that are under way, or were when they died.
-    pub(super) async fn hidden_tables(&self) -> Result<Vec<Hidden>, SqlError> {
+    pub(super) async fn restore_markers(&self) -> Result<Vec<RestoreMarker>, SqlError> {
         let txn = Txn::begin(self.kv().clone(), true);
         let mut found = Vec::new();
         for legacy in [true, false] {
@@ -175,23 +175,23 @@ impl Gateway {
     }
 
     /// The next step of giving a restore up.
-    pub(super) async fn give_up(&self, hidden: Hidden) -> Result<(), SqlError> {
+    pub(super) async fn give_up(&self, marker: RestoreMarker) -> Result<(), SqlError> {
         let txn = Txn::begin(self.kv().clone(), true);
-        if hidden.stored(&txn).await? != Some(hidden) {
+        if marker.stored(&txn).await? != Some(marker) {
             // Another gateway was first, or its tables are visible.
             return Ok(());
         }
-        if hidden.given_up == 0 {
-            tracing::warn!(first = hidden.first, "takes back a restore that died");
-            txn.write(Hidden { given_up: 1, ..hidden }.put()?)?;
+        if marker.given_up == 0 {
+            tracing::warn!(first = marker.first, "takes back a restore that died");
+            txn.write(RestoreMarker { given_up: 1, ..marker }.put()?)?;
             self.commit_of_restore(&txn).await?;
         }
-        for id in hidden.first..hidden.first + hidden.count {
+        for id in marker.first..marker.first + marker.count {
             let prefix = keys::table_prefix(id);
             delete_all(self.kv(), Span::new(prefix.clone(), keys::prefix_end(&prefix))).await?;
         }
-        if hidden.given_up > 0 {
-            txn.write(WriteOp::delete(hidden.key()))?;
+        if marker.given_up > 0 {
+            txn.write(WriteOp::delete(marker.key()))?;
             self.commit_of_restore(&txn).await?;
         }
         Ok(())

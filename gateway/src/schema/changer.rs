@@ -1,7 +1,7 @@
 //! Schema changes: a statement's [`DdlOp`] becomes a transaction on the catalog, a barrier on every
 //! gateway, and where an index is new, its backfill.
 //!
-//! Inside a transaction block it is part of the block ([`crate::schema_in_block`]).
+//! Inside a transaction block it is part of the block ([`crate::schema::in_block`]).
 //!
 //! # `CREATE INDEX`, step by step (rules D1 and D2)
 //! 1. The catalog says the index is *delete-only*: writers who know it take away entries of rows
@@ -16,7 +16,7 @@
 //! (*building*), as they are by alterations that look at rows.
 //!
 //! A change that fails half-way (a duplicate) or is canceled takes the index back. If the gateway
-//! dies, another one goes on with it ([`crate::abandoned`]).
+//! dies, another one goes on with it ([`crate::schema::abandoned`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,10 +33,10 @@ use quorate_proto::Connector;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response};
 
-use crate::catalog::read;
+use super::catalog::read;
+use super::in_block::PendingSchema;
 use crate::config::{ADMIN_REQUEST_TIMEOUT, ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT};
 use crate::kvclient::{KvClient, Txn};
-use crate::schema_in_block::PendingSchema;
 use crate::{Gateway, runtime};
 
 /// How often a change that meets another one is tried again.
@@ -50,7 +50,7 @@ struct Unfinished(Option<(Arc<Gateway>, Work)>);
 impl Drop for Unfinished {
     fn drop(&mut self) {
         if let Some((gateway, work)) = self.0.take() {
-            runtime::spawn_if_running(async move { gateway.take_back(work).await });
+            runtime::spawn_if_running(async move { gateway.roll_back(work).await });
         }
     }
 }
@@ -103,7 +103,7 @@ impl Gateway {
         }
         let Some(work) = change.work else {
             let version = op.changes_meaning().then_some(change.version);
-            notices.extend(self.tell_of(version, change.garbage, ANNOUNCE_TIMEOUT).await);
+            notices.extend(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT).await);
             return Ok(notices);
         };
         notices.extend(self.complete(change.version, work, Some(role)).await?);
@@ -123,7 +123,7 @@ impl Gateway {
         op.apply(&catalog, &mut || 0, self.kv().clock().now())?;
         if self.has_format(step.format()).await? {
             let change = self.commit_change_of(&step, home, role).await?;
-            self.tell_all(Some(change.version)).await?;
+            self.announce_once(Some(change.version)).await?;
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ impl Gateway {
         };
         let ended = job.await;
         if ended.is_err() {
-            self.take_back(work).await;
+            self.roll_back(work).await;
         }
         unfinished.0 = None;
         ended
@@ -166,7 +166,7 @@ impl Gateway {
         }
         self.do_work(work, role).await?;
         let done = self.commit_change(&DdlOp::Finish(work)).await?;
-        Ok(self.tell_of(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
+        Ok(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
     }
 
     /// How far the index of some work has come.
@@ -257,7 +257,7 @@ impl Gateway {
     /// every gateway knows it yet.
     pub async fn publish(self: &Arc<Self>, pending: PendingSchema) -> Option<SqlError> {
         self.forget_sequences(&pending.sequences).await;
-        self.tell_of(pending.version, pending.garbage, ANNOUNCE_TIMEOUT).await
+        self.announce(pending.version, pending.garbage, ANNOUNCE_TIMEOUT).await
     }
 
     /// Tells every gateway of a change that is committed, for as long as that takes; then what it
@@ -265,21 +265,21 @@ impl Gateway {
     ///
     /// It is committed, so whatever stands in the way is no error of it: a client that hears one
     /// does it again. One that has waited for long is warned, and nodes are told all the same.
-    pub(crate) async fn tell_of(
+    pub(crate) async fn announce(
         self: &Arc<Self>,
         version: Option<u64>,
         garbage: Vec<Span>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Option<SqlError> {
-        let (told, heard) = tokio::sync::oneshot::channel();
+        let (sender, announced) = tokio::sync::oneshot::channel();
         let gateway = Arc::downgrade(self);
         runtime::spawn(async move {
             while let Some(gateway) = gateway.upgrade() {
-                match gateway.tell_all(version).await {
+                match gateway.announce_once(version).await {
                     Ok(()) => {
                         gateway.collect(garbage);
                         // Whoever asked may have gone.
-                        let _ = told.send(());
+                        let _ = sender.send(());
                         return;
                     }
                     Err(e) => {
@@ -290,7 +290,7 @@ impl Gateway {
                 runtime::pause(ANNOUNCE_RETRY_PAUSE).await;
             }
         });
-        match runtime::within(patience, heard).await {
+        match runtime::within(timeout, announced).await {
             Some(Ok(())) => None,
             Some(Err(_)) | None => Some(SqlError::new(
                 SqlState::WARNING,
@@ -299,7 +299,7 @@ impl Gateway {
         }
     }
 
-    async fn tell_all(&self, version: Option<u64>) -> Result<(), SqlError> {
+    async fn announce_once(&self, version: Option<u64>) -> Result<(), SqlError> {
         self.catalog().refresh().await?;
         match version {
             Some(version) => self.barrier_everywhere(version).await,
@@ -340,7 +340,7 @@ impl Gateway {
     }
 
     /// Takes a change back that could not be completed, if it is still under way.
-    pub(crate) async fn take_back(self: &Arc<Self>, work: Work) {
+    pub(crate) async fn roll_back(self: &Arc<Self>, work: Work) {
         let op = DdlOp::TakeBack(work);
         match self.commit_change(&op).await {
             Ok(change) if change.writes.is_empty() => {}

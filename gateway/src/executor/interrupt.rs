@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::watchdog::Interrupt;
 
-use crate::activity::Activity;
 use crate::config::WORKER_HELD_MAX;
 use crate::kvclient::KvClient;
+use crate::monitor::activity::Activity;
 use crate::runtime;
-use crate::stopping::{Stage, Stopping};
+use crate::shutdown::{Stage, Stopping};
 
 /// The interrupts of one session.
 pub struct Interrupts {

@@ -26,16 +26,16 @@ pub struct Builds(Arc<Mutex<BTreeMap<TableId, usize>>>);
 
 /// An index is being built for as long as this lives.
 #[derive(Debug)]
-pub struct Building {
+pub struct BuildGuard {
     builds: Arc<Mutex<BTreeMap<TableId, usize>>>,
     table: TableId,
 }
 
 impl Builds {
     /// One begins.
-    pub fn begin(&self, table: TableId) -> Building {
+    pub fn begin(&self, table: TableId) -> BuildGuard {
         *self.0.lock().entry(table).or_default() += 1;
-        Building { builds: self.0.clone(), table }
+        BuildGuard { builds: self.0.clone(), table }
     }
 
     /// The tables.
@@ -44,7 +44,7 @@ impl Builds {
     }
 }
 
-impl Drop for Building {
+impl Drop for BuildGuard {
     fn drop(&mut self) {
         let mut builds = self.builds.lock();
         if let Some(count) = builds.get_mut(&self.table) {
@@ -84,7 +84,7 @@ impl Gateway {
     }
 
     /// An index of this table is being built here for as long as the value lives.
-    pub(crate) fn begin_build(&self, table: TableId) -> Building {
+    pub(crate) fn begin_build(&self, table: TableId) -> BuildGuard {
         self.builds.begin(table)
     }
 
@@ -95,15 +95,15 @@ impl Gateway {
         let (mut sessions, mut schedules) = (BTreeMap::new(), Watch::default());
         while Arc::strong_count(&self) > 1 {
             runtime::pause(MAINTENANCE_INTERVAL).await;
-            self.look_for_abandoned(&mut orphans).await;
-            self.look_for_dead_sessions(&mut sessions).await;
-            self.look_for_dead_restores(&mut restores).await;
+            self.check_abandoned(&mut orphans).await;
+            self.check_dead_sessions(&mut sessions).await;
+            self.check_dead_restores(&mut restores).await;
             self.look_at_schedules(&mut schedules).await;
         }
     }
 
     /// One look.
-    pub async fn look_for_abandoned(self: &Arc<Self>, orphans: &mut Orphans) {
+    pub async fn check_abandoned(self: &Arc<Self>, orphans: &mut Orphans) {
         let catalog = self.catalog().current();
         let under_way: Vec<Work> = catalog.tables().flat_map(|table| under_way(table)).collect();
         orphans.retain(|work, _| under_way.contains(work));
@@ -118,7 +118,7 @@ impl Gateway {
                 }
             } else if self.is_abandoned(work.table(), since).await {
                 tracing::warn!(?work, "takes back an abandoned change of a table");
-                self.take_back(work).await;
+                self.roll_back(work).await;
             }
         }
     }
@@ -138,7 +138,7 @@ impl Gateway {
 
     /// Drops the temporary objects of sessions whose node died. `seen`: since when each schema was
     /// seen without its session.
-    async fn look_for_dead_sessions(self: &Arc<Self>, seen: &mut BTreeMap<TableId, Duration>) {
+    async fn check_dead_sessions(self: &Arc<Self>, seen: &mut BTreeMap<TableId, Duration>) {
         let catalog = self.catalog().current();
         let schemas: Vec<_> = catalog.schemas().filter(|def| is_temporary(&def.name)).collect();
         seen.retain(|id, _| schemas.iter().any(|def| def.id == *id));

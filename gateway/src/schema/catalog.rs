@@ -35,7 +35,7 @@ use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 
 /// Changes of the schema that whoever lost against them is told of at most.
-const CHANGES_TOLD: usize = 3;
+const CHANGES_REPORTED_MAX: usize = 3;
 
 /// How a table wants its replicas to be placed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -220,10 +220,10 @@ fn overtaken_by(newer: &Arc<CatalogSnapshot>, older: &CatalogSnapshot) -> SqlErr
         Some((old, _)) if old != version => Some(format!("\"{name}\" was changed")),
         Some(_) => None,
     });
-    let told: Vec<String> = gone.chain(other).take(CHANGES_TOLD).collect();
-    match told.is_empty() {
+    let changes: Vec<String> = gone.chain(other).take(CHANGES_REPORTED_MAX).collect();
+    match changes.is_empty() {
         true => error,
-        false => error.with_detail(format!("Table {}.", told.join(", table "))),
+        false => error.with_detail(format!("Table {}.", changes.join(", table "))),
     }
 }
 
@@ -336,17 +336,17 @@ impl CatalogStore {
             return None;
         }
         let catalog = self.current();
-        let said = catalog.tables().filter_map(|table| {
+        let spans = catalog.tables().filter_map(|table| {
             let prefix = table.prefix();
             let end = quorate_txn::keys::prefix_end(&prefix);
             Some((Span::new(prefix, end), Duration::from_secs(table.gc_window_s?)))
         });
-        let mut said: Vec<_> = said.collect();
-        if let Some(longest) = said.iter().map(|(_, window)| *window).max() {
-            said.push((catalog_span(), longest.max(self.gc_window)));
+        let mut spans: Vec<_> = spans.collect();
+        if let Some(longest) = spans.iter().map(|(_, window)| *window).max() {
+            spans.push((catalog_span(), longest.max(self.gc_window)));
         }
-        said.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
-        Some(said)
+        spans.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+        Some(spans)
     }
 
     /// The keys whose replicas are placed otherwise than the cluster's settings say, in order;
@@ -356,8 +356,8 @@ impl CatalogStore {
             return None;
         }
         let catalog = self.current();
-        let said = catalog.tables().filter(|t| t.replicas.is_some() || t.constraints.is_some());
-        let mut said: Vec<_> = said
+        let spans = catalog.tables().filter(|t| t.replicas.is_some() || t.constraints.is_some());
+        let mut spans: Vec<_> = spans
             .map(|table| {
                 let prefix = table.prefix();
                 let end = quorate_txn::keys::prefix_end(&prefix);
@@ -366,8 +366,8 @@ impl CatalogStore {
                 (Span::new(prefix, end), Placement { replicas: table.replicas, within })
             })
             .collect();
-        said.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
-        Some(said)
+        spans.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+        Some(spans)
     }
 
     /// Keeps the copy fresh until the store is no longer used by anybody else.

@@ -11,7 +11,7 @@
 //!    which waits until all other commits from before are past their retry deadlines.
 //!
 //! Step 3 is taken once for a node that stays away or has left: it is marked before, and not asked
-//! while the mark is there ([`crate::absences`]). The cluster takes that step by itself when a node
+//! while the mark is there ([`crate::fencing`]). The cluster takes that step by itself when a node
 //! has been silent for a while.
 //!
 //! A pause alone would not do in step 3: an entry of a leader that was cut off can be applied when
@@ -28,7 +28,7 @@ use quorate_proto::{NodeId, Timestamp};
 use quorate_txn::config::TXN_FLOOR_LAG_MIN;
 use quorate_txn::keys;
 
-use crate::absences::{self, ABSENCES_FORMAT};
+use super::fencing::{self, FENCING_FORMAT};
 use crate::config::{
     ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER, FENCE_CHECK_INTERVAL,
     FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT,
@@ -61,7 +61,7 @@ impl Gateway {
         let report = self.report().await?;
         let mut silent = &left(&report) - &*self.fenced.lock();
         let mut nodes = self.adopt_members(&report);
-        let fenced = absences::fenced(self.kv(), &(&nodes | &silent)).await?;
+        let fenced = fencing::fenced(self.kv(), &(&nodes | &silent)).await?;
         (nodes, silent) = (&nodes - &fenced, &silent - &fenced);
         let asked = nodes.iter().map(|node| self.barrier_at(*node, version));
         let here = runtime::within(BARRIER_TIMEOUT, self.catalog().barrier(version));
@@ -81,9 +81,9 @@ impl Gateway {
         silent: &BTreeSet<NodeId>,
         report: &pb::ReportResponse,
     ) -> Result<(), SqlError> {
-        let marks = match report.format >= ABSENCES_FORMAT {
-            true => absences::mark(self.kv(), silent).await.unwrap_or_default(),
-            false => absences::Marks::new(),
+        let marks = match report.format >= FENCING_FORMAT {
+            true => fencing::mark(self.kv(), silent).await.unwrap_or_default(),
+            false => fencing::Marks::new(),
         };
         let clock = self.kv().clock();
         let lease = CATALOG_LEASE + CATALOG_LEASE * DRIFT_PERCENT / 100;
@@ -92,7 +92,7 @@ impl Gateway {
         runtime::pause(TXN_FLOOR_LAG_MIN + clock.max_offset()).await;
         self.fence(floor).await?;
         self.fenced.lock().extend(left(report));
-        if let Err(error) = absences::confirm(self.kv(), &marks).await {
+        if let Err(error) = fencing::confirm(self.kv(), &marks).await {
             tracing::debug!(%error, "silent gateways will be fenced off once more");
         }
         Ok(())
@@ -102,14 +102,14 @@ impl Gateway {
     pub async fn fence_silent_nodes(self: Arc<Self>) {
         loop {
             runtime::pause(FENCE_CHECK_INTERVAL).await;
-            if let Err(error) = self.look_for_silent_nodes().await {
+            if let Err(error) = self.check_silent_nodes().await {
                 tracing::debug!(%error, "silent nodes are fenced off later");
             }
         }
     }
 
     /// One look. The first node that is up does the work.
-    async fn look_for_silent_nodes(&self) -> Result<(), SqlError> {
+    async fn check_silent_nodes(&self) -> Result<(), SqlError> {
         let report = self.report().await?;
         let first = report.loads.iter().filter(|load| load.up).map(|load| load.node_id).min();
         let silent =
@@ -117,10 +117,10 @@ impl Gateway {
         let silent: BTreeSet<_> =
             silent.map(|load| NodeId(load.node_id)).chain(left(&report)).collect();
         let is_own = first.map(NodeId) == self.connector().own();
-        if silent.is_empty() || !is_own || report.format < ABSENCES_FORMAT {
+        if silent.is_empty() || !is_own || report.format < FENCING_FORMAT {
             return Ok(());
         }
-        let silent = &silent - &absences::fenced(self.kv(), &silent).await?;
+        let silent = &silent - &fencing::fenced(self.kv(), &silent).await?;
         if silent.is_empty() { Ok(()) } else { self.fence_off(&silent, &report).await }
     }
 

@@ -16,8 +16,8 @@ use quorate_proto::tls::incoming::{Guests, Incoming};
 use quorate_proto::tls::{self, Identity, Link};
 use tokio::net::TcpListener;
 
+use super::metrics::{Exposition, Kind};
 use crate::Gateway;
-use crate::metrics::{Exposition, Kind};
 use crate::pg::scram::same;
 
 #[derive(Clone)]

@@ -12,12 +12,12 @@ use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_proto::NodeId;
 
-use crate::catalog::mark_key;
+use super::catalog::mark_key;
 use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 
 /// The first format whose gateways heed their marks.
-pub const ABSENCES_FORMAT: u32 = 12;
+pub const FENCING_FORMAT: u32 = 12;
 
 /// A mark whose gateway is fenced off. Before, it is a number that tells it from later marks.
 const FENCED: &[u8] = b"fenced";

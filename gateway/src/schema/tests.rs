@@ -19,13 +19,14 @@ use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::injected_bugs::Bug;
 
-use crate::abandoned::Orphans;
-use crate::catalog::read;
+use super::abandoned::Orphans;
+use super::catalog::read;
+use super::fencing;
 use crate::config::CATALOG_LEASE;
 use crate::kvclient::sender::{Failure, Outgoing};
 use crate::kvclient::{History, SqlSide, Txn};
 use crate::testing::{Book, FakeNode, FaultKind, TestClock};
-use crate::{Gateway, absences, runtime};
+use crate::{Gateway, runtime};
 
 struct NoSql;
 
@@ -47,7 +48,7 @@ impl SqlSide for NoSql {
         program: &ScanProgram,
         rows: &[(Bytes, Bytes)],
     ) -> Result<(Bytes, bool), SqlError> {
-        crate::sql_side::run_bytes(program.bytes(), rows)
+        crate::schema::key_names::run_bytes(program.bytes(), rows)
     }
 }
 
@@ -140,7 +141,7 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     let start = cluster.gateway.kv().clock().now();
     cluster.gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
     let away = [NodeId(2)].into();
-    assert_eq!(absences::fenced(cluster.gateway.kv(), &away).await.unwrap(), away);
+    assert_eq!(fencing::fenced(cluster.gateway.kv(), &away).await.unwrap(), away);
     for key in ["a", "z"] {
         let key = Bytes::from([b"\x03", key.as_bytes()].concat());
         let commit = pb::CommitRequest {
@@ -170,8 +171,8 @@ async fn is_asked_after_its_absence() -> bool {
     let cluster = cluster(2, &[1, 2]);
     let away = &cluster.nodes[&2];
     cluster.gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
-    let marks = absences::mark(cluster.gateway.kv(), &[NodeId(2)].into()).await.unwrap();
-    absences::confirm(cluster.gateway.kv(), &marks).await.unwrap();
+    let marks = fencing::mark(cluster.gateway.kv(), &[NodeId(2)].into()).await.unwrap();
+    fencing::confirm(cluster.gateway.kv(), &marks).await.unwrap();
     cluster.gateway.change_schema(ddl("create table u (a int)")).await.unwrap();
     assert!(!away.barriers.lock().contains(&2), "nobody waits for it a second time");
     let back = gateway_of(2, &cluster.nodes, &[1], cluster.gateway.kv().clock().clone());
@@ -194,13 +195,13 @@ async fn a_gateway_that_is_fenced_off_is_not_asked_until_it_is_back() {
 async fn a_fence_does_not_count_for_a_later_mark() {
     let cluster = cluster(2, &[1, 2]);
     let (kv, nodes) = (cluster.gateway.kv(), [NodeId(2)].into());
-    let first = absences::mark(kv, &nodes).await.unwrap();
+    let first = fencing::mark(kv, &nodes).await.unwrap();
     gateway_of(2, &cluster.nodes, &[1], kv.clock().clone()).catalog().refresh().await.unwrap();
-    let second = absences::mark(kv, &nodes).await.unwrap();
-    absences::confirm(kv, &first).await.unwrap();
-    assert!(absences::fenced(kv, &nodes).await.unwrap().is_empty());
-    absences::confirm(kv, &second).await.unwrap();
-    assert_eq!(absences::fenced(kv, &nodes).await.unwrap(), nodes);
+    let second = fencing::mark(kv, &nodes).await.unwrap();
+    fencing::confirm(kv, &first).await.unwrap();
+    assert!(fencing::fenced(kv, &nodes).await.unwrap().is_empty());
+    fencing::confirm(kv, &second).await.unwrap();
+    assert_eq!(fencing::fenced(kv, &nodes).await.unwrap(), nodes);
 }
 
 /// D1
@@ -214,9 +215,9 @@ async fn another_gateway_goes_on_with_an_index_whose_builder_died() {
     cluster.change_and_die(&DdlOp::CreateIndex(index)).await;
     gateway.catalog().refresh().await.unwrap();
     let mut orphans = Orphans::new();
-    gateway.look_for_abandoned(&mut orphans).await;
+    gateway.check_abandoned(&mut orphans).await;
     cluster.physical.advance(Duration::from_secs(60));
-    gateway.look_for_abandoned(&mut orphans).await;
+    gateway.check_abandoned(&mut orphans).await;
     while !gateway.building().is_empty() {
         tokio::task::yield_now().await;
     }
@@ -316,21 +317,21 @@ async fn an_index_that_nobody_builds_is_taken_back() {
     cluster.change_and_die(&ddl("create index on t (a)")).await;
     gateway.catalog().refresh().await.unwrap();
     let mut orphans = Orphans::new();
-    gateway.look_for_abandoned(&mut orphans).await;
+    gateway.check_abandoned(&mut orphans).await;
     assert_eq!(cluster.building(), 1, "its builder may not have said so yet");
     let minute = Duration::from_secs(60);
     // While somebody builds, here or elsewhere, it stays.
     let here = gateway.begin_build(table);
     cluster.physical.advance(minute);
-    gateway.look_for_abandoned(&mut orphans).await;
+    gateway.check_abandoned(&mut orphans).await;
     drop(here);
     cluster.nodes[&2].building.lock().push(table.0);
     cluster.physical.advance(minute);
-    gateway.look_for_abandoned(&mut orphans).await;
+    gateway.check_abandoned(&mut orphans).await;
     assert_eq!(cluster.building(), 1, "it is being built");
     cluster.nodes[&2].building.lock().clear();
     cluster.physical.advance(minute);
-    gateway.look_for_abandoned(&mut orphans).await;
+    gateway.check_abandoned(&mut orphans).await;
     assert_eq!(cluster.building(), 0);
     gateway.change_schema(ddl("create index on t (a)")).await.unwrap();
     assert_eq!(cluster.building(), 0, "it is public");
@@ -352,8 +353,8 @@ async fn an_index_is_dropped_in_two_steps_and_others_take_the_second() {
     cluster.change_and_die(&DdlOp::Withdraw(vec!["j".into()])).await;
     assert!(!gateway.catalog().refresh().await.unwrap().index("j").unwrap().1.is_complete());
     let mut orphans = Orphans::new();
-    gateway.look_for_abandoned(&mut orphans).await;
+    gateway.check_abandoned(&mut orphans).await;
     cluster.physical.advance(Duration::from_secs(60));
-    gateway.look_for_abandoned(&mut orphans).await;
+    gateway.check_abandoned(&mut orphans).await;
     assert!(gateway.catalog().current().index("j").is_none());
 }

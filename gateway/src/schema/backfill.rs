@@ -15,11 +15,10 @@ use quorate_planner::exec::SessionValues;
 use quorate_planner::exec::scan::GETS_PER_REQUEST;
 use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp};
 
-use crate::Gateway;
+use super::changer::ATTEMPTS_MAX;
 use crate::kvclient::Txn;
 use crate::kvclient::statement_info::StatementInfo;
-use crate::schema::ATTEMPTS_MAX;
-use crate::{jobs, sequences};
+use crate::{Gateway, jobs, sequences};
 
 /// Rows of one transaction that fills.
 const ROWS: u64 = 2_000;
@@ -28,7 +27,7 @@ const ROWS: u64 = 2_000;
 const ROWS_BESIDE_WRITERS: u64 = 500;
 
 /// Whether the next attempt may succeed. `could not create` is said of two rows that are there.
-fn is_passing(error: &SqlError) -> bool {
+fn is_retryable(error: &SqlError) -> bool {
     error.sqlstate == SqlState::SERIALIZATION_FAILURE
         || error.sqlstate == SqlState::UNIQUE_VIOLATION && !error.message.starts_with("could not")
 }
@@ -129,7 +128,7 @@ impl Gateway {
                 }
                 // Others were faster: fewer rows are locked for less time. A key that was taken
                 // meanwhile is there the next time.
-                Err(error) if is_passing(&error) && failed < ATTEMPTS_MAX => {
+                Err(error) if is_retryable(&error) && failed < ATTEMPTS_MAX => {
                     left = Some(span);
                     (rows, failed) = ((rows / 2).max(1), failed + 1);
                 }

@@ -1,0 +1,9 @@
+//! What operators can observe: [`http`] serves health and [`metrics`], [`activity`] and
+//! [`statements`] back `pg_stat_activity` and `pg_stat_statements`, and [`audit`] writes the audit
+//! log.
+
+pub mod activity;
+pub mod audit;
+pub mod http;
+pub mod metrics;
+pub mod statements;

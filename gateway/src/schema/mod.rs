@@ -1,0 +1,24 @@
+//! The catalog, and changes to it.
+//!
+//! * [`catalog`]: this gateway's copy of the catalog, and the transactions pinned to each version.
+//! * [`changer`]: runs a schema change; [`in_block`]: runs one inside a transaction block.
+//! * [`barrier`]: waits until no gateway commits with an older catalog; `fencing`: marks gateways
+//!   that do not answer.
+//! * `backfill`: builds indexes and rewrites tables; [`bulk_load`]: loads more rows than a
+//!   transaction can hold.
+//! * [`builds`]: the work in progress on this gateway; [`abandoned`]: resumes or rolls back the
+//!   work of dead gateways.
+
+pub mod abandoned;
+mod backfill;
+pub mod barrier;
+pub mod bulk_load;
+pub mod catalog;
+pub mod changer;
+mod databases;
+mod fencing;
+pub mod in_block;
+pub(crate) mod key_names;
+pub(crate) mod password;
+#[cfg(test)]
+mod tests;
