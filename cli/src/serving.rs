@@ -122,11 +122,11 @@ impl GatewayHook for Barrier {
     }
 
     async fn poll_notifications(&self) {
-        self.0.poll_notifications().await;
+        self.0.notifications.poll().await;
     }
 
     fn building_tables(&self) -> Vec<u64> {
-        self.0.building().into_iter().map(|table| table.0).collect()
+        self.0.builds.tables().into_iter().map(|table| table.0).collect()
     }
 
     fn jobs(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
@@ -196,9 +196,9 @@ impl Serving {
         let sessions = process::spawn(serve);
         let mut others = vec![
             process::spawn(gateway.catalog().clone().keep_fresh()),
-            process::spawn(gateway.clone().take_back_abandoned()),
-            process::spawn(gateway.clone().fence_silent_nodes()),
-            process::spawn(gateway.clone().keep_statistics_fresh()),
+            process::spawn(gateway.clone().run_maintenance()),
+            process::spawn(gateway.schema.barrier().clone().fence_silent_nodes()),
+            process::spawn(gateway.analyzer.clone().keep_fresh()),
         ];
         if let Some(listener) = listeners.http {
             let http = quorate_gateway::http::serve(listener, gateway.clone(), node.clone());
@@ -217,7 +217,7 @@ impl Serving {
     /// # Errors
     /// [`ServeError::NotSet`]
     pub async fn begin_with_password(&self, password: &str) -> Result<bool, ServeError> {
-        let set = self.gateway.begin_with_password(password).await;
+        let set = self.gateway.schema.begin_with_password(password).await;
         set.map_err(|e| ServeError::NotSet(e.to_string()))
     }
 

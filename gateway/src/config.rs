@@ -92,6 +92,8 @@ pub const LOCK_LIST_TIMEOUT_UNRESPONSIVE: Duration = Duration::from_millis(100);
 
 // The catalog and schema changes
 
+/// How often an internal transaction is attempted when it conflicts with others.
+pub const CONFLICT_ATTEMPTS_MAX: usize = 20;
 /// How long a catalog version permits commits after it was last read as the newest.
 pub const CATALOG_LEASE: Duration = Duration::from_secs(6);
 /// How often the stored catalog is read again.

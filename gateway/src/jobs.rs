@@ -4,6 +4,7 @@
 //! waits while it is paused and fails once it is canceled; it holds no row locks there.
 
 use std::collections::BTreeMap;
+use std::future::Future;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -12,8 +13,9 @@ use quorate_proto::pb::job::State;
 use quorate_proto::pb::{self, node_request, node_response};
 use tokio::sync::watch;
 
-use crate::Gateway;
+use crate::cluster::Cluster;
 use crate::config::JOB_LIST_TIMEOUT;
+use crate::kvclient::KvClient;
 
 /// A job's number is that of its node times this, and a count.
 const PER_NODE: u64 = 1_000_000;
@@ -26,10 +28,6 @@ tokio::task_local! {
     static CURRENT: Job;
 }
 
-/// The jobs of one gateway, in the order in which they began.
-#[derive(Debug, Default)]
-pub struct Jobs(Mutex<BTreeMap<u64, Job>>);
-
 fn is_live(job: &pb::Job) -> bool {
     matches!(job.state(), State::Running | State::Paused)
 }
@@ -40,27 +38,6 @@ fn set_state(job: &Job, wanted: State) {
             job.set_state(wanted);
         }
     });
-}
-
-impl Jobs {
-    /// All jobs, after one of them was told what the request says.
-    pub fn answer(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
-        let jobs = self.0.lock();
-        if let Some(job) = jobs.values().find(|job| job.borrow().job_id == request.job_id) {
-            set_state(job, request.wanted());
-        }
-        jobs.values().map(|job| job.borrow().clone()).collect()
-    }
-
-    fn begin(&self, job: pb::Job) -> Running {
-        let mut jobs = self.0.lock();
-        let count = jobs.last_key_value().map_or(1, |(last, _)| last + 1);
-        let job_id = job.node_id * PER_NODE + count % PER_NODE;
-        let job = Arc::new(watch::Sender::new(pb::Job { job_id, ..job }));
-        jobs.retain(|own, job| own + REMEMBERED as u64 > count || is_live(&job.borrow()));
-        jobs.insert(count, job.clone());
-        Running(job)
-    }
 }
 
 /// A job whose statement is given up counts as canceled.
@@ -87,17 +64,47 @@ pub(crate) async fn step(rows: usize) -> Result<(), SqlError> {
     }
 }
 
-impl Gateway {
+/// The jobs of this gateway, and access to those of other nodes.
+pub struct Jobs {
+    kv: Arc<KvClient>,
+    cluster: Arc<Cluster>,
+    /// Running and recent jobs, in the order of their start.
+    known: Mutex<BTreeMap<u64, Job>>,
+}
+
+impl Jobs {
+    pub(crate) fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>) -> Arc<Self> {
+        Arc::new(Self { kv: kv.clone(), cluster: cluster.clone(), known: Mutex::default() })
+    }
+
+    /// All jobs, after one of them was told what the request says.
+    pub fn answer(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
+        let jobs = self.known.lock();
+        if let Some(job) = jobs.values().find(|job| job.borrow().job_id == request.job_id) {
+            set_state(job, request.wanted());
+        }
+        jobs.values().map(|job| job.borrow().clone()).collect()
+    }
+
+    fn begin(&self, job: pb::Job) -> Running {
+        let mut jobs = self.known.lock();
+        let count = jobs.last_key_value().map_or(1, |(last, _)| last + 1);
+        let job_id = job.node_id * PER_NODE + count % PER_NODE;
+        let job = Arc::new(watch::Sender::new(pb::Job { job_id, ..job }));
+        jobs.retain(|own, job| own + REMEMBERED as u64 > count || is_live(&job.borrow()));
+        jobs.insert(count, job.clone());
+        Running(job)
+    }
+
     /// Does some work as a job.
-    pub(crate) async fn as_job<T>(
+    pub(crate) async fn run<T>(
         &self,
         description: String,
         work: impl Future<Output = Result<T, SqlError>>,
     ) -> Result<T, SqlError> {
-        let node_id = self.connector().own().map_or(1, |node| node.0);
-        let began = self.kv().clock().physical().0;
-        let running =
-            self.jobs.begin(pb::Job { node_id, description, began, ..pb::Job::default() });
+        let node_id = self.cluster.connector().own().map_or(1, |node| node.0);
+        let began = self.kv.clock().physical().0;
+        let running = self.begin(pb::Job { node_id, description, began, ..pb::Job::default() });
         let ended = CURRENT.scope(running.0.clone(), Box::pin(work)).await;
         running.0.send_modify(|job| match &ended {
             Ok(_) => job.set_state(State::Done),
@@ -111,11 +118,8 @@ impl Gateway {
     }
 
     /// The jobs of all nodes that answer, the newest first.
-    pub(crate) async fn all_jobs(
-        &self,
-        request: pb::JobsRequest,
-    ) -> Result<Vec<pb::Job>, SqlError> {
-        let sender = self.kv().sender();
+    pub(crate) async fn list(&self, request: pb::JobsRequest) -> Result<Vec<pb::Job>, SqlError> {
+        let sender = self.kv.sender();
         let ask = async |node| {
             let body = node_request::Body::Jobs(request);
             let reply = sender.call(node, Vec::new(), Some(body), JOB_LIST_TIMEOUT).await;
@@ -124,7 +128,8 @@ impl Gateway {
                 _ => None,
             }
         };
-        let answers = futures::future::join_all(self.members().await?.into_iter().map(ask)).await;
+        let answers =
+            futures::future::join_all(self.cluster.members().await?.into_iter().map(ask)).await;
         let mut jobs: Vec<pb::Job> = answers.into_iter().flatten().flatten().collect();
         jobs.sort_by_key(|job| std::cmp::Reverse(job.began));
         Ok(jobs)

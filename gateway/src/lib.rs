@@ -39,28 +39,38 @@ pub mod schema;
 pub mod sequences;
 pub mod session;
 mod shutdown;
-mod statistics;
+pub mod statistics;
 #[cfg(test)]
 mod testing;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::{Planner, PlannerConfig};
-use quorate_proto::{Connector, NodeId, Timestamp, tls};
+use quorate_proto::{Connector, Timestamp, tls};
 use quorate_txn::clock::NodeClock;
 
+use backup::{Backups, DeadRestores, RestoreMarkers, Restores, Scheduler, Schedules};
+use cluster::Cluster;
+use config::MAINTENANCE_INTERVAL;
+use executor::contention::Contention;
+use jobs::Jobs;
 use kvclient::commit::Committed;
 use kvclient::sender::Sender;
 use kvclient::{KvClient, Txn};
+use notifications::Notifications;
 use pg::cancel::CancelRegistry;
+use schema::abandoned::Orphans;
+use schema::builds::Builds;
 use schema::catalog::{CatalogStore, Pin};
+use schema::changer::SchemaChanger;
 use schema::key_names::CatalogNames;
+use sequences::Sequences;
 use shutdown::Stop;
+use statistics::Analyzer;
 
 pub use monitor::{audit, http};
 pub use schema::catalog;
@@ -68,35 +78,44 @@ pub use schema::catalog;
 /// The first database.
 pub use quorate_planner::catalog::databases::MAIN as DATABASE;
 
-/// A node's gateway: what its sessions share.
+/// A node's gateway: the services that its sessions share.
 pub struct Gateway {
     kv: Arc<KvClient>,
-    planner: Planner,
+    planner: Arc<Planner>,
     catalog: Arc<CatalogStore>,
-    builds: schema::abandoned::Builds,
-    contended: executor::contention::Contention,
-    /// Nodes that have left, and whose last commits every range refuses.
-    fenced: Mutex<BTreeSet<NodeId>>,
-    /// What it works on for long.
-    pub jobs: jobs::Jobs,
-    /// When it began.
+    cluster: Arc<Cluster>,
+    /// Runs schema changes.
+    pub schema: Arc<SchemaChanger>,
+    /// The work in progress that other gateways must not treat as abandoned.
+    pub builds: Arc<Builds>,
+    /// Long-running work that operators can pause and cancel.
+    pub jobs: Arc<Jobs>,
+    /// Reserved sequence values.
+    pub sequences: Arc<Sequences>,
+    /// `LISTEN` and `NOTIFY`.
+    pub notifications: Arc<Notifications>,
+    /// Gathers table statistics.
+    pub analyzer: Arc<Analyzer>,
+    backups: Arc<Backups>,
+    restores: Arc<Restores>,
+    markers: Arc<RestoreMarkers>,
+    schedules: Arc<Schedules>,
+    contended: Contention,
+    /// The time at which the gateway started.
     pub began: Timestamp,
-    /// Values that were taken for its sessions.
-    pub sequences: sequences::Sequences,
-    /// Sessions that can be cancelled.
+    /// The open sessions, for cancel requests and `pg_stat_activity`.
     pub cancels: Arc<CancelRegistry>,
-    hub: notifications::Hub,
-    /// Logins that failed.
+    /// Failed logins.
     pub attempts: pg::login::Attempts,
-    /// Tells sessions that the node stops.
+    /// Signals the shutdown to sessions.
     pub stop: Stop,
-    /// What sessions have measured.
+    /// Latencies and errors of statements.
     pub measured: monitor::metrics::Measured,
 }
 
 impl Gateway {
-    /// A gateway that reaches the cluster through `connector`. `gc_window`: how long old versions
-    /// stay readable in tables that do not say it themselves.
+    /// Creates a gateway that reaches the cluster through `connector`. `gc_window` is how long old
+    /// versions stay readable in tables that set no window of their own.
     pub fn new(
         connector: Arc<dyn Connector>,
         clock: Arc<NodeClock>,
@@ -108,22 +127,57 @@ impl Gateway {
         let kv = Arc::new(KvClient::new(sender, names.clone()));
         let catalog = CatalogStore::new(kv.clone(), gc_window);
         names.follow(&catalog);
+        let planner = Arc::new(Planner::new(PlannerConfig::default()));
+        let cluster = Cluster::new(&kv);
+        let builds = Builds::new(&kv, &cluster);
+        let jobs = Jobs::new(&kv, &cluster);
+        let sequences = Sequences::new(&kv);
+        let schema =
+            SchemaChanger::new(&kv, &catalog, &planner, &cluster, &builds, &jobs, &sequences);
+        let schedules = Schedules::new(&kv, &cluster);
+        let markers = RestoreMarkers::new(&kv, &builds);
         Arc::new(Self {
+            notifications: Notifications::new(&kv),
+            analyzer: Analyzer::new(&kv, &catalog, &planner),
+            backups: Backups::new(&kv, &catalog, &cluster, &jobs, &schedules),
+            restores: Restores::new(
+                &kv, &catalog, &planner, &cluster, &schema, &schedules, &markers,
+            ),
+            contended: Contention::default(),
             began: kv.clock().physical(),
-            kv,
-            planner: Planner::new(PlannerConfig::default()),
-            catalog,
-            builds: schema::abandoned::Builds::default(),
-            contended: executor::contention::Contention::default(),
-            fenced: Mutex::default(),
-            jobs: jobs::Jobs::default(),
-            sequences: sequences::Sequences::default(),
-            cancels: Arc::new(CancelRegistry::default()),
-            hub: notifications::Hub::default(),
+            cancels: Arc::default(),
             attempts: pg::login::Attempts::default(),
             stop: Stop::default(),
             measured: monitor::metrics::Measured::default(),
+            kv,
+            planner,
+            catalog,
+            cluster,
+            schema,
+            builds,
+            jobs,
+            sequences,
+            markers,
+            schedules,
         })
+    }
+
+    /// Cleans up after dead gateways and starts scheduled backups, until the caller holds the last
+    /// reference to this gateway.
+    pub async fn run_maintenance(self: Arc<Self>) {
+        let (mut orphans, mut restores) = (Orphans::new(), DeadRestores::new());
+        let (mut sessions, mut scheduler) = (BTreeMap::new(), self.scheduler());
+        while Arc::strong_count(&self) > 1 {
+            runtime::pause(MAINTENANCE_INTERVAL).await;
+            self.schema.check_abandoned(&mut orphans).await;
+            self.schema.check_dead_sessions(&mut sessions).await;
+            self.markers.check_dead_restores(&mut restores).await;
+            scheduler.check().await;
+        }
+    }
+
+    fn scheduler(&self) -> Scheduler {
+        Scheduler::new(&self.kv, &self.builds, &self.schedules, &self.backups)
     }
 
     /// Whether everybody who can connect is let in, and may do everything.

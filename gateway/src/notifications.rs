@@ -4,8 +4,8 @@
 //! 1. The transaction that says it writes a row for it when it commits ([`PendingNotifications::write`]): it is
 //!    there if the transaction is, and not before.
 //! 2. Its gateway then tells every node, and waits a moment until each has read
-//!    ([`Gateway::broadcast`]).
-//! 3. A gateway with listeners reads the rows that it has not seen (`Hub::read`) and hands them
+//!    ([`Notifications::broadcast`]).
+//! 3. A gateway with listeners reads the rows that it has not seen (`Notifications::read`) and hands them
 //!    to its sessions; also once a second, should nobody have told it.
 //! 4. Rows that are older than `NOTIFICATION_TTL` are deleted by whoever says something.
 //!
@@ -30,10 +30,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::config::{NOTIFICATION_POLL_INTERVAL, NOTIFICATION_TTL, NOTIFY_TIMEOUT};
-use crate::kvclient::Txn;
+use crate::kvclient::internal::delete_all;
+use crate::kvclient::{KvClient, Txn};
 use crate::monitor::activity::Activity;
-use crate::schema::changer::delete_all;
-use crate::{Gateway, runtime};
+use crate::runtime;
 
 /// Bytes of a payload, and of a channel's name, less one, as in PostgreSQL.
 const PAYLOAD_BYTES_MAX: usize = 8000;
@@ -213,24 +213,34 @@ struct Seen {
     served: u64,
 }
 
-/// The listeners of a gateway.
-#[derive(Debug, Default)]
-pub struct Hub {
-    listeners: Mutex<Vec<Weak<Listener>>>,
-    /// What was read. One reads at a time.
-    seen: tokio::sync::Mutex<Seen>,
-    /// How often somebody has asked for a reading.
-    asked: AtomicU64,
-    is_polling: AtomicBool,
-}
-
 fn span() -> Span {
     let start = keys::system_prefix(SystemClass::Notifications);
     let end = keys::prefix_end(&start);
     Span::new(start, end)
 }
 
-impl Hub {
+/// Delivers notifications to the listeners of this gateway, and prompts other gateways to read.
+pub struct Notifications {
+    kv: Arc<KvClient>,
+    listeners: Mutex<Vec<Weak<Listener>>>,
+    /// The result of the last read. The lock serializes reads.
+    seen: tokio::sync::Mutex<Seen>,
+    /// The number of reads requested so far.
+    asked: AtomicU64,
+    is_polling: AtomicBool,
+}
+
+impl Notifications {
+    pub(crate) fn new(kv: &Arc<KvClient>) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            listeners: Mutex::default(),
+            seen: tokio::sync::Mutex::default(),
+            asked: AtomicU64::default(),
+            is_polling: AtomicBool::default(),
+        })
+    }
+
     fn listeners(&self) -> Vec<Arc<Listener>> {
         let mut listeners = self.listeners.lock();
         listeners.retain(|listener| listener.strong_count() > 0);
@@ -238,14 +248,14 @@ impl Hub {
     }
 
     /// Reads what was said since the last time and hands it out.
-    async fn read(&self, gateway: &Gateway) -> Result<(), SqlError> {
+    async fn read(&self) -> Result<(), SqlError> {
         let asked = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
         let mut seen = self.seen.lock().await;
         if seen.served >= asked {
             return Ok(());
         }
         let served = self.asked.load(Ordering::SeqCst);
-        let txn = Txn::begin(gateway.kv().clone(), false);
+        let txn = Txn::begin(self.kv.clone(), false);
         let (mut there, mut left) = (HashSet::new(), Some(span()));
         let mut new = Vec::new();
         while let Some(span) = left {
@@ -267,50 +277,48 @@ impl Hub {
         }
         Ok(())
     }
-}
 
-impl Gateway {
     /// A session listens from now on: it hears nothing that was said before.
     ///
     /// # Errors
     /// What was said before cannot be read.
     pub async fn add_listener(self: &Arc<Self>, listener: &Arc<Listener>) -> Result<(), SqlError> {
-        self.hub.read(self).await?;
-        let mut listeners = self.hub.listeners.lock();
+        self.read().await?;
+        let mut listeners = self.listeners.lock();
         if !listeners.iter().any(|known| known.as_ptr() == Arc::as_ptr(listener)) {
             listeners.push(Arc::downgrade(listener));
         }
-        if !self.hub.is_polling.swap(true, Ordering::SeqCst) {
+        if !self.is_polling.swap(true, Ordering::SeqCst) {
             runtime::spawn(poll_while_listening(Arc::downgrade(self)));
         }
         Ok(())
     }
 
     /// Somebody may have said something.
-    pub async fn poll_notifications(&self) {
-        if self.hub.listeners().is_empty() {
+    pub async fn poll(&self) {
+        if self.listeners().is_empty() {
             return;
         }
-        if let Err(error) = self.hub.read(self).await {
+        if let Err(error) = self.read().await {
             tracing::debug!(%error, "notifications cannot be read");
         }
     }
 
     /// After a commit that has said something: everybody reads it.
-    pub async fn broadcast(self: &Arc<Self>) {
+    pub async fn broadcast(&self) {
         let request = pb::BarrierRequest { notified: true, ..pb::BarrierRequest::default() };
-        let sender = self.kv().sender();
-        let asked = self.connector().nodes().into_iter().map(|node| {
+        let sender = self.kv.sender();
+        let asked = sender.connector().nodes().into_iter().map(|node| {
             let body = node_request::Body::Barrier(request.clone());
             sender.call(node, Vec::new(), Some(body), NOTIFY_TIMEOUT)
         });
         join_all(asked).await;
-        let before = self.kv().clock().physical().bound_before(NOTIFICATION_TTL).0;
+        let before = self.kv.clock().physical().bound_before(NOTIFICATION_TTL).0;
         let old = Span::new(
             keys::system_prefix(SystemClass::Notifications),
             keys::system_key(SystemClass::Notifications, &before.to_be_bytes()),
         );
-        let kv = self.kv().clone();
+        let kv = self.kv.clone();
         runtime::spawn(async move {
             // Others may delete the same.
             let _ = delete_all(&kv, old).await;
@@ -319,17 +327,17 @@ impl Gateway {
 }
 
 /// Reads for as long as somebody listens.
-async fn poll_while_listening(gateway: Weak<Gateway>) {
+async fn poll_while_listening(notifications: Weak<Notifications>) {
     loop {
         runtime::pause(NOTIFICATION_POLL_INTERVAL).await;
-        let Some(gateway) = gateway.upgrade() else { return };
-        if gateway.hub.listeners().is_empty() {
-            gateway.hub.is_polling.store(false, Ordering::SeqCst);
-            if gateway.hub.listeners().is_empty() {
+        let Some(notifications) = notifications.upgrade() else { return };
+        if notifications.listeners().is_empty() {
+            notifications.is_polling.store(false, Ordering::SeqCst);
+            if notifications.listeners().is_empty() {
                 return;
             }
-            gateway.hub.is_polling.store(true, Ordering::SeqCst);
+            notifications.is_polling.store(true, Ordering::SeqCst);
         }
-        gateway.poll_notifications().await;
+        notifications.poll().await;
     }
 }

@@ -8,6 +8,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,10 +24,11 @@ use quorate_planner::full_name::local;
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_proto::pb::{self, node_request};
 
-use crate::config::{SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_INVALIDATE_TIMEOUT};
-use crate::kvclient::Txn;
-use crate::schema::changer::ATTEMPTS_MAX;
-use crate::{Gateway, runtime};
+use crate::config::{
+    CONFLICT_ATTEMPTS_MAX, SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_INVALIDATE_TIMEOUT,
+};
+use crate::kvclient::{KvClient, Txn};
+use crate::runtime;
 
 /// Either lets a role take numbers.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
@@ -34,14 +36,6 @@ const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
 const BLOCK: i64 = 32;
 /// The most that a block has.
 const BLOCK_MAX: i64 = 8192;
-
-/// Blocks that a gateway has taken.
-#[derive(Debug, Default)]
-pub struct Sequences {
-    blocks: Mutex<HashMap<TableId, Block>>,
-    /// One block is taken at a time.
-    taking: tokio::sync::Mutex<()>,
-}
 
 #[derive(Debug, Clone, Copy)]
 struct Block {
@@ -52,7 +46,23 @@ struct Block {
     taken_at: Duration,
 }
 
+/// The blocks of sequence values that this gateway has reserved.
+pub struct Sequences {
+    kv: Arc<KvClient>,
+    blocks: Mutex<HashMap<TableId, Block>>,
+    /// Serializes the reservation of blocks.
+    taking: tokio::sync::Mutex<()>,
+}
+
 impl Sequences {
+    pub(crate) fn new(kv: &Arc<KvClient>) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            blocks: Mutex::default(),
+            taking: tokio::sync::Mutex::default(),
+        })
+    }
+
     /// The next value of a block that has one left.
     fn next(&self, id: TableId) -> Option<i64> {
         let mut blocks = self.blocks.lock();
@@ -86,28 +96,26 @@ impl Sequences {
     pub fn forget(&self, ids: &[u64]) {
         self.blocks.lock().retain(|id, _| !ids.contains(&id.0));
     }
-}
 
-impl Gateway {
     async fn next_value(&self, def: &SequenceDef) -> Result<i64, SqlError> {
-        let _one = self.sequences.taking.lock().await;
-        if let Some(value) = self.sequences.next(def.id) {
+        let _one = self.taking.lock().await;
+        if let Some(value) = self.next(def.id) {
             return Ok(value);
         }
-        let now = self.kv().clock().monotonic();
-        let size = self.sequences.wanted(def, now);
+        let now = self.kv.clock().monotonic();
+        let size = self.wanted(def, now);
         let run = self.move_sequence(def, |state| def.take(state, size)).await?;
         let increment = def.increment;
         let next = run.first.wrapping_add(increment);
         let block = Block { next, left: run.count - 1, increment, size, taken_at: now };
-        self.sequences.blocks.lock().insert(def.id, block);
+        self.blocks.lock().insert(def.id, block);
         Ok(run.first)
     }
 
     /// The next value of a sequence that a transaction has restarted.
     async fn next_in(&self, txn: &Txn, def: &SequenceDef) -> Result<i64, SqlError> {
-        let _one = self.sequences.taking.lock().await;
-        let (run, after) = def.take(self.sequence_state(txn, def).await?, 1)?;
+        let _one = self.taking.lock().await;
+        let (run, after) = def.take(sequence_state(txn, def).await?, 1)?;
         txn.write(WriteOp::put(def.key(), after.encode()))?;
         Ok(run.first)
     }
@@ -119,14 +127,14 @@ impl Gateway {
         step: impl Fn(SequenceState) -> Result<(T, SequenceState), SqlError>,
     ) -> Result<T, SqlError> {
         let mut last = None;
-        for _ in 0..ATTEMPTS_MAX {
-            let txn = Txn::begin(self.kv().clone(), true);
+        for _ in 0..CONFLICT_ATTEMPTS_MAX {
+            let txn = Txn::begin(self.kv.clone(), true);
             let stored = txn.get(vec![def.key()]).await?.pop().flatten();
             let state = stored.map(|bytes| SequenceState::decode(&bytes)).transpose()?;
             let (answer, after) = step(state.unwrap_or_else(|| def.beginning()))?;
             txn.write(WriteOp::put(def.key(), after.encode()))?;
             let intent = txn.intent().ok_or_else(|| SqlError::internal("nothing is written"))?;
-            match self.kv().clone().commit(intent).await {
+            match self.kv.clone().commit(intent).await {
                 Ok(_) => return Ok(answer),
                 Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
                 Err(e) => return Err(e),
@@ -137,35 +145,34 @@ impl Gateway {
 
     async fn set_value(&self, def: &SequenceDef, state: SequenceState) -> Result<(), SqlError> {
         self.move_sequence(def, |_| Ok(((), state))).await?;
-        self.forget_sequences(&[def.id]).await;
+        self.invalidate_everywhere(&[def.id]).await;
         Ok(())
     }
 
     /// Has every gateway that answers give up its blocks.
-    pub(crate) async fn forget_sequences(&self, ids: &[TableId]) {
+    pub(crate) async fn invalidate_everywhere(&self, ids: &[TableId]) {
         if ids.is_empty() {
             return;
         }
         let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
-        self.sequences.forget(&ids);
+        self.forget(&ids);
         let request = pb::BarrierRequest { forgotten_sequences: ids, ..Default::default() };
-        let sender = self.kv().sender();
-        let asked = self.connector().nodes().into_iter().map(|node| {
+        let sender = self.kv.sender();
+        let asked = self.kv.sender().connector().nodes().into_iter().map(|node| {
             let body = node_request::Body::Barrier(request.clone());
             sender.call(node, Vec::new(), Some(body), SEQUENCE_INVALIDATE_TIMEOUT)
         });
         join_all(asked).await;
     }
+}
 
-    /// Where a sequence is, for a backup.
-    pub(crate) async fn sequence_state(
-        &self,
-        txn: &Txn,
-        def: &SequenceDef,
-    ) -> Result<SequenceState, SqlError> {
-        let stored = txn.get(vec![def.key()]).await?.pop().flatten();
-        stored.map_or_else(|| Ok(def.beginning()), |bytes| SequenceState::decode(&bytes))
-    }
+/// Where a sequence is, for a backup.
+pub(crate) async fn sequence_state(
+    txn: &Txn,
+    def: &SequenceDef,
+) -> Result<SequenceState, SqlError> {
+    let stored = txn.get(vec![def.key()]).await?.pop().flatten();
+    stored.map_or_else(|| Ok(def.beginning()), |bytes| SequenceState::decode(&bytes))
 }
 
 /// The values that a session got last.
@@ -180,7 +187,7 @@ struct Last {
 
 /// The sequences of a catalog, as a statement asks them.
 pub struct Access {
-    gateway: Arc<Gateway>,
+    sequences: Arc<Sequences>,
     catalog: Arc<CatalogSnapshot>,
     /// The node's catalog, if it is newer.
     newer: Option<Arc<CatalogSnapshot>>,
@@ -199,12 +206,12 @@ impl fmt::Debug for Access {
 impl Access {
     /// For a statement of a session.
     pub fn new(
-        gateway: Arc<Gateway>,
+        sequences: Arc<Sequences>,
         catalog: Arc<CatalogSnapshot>,
         session: Arc<SessionSequences>,
         role: TableId,
     ) -> Self {
-        Self { gateway, catalog, newer: None, session, role, restarted: None }
+        Self { sequences, catalog, newer: None, session, role, restarted: None }
     }
 
     /// The same with the rights of a newer catalog as well.
@@ -302,9 +309,9 @@ impl SequenceAccess for Access {
     fn next(&self, of: &SequenceName) -> Result<i64, SqlError> {
         let def = self.find_for(of, NEXT)?;
         let value = match self.keeper(def) {
-            Some(txn) => waited(self.gateway.next_in(txn, def))?,
-            None if let Some(value) = self.gateway.sequences.next(def.id) => value,
-            None => waited(self.gateway.next_value(def))?,
+            Some(txn) => waited(self.sequences.next_in(txn, def))?,
+            None if let Some(value) = self.sequences.next(def.id) => value,
+            None => waited(self.sequences.next_value(def))?,
         };
         let mut last = self.session.0.lock();
         last.of = Some(def.id);
@@ -330,11 +337,11 @@ impl SequenceAccess for Access {
     fn place(&self, of: &SequenceName) -> Result<(i64, bool), SqlError> {
         let def = self.find(of)?;
         let keeper = self.keeper(def);
-        if let Some(last) = self.gateway.sequences.last(def.id).filter(|_| keeper.is_none()) {
+        if let Some(last) = self.sequences.last(def.id).filter(|_| keeper.is_none()) {
             return Ok((last, true));
         }
-        let txn = Txn::begin(self.gateway.kv().clone(), true);
-        let state = waited(self.gateway.sequence_state(keeper.unwrap_or(&txn), def))?;
+        let txn = Txn::begin(self.sequences.kv.clone(), true);
+        let state = waited(sequence_state(keeper.unwrap_or(&txn), def))?;
         Ok((state.last, state.called))
     }
 
@@ -344,7 +351,7 @@ impl SequenceAccess for Access {
         let state = SequenceState { last: value, called };
         match self.keeper(def) {
             Some(txn) => txn.write(WriteOp::put(def.key(), state.encode()))?,
-            None => waited(self.gateway.set_value(def, state))?,
+            None => waited(self.sequences.set_value(def, state))?,
         }
         if called {
             let mut last = self.session.0.lock();

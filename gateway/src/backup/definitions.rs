@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_planner::catalog::defs::SchemaDef;
-use quorate_planner::catalog::defs::{Reads, ViewDef};
+use quorate_planner::catalog::defs::{Reads, SchemaDef, ViewDef};
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::roles::{
     AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings,
@@ -18,8 +17,8 @@ use quorate_planner::full_name::parts;
 use quorate_planner::kv::WriteOp;
 use serde::{Deserialize, Serialize};
 
-use crate::Gateway;
 use crate::kvclient::Txn;
+use crate::sequences::sequence_state;
 
 /// A sequence and where it was.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -369,28 +368,25 @@ impl Definitions {
     }
 }
 
-impl Gateway {
-    /// Those of a catalog, with the values that a transaction reads.
-    pub(crate) async fn definitions(
-        &self,
-        txn: &Txn,
-        catalog: &CatalogSnapshot,
-    ) -> Result<Definitions, SqlError> {
-        let kept = |name: &str| !is_temporary(parts(name).0);
-        let types = catalog.types().map(|def| TypeDef::clone(def)).collect();
-        let mut sequences = Vec::new();
-        for definition in catalog.sequences().filter(|def| kept(&def.name)).cloned() {
-            let SequenceState { last, called } = self.sequence_state(txn, &definition).await?;
-            sequences.push(SequenceBackup { definition, last, called });
-        }
-        let views = catalog.views().filter(|view| kept(&view.name));
-        let views = views.map(|view| ViewDef::clone(view)).collect();
-        let schemas = catalog.kept_schemas().filter(|def| !is_temporary(&def.name));
-        let schemas = schemas.map(|def| SchemaDef::clone(def)).collect();
-        let roles = catalog.access().roles().filter(|role| role.id != FIRST);
-        let roles = roles.map(|role| RoleDef::clone(role)).collect();
-        let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
-        let system = catalog.access().system.clone();
-        Ok(Definitions { types, sequences, views, schemas, roles, access, system })
+/// Those of a catalog, with the values that a transaction reads.
+pub(crate) async fn read_definitions(
+    txn: &Txn,
+    catalog: &CatalogSnapshot,
+) -> Result<Definitions, SqlError> {
+    let kept = |name: &str| !is_temporary(parts(name).0);
+    let types = catalog.types().map(|def| TypeDef::clone(def)).collect();
+    let mut sequences = Vec::new();
+    for definition in catalog.sequences().filter(|def| kept(&def.name)).cloned() {
+        let SequenceState { last, called } = sequence_state(txn, &definition).await?;
+        sequences.push(SequenceBackup { definition, last, called });
     }
+    let views = catalog.views().filter(|view| kept(&view.name));
+    let views = views.map(|view| ViewDef::clone(view)).collect();
+    let schemas = catalog.kept_schemas().filter(|def| !is_temporary(&def.name));
+    let schemas = schemas.map(|def| SchemaDef::clone(def)).collect();
+    let roles = catalog.access().roles().filter(|role| role.id != FIRST);
+    let roles = roles.map(|role| RoleDef::clone(role)).collect();
+    let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
+    let system = catalog.access().system.clone();
+    Ok(Definitions { types, sequences, views, schemas, roles, access, system })
 }

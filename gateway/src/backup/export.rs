@@ -17,17 +17,21 @@ use quorate_txn::clock::NodeClock;
 use quorate_txn::keys::prefix_end;
 
 use super::chain::Base;
+use super::definitions::read_definitions;
 use super::files::{FILE_BYTES, FileInfo, GONE, PRESENT, Rows};
 use super::history::{add_history, unchanged_since};
 use super::manifest::{CHANGES_FORMAT, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup};
+use super::schedules::Schedules;
 use super::store::{self, Store};
 use super::{PARALLEL, Summary, Wanted};
+use crate::cluster::Cluster;
+use crate::jobs::Jobs;
 use crate::kvclient::changes::{Changes, Past};
-use crate::kvclient::errors::too_old;
+use crate::kvclient::errors::{check_own_clock, too_old};
 use crate::kvclient::statement_info::StatementInfo;
-use crate::kvclient::{Txn, tokens};
-use crate::schema::catalog::read;
-use crate::{Gateway, runtime};
+use crate::kvclient::{KvClient, Txn, tokens};
+use crate::runtime;
+use crate::schema::catalog::{CatalogStore, read};
 
 /// Files after which a backup that is being made is written down.
 const NOTED_EVERY: usize = 32;
@@ -93,7 +97,40 @@ struct Run {
     changes: bool,
 }
 
-impl Gateway {
+/// Makes and lists backups.
+pub struct Backups {
+    kv: Arc<KvClient>,
+    catalog: Arc<CatalogStore>,
+    cluster: Arc<Cluster>,
+    jobs: Arc<Jobs>,
+    schedules: Arc<Schedules>,
+}
+
+impl Backups {
+    pub(crate) fn new(
+        kv: &Arc<KvClient>,
+        catalog: &Arc<CatalogStore>,
+        cluster: &Arc<Cluster>,
+        jobs: &Arc<Jobs>,
+        schedules: &Arc<Schedules>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            catalog: catalog.clone(),
+            cluster: cluster.clone(),
+            jobs: jobs.clone(),
+            schedules: schedules.clone(),
+        })
+    }
+
+    /// The backups at a url, the oldest first, and a warning for each that cannot be read.
+    ///
+    /// # Errors
+    /// The url cannot be read, or none of its backups can.
+    pub async fn list(&self, url: &str) -> Result<(Vec<Summary>, Vec<SqlError>), SqlError> {
+        super::listing::list(&*store::open(url)?).await
+    }
+
     /// Backs up tables, or all, as of now. The second value is warnings for the client.
     ///
     /// # Errors
@@ -117,17 +154,17 @@ impl Gateway {
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
         let base = match wanted.changes {
-            true => Base::newest(&*store, &self.cluster(), &mut warnings).await?,
+            true => Base::newest(&*store, &self.cluster_id(), &mut warnings).await?,
             false => None,
         };
         let txn = self.begin_snapshot().await?;
         let export = self.export(txn, tables, store, base, wanted.history);
-        Ok((self.as_job("BACKUP".into(), export).await?, warnings))
+        Ok((self.jobs.run("BACKUP".into(), export).await?, warnings))
     }
 
     /// The cluster's id, in hexadecimal.
-    fn cluster(&self) -> String {
-        hex::encode(self.kv().sender().cluster_id())
+    fn cluster_id(&self) -> String {
+        hex::encode(self.kv.sender().cluster_id())
     }
 
     /// Writes what this transaction reads, or what has changed since a backup.
@@ -139,14 +176,14 @@ impl Gateway {
         base: Option<Base>,
         history: bool,
     ) -> Result<Summary, SqlError> {
-        let cluster_format = self.report().await?.format.max(OLDEST_FORMAT);
+        let cluster_format = self.cluster.report().await?.format.max(OLDEST_FORMAT);
         let moment = txn.read_ts();
         let catalog = read(&txn).await?;
         // Pages compare definitions with the copy here, which must not be the older one.
-        self.newest_catalog().await?;
+        self.catalog.refresh().await?;
         let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
         let definitions = chosen(&catalog, &super::definitions::with_partitions(&all, tables))?;
-        let mut others = self.definitions(&txn, &catalog).await?;
+        let mut others = read_definitions(&txn, &catalog).await?;
         if !tables.is_empty() {
             others.only_for(&definitions.iter().collect::<Vec<_>>());
         }
@@ -166,9 +203,9 @@ impl Gateway {
             tables: definitions.iter().map(without_files).collect(),
             tokens: Vec::new(),
             definitions: others,
-            cluster: self.cluster(),
+            cluster: self.cluster_id(),
             base: base.map(|base| (base.folder, base.length)),
-            schedules: if tables.is_empty() { self.schedules().await? } else { Vec::new() },
+            schedules: if tables.is_empty() { self.schedules.list().await? } else { Vec::new() },
             since: None,
             unauthenticated: false,
         };
@@ -177,7 +214,7 @@ impl Gateway {
             store,
             folder,
             files: AtomicU64::new(1),
-            clock: self.kv().clock().clone(),
+            clock: self.kv.clock().clone(),
             rest: rest(std::thread::available_parallelism().map_or(1, usize::from)),
             history_after,
             history_since: AtomicU64::new(0),
@@ -203,17 +240,17 @@ impl Gateway {
 
     /// Where ranges begin that may be merged with the one before.
     async fn merging_ranges(&self) -> Result<Vec<Bytes>, SqlError> {
-        let placed = self.placed_ranges(&Bytes::new(), &Bytes::new()).await?;
+        let placed = self.cluster.placed_ranges(&Bytes::new(), &Bytes::new()).await?;
         // What is not known yet was cut a moment ago.
         Ok(placed.into_iter().filter(|p| !p.apart).map(|p| p.descriptor.start).collect())
     }
 
     /// A transaction that reads a moment after everything acknowledged by now (rule Z1).
     pub(super) async fn begin_snapshot(&self) -> Result<Txn, SqlError> {
-        let txn = Txn::begin(self.kv().clone(), false);
+        let txn = Txn::begin(self.kv.clone(), false);
         txn.defer().await;
-        self.check_clock()?;
-        txn.set_as_of(self.kv().clock().now())?;
+        check_own_clock(self.kv.clock())?;
+        txn.set_as_of(self.kv.clock().now())?;
         Ok(txn.statement(StatementInfo::default()))
     }
 
@@ -255,7 +292,7 @@ impl Gateway {
         let mut starts = Vec::new();
         let mut key = prefix.clone();
         loop {
-            let route = self.kv().sender().route(&key).await.map_err(|error| {
+            let route = self.kv.sender().route(&key).await.map_err(|error| {
                 SqlError::new(SqlState::CANNOT_CONNECT_NOW, "a range is not available")
                     .with_detail(error.to_string())
             })?;

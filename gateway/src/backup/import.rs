@@ -9,18 +9,23 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_planner::catalog::{TableDef, TableId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
+use quorate_planner::plan::Planner;
 use quorate_proto::Timestamp;
 
 use super::chain::Chain;
 use super::files::{self, FileInfo, damaged, states};
 use super::listing::{check_origin, find};
 use super::manifest::{Manifest, TableBackup};
-use super::markers::RestoreMarker;
-use super::publish::{check_names, is_retryable};
+use super::markers::{RestoreMarker, RestoreMarkers};
+use super::publish::check_names;
+use super::schedules::Schedules;
 use super::store::{self, Store};
-use super::{PARALLEL, Summary};
-use crate::kvclient::{Txn, tokens};
-use crate::{Gateway, runtime};
+use super::{PARALLEL, Summary, is_retryable};
+use crate::cluster::Cluster;
+use crate::kvclient::{KvClient, Txn, tokens};
+use crate::runtime;
+use crate::schema::catalog::CatalogStore;
+use crate::schema::changer::SchemaChanger;
 
 /// Bytes of rows that one transaction writes at most, unless it is one row,
 const TXN_BYTES: usize = 1 << 20;
@@ -31,7 +36,7 @@ const ATTEMPTS_MAX: usize = 20;
 
 /// What the parts of a restore share.
 pub(super) struct Import {
-    pub(super) gateway: Arc<Gateway>,
+    pub(super) restores: Arc<Restores>,
     store: Arc<dyn Store>,
     folder: String,
     /// What was later is left out.
@@ -41,7 +46,38 @@ pub(super) struct Import {
     written: AtomicU64,
 }
 
-impl Gateway {
+/// Restores backups.
+pub struct Restores {
+    pub(super) kv: Arc<KvClient>,
+    pub(super) catalog: Arc<CatalogStore>,
+    pub(super) planner: Arc<Planner>,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) schema: Arc<SchemaChanger>,
+    pub(super) schedules: Arc<Schedules>,
+    pub(super) markers: Arc<RestoreMarkers>,
+}
+
+impl Restores {
+    pub(crate) fn new(
+        kv: &Arc<KvClient>,
+        catalog: &Arc<CatalogStore>,
+        planner: &Arc<Planner>,
+        cluster: &Arc<Cluster>,
+        schema: &Arc<SchemaChanger>,
+        schedules: &Arc<Schedules>,
+        markers: &Arc<RestoreMarkers>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            catalog: catalog.clone(),
+            planner: planner.clone(),
+            cluster: cluster.clone(),
+            schema: schema.clone(),
+            schedules: schedules.clone(),
+            markers: markers.clone(),
+        })
+    }
+
     /// Restores tables, or all, as they were at a moment if a backup at a url knows that, else from
     /// the newest before it. The second value is warnings for the client.
     ///
@@ -67,14 +103,14 @@ impl Gateway {
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
         let (folder, mut manifest, moment) = find(&*store, url, upto, &mut warnings).await?;
-        manifest.check_cluster(self.report().await?.format)?;
+        manifest.check_cluster(self.cluster.report().await?.format)?;
         choose(&mut manifest, names)?;
         let mut summary = Summary { timestamp: moment, since: moment, ..manifest.summary() };
         let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
         warnings.extend(check_origin(&*store, &chain)?);
         let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
         let count = tables.len() as u64;
-        let first = self.allocate_ids(count.max(1) + others.ids()).await?;
+        let first = self.cluster.allocate_ids(count.max(1) + others.ids()).await?;
         let mut definitions: Vec<TableDef> = tables
             .iter()
             .zip(first..)
@@ -84,16 +120,16 @@ impl Gateway {
                 ..table.definition.clone()
             })
             .collect();
-        let catalog = self.newest_catalog().await?;
+        let catalog = self.catalog.refresh().await?;
         check_names(&catalog, &definitions)?;
         let before: Vec<TableId> = tables.iter().map(|table| table.definition.id).collect();
         let other_ids = first + count.max(1);
         refer_to_new(&mut definitions, &before, first);
         let others = others.settle(&catalog, other_ids, &before, &mut definitions)?;
         let marker = RestoreMarker::new(first, count);
-        let restoring = self.hide(&marker).await?;
+        let restoring = self.markers.create(&marker).await?;
         let import = Arc::new(Import {
-            gateway: self.clone(),
+            restores: self.clone(),
             store,
             folder,
             moment,
@@ -113,16 +149,16 @@ impl Gateway {
         for file in tokens {
             import.write_tokens(&file).await?;
         }
-        let gateway = self.clone();
+        let restores = self.clone();
         // It is ended also if the client goes: others are to be told of what is committed.
         let revealed = runtime::spawn(async move {
             let _restoring = restoring;
-            gateway.reveal(marker, definitions, others).await
+            restores.reveal(marker, definitions, others).await
         });
         warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
         // The tables are there, whatever becomes of schedules.
         for schedule in schedules {
-            warnings.extend(self.restore_schedule(schedule).await.err());
+            warnings.extend(self.schedules.restore(schedule).await.err());
         }
         Ok((summary, warnings))
     }
@@ -174,7 +210,7 @@ impl Import {
     ) -> Result<(), SqlError> {
         for (table, definition) in tables.iter().zip(definitions) {
             let keys = self.keys(definition, table.splits.iter())?;
-            if let Err(error) = self.gateway.split_at(keys).await {
+            if let Err(error) = self.restores.cluster.split_at(keys).await {
                 tracing::warn!(%error, "a restored table is not split as it was");
             }
         }
@@ -189,7 +225,8 @@ impl Import {
     ) -> Result<(), SqlError> {
         for (table, definition) in tables.iter().zip(definitions) {
             let free = table.splits.iter().filter(|split| !table.apart.contains(split));
-            if let Err(error) = self.gateway.unsplit_at(self.keys(definition, free)?).await {
+            if let Err(error) = self.restores.cluster.unsplit_at(self.keys(definition, free)?).await
+            {
                 tracing::warn!(%error, "ranges of a restored table stay apart");
             }
         }
@@ -232,7 +269,7 @@ impl Import {
         file: FileInfo,
     ) -> BoxFuture<'static, Result<(), SqlError>> {
         Box::pin(async move {
-            self.gateway.check_marker(&self.marker).await?;
+            self.restores.markers.check(&self.marker).await?;
             let rows = self.rows(&self.folder, &file).await?;
             let states = states(&file, rows, self.moment)?;
             let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
@@ -247,9 +284,9 @@ impl Import {
         rows: &[(Bytes, Bytes)],
     ) -> Result<(), SqlError> {
         let prefix = table.prefix();
-        let (catalog, _) = self.gateway.catalog().current().beside(&table.name);
-        let backfill = self.gateway.planner().backfill(table, &catalog)?;
-        let txn: Arc<dyn KvTxn> = Arc::new(Txn::begin(self.gateway.kv().clone(), true));
+        let (catalog, _) = self.restores.catalog.current().beside(&table.name);
+        let backfill = self.restores.planner.backfill(table, &catalog)?;
+        let txn: Arc<dyn KvTxn> = Arc::new(Txn::begin(self.restores.kv.clone(), true));
         let mut left = rows;
         while !left.is_empty() {
             let (now, later) = left.split_at(batch(left));
@@ -289,11 +326,11 @@ impl Import {
     async fn commit(&self, writes: Vec<WriteOp>) -> Result<(), SqlError> {
         let mut attempt = 1;
         loop {
-            let txn = Txn::begin(self.gateway.kv().clone(), true);
+            let txn = Txn::begin(self.restores.kv.clone(), true);
             for write in &writes {
                 txn.write(WriteOp { must_be_absent: false, ..write.clone() })?;
             }
-            match self.gateway.commit_of_restore(&txn).await {
+            match txn.commit_writes().await {
                 Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
                 done => return done,
             }
@@ -304,7 +341,7 @@ impl Import {
     /// made once.
     async fn write_tokens(&self, file: &FileInfo) -> Result<(), SqlError> {
         let prefix = tokens::all().start;
-        let now = self.gateway.kv().clock().now();
+        let now = self.restores.kv.clock().now();
         let states = states(file, self.rows(&self.folder, file).await?, self.moment)?;
         let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
         let rows: Vec<_> = rows.filter(|(_, value)| tokens::is_kept(value, now)).collect();
@@ -312,13 +349,13 @@ impl Import {
             let keys: Vec<Bytes> = rows.iter().map(|(key, _)| with_prefix(&prefix, key)).collect();
             let mut attempt = 1;
             loop {
-                let txn = Txn::begin(self.gateway.kv().clone(), true);
+                let txn = Txn::begin(self.restores.kv.clone(), true);
                 let known = txn.get(keys.clone()).await?;
                 let new = keys.iter().zip(rows).zip(known).filter(|(_, known)| known.is_none());
                 for ((key, (_, value)), _) in new {
                     txn.write(WriteOp::put(key.clone(), value.clone()))?;
                 }
-                match self.gateway.commit_of_restore(&txn).await {
+                match txn.commit_writes().await {
                     Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
                     done => break done?,
                 }

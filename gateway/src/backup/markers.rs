@@ -26,10 +26,10 @@ use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
 use crate::config::LATE_COMMIT_WINDOW;
-use crate::kvclient::Txn;
-use crate::schema::abandoned::BuildGuard;
-use crate::schema::changer::delete_all;
-use crate::{Gateway, runtime};
+use crate::kvclient::internal::delete_all;
+use crate::kvclient::{KvClient, Txn};
+use crate::runtime;
+use crate::schema::builds::{BuildGuard, Builds};
 
 /// Ids of tables that nobody sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -96,23 +96,33 @@ fn given_up() -> SqlError {
         .with_detail("Nothing of it is visible.")
 }
 
-impl Gateway {
+/// Stores the markers of running restores, and cleans up after restores that died.
+pub struct RestoreMarkers {
+    kv: Arc<KvClient>,
+    builds: Arc<Builds>,
+}
+
+impl RestoreMarkers {
+    pub(crate) fn new(kv: &Arc<KvClient>, builds: &Arc<Builds>) -> Arc<Self> {
+        Arc::new(Self { kv: kv.clone(), builds: builds.clone() })
+    }
+
     /// Writes down that these ids are being restored; they are for as long as the value lives.
-    pub(super) async fn hide(&self, marker: &RestoreMarker) -> Result<BuildGuard, SqlError> {
-        let building = self.begin_build(TableId(marker.first));
+    pub(super) async fn create(&self, marker: &RestoreMarker) -> Result<BuildGuard, SqlError> {
+        let building = self.builds.begin(TableId(marker.first));
         self.store_marker(marker).await?;
         Ok(building)
     }
 
     async fn store_marker(&self, marker: &RestoreMarker) -> Result<(), SqlError> {
-        let txn = Txn::begin(self.kv().clone(), true);
+        let txn = Txn::begin(self.kv.clone(), true);
         txn.write(marker.put()?)?;
-        self.commit_of_restore(&txn).await
+        txn.commit_writes().await
     }
 
     /// Makes sure that nobody has given the restore up. What was written since is deleted, too.
-    pub(super) async fn check_marker(&self, marker: &RestoreMarker) -> Result<(), SqlError> {
-        let txn = Txn::begin(self.kv().clone(), true);
+    pub(super) async fn check(&self, marker: &RestoreMarker) -> Result<(), SqlError> {
+        let txn = Txn::begin(self.kv.clone(), true);
         match marker.stored(&txn).await? {
             Some(stored) if stored == *marker => Ok(()),
             stored => {
@@ -123,33 +133,25 @@ impl Gateway {
         }
     }
 
-    /// Commits what was written, if anything was.
-    pub(super) async fn commit_of_restore(&self, txn: &Txn) -> Result<(), SqlError> {
-        match txn.intent() {
-            Some(intent) => self.kv().clone().commit(intent).await.map(drop),
-            None => Ok(()),
-        }
-    }
-
     /// One look for restores that nobody carries out any more. They are given up in the background:
     /// first each is marked and what it has written is deleted; when nothing can come any more, it
     /// is deleted once more, and the row too.
     pub async fn check_dead_restores(self: &Arc<Self>, dead: &mut DeadRestores) {
-        let Ok(restores) = self.restore_markers().await else { return };
+        let Ok(restores) = self.list().await else { return };
         dead.retain(|marker, _| restores.contains(marker));
-        let now = self.kv().clock().monotonic();
+        let now = self.kv.clock().monotonic();
         for marker in restores {
             let since = dead.entry(marker).or_insert(now);
             let too_early = marker.given_up > 0 && now.saturating_sub(*since) < LATE_COMMIT_WINDOW;
-            if too_early || !self.is_abandoned(TableId(marker.first), since).await {
+            if too_early || !self.builds.is_abandoned(TableId(marker.first), since).await {
                 continue;
             }
-            let gateway = self.clone();
+            let markers = self.clone();
             // From now on somebody says so.
-            let building = self.begin_build(TableId(marker.first));
+            let building = self.builds.begin(TableId(marker.first));
             runtime::spawn(async move {
                 let _building = building;
-                if let Err(error) = gateway.give_up(marker).await {
+                if let Err(error) = markers.give_up(marker).await {
                     tracing::warn!(%error, "a restore that died could not be taken back yet");
                 }
             });
@@ -157,8 +159,8 @@ impl Gateway {
     }
 
     /// All restores that are under way, or were when they died.
-    pub(super) async fn restore_markers(&self) -> Result<Vec<RestoreMarker>, SqlError> {
-        let txn = Txn::begin(self.kv().clone(), true);
+    pub(super) async fn list(&self) -> Result<Vec<RestoreMarker>, SqlError> {
+        let txn = Txn::begin(self.kv.clone(), true);
         let mut found = Vec::new();
         for legacy in [true, false] {
             let first = keys::system_prefix(class(legacy));
@@ -176,7 +178,7 @@ impl Gateway {
 
     /// The next step of giving a restore up.
     pub(super) async fn give_up(&self, marker: RestoreMarker) -> Result<(), SqlError> {
-        let txn = Txn::begin(self.kv().clone(), true);
+        let txn = Txn::begin(self.kv.clone(), true);
         if marker.stored(&txn).await? != Some(marker) {
             // Another gateway was first, or its tables are visible.
             return Ok(());
@@ -184,15 +186,15 @@ impl Gateway {
         if marker.given_up == 0 {
             tracing::warn!(first = marker.first, "takes back a restore that died");
             txn.write(RestoreMarker { given_up: 1, ..marker }.put()?)?;
-            self.commit_of_restore(&txn).await?;
+            txn.commit_writes().await?;
         }
         for id in marker.first..marker.first + marker.count {
             let prefix = keys::table_prefix(id);
-            delete_all(self.kv(), Span::new(prefix.clone(), keys::prefix_end(&prefix))).await?;
+            delete_all(&self.kv, Span::new(prefix.clone(), keys::prefix_end(&prefix))).await?;
         }
         if marker.given_up > 0 {
             txn.write(WriteOp::delete(marker.key()))?;
-            self.commit_of_restore(&txn).await?;
+            txn.commit_writes().await?;
         }
         Ok(())
     }

@@ -116,7 +116,7 @@ impl Import {
                 let done = found.is_none();
                 rows.extend(found.and_then(|(key, value)| Some((key, value?))));
                 if rows.len() >= ROWS || done {
-                    self.gateway.check_marker(&self.marker).await?;
+                    self.restores.markers.check(&self.marker).await?;
                     self.put(&table, &std::mem::take(&mut rows)).await?;
                 }
                 if done {

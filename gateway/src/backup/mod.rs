@@ -42,7 +42,7 @@
 
 mod chain;
 mod crontab;
-mod definitions;
+pub(crate) mod definitions;
 mod export;
 mod files;
 mod folder;
@@ -54,22 +54,23 @@ mod markers;
 mod merge;
 mod objects;
 mod publish;
+mod scheduler;
 mod schedules;
 mod sealed;
 mod store;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
 
-use crate::Gateway;
 use manifest::Kind;
 
-pub use markers::DeadRestores;
-pub use schedules::{Schedule, Watch, missing};
+pub use export::Backups;
+pub use import::Restores;
+pub use markers::{DeadRestores, RestoreMarkers};
+pub use scheduler::Scheduler;
+pub use schedules::{Schedule, Schedules, missing};
 
 /// Ranges or files that are worked on at the same time: each needs memory for one file.
 const PARALLEL: usize = 4;
@@ -100,12 +101,8 @@ pub struct Summary {
     pub bytes: u64,
 }
 
-impl Gateway {
-    /// The backups at a url, the oldest first, and a warning for each that cannot be read.
-    ///
-    /// # Errors
-    /// The url cannot be read, or none of its backups can.
-    pub async fn backups(&self, url: &str) -> Result<(Vec<Summary>, Vec<SqlError>), SqlError> {
-        listing::list(&*store::open(url)?).await
-    }
+/// Whether the same may succeed if it is done once more.
+fn is_retryable(error: &SqlError) -> bool {
+    [SqlState::SERIALIZATION_FAILURE, SqlState::STATEMENT_COMPLETION_UNKNOWN]
+        .contains(&error.sqlstate)
 }

@@ -7,12 +7,12 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 
 use super::definitions::Definitions;
+use super::import::Restores;
+use super::is_retryable;
 use super::markers::RestoreMarker;
-use crate::Gateway;
-use crate::config::ANNOUNCE_TIMEOUT;
+use crate::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
 use crate::kvclient::Txn;
 use crate::schema::catalog::read;
-use crate::schema::changer::ATTEMPTS_MAX;
 
 /// Refuses tables whose names, or those of their indexes, others have.
 ///
@@ -33,7 +33,7 @@ pub fn check_names(catalog: &CatalogSnapshot, tables: &[TableDef]) -> Result<(),
     Ok(())
 }
 
-impl Gateway {
+impl Restores {
     /// Makes restored tables visible to everybody; a warning if some nodes do not know of them yet.
     ///
     /// # Errors
@@ -44,12 +44,15 @@ impl Gateway {
         tables: Vec<TableDef>,
         others: Definitions,
     ) -> Result<Option<SqlError>, SqlError> {
-        self.check_marker(&marker).await?;
+        self.markers.check(&marker).await?;
         let mut last = None;
-        for _ in 0..ATTEMPTS_MAX {
+        for _ in 0..CONFLICT_ATTEMPTS_MAX {
             match self.try_reveal(&marker, &tables, &others).await {
                 Ok(version) => {
-                    return Ok(self.announce(Some(version), Vec::new(), ANNOUNCE_TIMEOUT).await);
+                    return Ok(self
+                        .schema
+                        .announce(Some(version), Vec::new(), ANNOUNCE_TIMEOUT)
+                        .await);
                 }
                 // The next attempt sees whether this one was committed.
                 Err(error) if is_retryable(&error) => last = Some(error),
@@ -65,7 +68,7 @@ impl Gateway {
         tables: &[TableDef],
         others: &Definitions,
     ) -> Result<u64, SqlError> {
-        let txn = Txn::begin(self.kv().clone(), true);
+        let txn = Txn::begin(self.kv.clone(), true);
         let catalog = read(&txn).await?;
         if catalog.table_by_id(TableId(marker.first)).is_some() {
             return Ok(catalog.version());
@@ -74,7 +77,7 @@ impl Gateway {
         others.check_names(&catalog)?;
         marker.reveal(&txn).await?;
         // They have their storage from this commit on.
-        let storage_since = self.kv().clock().now();
+        let storage_since = self.kv.clock().now();
         for table in tables {
             txn.write(codec::put_table(&TableDef { storage_since, ..table.clone() })?)?;
         }
@@ -83,13 +86,7 @@ impl Gateway {
         }
         let version = catalog.version() + 1;
         txn.write(codec::put_version(version))?;
-        self.commit_of_restore(&txn).await?;
+        txn.commit_writes().await?;
         Ok(version)
     }
-}
-
-/// Whether the same may succeed if it is done once more.
-pub fn is_retryable(error: &SqlError) -> bool {
-    [SqlState::SERIALIZATION_FAILURE, SqlState::STATEMENT_COMPLETION_UNKNOWN]
-        .contains(&error.sqlstate)
 }

@@ -9,14 +9,9 @@
 //! * *With history nothing is missing between two backups.* All gateways read the moment of the
 //!   last one until the next one is there, so that nothing after it is forgotten.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
-use quorate_planner::catalog::TableId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::sql;
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
@@ -25,12 +20,9 @@ use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
 use super::crontab::{self, next_time};
-use super::publish::is_retryable;
-use super::{Wanted, store};
-use crate::Gateway;
-use crate::kvclient::Txn;
-use crate::kvclient::active_readers::Reader;
-use crate::runtime;
+use super::{Wanted, is_retryable, store};
+use crate::cluster::Cluster;
+use crate::kvclient::{KvClient, Txn};
 
 /// How often a row is written that others write at the same time.
 const ATTEMPTS_MAX: usize = 20;
@@ -66,15 +58,6 @@ pub struct Schedule {
     pub last: Option<Timestamp>,
     /// Why the last attempt failed.
     pub error: Option<String>,
-}
-
-/// What a gateway remembers of schedules between two looks.
-#[derive(Debug, Default)]
-pub struct Watch {
-    /// Since when each was seen running without anybody who makes its backup.
-    orphans: BTreeMap<u64, Duration>,
-    /// Readers of the last backups.
-    held: BTreeMap<u64, (Timestamp, Reader)>,
 }
 
 fn key(name: &str) -> Bytes {
@@ -114,7 +97,7 @@ impl Schedule {
     }
 
     /// What is to be made now, if anything.
-    fn due(&self, now: Timestamp) -> Option<Wanted> {
+    pub(super) fn due(&self, now: Timestamp) -> Option<Wanted> {
         if self.next().is_none_or(|next| next > now) {
             return None;
         }
@@ -129,14 +112,24 @@ impl Schedule {
     }
 }
 
-impl Gateway {
+/// The stored backup schedules.
+pub struct Schedules {
+    kv: Arc<KvClient>,
+    cluster: Arc<Cluster>,
+}
+
+impl Schedules {
+    pub(crate) fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>) -> Arc<Self> {
+        Arc::new(Self { kv: kv.clone(), cluster: cluster.clone() })
+    }
+
     /// All schedules, by name.
     ///
     /// # Errors
     /// They cannot be read.
-    pub async fn schedules(&self) -> Result<Vec<Schedule>, SqlError> {
+    pub async fn list(&self) -> Result<Vec<Schedule>, SqlError> {
         let first = keys::system_prefix(SystemClass::Schedules);
-        let txn = Txn::begin(self.kv().clone(), true);
+        let txn = Txn::begin(self.kv.clone(), true);
         let mut left = Some(Span::new(first.clone(), keys::prefix_end(&first)));
         let mut found = Vec::new();
         while let Some(span) = left {
@@ -153,11 +146,8 @@ impl Gateway {
     ///
     /// # Errors
     /// `22023` if its times are none, those of its url.
-    pub async fn create_schedule(
-        &self,
-        mut schedule: Schedule,
-    ) -> Result<(bool, Vec<String>), SqlError> {
-        let (now, mut warnings) = (self.kv().clock().now(), Vec::new());
+    pub async fn create(&self, mut schedule: Schedule) -> Result<(bool, Vec<String>), SqlError> {
+        let (now, mut warnings) = (self.kv.clock().now(), Vec::new());
         for line in std::iter::once(&mut schedule.recurring).chain(&mut schedule.full) {
             warnings.extend(crontab::warning(line));
             *line = crontab::to_store(line, now)?;
@@ -167,8 +157,8 @@ impl Gateway {
     }
 
     async fn store_schedule(&self, mut schedule: Schedule) -> Result<bool, SqlError> {
-        let now = self.kv().clock().now();
-        schedule.id = self.allocate_ids(1).await?;
+        let now = self.kv.clock().now();
+        schedule.id = self.cluster.allocate_ids(1).await?;
         (schedule.since, schedule.full_since) = (now, now);
         let name = schedule.name.clone();
         let mut made = false;
@@ -185,7 +175,7 @@ impl Gateway {
     ///
     /// # Errors
     /// It cannot be stored.
-    pub(super) async fn restore_schedule(&self, schedule: Schedule) -> Result<(), SqlError> {
+    pub(super) async fn restore(&self, schedule: Schedule) -> Result<(), SqlError> {
         let paused = Schedule { paused: true, running: None, last: None, error: None, ..schedule };
         self.store_schedule(paused).await.map(drop)
     }
@@ -194,7 +184,7 @@ impl Gateway {
     ///
     /// # Errors
     /// It cannot be stored.
-    pub async fn drop_schedule(&self, name: &str) -> Result<bool, SqlError> {
+    pub async fn remove(&self, name: &str) -> Result<bool, SqlError> {
         let mut found = false;
         self.change_schedule(name, |stored| {
             found = stored.is_some();
@@ -208,8 +198,8 @@ impl Gateway {
     ///
     /// # Errors
     /// `42704` if there is none of that name.
-    pub async fn pause_schedule(&self, name: &str, paused: bool) -> Result<(), SqlError> {
-        let now = self.kv().clock().now();
+    pub async fn set_paused(&self, name: &str, paused: bool) -> Result<(), SqlError> {
+        let now = self.kv.clock().now();
         self.change_schedule(name, |stored| {
             let stored = stored.ok_or_else(|| missing(name))?;
             let since = if stored.paused && !paused { now } else { stored.since };
@@ -226,7 +216,7 @@ impl Gateway {
     ) -> Result<(), SqlError> {
         let mut attempt = 1;
         loop {
-            let txn = Txn::begin(self.kv().clone(), true);
+            let txn = Txn::begin(self.kv.clone(), true);
             let stored = txn.get(vec![key(name)]).await?.pop().flatten();
             let stored = stored.map(|value| decode(&value)).transpose()?;
             match (change(stored.clone())?, stored) {
@@ -234,54 +224,19 @@ impl Gateway {
                 (Some(new), _) => txn.write(new.put()?)?,
                 (None, _) => txn.write(WriteOp::delete(key(name)))?,
             }
-            match self.commit_of_restore(&txn).await {
+            match txn.commit_writes().await {
                 Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
                 done => return done,
             }
         }
     }
 
-    /// One look: what is due is begun in the background.
-    pub async fn look_at_schedules(self: &Arc<Self>, watch: &mut Watch) {
-        let Ok(schedules) = self.schedules().await else { return };
-        let ids: BTreeSet<u64> = schedules.iter().map(|schedule| schedule.id).collect();
-        watch.held.retain(|id, _| ids.contains(id));
-        watch.orphans.retain(|id, _| ids.contains(id));
-        let now = self.kv().clock().now();
-        for schedule in schedules {
-            self.hold_history(&schedule, watch);
-            if schedule.running.is_some() {
-                let monotonic = self.kv().clock().monotonic();
-                let since = watch.orphans.entry(schedule.id).or_insert(monotonic);
-                if !self.is_abandoned(TableId(schedule.id), since).await {
-                    continue;
-                }
-            }
-            watch.orphans.remove(&schedule.id);
-            let Some(wanted) = schedule.due(now) else { continue };
-            match self.begin_scheduled(&schedule, now).await {
-                Ok(true) => self.clone().make_scheduled(schedule, wanted),
-                Ok(false) => {}
-                Err(error) => tracing::debug!(%error, name = schedule.name, "it is begun later"),
-            }
-        }
-    }
-
-    /// Keeps what happened since the last backup.
-    fn hold_history(&self, schedule: &Schedule, watch: &mut Watch) {
-        let wanted = schedule.last.filter(|_| schedule.history && !schedule.paused);
-        let held = watch.held.get(&schedule.id).map(|(moment, _)| *moment);
-        if wanted == held {
-            return;
-        }
-        watch.held.remove(&schedule.id);
-        if let Some(moment) = wanted {
-            watch.held.insert(schedule.id, (moment, self.kv().running.enter(moment)));
-        }
-    }
-
     /// Writes down that a backup is being made; whether no other gateway was first.
-    async fn begin_scheduled(&self, seen: &Schedule, now: Timestamp) -> Result<bool, SqlError> {
+    pub(super) async fn begin_scheduled(
+        &self,
+        seen: &Schedule,
+        now: Timestamp,
+    ) -> Result<bool, SqlError> {
         let mut first = false;
         self.change_schedule(&seen.name, |stored| {
             first = stored.as_ref() == Some(seen);
@@ -293,30 +248,6 @@ impl Gateway {
         Ok(first)
     }
 
-    /// Makes a backup and writes down how it ended.
-    fn make_scheduled(self: Arc<Self>, schedule: Schedule, wanted: Wanted) {
-        let building = self.begin_build(TableId(schedule.id));
-        runtime::spawn(async move {
-            let _building = building;
-            // After a panic the schedule must show an error, too.
-            let backup = AssertUnwindSafe(self.backup(&schedule.tables, &schedule.url, wanted));
-            let made = backup.catch_unwind().await;
-            let made = made.unwrap_or_else(|_| Err(SqlError::internal("the backup panicked")));
-            match &made {
-                Ok((_, warnings)) => warnings.iter().for_each(|warning| {
-                    tracing::warn!(name = schedule.name, "{}", warning.message);
-                }),
-                Err(error) => {
-                    tracing::warn!(%error, name = schedule.name, "a scheduled backup failed");
-                }
-            }
-            let moment = made.map(|(summary, _)| summary.timestamp);
-            if let Err(error) = self.end_scheduled(&schedule, wanted, moment).await {
-                tracing::warn!(%error, name = schedule.name, "the end of a backup is not noted");
-            }
-        });
-    }
-
     /// Records how a scheduled backup ended. A schedule that was created under the same name in
     /// the meantime is left alone.
     pub(super) async fn end_scheduled(
@@ -325,7 +256,7 @@ impl Gateway {
         wanted: Wanted,
         made: Result<Timestamp, SqlError>,
     ) -> Result<(), SqlError> {
-        let now = self.kv().clock().now();
+        let now = self.kv.clock().now();
         let ended = |stored: Option<Schedule>| {
             let mut new = match stored {
                 Some(stored) if stored.id == schedule.id => stored,
@@ -349,6 +280,8 @@ impl Gateway {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use chrono::DateTime;
 
     use super::*;

@@ -19,7 +19,7 @@ use quorate_txn::keys;
 use tempfile::TempDir;
 
 use super::markers::{DeadRestores, RestoreMarker};
-use super::{Watch, store};
+use super::store;
 use crate::executor::{Executor, Hello, Outcome, Situation};
 use crate::kvclient::Txn;
 use crate::kvclient::sender::Outgoing;
@@ -96,7 +96,7 @@ impl Cluster {
     }
 
     async fn tables(&self) -> Vec<TableDef> {
-        let catalog = self.gateway.newest_catalog().await.unwrap();
+        let catalog = self.gateway.catalog().refresh().await.unwrap();
         let of_none = |table: &Arc<TableDef>| TableDef {
             id: TableId(0),
             storage_id: TableId(0),
@@ -144,7 +144,7 @@ async fn tables_come_back_in_another_cluster_with_all_they_had() {
     from.ok("CREATE TABLE \"No Key\" (a int); INSERT INTO \"No Key\" VALUES (1), (1), (NULL)")
         .await;
     from.ok("CREATE INDEX down ON types (d DESC, id); CREATE TABLE empty (a int)").await;
-    let split = from.gateway.newest_catalog().await.unwrap().table("types").unwrap().prefix();
+    let split = from.gateway.catalog().refresh().await.unwrap().table("types").unwrap().prefix();
     from.node.split(&[&split[..], b"\0\0\0\x01\x81"].concat());
     let done = from.ok(&format!("BACKUP INTO {url}")).await;
     assert!(done.len() == 1 && done[0].starts_with("3|7|"), "{done:?}");
@@ -174,7 +174,7 @@ async fn tables_come_back_in_another_cluster_with_all_they_had() {
     assert_eq!(tables, from.tables().await);
     let twice = to.refused("INSERT INTO types (id, t, i4) VALUES (9, 'x', 3)").await;
     assert_eq!(twice.sqlstate, SqlState::UNIQUE_VIOLATION);
-    assert!(to.gateway.restore_markers().await.unwrap().is_empty());
+    assert!(to.gateway.markers.list().await.unwrap().is_empty());
 }
 
 /// Rule Z1: whatever happens to a table while it is written out, the backup has it as it was.
@@ -184,8 +184,8 @@ async fn a_backup_is_of_one_moment_whatever_comes_after_it() {
     from.ok("CREATE TABLE dropped (a int PRIMARY KEY); INSERT INTO dropped VALUES (1)").await;
     from.ok("CREATE TABLE truncated (a int PRIMARY KEY); INSERT INTO truncated VALUES (2)").await;
     from.ok("CREATE TABLE kept (a int PRIMARY KEY, b int); INSERT INTO kept VALUES (3, 4)").await;
-    let dropped = from.gateway.newest_catalog().await.unwrap().table("dropped").unwrap().id.0;
-    let moment = from.gateway.begin_snapshot().await.unwrap();
+    let dropped = from.gateway.catalog().refresh().await.unwrap().table("dropped").unwrap().id.0;
+    let moment = from.gateway.backups.begin_snapshot().await.unwrap();
     from.ok("DROP TABLE dropped; TRUNCATE truncated").await;
     from.ok("UPDATE kept SET b = 5; INSERT INTO kept VALUES (6, 6); CREATE INDEX ON kept (b)")
         .await;
@@ -194,7 +194,7 @@ async fn a_backup_is_of_one_moment_whatever_comes_after_it() {
         runtime::pause(Duration::from_millis(1)).await;
     }
     let place = store::open(&format!("file://{}", folder.path().display())).unwrap();
-    let done = from.gateway.export(moment, &[], place, None, false).await.unwrap();
+    let done = from.gateway.backups.export(moment, &[], place, None, false).await.unwrap();
     assert_eq!((done.tables, done.rows), (3, 3));
     to.ok(&format!("RESTORE FROM {url}")).await;
     let all = "SELECT a, 0 FROM dropped UNION ALL SELECT a, 0 FROM truncated
@@ -330,10 +330,10 @@ async fn scheduled_backups_are_made_in_time_and_tell_all_moments() {
     };
     from.ok(&create("s")).await;
     assert_eq!(from.refused(&create("s")).await.sqlstate, SqlState::DUPLICATE_OBJECT);
-    let (mut one, mut two) = (Watch::default(), Watch::default());
-    let look = async |one: &mut Watch, two: &mut Watch, backups: usize| {
-        from.gateway.look_at_schedules(one).await;
-        from.gateway.look_at_schedules(two).await;
+    let (mut one, mut two) = (from.gateway.scheduler(), from.gateway.scheduler());
+    let look = async |one: &mut super::Scheduler, two: &mut super::Scheduler, backups: usize| {
+        one.check().await;
+        two.check().await;
         let shown = "SHOW SCHEDULES";
         while from.ok(shown).await[0].contains("running") {
             runtime::pause(Duration::from_millis(1)).await;
@@ -374,7 +374,7 @@ async fn scheduled_backups_are_made_in_time_and_tell_all_moments() {
 
 /// Safe points reach the present: what was deleted is not known any more.
 async fn forget_deletes(cluster: &Cluster) {
-    let catalog = cluster.gateway.newest_catalog().await.unwrap();
+    let catalog = cluster.gateway.catalog().refresh().await.unwrap();
     let rows = catalog.table("t").unwrap().prefix();
     cluster.node.split(&rows);
     let safe_point = cluster.gateway.kv().clock().now().0;
@@ -408,8 +408,8 @@ async fn a_backup_that_was_cut_off_is_gone_on_with() {
 async fn a_backup_whose_versions_are_gone_fails() {
     let (from, (folder, url)) = (cluster(), place());
     from.ok("CREATE TABLE t (a int); INSERT INTO t VALUES (1)").await;
-    let moment = from.gateway.begin_snapshot().await.unwrap();
-    let rows = from.gateway.newest_catalog().await.unwrap().table("t").unwrap().prefix();
+    let moment = from.gateway.backups.begin_snapshot().await.unwrap();
+    let rows = from.gateway.catalog().refresh().await.unwrap().table("t").unwrap().prefix();
     // The catalog is in another range.
     from.node.split(&rows);
     let safe_point = from.gateway.kv().clock().now().0;
@@ -417,7 +417,7 @@ async fn a_backup_whose_versions_are_gone_fails() {
     let request = Outgoing { key: rows, body: Body::RaiseSafePoint(raise) };
     from.gateway.kv().sender().settle(request, ATTEMPT_TIMEOUT).await.unwrap();
     let place = store::open(&format!("file://{}", folder.path().display())).unwrap();
-    let error = from.gateway.export(moment, &[], place, None, false).await.unwrap_err();
+    let error = from.gateway.backups.export(moment, &[], place, None, false).await.unwrap_err();
     assert_eq!((error.sqlstate.code(), error.detail.is_some()), ("72000", true));
     assert!(from.ok(&format!("SHOW BACKUPS FROM {url}")).await.is_empty());
 }
@@ -468,7 +468,7 @@ async fn what_cannot_be_done_is_refused_before_anything_is_written() {
     let index = cluster.refused(&format!("RESTORE FROM {url}")).await;
     assert_eq!(index.sqlstate, SqlState::DUPLICATE_TABLE);
     assert!(index.message.contains("\"t_pkey\""), "{index}");
-    assert!(cluster.gateway.restore_markers().await.unwrap().is_empty());
+    assert!(cluster.gateway.markers.list().await.unwrap().is_empty());
     let missing = folder.path().join("no/such");
     for (text, state) in [
         (format!("BEGIN; BACKUP INTO {url}"), SqlState::ACTIVE_SQL_TRANSACTION),
@@ -537,25 +537,25 @@ async fn a_restore_that_died_is_given_up() {
     })));
     let restore = format!("RESTORE FROM {url}");
     assert!(runtime::within(Duration::from_secs(5), to.run(&restore)).await.is_none());
-    let marker = to.gateway.restore_markers().await.unwrap();
+    let marker = to.gateway.markers.list().await.unwrap();
     assert_eq!((marker.len(), to.keys_of(marker[0].first).await), (1, 2));
     assert!(to.tables().await.is_empty());
     to.node.set_fault(None);
     let (id, mut dead) = (marker[0].first, DeadRestores::new());
     let idle = async || {
-        while to.gateway.building().contains(&TableId(id)) {
+        while to.gateway.builds.tables().contains(&TableId(id)) {
             runtime::pause(Duration::from_millis(1)).await;
         }
     };
     idle().await;
-    to.gateway.check_dead_restores(&mut dead).await;
+    to.gateway.markers.check_dead_restores(&mut dead).await;
     idle().await;
     assert_eq!(to.keys_of(id).await, 2, "somebody may carry it out");
     for (rows, restores) in [(0, 1), (0, 1), (0, 0)] {
         to.physical.advance(Duration::from_secs(70));
-        to.gateway.check_dead_restores(&mut dead).await;
+        to.gateway.markers.check_dead_restores(&mut dead).await;
         idle().await;
-        let left = to.gateway.restore_markers().await.unwrap().len();
+        let left = to.gateway.markers.list().await.unwrap().len();
         assert_eq!((to.keys_of(id).await, left), (rows, restores));
     }
 }
@@ -564,17 +564,22 @@ async fn a_restore_that_died_is_given_up() {
 async fn a_restore_that_was_given_up_and_lives_makes_nothing_visible() {
     let to = cluster();
     let marker = RestoreMarker::new(7_000, 1);
-    let _restoring = to.gateway.hide(&marker).await.unwrap();
-    to.gateway.check_marker(&marker).await.unwrap();
-    to.gateway.give_up(marker).await.unwrap();
-    let marked = to.gateway.restore_markers().await.unwrap();
-    to.gateway.give_up(marked[0]).await.unwrap();
-    assert!(to.gateway.restore_markers().await.unwrap().is_empty());
-    let error =
-        to.gateway.clone().reveal(marker, Vec::new(), Default::default()).await.unwrap_err();
+    let _restoring = to.gateway.markers.create(&marker).await.unwrap();
+    to.gateway.markers.check(&marker).await.unwrap();
+    to.gateway.markers.give_up(marker).await.unwrap();
+    let marked = to.gateway.markers.list().await.unwrap();
+    to.gateway.markers.give_up(marked[0]).await.unwrap();
+    assert!(to.gateway.markers.list().await.unwrap().is_empty());
+    let error = to
+        .gateway
+        .restores
+        .clone()
+        .reveal(marker, Vec::new(), Default::default())
+        .await
+        .unwrap_err();
     assert_eq!(error.sqlstate, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
     // What it wrote since is looked for again.
-    assert_eq!(to.gateway.restore_markers().await.unwrap().len(), 1);
+    assert_eq!(to.gateway.markers.list().await.unwrap().len(), 1);
 }
 
 /// Rule Z3: a payment that is repeated by its token after a restore is not made twice.
@@ -636,7 +641,7 @@ async fn types_conditions_and_sequences_come_back_with_their_tables() {
     third.ok("CREATE TYPE mood AS ENUM ('sad')").await;
     let refused = third.refused(&format!("RESTORE FROM {url}")).await;
     assert_eq!(refused.sqlstate, SqlState::DUPLICATE_OBJECT);
-    assert!(third.gateway.restore_markers().await.unwrap().is_empty());
+    assert!(third.gateway.markers.list().await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

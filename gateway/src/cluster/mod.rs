@@ -2,3 +2,140 @@
 
 pub(crate) mod placement;
 mod splits;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::pb::{self, node_request, node_response};
+use quorate_proto::{Connector, NodeId};
+
+use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT};
+use crate::kvclient::KvClient;
+use crate::runtime;
+
+/// The client for requests about the cluster as a whole: membership, format, ids and placement.
+pub struct Cluster {
+    kv: Arc<KvClient>,
+}
+
+impl Cluster {
+    pub(crate) fn new(kv: &Arc<KvClient>) -> Arc<Self> {
+        Arc::new(Self { kv: kv.clone() })
+    }
+
+    pub(crate) fn connector(&self) -> &Arc<dyn Connector> {
+        self.kv.sender().connector()
+    }
+
+    /// Asks this node, or another one if it cannot answer.
+    pub(crate) async fn ask_any_node(
+        &self,
+        body: node_request::Body,
+    ) -> Result<node_response::Body, SqlError> {
+        let mut why = String::from("no node is known");
+        for node in self.connector().nodes() {
+            let sender = self.kv.sender();
+            match sender.call(node, Vec::new(), Some(body.clone()), ADMIN_REQUEST_TIMEOUT).await {
+                Ok(reply) => match (reply.node.and_then(|n| n.body), reply.error) {
+                    // The same from whomever is asked.
+                    (Some(node_response::Body::Error(e)), _)
+                        if matches!(e.kind, Some(Kind::Invalid(_))) =>
+                    {
+                        let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+                        return Err(SqlError::new(state, e.message));
+                    }
+                    (Some(node_response::Body::Error(e)), _) | (None, Some(e)) => why = e.message,
+                    (Some(body), _) => return Ok(body),
+                    (None, None) => why = String::from("an empty answer"),
+                },
+                Err(e) => why = e.to_string(),
+            }
+        }
+        Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the cluster does not answer")
+            .with_detail(why))
+    }
+
+    /// Ids nobody else gets.
+    pub(crate) async fn allocate_ids(&self, count: u64) -> Result<u64, SqlError> {
+        let body = node_request::Body::Allocate(pb::AllocateRequest { count });
+        match self.ask_any_node(body).await? {
+            node_response::Body::Allocate(ids) => Ok(ids.first),
+            _ => Err(SqlError::internal("the allocator answered with something else")),
+        }
+    }
+
+    /// What the meta range knows of the cluster.
+    pub(crate) async fn report(&self) -> Result<pb::ReportResponse, SqlError> {
+        let body = node_request::Body::Report(pb::ReportRequest::default());
+        match self.ask_any_node(body).await? {
+            node_response::Body::Report(report) => Ok(report),
+            _ => Err(SqlError::internal("a report was answered with something else")),
+        }
+    }
+
+    /// Every node there is. The address book alone may not know yet of one that has just joined.
+    pub(crate) async fn members(&self) -> Result<BTreeSet<NodeId>, SqlError> {
+        Ok(self.adopt_members(&self.report().await?))
+    }
+
+    pub(crate) fn adopt_members(&self, report: &pb::ReportResponse) -> BTreeSet<NodeId> {
+        self.connector().learn(&report.nodes);
+        let registered = report.nodes.iter().map(|node| NodeId(node.node_id));
+        let mut nodes: BTreeSet<_> = registered.chain(self.connector().nodes()).collect();
+        nodes.retain(|node| !removed_nodes(report).contains(node));
+        nodes
+    }
+
+    /// Whether all nodes know what a format brings (rule N3).
+    pub(crate) async fn has_format(&self, format: u32) -> Result<bool, SqlError> {
+        Ok(self.report().await?.format >= format)
+    }
+
+    /// Waits a little for a format: a new cluster takes the newest within its first seconds.
+    ///
+    /// # Errors
+    /// `55000` if a node runs an older release.
+    pub(crate) async fn check_format(&self, format: u32) -> Result<(), SqlError> {
+        let clock = self.kv.clock();
+        let ends = clock.monotonic() + FORMAT_TIMEOUT;
+        while !self.has_format(format).await? {
+            if clock.monotonic() >= ends {
+                return Err(lacks_format(format));
+            }
+            runtime::pause(FORMAT_POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// What a node's gateway says; `None` if it does not answer.
+    pub(crate) async fn ask_barrier(
+        &self,
+        node: NodeId,
+        catalog_version: u64,
+    ) -> Option<pb::BarrierResponse> {
+        let body = node_request::Body::Barrier(pb::BarrierRequest {
+            catalog_version,
+            ..Default::default()
+        });
+        let sender = self.kv.sender();
+        let reply = sender.call(node, Vec::new(), Some(body), BARRIER_TIMEOUT).await;
+        match reply.ok()?.node?.body? {
+            node_response::Body::Barrier(answer) => Some(answer),
+            _ => None,
+        }
+    }
+}
+
+/// Who has left the cluster.
+pub(crate) fn removed_nodes(report: &pb::ReportResponse) -> BTreeSet<NodeId> {
+    let left = report.nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Removed);
+    left.map(|node| NodeId(node.node_id)).collect()
+}
+
+fn lacks_format(format: u32) -> SqlError {
+    let message = format!("the cluster does not have format {format} yet");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint("Bring all nodes to the newer release first.")
+}

@@ -9,7 +9,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::locality::{Locality, total_nearness};
 use quorate_proto::pb::{self, node_request, node_response, range_request};
 
-use crate::Gateway;
+use super::Cluster;
 use crate::config::{RANGE_STATUS_TIMEOUT, RELOCATE_TIMEOUT};
 use crate::kvclient::sender::Outgoing;
 
@@ -97,7 +97,7 @@ fn constraints_warning(report: &pb::ReportResponse, table: &TableDef) -> Option<
     ))
 }
 
-impl Gateway {
+impl Cluster {
     /// Warnings for tables whose placement changed between two catalogs, and whose constraints too
     /// few nodes meet. There are none if the nodes cannot be listed: the change is already made.
     pub(crate) async fn unmet_constraints(
@@ -163,7 +163,7 @@ impl Gateway {
 
     /// What the leaders say of their ranges.
     async fn range_status(&self) -> Result<BTreeMap<u64, pb::RangeStatus>, SqlError> {
-        let sender = self.kv().sender();
+        let sender = self.kv.sender();
         let ask = async |node| {
             let body = node_request::Body::Status(pb::StatusRequest { ranges: true });
             let reply = sender.call(node, Vec::new(), Some(body), RANGE_STATUS_TIMEOUT).await;
@@ -244,7 +244,7 @@ impl Gateway {
             _ => None,
         };
         let request = Outgoing { key: found.descriptor.start, body };
-        let changed = self.kv().sender().settle(request, RELOCATE_TIMEOUT).await;
+        let changed = self.kv.sender().settle(request, RELOCATE_TIMEOUT).await;
         changed.map(|_| warning).map_err(|failure| {
             let message = format!("range {range} was not changed");
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::{self, range_request, range_response};
 
-use crate::Gateway;
+use super::Cluster;
 use crate::config::SPLIT_TIMEOUT;
 use crate::kvclient::sender::Outgoing;
 
@@ -12,7 +12,7 @@ fn refused(what: &str, why: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, what).with_detail(why)
 }
 
-impl Gateway {
+impl Cluster {
     /// Cuts ranges at these keys, where they are not cut already. They stay cut there.
     ///
     /// # Errors
@@ -21,10 +21,10 @@ impl Gateway {
         for key in keys {
             let split = pb::SplitRequest { key: key.clone(), by_itself: false };
             let request = Outgoing { key: key.clone(), body: range_request::Body::Split(split) };
-            match self.kv().sender().settle(request, SPLIT_TIMEOUT).await {
+            match self.kv.sender().settle(request, SPLIT_TIMEOUT).await {
                 Ok(range_response::Body::Split(halves)) => {
                     let halves = halves.left.into_iter().chain(halves.right);
-                    halves.for_each(|half| self.kv().sender().adopt(half, 0));
+                    halves.for_each(|half| self.kv.sender().adopt(half, 0));
                 }
                 Ok(_) => return Err(SqlError::internal("a split was answered wrongly")),
                 Err(_) if self.begins_at(&key).await => self.keep_apart(&key, true).await?,
@@ -74,14 +74,14 @@ impl Gateway {
     }
 
     async fn begins_at(&self, key: &Bytes) -> bool {
-        let route = self.kv().sender().route(key).await;
+        let route = self.kv.sender().route(key).await;
         route.is_ok_and(|route| route.range.start == *key)
     }
 
     async fn keep_apart(&self, key: &Bytes, apart: bool) -> Result<(), SqlError> {
         let body = range_request::Body::KeepApart(pb::KeepApartRequest { apart });
         let request = Outgoing { key: key.clone(), body };
-        match self.kv().sender().settle(request, SPLIT_TIMEOUT).await {
+        match self.kv.sender().settle(request, SPLIT_TIMEOUT).await {
             Ok(_) => Ok(()),
             Err(failure) => Err(refused("the range could not be changed", failure.to_string())),
         }

@@ -18,6 +18,7 @@ use super::open::Open;
 use super::{Executor, Params, State};
 use crate::kvclient::Txn;
 use crate::kvclient::buffer::BUFFER_BYTES_MAX;
+use crate::kvclient::internal::write_all;
 use crate::schema::bulk_load::Load;
 use crate::schema::catalog::overtaken;
 
@@ -118,7 +119,7 @@ impl Executor {
                     _ => DmlContext { txn: txn.clone(), ..self.writing(&adding.statement)? },
                 };
                 let count = plan.write(rows, &context, touched).await?;
-                self.gateway.commit_unseen(&txn).await?;
+                txn.commit_writes().await?;
                 count
             }
         };
@@ -181,9 +182,9 @@ impl Executor {
         }
         if open.has_made_storage(table) {
             let writes = open.txn.take_writes(&span);
-            open.filled.push(self.gateway.filled(span.clone()));
+            open.filled.push(self.gateway.schema.filled(span.clone()));
             open.txn.reads_now(span);
-            self.gateway.write_unseen(writes).await?;
+            write_all(self.gateway.kv(), writes).await?;
             adding.way = Way::Own;
             return Ok(());
         }
@@ -196,12 +197,12 @@ impl Executor {
         if let State::Implicit(open) = std::mem::replace(&mut self.state, State::Idle) {
             open.txn.end();
         }
-        let load = self.gateway.begin_load(table, &self.releases).await?;
+        let load = self.gateway.schema.begin_load(table, &self.releases).await?;
         let planner = self.gateway.planner();
         adding.plan = planner.copy_in(&adding.copy, &load.done, &self.planner_settings)?;
         let new = adding.plan.span().start;
         let writes = writes.into_iter().map(|write| moved(write, span.start.len(), &new));
-        self.gateway.write_unseen(writes.collect()).await?;
+        write_all(self.gateway.kv(), writes.collect()).await?;
         let context = DmlContext { catalog: load.done.clone(), ..context };
         adding.way = Way::New(Box::new(load), Box::new(context));
         Ok(())

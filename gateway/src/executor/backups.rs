@@ -74,7 +74,7 @@ impl Executor {
                 self.outside_a_block("BACKUP")?;
                 let wanted = Wanted { changes: *changes, history: *history };
                 let tables = self.in_whole(tables);
-                let (summary, warnings) = self.gateway.backup(&tables, url, wanted).await?;
+                let (summary, warnings) = self.gateway.backups.backup(&tables, url, wanted).await?;
                 ("BACKUP", (vec![summary], warnings))
             }
             BackupCommand::Restore { tables, url, as_of } => {
@@ -83,12 +83,12 @@ impl Executor {
                 let upto = as_of.as_ref().map(|as_of| self.timestamp_of(as_of)).transpose()?;
                 let tables = self.in_whole(tables);
                 let before = self.catalog();
-                let restore = self.gateway.restore(&tables, url, upto);
-                let (summary, warnings) = self.gateway.as_job("RESTORE".into(), restore).await?;
+                let restore = self.gateway.restores.restore(&tables, url, upto);
+                let (summary, warnings) = self.gateway.jobs.run("RESTORE".into(), restore).await?;
                 self.warn_of_constraints(&before).await;
                 ("RESTORE", (vec![summary], warnings))
             }
-            BackupCommand::Show { url } => ("SHOW", self.gateway.backups(url).await?),
+            BackupCommand::Show { url } => ("SHOW", self.gateway.backups.list(url).await?),
         };
         warnings.iter().for_each(|warning| self.note(warning));
         let shape = shape(command);

@@ -42,7 +42,7 @@ impl Executor {
         if changes.iter().any(|(_, listens)| *listens) {
             let new = || Listener::new(self.home.clone(), self.activity.clone());
             let listener = self.listener.get_or_insert_with(new).clone();
-            self.gateway.add_listener(&listener).await?;
+            self.gateway.notifications.add_listener(&listener).await?;
         }
         if let Some(listener) = &self.listener {
             // Should the commit fail, it hears too much rather than too little.
@@ -57,7 +57,7 @@ impl Executor {
             listener.change(notifications.channels().iter());
         }
         if !notifications.is_empty() {
-            self.gateway.broadcast().await;
+            self.gateway.notifications.broadcast().await;
         }
     }
 

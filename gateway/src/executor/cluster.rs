@@ -172,12 +172,12 @@ impl Executor {
             ClusterCommand::ShowNodes => ("SHOW", self.node_rows().await?),
             ClusterCommand::ShowRanges(of) => ("SHOW", self.range_rows(of.as_ref()).await?),
             ClusterCommand::ShowMoves => {
-                let moves = gateway.moves(pb::MovesRequest::default()).await?.moves;
+                let moves = gateway.cluster.moves(pb::MovesRequest::default()).await?.moves;
                 ("SHOW", moves.iter().map(|moved| move_row(moved, MOVES.len())).collect())
             }
             ClusterCommand::ExplainRebalance => {
                 let request = pb::MovesRequest { planned: true, ..pb::MovesRequest::default() };
-                let moves = gateway.moves(request).await?.moves;
+                let moves = gateway.cluster.moves(request).await?.moves;
                 let planned = moves.iter().filter(|moved| moved.state() == State::Planned);
                 ("EXPLAIN", planned.map(|moved| move_row(moved, PLANNED)).collect())
             }
@@ -193,25 +193,26 @@ impl Executor {
                 self.may_change_the_cluster("ALTER RANGE")?;
                 let request = pb::ChangeReplicasRequest { node_ids: nodes.clone(), conf: 0 };
                 let body = range_request::Body::ChangeReplicas(request);
-                self.warn_of(gateway.change_range(*range, nodes, body).await?);
+                self.warn_of(gateway.cluster.change_range(*range, nodes, body).await?);
                 return Ok(tag("ALTER RANGE"));
             }
             ClusterCommand::TransferLeader { range, node } => {
                 self.may_change_the_cluster("ALTER RANGE")?;
                 let request = pb::TransferLeaderRequest { node_id: *node };
                 gateway
+                    .cluster
                     .change_range(*range, &[*node], range_request::Body::TransferLeader(request))
                     .await?;
                 return Ok(tag("ALTER RANGE"));
             }
             ClusterCommand::Drain(node) => {
                 self.may_change_the_cluster("DRAIN")?;
-                gateway.change_standing(*node, pb::NodeStanding::Drained, false).await?;
+                gateway.cluster.change_standing(*node, pb::NodeStanding::Drained, false).await?;
                 return Ok(tag("DRAIN"));
             }
             ClusterCommand::Recommission(node) => {
                 self.may_change_the_cluster("RECOMMISSION")?;
-                gateway.change_standing(*node, pb::NodeStanding::Member, false).await?;
+                gateway.cluster.change_standing(*node, pb::NodeStanding::Member, false).await?;
                 return Ok(tag("RECOMMISSION"));
             }
             ClusterCommand::Decommission { node, dry_run } => {
@@ -220,7 +221,7 @@ impl Executor {
                 }
                 let leaving = pb::NodeStanding::Leaving;
                 let pb::StandingResponse { moves, warnings, .. } =
-                    gateway.change_standing(*node, leaving, *dry_run).await?;
+                    gateway.cluster.change_standing(*node, leaving, *dry_run).await?;
                 self.warn_of(warnings);
                 ("DECOMMISSION", moves.iter().map(|moved| move_row(moved, PLANNED)).collect())
             }
@@ -238,14 +239,14 @@ impl Executor {
     /// Warns of tables whose constraints were set since that catalog, if too few nodes meet them.
     pub(super) async fn warn_of_constraints(&mut self, before: &CatalogSnapshot) {
         let (gateway, after) = (self.gateway.clone(), self.catalog());
-        self.warn_of(gateway.unmet_constraints(before, &after).await);
+        self.warn_of(gateway.cluster.unmet_constraints(before, &after).await);
     }
 
     async fn rebalance(&self, table: Option<&SplitTarget>) -> Result<Outcome, SqlError> {
         self.may_change_the_cluster("REBALANCE")?;
-        let (start, end) = self.keys_of(&self.gateway.newest_catalog().await?, table)?;
+        let (start, end) = self.keys_of(&self.gateway.catalog().refresh().await?, table)?;
         let request = pb::MovesRequest { rebalance: true, start, end, ..Default::default() };
-        if self.gateway.moves(request).await?.paused {
+        if self.gateway.cluster.moves(request).await?.paused {
             let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
             return Err(SqlError::new(state, "moves are paused")
                 .with_hint("RESUME MOVES lets replicas move again."));
@@ -273,7 +274,7 @@ impl Executor {
         self.may_change_the_cluster(verb)?;
         let request = pb::MovesRequest { pause: asked.into(), ..pb::MovesRequest::default() };
         // A node of an older release overlooks what is asked, and answers.
-        if self.gateway.moves(request).await?.paused != pause {
+        if self.gateway.cluster.moves(request).await?.paused != pause {
             let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
             let message = "moves cannot be paused while nodes run an older release";
             return Err(SqlError::new(state, message));
@@ -287,7 +288,7 @@ impl Executor {
     }
 
     async fn node_rows(&self) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
-        let report = self.gateway.report().await?;
+        let report = self.gateway.cluster.report().await?;
         let stay = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
         let row = |node: &pb::NodeInfo| {
             let load = report.loads.iter().find(|load| load.node_id == node.node_id);
@@ -300,9 +301,9 @@ impl Executor {
         &self,
         of: Option<&SplitTarget>,
     ) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
-        let catalog = self.gateway.newest_catalog().await?;
+        let catalog = self.gateway.catalog().refresh().await?;
         let (start, end) = self.keys_of(&catalog, of)?;
-        let placed = self.gateway.placed_ranges(&start, &end).await?;
+        let placed = self.gateway.cluster.placed_ranges(&start, &end).await?;
         Ok(placed.iter().map(|range| range_row(&catalog, range)).collect())
     }
 }

@@ -134,7 +134,7 @@ impl Executor {
             self.refuse_own(database)?;
         }
         if op.format() > OLDEST_FORMAT {
-            self.gateway.check_format(op.format()).await?;
+            self.gateway.cluster.check_format(op.format()).await?;
         }
         let is_new = op.temporary().is_some_and(|(name, _)| !self.catalog().is_taken(name));
         let before = self.catalog();
@@ -148,7 +148,7 @@ impl Executor {
                 }
                 for step in &ops {
                     if step.format() > op.format() {
-                        self.gateway.check_format(step.format()).await?;
+                        self.gateway.cluster.check_format(step.format()).await?;
                     }
                     self.change_schema(&self.issued(step)?).await?;
                 }
@@ -268,11 +268,11 @@ impl Executor {
                 let super::Open { txn, pin, schema: pending, held, .. } = open;
                 let releases = &self.releases;
                 let block = Block { txn, pin, pending, held, releases };
-                self.gateway.change_in_block(block, op, role).await?
+                self.gateway.schema.change_in_block(block, op, role).await?
             }
             State::Idle | State::Failed(_) => {
                 let home = Some(&self.home);
-                (self.gateway.change_schema_of(op.clone(), home, role).await?, true)
+                (self.gateway.schema.change_as(op.clone(), home, role).await?, true)
             }
         };
         notices.iter().for_each(|notice| self.note(notice));
@@ -324,9 +324,9 @@ impl Executor {
     ) -> Result<Outcome, SqlError> {
         self.outside_a_block("SPLIT AT")?;
         self.check_superuser("split ranges")?;
-        let catalog = self.gateway.newest_catalog().await?.of(&self.home);
+        let catalog = self.gateway.catalog().refresh().await?.of(&self.home);
         let keys = split_keys(&catalog, target, rows)?;
-        self.gateway.split_at(keys).await?;
+        self.gateway.cluster.split_at(keys).await?;
         Ok(altered(target))
     }
 
@@ -337,13 +337,13 @@ impl Executor {
     ) -> Result<Outcome, SqlError> {
         self.outside_a_block("UNSPLIT")?;
         self.check_superuser("merge ranges")?;
-        let catalog = self.gateway.newest_catalog().await?.of(&self.home);
+        let catalog = self.gateway.catalog().refresh().await?.of(&self.home);
         if let Some(rows) = rows {
-            self.gateway.unsplit_at(split_keys(&catalog, target, rows)?).await?;
+            self.gateway.cluster.unsplit_at(split_keys(&catalog, target, rows)?).await?;
         } else {
             let prefix = key_prefix(&catalog, target)?;
             let end = quorate_txn::keys::prefix_end(&prefix);
-            self.gateway.unsplit_all(&prefix, &end).await?;
+            self.gateway.cluster.unsplit_all(&prefix, &end).await?;
         }
         Ok(altered(target))
     }

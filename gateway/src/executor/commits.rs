@@ -67,7 +67,7 @@ impl Executor {
         if open.schema.catalog.is_some() {
             // The barrier would wait for our own pin.
             drop(open.pin);
-            let late = Box::pin(self.gateway.publish(open.schema)).await;
+            let late = Box::pin(self.gateway.schema.publish(open.schema)).await;
             late.iter().for_each(|late| self.note(late));
         }
         self.after_saying(&notifications).await;

@@ -56,8 +56,8 @@ fn row(job: pb::Job) -> Vec<ScalarValue> {
 
 impl Executor {
     pub(super) async fn job_rows(&self) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
-        let moves = self.gateway.moves(pb::MovesRequest::default()).await?;
-        let jobs = self.gateway.all_jobs(pb::JobsRequest::default()).await?;
+        let moves = self.gateway.cluster.moves(pb::MovesRequest::default()).await?;
+        let jobs = self.gateway.jobs.list(pb::JobsRequest::default()).await?;
         Ok(moves_job(&moves).into_iter().chain(jobs).map(row).collect())
     }
 
@@ -76,10 +76,14 @@ impl Executor {
             if action != JobAction::Cancel {
                 return self.pause_moves(action == JobAction::Pause).await;
             }
-            self.gateway.moves(pb::MovesRequest { cancel: true, ..Default::default() }).await?;
+            self.gateway
+                .cluster
+                .moves(pb::MovesRequest { cancel: true, ..Default::default() })
+                .await?;
             return Ok(tag(verb));
         }
-        let jobs = self.gateway.all_jobs(pb::JobsRequest { job_id, wanted: wanted.into() }).await?;
+        let jobs =
+            self.gateway.jobs.list(pb::JobsRequest { job_id, wanted: wanted.into() }).await?;
         match jobs.iter().find(|job| job.job_id == job_id).map(pb::Job::state) {
             Some(state) if state == wanted => Ok(tag(verb)),
             Some(state) => {

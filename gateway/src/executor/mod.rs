@@ -12,7 +12,7 @@
 mod access;
 mod activity;
 mod adding;
-mod advisory;
+pub(crate) mod advisory;
 #[cfg(test)]
 mod altering_tests;
 mod backups;
@@ -628,7 +628,7 @@ impl Executor {
                 settings: self.in_use.clone().map(|in_use| in_use as Arc<dyn SettingsAccess>),
                 sequences: Some(Arc::new(
                     sequences::Access::new(
-                        self.gateway.clone(),
+                        self.gateway.sequences.clone(),
                         open.catalog().clone(),
                         self.sequences.clone(),
                         role,

@@ -126,7 +126,7 @@ impl Executor {
             Err(error)
                 if error.sqlstate == SqlState::INVALID_SCHEMA_NAME && self.may_change_catalog() =>
             {
-                self.gateway.newest_catalog().await?;
+                self.gateway.catalog().refresh().await?;
                 self.settle_path();
                 statement.looked_up(&self.catalog(), &self.planner_settings.path)
             }
@@ -193,7 +193,7 @@ impl Executor {
         let catalog = self.catalog();
         match self.plan_against(&catalog, statement, param_types) {
             Err(e) if names_nothing(&e) && self.may_change_catalog() => {
-                let newer = self.gateway.newest_catalog().await?.of(&self.home);
+                let newer = self.gateway.catalog().refresh().await?.of(&self.home);
                 if newer.version() == catalog.version() {
                     return Err(e);
                 }

@@ -68,7 +68,7 @@ impl Executor {
         self.check_superuser("schedule backups")?;
         match command {
             ScheduleCommand::Show => {
-                let rows: Vec<_> = self.gateway.schedules().await?.iter().map(shown).collect();
+                let rows: Vec<_> = self.gateway.schedules.list().await?.iter().map(shown).collect();
                 let rows = RowSource::of_values(&SHOWN, &rows)?;
                 Ok(Outcome::Command { tag: String::from("SHOW"), rows: Some(rows) })
             }
@@ -93,7 +93,7 @@ impl Executor {
                     last: None,
                     error: None,
                 };
-                let (created, warnings) = self.gateway.create_schedule(schedule).await?;
+                let (created, warnings) = self.gateway.schedules.create(schedule).await?;
                 self.warn_of(warnings);
                 if !created {
                     let message = format!("schedule \"{name}\" already exists");
@@ -104,7 +104,7 @@ impl Executor {
             }
             ScheduleCommand::Drop { name, if_exists } => {
                 self.outside_a_block("DROP SCHEDULE")?;
-                if !self.gateway.drop_schedule(name).await? {
+                if !self.gateway.schedules.remove(name).await? {
                     self.skip(*if_exists, missing(name))?;
                 }
                 Ok(tag("DROP SCHEDULE"))
@@ -112,7 +112,7 @@ impl Executor {
             ScheduleCommand::Pause { name, paused } => {
                 let done = if *paused { "PAUSE SCHEDULE" } else { "RESUME SCHEDULE" };
                 self.outside_a_block(done)?;
-                self.gateway.pause_schedule(name, *paused).await?;
+                self.gateway.schedules.set_paused(name, *paused).await?;
                 Ok(tag(done))
             }
         }

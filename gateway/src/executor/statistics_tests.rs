@@ -35,9 +35,9 @@ async fn a_table_is_read_once_a_plan_has_a_choice_and_it_has_waited() {
         found.map(|found| found.rows)
     };
     let mut due = BTreeMap::new();
-    gateway.analyze_due(&mut due).await;
+    gateway.analyzer.analyze_due(&mut due).await;
     assert_eq!(rows("t"), None);
     time.advance(ANALYZE_INTERVAL);
-    gateway.analyze_due(&mut due).await;
+    gateway.analyzer.analyze_due(&mut due).await;
     assert_eq!((rows("t"), rows("idle")), (Some(20.0), None));
 }

@@ -15,7 +15,8 @@ use super::commands::tag;
 use super::{Executor, Outcome, Params};
 use crate::Gateway;
 use crate::runtime::spawn_if_running;
-use crate::schema::abandoned::{BuildGuard, drop_schema};
+use crate::schema::abandoned::drop_schema;
+use crate::schema::builds::BuildGuard;
 
 /// The temporary objects of a session.
 pub(super) struct Temporary {
@@ -56,7 +57,7 @@ impl Temporary {
     pub(super) fn made(&mut self, op: &DdlOp, catalog: &CatalogSnapshot) {
         let Some((name, on_commit)) = op.temporary() else { return };
         if let Some(schema) = catalog.schema(&self.schema) {
-            self.in_use = Some(self.gateway.begin_build(schema.id));
+            self.in_use = Some(self.gateway.builds.begin(schema.id));
         }
         self.on_commit.retain(|(known, _)| known != name);
         self.on_commit.extend(on_commit.map(|action| (name.to_owned(), action)));
@@ -71,7 +72,7 @@ impl Drop for Temporary {
         let (gateway, op) = (self.gateway.clone(), drop_schema(&self.schema));
         let home = self.home.clone();
         spawn_if_running(async move {
-            if let Err(error) = gateway.change_schema_of(op, Some(&home), FIRST).await {
+            if let Err(error) = gateway.schema.change_as(op, Some(&home), FIRST).await {
                 // Others find it abandoned.
                 tracing::debug!(%error, "the temporary objects of a session stay for a while");
             }

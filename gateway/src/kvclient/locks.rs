@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 use super::KvClient;
 use super::errors::{self, Change};
 use super::sender::{Failure, Outgoing};
-use crate::config::{LOCK_RELEASE_TIMEOUT, UNLOCK_RETRY_PAUSE, UNLOCK_TIMEOUT};
+use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT, UNLOCK_RETRY_PAUSE, UNLOCK_TIMEOUT};
 use crate::runtime;
 
 /// Rows that a transaction locks at most; those beyond are only checked at commit.
@@ -539,7 +539,7 @@ impl Locks {
                 if let Some(silent) = self.kv.sender().hopeless(now.saturating_sub(since)) {
                     return Err(errors::no_majority(&silent, "locking rows"));
                 }
-                if now.saturating_sub(since) > super::txn::READ_TIMEOUT {
+                if now.saturating_sub(since) > READ_TIMEOUT {
                     return Err(self.kv.read_error(failure));
                 }
                 runtime::pause(Duration::from_millis(10)).await;

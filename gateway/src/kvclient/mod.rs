@@ -26,6 +26,7 @@ pub mod deadlocks;
 pub mod errors;
 pub mod followers;
 pub mod intent;
+pub(crate) mod internal;
 pub mod listing;
 pub mod locks;
 pub mod observed;

@@ -14,11 +14,14 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::SessionValues;
 use quorate_planner::exec::scan::GETS_PER_REQUEST;
 use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp};
+use quorate_planner::plan::Planner;
 
-use super::changer::ATTEMPTS_MAX;
-use crate::kvclient::Txn;
+use super::catalog::CatalogStore;
+use crate::config::CONFLICT_ATTEMPTS_MAX;
+use crate::jobs;
 use crate::kvclient::statement_info::StatementInfo;
-use crate::{Gateway, jobs, sequences};
+use crate::kvclient::{KvClient, Txn};
+use crate::sequences::{self, Sequences};
 
 /// Rows of one transaction that fills.
 const ROWS: u64 = 2_000;
@@ -63,10 +66,33 @@ fn gone() -> SqlError {
     SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
 }
 
-impl Gateway {
+/// Does the part of a schema change that reads or rewrites existing rows.
+pub(crate) struct Backfiller {
+    kv: Arc<KvClient>,
+    catalog: Arc<CatalogStore>,
+    planner: Arc<Planner>,
+    sequences: Arc<Sequences>,
+}
+
+impl Backfiller {
+    pub(crate) fn new(
+        kv: &Arc<KvClient>,
+        catalog: &Arc<CatalogStore>,
+        planner: &Arc<Planner>,
+        sequences: &Arc<Sequences>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            catalog: catalog.clone(),
+            planner: planner.clone(),
+            sequences: sequences.clone(),
+        })
+    }
+
     /// What expressions over rows may ask, with the rights of a role.
-    fn values(self: &Arc<Self>, catalog: &Arc<CatalogSnapshot>, role: TableId) -> SessionValues {
-        let access = sequences::Access::new(self.clone(), catalog.clone(), Arc::default(), role);
+    fn values(&self, catalog: &Arc<CatalogSnapshot>, role: TableId) -> SessionValues {
+        let access =
+            sequences::Access::new(self.sequences.clone(), catalog.clone(), Arc::default(), role);
         SessionValues { sequences: Some(Arc::new(access)), ..SessionValues::default() }
     }
 
@@ -77,28 +103,24 @@ impl Gateway {
         table: &TableDef,
         work: Work,
     ) -> Result<(Copying, Arc<CatalogSnapshot>), SqlError> {
-        let done = Arc::new(finished(catalog, work, self.kv().clock().now())?);
+        let done = Arc::new(finished(catalog, work, self.kv.clock().now())?);
         let new = done.table_by_id(table.id).ok_or_else(gone)?;
-        Ok((self.planner().copying(table, new, &done)?, done))
+        Ok((self.planner.copying(table, new, &done)?, done))
     }
 
     /// Does what a change waits for, with the rights of the role that asked for it. Where that is
     /// not known, those of the table's owner apply.
-    pub(crate) async fn do_work(
-        self: &Arc<Self>,
-        work: Work,
-        role: Option<TableId>,
-    ) -> Result<(), SqlError> {
-        let catalog = self.catalog().current().around(work.table());
+    pub(crate) async fn run(&self, work: Work, role: Option<TableId>) -> Result<(), SqlError> {
+        let catalog = self.catalog.current().around(work.table());
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?.clone();
-        let txn = || -> Arc<dyn KvTxn> { Arc::new(Txn::begin(self.kv().clone(), true)) };
+        let txn = || -> Arc<dyn KvTxn> { Arc::new(Txn::begin(self.kv.clone(), true)) };
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let (copying, done) = self.copying(&catalog, &table, work)?;
             let role = role.unwrap_or_else(|| catalog.access().owner(On::Object(table.id)));
             self.copy_rows(&self.values(&done, role), &copying, rows_of(before)).await?;
-            return self.planner().look_at_rows(&table, &done, txn()).await;
+            return self.planner.look_at_rows(&table, &done, txn()).await;
         }
-        self.planner().look_at_rows(&table, &catalog, txn()).await?;
+        self.planner.look_at_rows(&table, &catalog, txn()).await?;
         for index in building(&table, work) {
             match index.state {
                 IndexState::WriteOnly => self.fill_beside_writers(&catalog, &table, index).await?,
@@ -117,7 +139,7 @@ impl Gateway {
         table: &Arc<TableDef>,
         index: &IndexDef,
     ) -> Result<(), SqlError> {
-        let backfill = self.planner().backfill(table, catalog)?;
+        let backfill = self.planner.backfill(table, catalog)?;
         let (mut left, mut rows, mut failed) = (Some(rows_of(table)), ROWS_BESIDE_WRITERS, 0);
         while let Some(span) = left {
             let page = (span.clone(), rows);
@@ -128,7 +150,7 @@ impl Gateway {
                 }
                 // Others were faster: fewer rows are locked for less time. A key that was taken
                 // meanwhile is there the next time.
-                Err(error) if is_retryable(&error) && failed < ATTEMPTS_MAX => {
+                Err(error) if is_retryable(&error) && failed < CONFLICT_ATTEMPTS_MAX => {
                     left = Some(span);
                     (rows, failed) = ((rows / 2).max(1), failed + 1);
                 }
@@ -147,7 +169,7 @@ impl Gateway {
         index: &IndexDef,
         (span, rows): (Span, u64),
     ) -> Result<Option<Span>, SqlError> {
-        let begun = Txn::begin(self.kv().clone(), true);
+        let begun = Txn::begin(self.kv.clone(), true);
         let mut txn = Arc::new(begun.statement(StatementInfo::default()));
         let page = loop {
             let request = ScanRequest { rows_max: Some(rows), ..ScanRequest::all(span.clone()) };
@@ -175,7 +197,7 @@ impl Gateway {
             }
         }
         if let Some(intent) = txn.intent() {
-            self.kv().clone().commit(intent).await?;
+            self.kv.clone().commit(intent).await?;
         }
         txn.end();
         jobs::step(page.rows.len()).await?;
@@ -190,7 +212,7 @@ impl Gateway {
     ) -> Result<(), SqlError> {
         let mut left = Some(rows);
         while let Some(span) = left {
-            let txn = Arc::new(Txn::begin(self.kv().clone(), true));
+            let txn = Arc::new(Txn::begin(self.kv.clone(), true));
             let request = ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) };
             let page = txn.scan(request).await?;
             left = page.resume;
@@ -200,7 +222,7 @@ impl Gateway {
                 txn.write(entry).map_err(cannot_be_unique)?;
             }
             if let Some(intent) = txn.intent() {
-                self.kv().clone().commit(intent).await.map_err(cannot_be_unique)?;
+                self.kv.clone().commit(intent).await.map_err(cannot_be_unique)?;
             }
         }
         Ok(())
@@ -213,10 +235,10 @@ impl Gateway {
         table: &Arc<TableDef>,
         index: &IndexDef,
     ) -> Result<(), SqlError> {
-        let backfill = self.planner().backfill(table, catalog)?;
+        let backfill = self.planner.backfill(table, catalog)?;
         let mut left = Some(rows_of(table));
         while let Some(span) = left {
-            let txn = Arc::new(Txn::begin(self.kv().clone(), true));
+            let txn = Arc::new(Txn::begin(self.kv.clone(), true));
             let request = ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) };
             let page = txn.scan(request).await?;
             left = page.resume;
@@ -227,7 +249,7 @@ impl Gateway {
             }
             let Some(intent) = txn.intent() else { continue };
             let keys: Vec<_> = intent.writes.iter().map(|w| w.key.clone()).collect();
-            match self.kv().clone().commit(intent).await {
+            match self.kv.clone().commit(intent).await {
                 Err(e) if e.sqlstate == SqlState::UNIQUE_VIOLATION => {
                     let mut error = violation(Some(catalog), index, &keys[0]);
                     error.detail =
@@ -242,7 +264,7 @@ impl Gateway {
 
     /// The same within a transaction, for a table that nobody else writes.
     pub(crate) async fn fill_in_block(
-        self: &Arc<Self>,
+        &self,
         txn: &Arc<Txn>,
         catalog: &Arc<CatalogSnapshot>,
         work: Work,
@@ -262,10 +284,10 @@ impl Gateway {
                     txn.write(entry).map_err(cannot_be_unique)?;
                 }
             }
-            return self.planner().look_at_rows(table, &done, reads).await;
+            return self.planner.look_at_rows(table, &done, reads).await;
         }
-        self.planner().look_at_rows(table, catalog, reads.clone()).await?;
-        let backfill = self.planner().backfill(table, catalog)?;
+        self.planner.look_at_rows(table, catalog, reads.clone()).await?;
+        let backfill = self.planner.backfill(table, catalog)?;
         for index in building(table, work) {
             let mut left = Some(rows_of(table));
             let mut seen = std::collections::BTreeSet::new();

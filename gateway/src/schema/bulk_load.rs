@@ -10,21 +10,18 @@ use std::sync::{Arc, Weak};
 use quorate_planner::catalog::after::finished;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableId, Work};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn as _, Span, WriteOp};
+use quorate_planner::kv::Span;
 
-use super::abandoned::BuildGuard;
-use super::changer::delete_all;
+use super::builds::BuildGuard;
+use super::changer::SchemaChanger;
 use super::in_block::Releases;
 use crate::config::ANNOUNCE_TIMEOUT;
-use crate::kvclient::Txn;
-use crate::{Gateway, runtime};
-
-/// Writes of one transaction.
-const WRITES: usize = 8_192;
+use crate::kvclient::internal::delete_all;
+use crate::runtime;
 
 /// A table that gets rows in new storage. Dropped before its end, the table stays what it was.
 pub struct Load {
-    gateway: Arc<Gateway>,
+    changer: Arc<SchemaChanger>,
     table: TableId,
     /// The catalog when it is complete.
     pub done: Arc<CatalogSnapshot>,
@@ -36,7 +33,7 @@ pub struct Load {
 impl Drop for Load {
     fn drop(&mut self) {
         if !self.is_complete {
-            self.releases.spawn(&self.gateway, Work::Table(self.table));
+            self.releases.spawn(&self.changer, Work::Table(self.table));
         }
     }
 }
@@ -47,15 +44,15 @@ impl Load {
     /// # Errors
     /// `40003` if it is not known whether the change was committed.
     pub async fn finish(mut self) -> Result<Option<SqlError>, SqlError> {
-        let done = self.gateway.commit_change(&DdlOp::Finish(Work::Table(self.table))).await?;
+        let done = self.changer.commit_change(&DdlOp::Finish(Work::Table(self.table))).await?;
         self.is_complete = true;
-        Ok(self.gateway.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
+        Ok(self.changer.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
     }
 }
 
 /// Storage that a transaction block has made and filled. Dropped before the commit, it is emptied.
 pub struct Filled {
-    gateway: Weak<Gateway>,
+    changer: Weak<SchemaChanger>,
     span: Span,
     is_kept: bool,
 }
@@ -69,17 +66,17 @@ impl Filled {
 
 impl Drop for Filled {
     fn drop(&mut self) {
-        let Some(gateway) = self.gateway.upgrade().filter(|_| !self.is_kept) else { return };
+        let Some(changer) = self.changer.upgrade().filter(|_| !self.is_kept) else { return };
         let span = self.span.clone();
         runtime::spawn(async move {
-            if let Err(error) = delete_all(gateway.kv(), span).await {
+            if let Err(error) = delete_all(&changer.kv, span).await {
                 tracing::debug!(%error, "rows of a block that was rolled back stay");
             }
         });
     }
 }
 
-impl Gateway {
+impl SchemaChanger {
     /// Gives a table new storage with its rows.
     ///
     /// # Errors
@@ -90,55 +87,28 @@ impl Gateway {
         releases: &Arc<Releases>,
     ) -> Result<Load, SqlError> {
         let op = DdlOp::Load(table);
-        self.check_format(op.format()).await?;
-        let _building = self.begin_build(table);
+        self.cluster.check_format(op.format()).await?;
+        let _building = self.builds.begin(table);
         let change = self.commit_change(&op).await?;
         let mut load = Load {
-            gateway: self.clone(),
+            changer: self.clone(),
             table,
-            done: self.catalog().current().around(table),
+            done: self.catalog.current().around(table),
             releases: releases.clone(),
             is_complete: false,
             _building,
         };
-        self.barrier_everywhere(change.version).await?;
+        self.barrier.wait_for_all(change.version).await?;
         let work = Work::Table(table);
-        self.do_work(work, None).await?;
-        let now = self.kv().clock().now();
-        load.done = Arc::new(finished(&self.catalog().current().around(table), work, now)?);
+        self.backfiller.run(work, None).await?;
+        let now = self.kv.clock().now();
+        load.done = Arc::new(finished(&self.catalog.current().around(table), work, now)?);
         Ok(load)
     }
 
     /// A block goes on to write to a span by itself.
     pub fn filled(self: &Arc<Self>, span: Span) -> Filled {
-        Filled { gateway: Arc::downgrade(self), span, is_kept: false }
-    }
-
-    /// Commits writes to keys that nobody else knows.
-    ///
-    /// # Errors
-    /// `23505`, and what else a commit can say.
-    pub async fn write_unseen(&self, writes: Vec<WriteOp>) -> Result<(), SqlError> {
-        let mut left = writes.into_iter().peekable();
-        while left.peek().is_some() {
-            let txn = Txn::begin(self.kv().clone(), true);
-            for write in left.by_ref().take(WRITES) {
-                txn.write(write)?;
-            }
-            self.commit_unseen(&txn).await?;
-        }
-        Ok(())
-    }
-
-    /// Commits a transaction that has written to such keys alone.
-    ///
-    /// # Errors
-    /// As there.
-    pub async fn commit_unseen(&self, txn: &Txn) -> Result<(), SqlError> {
-        match txn.intent() {
-            Some(intent) => self.kv().clone().commit(intent).await.map(drop),
-            None => Ok(()),
-        }
+        Filled { changer: Arc::downgrade(self), span, is_kept: false }
     }
 }
 

@@ -28,29 +28,28 @@ use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, TableId, Work};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
-use quorate_proto::Connector;
-use quorate_proto::pb::range_error::Kind;
-use quorate_proto::pb::{self, node_request, node_response};
+use quorate_planner::kv::{KvTxn, Span};
+use quorate_planner::plan::Planner;
 
-use super::catalog::read;
-use super::in_block::PendingSchema;
-use crate::config::{ADMIN_REQUEST_TIMEOUT, ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT};
+use super::backfill::Backfiller;
+use super::barrier::Barrier;
+use super::builds::Builds;
+use super::catalog::{CatalogStore, read};
+use crate::cluster::Cluster;
+use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
+use crate::jobs::Jobs;
+use crate::kvclient::internal::delete_all;
 use crate::kvclient::{KvClient, Txn};
-use crate::{Gateway, runtime};
-
-/// How often a change that meets another one is tried again.
-pub(crate) const ATTEMPTS_MAX: usize = 20;
-/// Keys one clean-up transaction deletes.
-const GARBAGE_KEYS: u64 = 2_000;
+use crate::runtime;
+use crate::sequences::Sequences;
 
 /// Takes a change back whose statement is given up: others would complete it.
-struct Unfinished(Option<(Arc<Gateway>, Work)>);
+struct Unfinished(Option<(Arc<SchemaChanger>, Work)>);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        if let Some((gateway, work)) = self.0.take() {
-            runtime::spawn_if_running(async move { gateway.roll_back(work).await });
+        if let Some((changer, work)) = self.0.take() {
+            runtime::spawn_if_running(async move { changer.roll_back(work).await });
         }
     }
 }
@@ -67,13 +66,52 @@ fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
     }
 }
 
-impl Gateway {
+/// Runs schema changes: commits them, announces them to all gateways, and completes or rolls back
+/// those that have work to do on rows.
+pub struct SchemaChanger {
+    pub(super) kv: Arc<KvClient>,
+    pub(super) catalog: Arc<CatalogStore>,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) barrier: Arc<Barrier>,
+    pub(super) builds: Arc<Builds>,
+    pub(super) jobs: Arc<Jobs>,
+    pub(super) sequences: Arc<Sequences>,
+    pub(super) backfiller: Arc<Backfiller>,
+}
+
+impl SchemaChanger {
+    pub(crate) fn new(
+        kv: &Arc<KvClient>,
+        catalog: &Arc<CatalogStore>,
+        planner: &Arc<Planner>,
+        cluster: &Arc<Cluster>,
+        builds: &Arc<Builds>,
+        jobs: &Arc<Jobs>,
+        sequences: &Arc<Sequences>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            kv: kv.clone(),
+            catalog: catalog.clone(),
+            cluster: cluster.clone(),
+            barrier: Barrier::new(kv, catalog, cluster),
+            builds: builds.clone(),
+            jobs: jobs.clone(),
+            sequences: sequences.clone(),
+            backfiller: Backfiller::new(kv, catalog, planner, sequences),
+        })
+    }
+
+    /// The barrier that schema changes wait on.
+    pub fn barrier(&self) -> &Arc<Barrier> {
+        &self.barrier
+    }
+
     /// Carries out a schema change; returns notices for the client.
     ///
     /// # Errors
     /// What the statement is refused with; `40003` if its commit is unknown.
-    pub async fn change_schema(self: &Arc<Self>, op: DdlOp) -> Result<Vec<SqlError>, SqlError> {
-        self.change_schema_of(op, None, FIRST).await
+    pub async fn change(self: &Arc<Self>, op: DdlOp) -> Result<Vec<SqlError>, SqlError> {
+        self.change_as(op, None, FIRST).await
     }
 
     /// The same with the names that a database has; without one, those of the whole catalog. It
@@ -81,7 +119,7 @@ impl Gateway {
     ///
     /// # Errors
     /// As there; `42501`.
-    pub async fn change_schema_of(
+    pub async fn change_as(
         self: &Arc<Self>,
         op: DdlOp,
         home: Option<&Home>,
@@ -90,13 +128,13 @@ impl Gateway {
         let mut op = op;
         if let DdlOp::CreateIndex(new) = &mut op {
             // Nodes of older releases keep writers away.
-            new.online = self.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
+            new.online = self.cluster.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
         }
         if let DdlOp::DropIndex { names, .. } = &op {
             self.withdraw(&op, DdlOp::Withdraw(names.clone()), home, role).await?;
         }
         let change = self.commit_change_of(&op, home, role).await?;
-        self.forget_sequences(&change.sequences).await;
+        self.sequences.invalidate_everywhere(&change.sequences).await;
         let mut notices = change.notices;
         if change.writes.is_empty() {
             return Ok(notices);
@@ -118,10 +156,10 @@ impl Gateway {
         home: Option<&Home>,
         role: TableId,
     ) -> Result<(), SqlError> {
-        let whole = self.catalog().refresh().await?;
+        let whole = self.catalog.refresh().await?;
         let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
-        op.apply(&catalog, &mut || 0, self.kv().clock().now())?;
-        if self.has_format(step.format()).await? {
+        op.apply(&catalog, &mut || 0, self.kv.clock().now())?;
+        if self.cluster.has_format(step.format()).await? {
             let change = self.commit_change_of(&step, home, role).await?;
             self.announce_once(Some(change.version)).await?;
         }
@@ -135,11 +173,11 @@ impl Gateway {
         work: Work,
         role: Option<TableId>,
     ) -> Result<Option<SqlError>, SqlError> {
-        let _building = self.begin_build(work.table());
+        let _building = self.builds.begin(work.table());
         let mut unfinished = Unfinished(Some((self.clone(), work)));
         let job = async {
-            let description = describe(&*self.catalog().refresh().await?, work);
-            self.as_job(description, self.make_public(version, work, role)).await
+            let description = describe(&*self.catalog.refresh().await?, work);
+            self.jobs.run(description, self.make_public(version, work, role)).await
         };
         let ended = job.await;
         if ended.is_err() {
@@ -158,13 +196,13 @@ impl Gateway {
     ) -> Result<Option<SqlError>, SqlError> {
         // Looked at before the barrier: another builder may take the step meanwhile.
         let state = self.index_state(work);
-        self.barrier_everywhere(version.max(self.catalog().current().version())).await?;
+        self.barrier.wait_for_all(version.max(self.catalog.current().version())).await?;
         if state == Some(IndexState::DeleteOnly) {
             let step = self.commit_change(&DdlOp::Advance(work)).await?;
-            self.catalog().refresh().await?;
-            self.barrier_everywhere(step.version).await?;
+            self.catalog.refresh().await?;
+            self.barrier.wait_for_all(step.version).await?;
         }
-        self.do_work(work, role).await?;
+        self.backfiller.run(work, role).await?;
         let done = self.commit_change(&DdlOp::Finish(work)).await?;
         Ok(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
     }
@@ -172,7 +210,7 @@ impl Gateway {
     /// How far the index of some work has come.
     pub(crate) fn index_state(&self, work: Work) -> Option<IndexState> {
         let Work::Index(table, index) = work else { return None };
-        Some(self.catalog().current().table_by_id(table)?.index(index)?.state)
+        Some(self.catalog.current().table_by_id(table)?.index(index)?.state)
     }
 
     /// The change as a transaction on the catalog's rows; tried again when it meets another one.
@@ -187,8 +225,8 @@ impl Gateway {
         role: TableId,
     ) -> Result<CatalogChange, SqlError> {
         let mut last = None;
-        for _ in 0..ATTEMPTS_MAX {
-            let txn = Txn::begin(self.kv().clone(), true);
+        for _ in 0..CONFLICT_ATTEMPTS_MAX {
+            let txn = Txn::begin(self.kv.clone(), true);
             let whole = Arc::new(read(&txn).await?);
             let catalog = match home.filter(|_| !op.is_of_all()) {
                 Some(home) => whole.of(home),
@@ -205,7 +243,7 @@ impl Gateway {
                 txn.write(write.clone())?;
             }
             let intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
-            match self.kv().clone().commit(intent).await {
+            match self.kv.clone().commit(intent).await {
                 Ok(_) => return Ok(change),
                 Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
                 Err(e) => return Err(e),
@@ -225,39 +263,23 @@ impl Gateway {
         op.check_rights(catalog, role)?;
         let mut count = IDS_PER_CHANGE;
         let mut change = loop {
-            let (first, mut used) = (self.allocate_ids(count).await?, 0);
+            let (first, mut used) = (self.cluster.allocate_ids(count).await?, 0);
             let mut ids = || {
                 used += 1;
                 first + used - 1
             };
-            let change = op.apply(catalog, &mut ids, self.kv().clock().now())?;
+            let change = op.apply(catalog, &mut ids, self.kv.clock().now())?;
             if used <= count {
                 break change;
             }
             count = used;
         };
         if let Some(format) = change.format_of_keys() {
-            self.check_format(format).await?;
+            self.cluster.check_format(format).await?;
         }
         settle(catalog, op.maker(catalog, role)?, &mut change)?;
         change.writes = kept_in(catalog.home(), change.writes)?;
         Ok(change)
-    }
-
-    /// Ids nobody else gets.
-    pub(crate) async fn allocate_ids(&self, count: u64) -> Result<u64, SqlError> {
-        let body = node_request::Body::Allocate(pb::AllocateRequest { count });
-        match self.ask_any_node(body).await? {
-            node_response::Body::Allocate(ids) => Ok(ids.first),
-            _ => Err(SqlError::internal("the allocator answered with something else")),
-        }
-    }
-
-    /// After the commit of a transaction that changed the schema; a warning for the client if not
-    /// every gateway knows it yet.
-    pub async fn publish(self: &Arc<Self>, pending: PendingSchema) -> Option<SqlError> {
-        self.forget_sequences(&pending.sequences).await;
-        self.announce(pending.version, pending.garbage, ANNOUNCE_TIMEOUT).await
     }
 
     /// Tells every gateway of a change that is committed, for as long as that takes; then what it
@@ -272,12 +294,12 @@ impl Gateway {
         timeout: Duration,
     ) -> Option<SqlError> {
         let (sender, announced) = tokio::sync::oneshot::channel();
-        let gateway = Arc::downgrade(self);
+        let changer = Arc::downgrade(self);
         runtime::spawn(async move {
-            while let Some(gateway) = gateway.upgrade() {
-                match gateway.announce_once(version).await {
+            while let Some(changer) = changer.upgrade() {
+                match changer.announce_once(version).await {
                     Ok(()) => {
-                        gateway.collect(garbage);
+                        changer.collect(garbage);
                         // Whoever asked may have gone.
                         let _ = sender.send(());
                         return;
@@ -286,7 +308,7 @@ impl Gateway {
                         tracing::warn!(error = %e, "not every gateway knows of a schema change");
                     }
                 }
-                drop(gateway);
+                drop(changer);
                 runtime::pause(ANNOUNCE_RETRY_PAUSE).await;
             }
         });
@@ -300,43 +322,11 @@ impl Gateway {
     }
 
     async fn announce_once(&self, version: Option<u64>) -> Result<(), SqlError> {
-        self.catalog().refresh().await?;
+        self.catalog.refresh().await?;
         match version {
-            Some(version) => self.barrier_everywhere(version).await,
+            Some(version) => self.barrier.wait_for_all(version).await,
             None => Ok(()),
         }
-    }
-
-    /// Asks this node, or another one if it cannot answer.
-    pub(crate) async fn ask_any_node(
-        &self,
-        body: node_request::Body,
-    ) -> Result<node_response::Body, SqlError> {
-        let mut why = String::from("no node is known");
-        for node in self.connector().nodes() {
-            let sender = self.kv().sender();
-            match sender.call(node, Vec::new(), Some(body.clone()), ADMIN_REQUEST_TIMEOUT).await {
-                Ok(reply) => match (reply.node.and_then(|n| n.body), reply.error) {
-                    // The same from whomever is asked.
-                    (Some(node_response::Body::Error(e)), _)
-                        if matches!(e.kind, Some(Kind::Invalid(_))) =>
-                    {
-                        let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
-                        return Err(SqlError::new(state, e.message));
-                    }
-                    (Some(node_response::Body::Error(e)), _) | (None, Some(e)) => why = e.message,
-                    (Some(body), _) => return Ok(body),
-                    (None, None) => why = String::from("an empty answer"),
-                },
-                Err(e) => why = e.to_string(),
-            }
-        }
-        Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the cluster does not answer")
-            .with_detail(why))
-    }
-
-    pub(crate) fn connector(&self) -> &Arc<dyn Connector> {
-        self.kv().sender().connector()
     }
 
     /// Takes a change back that could not be completed, if it is still under way.
@@ -345,7 +335,7 @@ impl Gateway {
         match self.commit_change(&op).await {
             Ok(change) if change.writes.is_empty() => {}
             Ok(change) => {
-                if let Err(e) = self.barrier_everywhere(change.version).await {
+                if let Err(e) = self.barrier.wait_for_all(change.version).await {
                     tracing::warn!(error = %e, "a barrier failed");
                 }
                 self.collect(change.garbage);
@@ -356,47 +346,21 @@ impl Gateway {
 
     /// Deletes keys nobody refers to, in the background: a failure leaves garbage, nothing else.
     fn collect(self: &Arc<Self>, garbage: Vec<Span>) {
-        let gateway = self.clone();
+        let changer = self.clone();
         if garbage.is_empty() {
             return;
         }
         runtime::spawn(async move {
             for span in garbage {
-                if delete_all(gateway.kv(), span.clone()).await.is_err() {
+                if delete_all(&changer.kv, span.clone()).await.is_err() {
                     return;
                 }
-                if let Err(error) = gateway.unsplit_all(&span.start, &span.end).await {
+                if let Err(error) = changer.cluster.unsplit_all(&span.start, &span.end).await {
                     tracing::debug!(%error, "ranges of a dropped table stay apart");
                 }
             }
         });
     }
-
-    /// The newest catalog, read now.
-    pub async fn newest_catalog(&self) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        self.catalog().refresh().await
-    }
-}
-
-/// Deletes the keys of a span, in small transactions.
-///
-/// # Errors
-/// What reading and committing say; some are deleted then.
-pub(crate) async fn delete_all(kv: &Arc<KvClient>, span: Span) -> Result<(), SqlError> {
-    let mut left = Some(span);
-    while let Some(span) = left {
-        let txn = Txn::begin(kv.clone(), true);
-        let request = ScanRequest { rows_max: Some(GARBAGE_KEYS), ..ScanRequest::all(span) };
-        let page = txn.scan(request).await?;
-        left = page.resume;
-        for (key, _) in page.rows {
-            txn.write(WriteOp::delete(key))?;
-        }
-        if let Some(intent) = txn.intent() {
-            kv.clone().commit(intent).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Ids that a schema change gets before it is known how many it needs.

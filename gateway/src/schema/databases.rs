@@ -11,10 +11,11 @@ use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_txn::keys::prefix_end;
 
-use crate::Gateway;
+use super::changer::SchemaChanger;
+use crate::backup::definitions::read_definitions;
 use crate::kvclient::Txn;
 
-impl Gateway {
+impl SchemaChanger {
     /// What a database has to begin with that is a copy of another.
     ///
     /// # Errors
@@ -34,12 +35,12 @@ impl Gateway {
         let kept = |name: &str| !is_temporary(parts(name).0);
         let tables = catalog.tables().filter(|table| kept(&table.name));
         let before: Vec<TableDef> = tables.map(|table| TableDef::clone(table)).collect();
-        let others = self.definitions(txn, &catalog).await?;
+        let others = read_definitions(txn, &catalog).await?;
         let count = before.len() as u64;
-        let first = self.allocate_ids(count + others.ids() + 1).await?;
+        let first = self.cluster.allocate_ids(count + others.ids() + 1).await?;
         let ids: BTreeMap<TableId, TableId> =
             before.iter().map(|table| table.id).zip((first..).map(TableId)).collect();
-        let storage_since = self.kv().clock().now();
+        let storage_since = self.kv.clock().now();
         let new = |table: &TableDef| {
             let id = ids.get(&table.id).copied().unwrap_or(table.id);
             let mut new = TableDef { id, storage_id: id, storage_since, ..table.clone() };

@@ -30,13 +30,6 @@ async fn read(txn: &Txn, nodes: &BTreeSet<NodeId>) -> Result<Marks, SqlError> {
     Ok(nodes.iter().zip(values).filter_map(|(node, mark)| Some((*node, mark?))).collect())
 }
 
-async fn commit(txn: &Txn) -> Result<(), SqlError> {
-    match txn.intent() {
-        Some(intent) => txn.kv().clone().commit(intent).await.map(drop),
-        None => Ok(()),
-    }
-}
-
 /// Those of these nodes that commit nothing before they have read the catalog anew.
 pub async fn fenced(
     kv: &Arc<KvClient>,
@@ -56,7 +49,7 @@ pub async fn mark(kv: &Arc<KvClient>, nodes: &BTreeSet<NodeId>) -> Result<Marks,
             txn.write(WriteOp::put(mark_key(*node), new.clone()))?;
         }
     }
-    commit(&txn).await?;
+    txn.commit_writes().await?;
     Ok(marks)
 }
 
@@ -68,5 +61,5 @@ pub async fn confirm(kv: &Arc<KvClient>, marks: &Marks) -> Result<(), SqlError> 
             txn.write(WriteOp::put(mark_key(node), FENCED))?;
         }
     }
-    commit(&txn).await
+    txn.commit_writes().await
 }

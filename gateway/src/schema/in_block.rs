@@ -24,10 +24,12 @@ use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, Span};
 use tokio::sync::oneshot;
 
-use super::abandoned::BuildGuard;
+use super::builds::BuildGuard;
 use super::catalog::{Pin, overtaken, read};
+use super::changer::SchemaChanger;
+use crate::config::ANNOUNCE_TIMEOUT;
 use crate::kvclient::Txn;
-use crate::{Gateway, runtime};
+use crate::runtime;
 
 /// Above every version of a stored catalog.
 const PRIVATE_VERSION: u64 = 1 << 62;
@@ -56,12 +58,12 @@ pub struct Releases(Mutex<Vec<oneshot::Receiver<()>>>);
 
 impl Releases {
     /// Takes a change back; after its commit there is nothing to take back.
-    pub fn spawn(&self, gateway: &Arc<Gateway>, work: Work) {
+    pub fn spawn(&self, changer: &Arc<SchemaChanger>, work: Work) {
         let (done, release) = oneshot::channel();
         self.0.lock().push(release);
-        let gateway = gateway.clone();
+        let changer = changer.clone();
         runtime::spawn(async move {
-            gateway.roll_back(work).await;
+            changer.roll_back(work).await;
             let _ = done.send(());
         });
     }
@@ -78,7 +80,7 @@ impl Releases {
 
 /// A table that nobody else writes for as long as this lives.
 pub struct Held {
-    gateway: Weak<Gateway>,
+    changer: Weak<SchemaChanger>,
     table: TableId,
     releases: Arc<Releases>,
     _building: BuildGuard,
@@ -86,8 +88,8 @@ pub struct Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        if let Some(gateway) = self.gateway.upgrade() {
-            self.releases.spawn(&gateway, Work::Held(self.table));
+        if let Some(changer) = self.changer.upgrade() {
+            self.releases.spawn(&changer, Work::Held(self.table));
         }
     }
 }
@@ -106,7 +108,14 @@ pub struct Block<'a> {
     pub releases: &'a Arc<Releases>,
 }
 
-impl Gateway {
+impl SchemaChanger {
+    /// After the commit of a transaction that changed the schema; a warning for the client if not
+    /// every gateway knows it yet.
+    pub async fn publish(self: &Arc<Self>, pending: PendingSchema) -> Option<SqlError> {
+        self.sequences.invalidate_everywhere(&pending.sequences).await;
+        self.announce(pending.version, pending.garbage, ANNOUNCE_TIMEOUT).await
+    }
+
     /// A schema change inside a transaction block; notices for the client, and whether it changed
     /// anything.
     ///
@@ -140,8 +149,8 @@ impl Gateway {
         let mut version = change.version;
         if let Some(work) = change.work {
             let built = Arc::new(read(&txn).await?);
-            self.fill_in_block(&txn, &built.around(work.table()), work, role).await?;
-            let now = self.kv().clock().now();
+            self.backfiller.fill_in_block(&txn, &built.around(work.table()), work, role).await?;
+            let now = self.kv.clock().now();
             let done = DdlOp::Finish(work).apply(&built, &mut || 0, now)?;
             for write in &done.writes {
                 txn.write(write.clone())?;
@@ -191,13 +200,13 @@ impl Gateway {
     ) -> Result<Arc<Txn>, SqlError> {
         let hold = DdlOp::Hold(table);
         // Nodes of older releases would write on.
-        self.check_format(hold.format()).await?;
-        let _building = self.begin_build(table);
+        self.cluster.check_format(hold.format()).await?;
+        let _building = self.builds.begin(table);
         let change = self.commit_change(&hold).await?;
-        let (gateway, releases) = (Arc::downgrade(self), block.releases.clone());
-        block.held.push(Held { gateway, table, releases, _building });
-        self.catalog().refresh().await?;
-        let pin = self.catalog().pin_of(block.pin.catalog().home());
+        let (changer, releases) = (Arc::downgrade(self), block.releases.clone());
+        block.held.push(Held { changer, table, releases, _building });
+        self.catalog.refresh().await?;
+        let pin = self.catalog.pin_of(block.pin.catalog().home());
         let went_by = block.pin.catalog().version();
         if pin.catalog().version() != change.version || went_by + 1 != change.version {
             return Err(overtaken());
@@ -205,13 +214,13 @@ impl Gateway {
         block.txn.use_catalog(pin.right());
         // The barrier would wait for our own.
         *block.pin = pin;
-        self.barrier_everywhere(change.version).await?;
+        self.barrier.wait_for_all(change.version).await?;
         let txn = Arc::new(block.txn.seeing_now());
         // What it has written of the catalog was written beside nothing but this.
         txn.wrote_now(&catalog_span());
         let catalog = read(&txn).await?;
         let free = DdlOp::TakeBack(Work::Held(table));
-        let now = self.kv().clock().now();
+        let now = self.kv.clock().now();
         for write in free.apply(&catalog, &mut || 0, now)?.writes {
             txn.write(write)?;
         }

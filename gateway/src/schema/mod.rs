@@ -12,6 +12,7 @@
 pub mod abandoned;
 mod backfill;
 pub mod barrier;
+pub mod builds;
 pub mod bulk_load;
 pub mod catalog;
 pub mod changer;

@@ -7,7 +7,7 @@ use quorate_planner::catalog::role_ops::{NewPassword, RoleOp, RoleOptions};
 use quorate_planner::catalog::roles::{FIRST, FIRST_NAME};
 use quorate_planner::error::{SqlError, SqlState};
 
-use crate::Gateway;
+use super::changer::SchemaChanger;
 use crate::pg::scram;
 
 /// What the catalog stores for the password in a statement. An empty one clears the password.
@@ -31,21 +31,21 @@ pub(crate) fn notice(op: &DdlOp) -> Option<SqlError> {
         .then(|| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message))
 }
 
-impl Gateway {
+impl SchemaChanger {
     /// Sets the first role's password unless there is one; whether it did.
     ///
     /// # Errors
     /// The change of the catalog failed.
     pub async fn begin_with_password(self: &Arc<Self>, password: &str) -> Result<bool, SqlError> {
-        let catalog = self.newest_catalog().await?;
+        let catalog = self.catalog.refresh().await?;
         if catalog.access().role(FIRST).is_some_and(|role| role.password.is_some()) {
             return Ok(false);
         }
         let password = Some(NewPassword::Proof(scram::proof_of(password)?));
         let options = RoleOptions { password, ..RoleOptions::default() };
         let op = DdlOp::Role(RoleOp::Alter { name: FIRST_NAME.to_owned(), options });
-        self.check_format(op.format()).await?;
-        self.change_schema(op).await?;
+        self.cluster.check_format(op.format()).await?;
+        self.change(op).await?;
         Ok(true)
     }
 }

@@ -127,7 +127,7 @@ impl Cluster {
 #[tokio::test]
 async fn a_node_that_has_just_joined_is_asked_too() {
     let cluster = cluster(2, &[1]);
-    cluster.gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     assert_eq!(*cluster.nodes[&2].barriers.lock(), [1]);
 }
 
@@ -139,7 +139,7 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     cluster.nodes[&1].split(b"\x03m");
     cluster.nodes[&2].answers_barriers.store(false, Ordering::SeqCst);
     let start = cluster.gateway.kv().clock().now();
-    cluster.gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     let away = [NodeId(2)].into();
     assert_eq!(fencing::fenced(cluster.gateway.kv(), &away).await.unwrap(), away);
     for key in ["a", "z"] {
@@ -170,15 +170,15 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
 async fn is_asked_after_its_absence() -> bool {
     let cluster = cluster(2, &[1, 2]);
     let away = &cluster.nodes[&2];
-    cluster.gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     let marks = fencing::mark(cluster.gateway.kv(), &[NodeId(2)].into()).await.unwrap();
     fencing::confirm(cluster.gateway.kv(), &marks).await.unwrap();
-    cluster.gateway.change_schema(ddl("create table u (a int)")).await.unwrap();
+    cluster.gateway.schema.change(ddl("create table u (a int)")).await.unwrap();
     assert!(!away.barriers.lock().contains(&2), "nobody waits for it a second time");
     let back = gateway_of(2, &cluster.nodes, &[1], cluster.gateway.kv().clock().clone());
     assert_eq!(back.catalog().refresh().await.unwrap().version(), 2);
     back.catalog().pin().begin_commit().unwrap();
-    cluster.gateway.change_schema(ddl("create table v (a int)")).await.unwrap();
+    cluster.gateway.schema.change(ddl("create table v (a int)")).await.unwrap();
     away.barriers.lock().contains(&3)
 }
 
@@ -209,16 +209,16 @@ async fn a_fence_does_not_count_for_a_later_mark() {
 async fn another_gateway_goes_on_with_an_index_whose_builder_died() {
     let cluster = cluster(1, &[1]);
     let gateway = &cluster.gateway;
-    gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     let DdlOp::CreateIndex(mut index) = ddl("create index i on t (a)") else { panic!() };
     index.online = true;
     cluster.change_and_die(&DdlOp::CreateIndex(index)).await;
     gateway.catalog().refresh().await.unwrap();
     let mut orphans = Orphans::new();
-    gateway.check_abandoned(&mut orphans).await;
+    gateway.schema.check_abandoned(&mut orphans).await;
     cluster.physical.advance(Duration::from_secs(60));
-    gateway.check_abandoned(&mut orphans).await;
-    while !gateway.building().is_empty() {
+    gateway.schema.check_abandoned(&mut orphans).await;
+    while !gateway.builds.tables().is_empty() {
         tokio::task::yield_now().await;
     }
     assert_eq!(cluster.building(), 0);
@@ -233,11 +233,11 @@ async fn the_catalog_is_kept_for_as_long_as_any_table() {
         cluster.gateway.catalog().refresh().await.unwrap();
         cluster.gateway.catalog().gc_windows().unwrap()
     };
-    cluster.gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     assert!(windows().await.is_empty(), "it has the cluster's window");
     for (name, window) in [("u", "2 hours"), ("v", "1 hour")] {
         let table = format!("create table {name} (a int) with (gc_window = '{window}')");
-        cluster.gateway.change_schema(ddl(&table)).await.unwrap();
+        cluster.gateway.schema.change(ddl(&table)).await.unwrap();
     }
     let windows = windows().await;
     assert_eq!(windows.len(), 3);
@@ -312,30 +312,30 @@ async fn a_newer_catalog_does_not_prolong_the_right_of_an_older_pin() {
 async fn an_index_that_nobody_builds_is_taken_back() {
     let cluster = cluster(2, &[1, 2]);
     let gateway = &cluster.gateway;
-    gateway.change_schema(ddl("create table t (a int)")).await.unwrap();
+    gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
     let table = gateway.catalog().current().table("t").unwrap().id;
     cluster.change_and_die(&ddl("create index on t (a)")).await;
     gateway.catalog().refresh().await.unwrap();
     let mut orphans = Orphans::new();
-    gateway.check_abandoned(&mut orphans).await;
+    gateway.schema.check_abandoned(&mut orphans).await;
     assert_eq!(cluster.building(), 1, "its builder may not have said so yet");
     let minute = Duration::from_secs(60);
     // While somebody builds, here or elsewhere, it stays.
-    let here = gateway.begin_build(table);
+    let here = gateway.builds.begin(table);
     cluster.physical.advance(minute);
-    gateway.check_abandoned(&mut orphans).await;
+    gateway.schema.check_abandoned(&mut orphans).await;
     drop(here);
     cluster.nodes[&2].building.lock().push(table.0);
     cluster.physical.advance(minute);
-    gateway.check_abandoned(&mut orphans).await;
+    gateway.schema.check_abandoned(&mut orphans).await;
     assert_eq!(cluster.building(), 1, "it is being built");
     cluster.nodes[&2].building.lock().clear();
     cluster.physical.advance(minute);
-    gateway.check_abandoned(&mut orphans).await;
+    gateway.schema.check_abandoned(&mut orphans).await;
     assert_eq!(cluster.building(), 0);
-    gateway.change_schema(ddl("create index on t (a)")).await.unwrap();
+    gateway.schema.change(ddl("create index on t (a)")).await.unwrap();
     assert_eq!(cluster.building(), 0, "it is public");
-    assert!(gateway.building().is_empty());
+    assert!(gateway.builds.tables().is_empty());
 }
 
 /// D1: who still reads by an index must not meet rows of those who keep it no more.
@@ -344,17 +344,17 @@ async fn an_index_is_dropped_in_two_steps_and_others_take_the_second() {
     let cluster = cluster(1, &[1]);
     let (gateway, barriers) = (&cluster.gateway, &cluster.nodes[&1].barriers);
     for sql in ["create table t (a int)", "create index i on t (a)", "create index j on t (a)"] {
-        gateway.change_schema(ddl(sql)).await.unwrap();
+        gateway.schema.change(ddl(sql)).await.unwrap();
     }
     barriers.lock().clear();
-    gateway.change_schema(ddl("drop index i, none")).await.unwrap_err();
-    gateway.change_schema(ddl("drop index i")).await.unwrap();
+    gateway.schema.change(ddl("drop index i, none")).await.unwrap_err();
+    gateway.schema.change(ddl("drop index i")).await.unwrap();
     assert_eq!(barriers.lock().len(), 2);
     cluster.change_and_die(&DdlOp::Withdraw(vec!["j".into()])).await;
     assert!(!gateway.catalog().refresh().await.unwrap().index("j").unwrap().1.is_complete());
     let mut orphans = Orphans::new();
-    gateway.check_abandoned(&mut orphans).await;
+    gateway.schema.check_abandoned(&mut orphans).await;
     cluster.physical.advance(Duration::from_secs(60));
-    gateway.check_abandoned(&mut orphans).await;
+    gateway.schema.check_abandoned(&mut orphans).await;
     assert!(gateway.catalog().current().index("j").is_none());
 }

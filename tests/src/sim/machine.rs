@@ -263,7 +263,7 @@ impl Machine {
         gateway.kv().followers.ask_for(self.habits.follower_read_age);
         node.set_gateway(Arc::new(Barrier(gateway.clone())));
         let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());
-        let fences = runtime::spawn(gateway.clone().fence_silent_nodes());
+        let fences = runtime::spawn(gateway.schema.barrier().clone().fence_silent_nodes());
         let up = Up { life: life.clone(), node: node.clone(), gateway };
         self.state.lock().up = Some(up);
         self.trace.event(format_args!("m{} serves", self.number));

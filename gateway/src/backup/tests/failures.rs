@@ -130,7 +130,8 @@ async fn a_write_error_at_any_operation_fails_the_backup_and_spoils_nothing() {
         for at in 0.. {
             let disk = Arc::new(FailsOnce { at, operations: AtomicUsize::new(0) });
             let store = Arc::new(Folder::on(disk.clone(), folder.path().to_owned()));
-            let Err(error) = from.gateway.backup_into(store.clone(), &[], wanted).await else {
+            let Err(error) = from.gateway.backups.backup_into(store.clone(), &[], wanted).await
+            else {
                 assert_eq!(disk.operations.load(Ordering::Relaxed), at, "an error was ignored");
                 assert!(at >= 13, "a backup has only {at} operations");
                 break;
@@ -209,12 +210,12 @@ async fn a_first_or_new_key_begins_a_new_chain() {
         Arc::new(Sealed::new(place, &digit.repeat(64), only).unwrap())
     };
     let backup = async |digit: &str| {
-        let made = from.gateway.backup_into(with_key(digit, ""), &[], LATEST).await;
+        let made = from.gateway.backups.backup_into(with_key(digit, ""), &[], LATEST).await;
         made.map(|(summary, warnings)| (summary.kind, warnings.len())).map_err(|e| e.sqlstate)
     };
     let restore = async |digit: &str, only: &str| {
         let to = later_cluster();
-        let done = to.gateway.restore_from(with_key(digit, only), &[], "", None).await;
+        let done = to.gateway.restores.restore_from(with_key(digit, only), &[], "", None).await;
         done.map(|(summary, warnings)| (summary.rows, warnings.len())).map_err(|e| e.sqlstate)
     };
     assert_eq!(backup("").await, Ok((Kind::Full, 0)));
@@ -259,14 +260,14 @@ async fn a_schedule_that_is_created_again_outlives_the_backup_of_the_old_one() {
     let (from, (_folder, url)) = (cluster(), place());
     let create = |when| format!("CREATE SCHEDULE s FOR BACKUP INTO {url} RECURRING '{when}'");
     assert_eq!(from.warnings(&create("0 3 * * * *")).await.len(), 1);
-    let old = from.gateway.schedules().await.unwrap().remove(0);
+    let old = from.gateway.schedules.list().await.unwrap().remove(0);
     from.ok("DROP SCHEDULE s").await;
     assert_eq!(from.refused(&create("0 0 30 2 *")).await.sqlstate.code(), "22023");
     from.ok(&create("@daily")).await;
-    let new = from.gateway.schedules().await.unwrap();
+    let new = from.gateway.schedules.list().await.unwrap();
     for made in [Ok(Timestamp(5)), Err(SqlError::internal("it failed"))] {
-        from.gateway.end_scheduled(&old, LATEST, made).await.unwrap();
-        assert_eq!(from.gateway.schedules().await.unwrap(), new);
+        from.gateway.schedules.end_scheduled(&old, LATEST, made).await.unwrap();
+        assert_eq!(from.gateway.schedules.list().await.unwrap(), new);
     }
 }
 
@@ -275,12 +276,12 @@ async fn a_schedule_that_is_created_again_outlives_the_backup_of_the_old_one() {
 async fn restore_markers_have_their_own_class_and_older_ones_are_still_cleaned_up() {
     let to = cluster();
     let (old, new) = (7_000_u64, 8_000_u64);
-    let _restoring = to.gateway.hide(&RestoreMarker::new(new, 1)).await.unwrap();
+    let _restoring = to.gateway.markers.create(&RestoreMarker::new(new, 1)).await.unwrap();
     let txn = Txn::begin(to.gateway.kv().clone(), true);
     let marker = r#"{"first":7000,"count":1,"given_up":0}"#;
     txn.write(WriteOp::put(keys::advisory_key(&old.to_be_bytes()), marker)).unwrap();
     txn.write(WriteOp::put(keys::index_prefix(old, 1), "row")).unwrap();
-    to.gateway.commit_of_restore(&txn).await.unwrap();
+    txn.commit_writes().await.unwrap();
     let stored = async |class, first: u64| {
         let txn = Txn::begin(to.gateway.kv().clone(), true);
         let key = keys::system_key(class, &first.to_be_bytes());
@@ -290,9 +291,9 @@ async fn restore_markers_have_their_own_class_and_older_ones_are_still_cleaned_u
     assert!(stored(SystemClass::RestoreMarkers, new).await.is_some());
     // The older gateway finds the mark where it wrote the row.
     for left in [Some(marker.replace(":0}", ":1}").into()), None] {
-        let found = to.gateway.restore_markers().await.unwrap();
+        let found = to.gateway.markers.list().await.unwrap();
         assert_eq!(found.iter().map(|marker| marker.first).collect::<Vec<_>>(), [old, new]);
-        to.gateway.give_up(found[0]).await.unwrap();
+        to.gateway.markers.give_up(found[0]).await.unwrap();
         assert_eq!(stored(SystemClass::AdvisoryLocks, old).await, left);
     }
     assert_eq!((to.keys_of(old).await, stored(SystemClass::RestoreMarkers, old).await), (0, None));

@@ -1,0 +1,90 @@
+//! Long-running work on this gateway that other gateways would otherwise consider abandoned: index
+//! builds, restores, scheduled backups and temporary schemas, each under the id of its object.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_planner::catalog::TableId;
+
+use crate::cluster::Cluster;
+use crate::config::{ABANDONED_AFTER, BUILDER_TIMEOUT};
+use crate::kvclient::KvClient;
+
+/// An index is being built for as long as this lives.
+#[derive(Debug)]
+pub struct BuildGuard {
+    builds: Arc<Mutex<BTreeMap<TableId, usize>>>,
+    table: TableId,
+}
+
+impl Drop for BuildGuard {
+    fn drop(&mut self) {
+        let mut builds = self.builds.lock();
+        if let Some(count) = builds.get_mut(&self.table) {
+            *count -= 1;
+            if *count == 0 {
+                builds.remove(&self.table);
+            }
+        }
+    }
+}
+
+/// The work in progress here, and the means to ask other gateways about theirs.
+pub struct Builds {
+    kv: Arc<KvClient>,
+    cluster: Arc<Cluster>,
+    /// The number of live guards for each id.
+    running: Arc<Mutex<BTreeMap<TableId, usize>>>,
+}
+
+impl Builds {
+    pub(crate) fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>) -> Arc<Self> {
+        Arc::new(Self { kv: kv.clone(), cluster: cluster.clone(), running: Arc::default() })
+    }
+
+    /// Registers work on a table until the guard is dropped.
+    pub fn begin(&self, table: TableId) -> BuildGuard {
+        *self.running.lock().entry(table).or_default() += 1;
+        BuildGuard { builds: self.running.clone(), table }
+    }
+
+    /// The ids with work in progress on this gateway.
+    pub fn tables(&self) -> Vec<TableId> {
+        self.running.lock().keys().copied().collect()
+    }
+
+    /// Whether nobody builds what is being built of a table. `since`: from when on it was seen
+    /// without a builder.
+    pub(crate) async fn is_abandoned(&self, table: TableId, since: &mut Duration) -> bool {
+        let now = self.kv.clock().monotonic();
+        let seen_for = now.saturating_sub(*since);
+        if seen_for < ABANDONED_AFTER {
+            return false;
+        }
+        match self.is_built(table).await {
+            Some(true) => {
+                *since = now;
+                false
+            }
+            None => seen_for >= BUILDER_TIMEOUT,
+            Some(false) => true,
+        }
+    }
+
+    /// Whether any gateway builds an index of the table; `None` if one does not answer and no
+    /// other says so.
+    pub(crate) async fn is_built(&self, table: TableId) -> Option<bool> {
+        let nodes = self.cluster.members().await.ok()?;
+        let asked = nodes.into_iter().map(|node| self.cluster.ask_barrier(node, 0));
+        let answers = futures::future::join_all(asked).await;
+        let builds = |answer: &Option<quorate_proto::pb::BarrierResponse>| {
+            answer.as_ref().is_some_and(|answer| answer.building_tables.contains(&table.0))
+        };
+        if self.tables().contains(&table) || answers.iter().any(builds) {
+            return Some(true);
+        }
+        answers.iter().all(Option::is_some).then_some(false)
+    }
+}
