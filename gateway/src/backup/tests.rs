@@ -69,7 +69,7 @@ impl Cluster {
                     found.push(values?.join("|"));
                 }
             }
-            if !session.in_block() {
+            if !session.txn.in_block() {
                 session.finish_implicit().await?;
             }
         }

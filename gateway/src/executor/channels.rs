@@ -3,61 +3,50 @@
 use std::sync::Arc;
 
 use quorate_planner::error::SqlError;
-use quorate_planner::exec::run::NotifyAccess as _;
-use quorate_planner::parse::ChannelCommand;
 
-use super::commands::tag;
-use super::{Executor, Outcome, State};
+use super::client::Client;
 use crate::kvclient::Txn;
-use crate::notifications::{Listener, Notification, PendingNotifications};
+use crate::notifications::{Listener, Notification, Notifications, PendingNotifications};
 
-impl Executor {
-    pub(super) fn channel(&mut self, command: &ChannelCommand) -> Result<Outcome, SqlError> {
-        if self.is_idle() {
-            self.begin_implicit();
-        }
-        if let State::Implicit(open) | State::Block(open) = &self.state {
-            match command {
-                ChannelCommand::Listen(channel) => {
-                    open.notifications.listen(Some(channel.clone()), true)
-                }
-                ChannelCommand::Unlisten(channel) => {
-                    open.notifications.listen(channel.clone(), false)
-                }
-                ChannelCommand::Notify(channel, payload) => {
-                    open.notifications.notify(channel, payload)?
-                }
-            }
-        }
-        Ok(tag(command.tag()))
+/// The channels that a session listens on.
+pub(crate) struct Channels {
+    hub: Arc<Notifications>,
+    /// Created by the first `LISTEN`.
+    listener: Option<Arc<Listener>>,
+}
+
+impl Channels {
+    pub(super) fn new(hub: Arc<Notifications>) -> Self {
+        Self { hub, listener: None }
     }
 
     /// What a transaction says goes with it, and its session hears that if it listens from now on.
-    pub(super) async fn before_saying(
+    pub(super) async fn before_commit(
         &mut self,
+        client: &Client,
         notifications: &PendingNotifications,
         txn: &Txn,
     ) -> Result<(), SqlError> {
         let changes = notifications.channels();
         if changes.iter().any(|(_, listens)| *listens) {
-            let new = || Listener::new(self.home.clone(), self.activity.clone());
+            let new = || Listener::new(client.home.clone(), client.activity.clone());
             let listener = self.listener.get_or_insert_with(new).clone();
-            self.gateway.notifications.add_listener(&listener).await?;
+            self.hub.add_listener(&listener).await?;
         }
         if let Some(listener) = &self.listener {
             // Should the commit fail, it hears too much rather than too little.
             listener.change(changes.iter().filter(|(_, listens)| *listens));
         }
-        notifications.write(txn, &self.home, self.backend_pid)
+        notifications.write(txn, &client.home, client.backend_pid)
     }
 
     /// The commit has gone well: everybody hears what was said.
-    pub(super) async fn after_saying(&self, notifications: &PendingNotifications) {
+    pub(super) async fn after_commit(&self, notifications: &PendingNotifications) {
         if let Some(listener) = &self.listener {
             listener.change(notifications.channels().iter());
         }
         if !notifications.is_empty() {
-            self.gateway.notifications.broadcast().await;
+            self.hub.broadcast().await;
         }
     }
 

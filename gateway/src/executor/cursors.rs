@@ -14,10 +14,10 @@ use quorate_planner::catalog::{TableDef, TableId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::settings::CursorRow;
 use quorate_planner::full_name::local;
-use quorate_planner::parse::{Declare, Direction, Fetch, StatementKind, parse};
+use quorate_planner::parse::{Direction, Fetch};
 
-use super::commands::tag;
-use super::{Executor, OutColumn, Outcome, Params, Ready, RowSource, Situation, State, micros};
+use super::OutColumn;
+use super::rows::{Params, RowSource};
 
 /// Bytes of rows that a cursor which scrolls keeps.
 const KEPT_BYTES_MAX: usize = 256 << 20;
@@ -48,7 +48,7 @@ struct Cursor {
 
 /// The cursors of a session. Their rows are for one task at a time: the lock is never waited for.
 #[derive(Default)]
-pub(super) struct Cursors(Mutex<HashMap<String, Cursor>>);
+pub(crate) struct Cursors(Mutex<HashMap<String, Cursor>>);
 
 fn no_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
@@ -60,8 +60,62 @@ fn forward_only() -> SqlError {
 }
 
 impl Cursors {
+    /// Adds a cursor over these rows. `savepoints` is the number that the session has set so far.
+    pub(super) fn insert(
+        &mut self,
+        shown: CursorRow,
+        rows: RowSource,
+        keyed_by: Option<TableId>,
+        savepoints: u64,
+    ) {
+        let cursor = Cursor {
+            columns: rows.columns.clone(),
+            rows,
+            kept: shown.scrolls.then(Vec::new),
+            kept_bytes: 0,
+            keyed_by,
+            last: None,
+            at: 0,
+            count: None,
+            holds: shown.holds,
+            is_held: false,
+            savepoints,
+            shown,
+        };
+        self.0.get_mut().insert(cursor.shown.name.clone(), cursor);
+    }
+
+    /// Runs `FETCH` or `MOVE`. Returns the command tag, and the rows of a `FETCH`.
+    pub(super) async fn fetch(
+        &mut self,
+        fetch: &Fetch,
+    ) -> Result<(String, Option<RowSource>), SqlError> {
+        let name = &fetch.cursor;
+        let cursor = self.0.get_mut().get_mut(name).ok_or_else(|| no_cursor(name))?;
+        let rows = cursor.fetch(fetch.direction).await?;
+        let count: usize = rows.iter().map(RecordBatch::num_rows).sum();
+        let columns = cursor.columns.clone();
+        let shown: Vec<usize> = (0..columns.len()).collect();
+        let rows = rows.iter().map(|rows| rows.project(&shown)).collect::<Result<_, _>>()?;
+        let schema = Arc::new(cursor.rows.schema().project(&shown)?);
+        Ok(match fetch.moves {
+            true => (format!("MOVE {count}"), None),
+            false => (format!("FETCH {count}"), Some(RowSource::of_batches(columns, rows, schema))),
+        })
+    }
+
+    /// Closes one cursor, or all. Returns the command tag.
+    pub(super) fn close(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
+        let Some(name) = name else {
+            self.0.get_mut().clear();
+            return Ok("CLOSE CURSOR ALL");
+        };
+        self.0.get_mut().remove(name).ok_or_else(|| no_cursor(name))?;
+        Ok("CLOSE CURSOR")
+    }
+
     /// What a `FETCH` gives.
-    pub(super) fn columns(&self, name: &str) -> Option<Arc<[OutColumn]>> {
+    pub(crate) fn columns(&self, name: &str) -> Option<Arc<[OutColumn]>> {
         self.0.lock().get(name).map(|cursor| cursor.columns.clone())
     }
 
@@ -227,110 +281,4 @@ impl Cursor {
 
 fn last_of(rows: &[RecordBatch]) -> Vec<RecordBatch> {
     rows.last().map(|batch| batch.slice(batch.num_rows() - 1, 1)).into_iter().collect()
-}
-
-impl Executor {
-    /// What a cursor gives, if there is one of that name.
-    pub fn cursor_columns(&self, name: &str) -> Option<Arc<[OutColumn]>> {
-        self.cursors.columns(name)
-    }
-
-    /// The query of a `DECLARE`, ready to run.
-    pub(super) async fn declared(&mut self, declare: &Declare) -> Result<Arc<Ready>, SqlError> {
-        let moved = |error: SqlError| match error.position {
-            Some(place) => error.at(place + declare.offset),
-            None => error,
-        };
-        let mut statements = parse(&declare.query).map_err(moved)?;
-        let mut query = match (statements.pop(), statements.is_empty()) {
-            (Some(query), true) if query.kind == StatementKind::Plan => query,
-            _ => return Err(SqlError::syntax("a cursor is of a query")),
-        };
-        query.of_cursor = true;
-        let ready = Box::pin(self.prepare(query, &[])).await.map_err(moved)?;
-        match &ready.plan {
-            Some(plan) if plan.writes_by().is_none() => Ok(ready),
-            _ => Err(SqlError::syntax("a cursor is of a query")),
-        }
-    }
-
-    pub(super) async fn declare(
-        &mut self,
-        declare: &Declare,
-        declared: Arc<str>,
-        query: &Arc<Ready>,
-        params: Params,
-    ) -> Result<Outcome, SqlError> {
-        if !self.in_block() && !declare.holds && !self.situation.in_list {
-            let message = "DECLARE CURSOR can only be used in transaction blocks";
-            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
-        }
-        let name = &declare.name;
-        if self.cursors.0.get_mut().contains_key(name) {
-            let message = format!("cursor \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
-        }
-        let situation = Situation { in_portions: true, ..self.situation };
-        let outcome = Box::pin(self.run(query, params, situation)).await?;
-        let Outcome::Rows(rows) = outcome else {
-            return Err(SqlError::syntax("a cursor is of a query"));
-        };
-        let keyed_by = self.current_plan(query).await?.keyed_by;
-        let cursor = Cursor {
-            columns: rows.columns.clone(),
-            rows,
-            kept: declare.scrolls.then(Vec::new),
-            kept_bytes: 0,
-            keyed_by,
-            last: None,
-            at: 0,
-            count: None,
-            holds: declare.holds,
-            is_held: false,
-            savepoints: self.savepoints_set,
-            shown: CursorRow {
-                name: name.clone(),
-                statement: declared,
-                holds: declare.holds,
-                scrolls: declare.scrolls,
-                declared_us: micros(self.gateway.kv().clock().physical()),
-            },
-        };
-        self.cursors.0.get_mut().insert(name.clone(), cursor);
-        Ok(tag("DECLARE CURSOR"))
-    }
-
-    pub(super) async fn fetch(&mut self, fetch: &Fetch) -> Result<Outcome, SqlError> {
-        let name = &fetch.cursor;
-        let cursor = self.cursors.0.get_mut().get_mut(name).ok_or_else(|| no_cursor(name))?;
-        let rows = cursor.fetch(fetch.direction).await?;
-        let count: usize = rows.iter().map(RecordBatch::num_rows).sum();
-        let columns = cursor.columns.clone();
-        let shown: Vec<usize> = (0..columns.len()).collect();
-        let rows = rows.iter().map(|rows| rows.project(&shown)).collect::<Result<_, _>>()?;
-        let schema = Arc::new(cursor.rows.schema().project(&shown)?);
-        Ok(match fetch.moves {
-            true => tag(format!("MOVE {count}")),
-            false => Outcome::Command {
-                tag: format!("FETCH {count}"),
-                rows: Some(RowSource::of_batches(columns, rows, schema)),
-            },
-        })
-    }
-
-    pub(super) fn close(&mut self, name: Option<&str>) -> Result<Outcome, SqlError> {
-        let Some(name) = name else {
-            self.cursors.0.get_mut().clear();
-            return Ok(tag("CLOSE CURSOR ALL"));
-        };
-        self.cursors.0.get_mut().remove(name).ok_or_else(|| no_cursor(name))?;
-        Ok(tag("CLOSE CURSOR"))
-    }
-
-    /// Cursors end with their transaction, unless they are held.
-    pub(super) fn end_cursors(&mut self, committed: bool) {
-        if matches!(self.state, State::Idle) {
-            self.cursors.end(committed);
-        }
-    }
 }

@@ -1,39 +1,54 @@
-//! What the client receives beside results: notices and changed settings.
+//! Notices and warnings that wait to be sent to the client.
 
 use quorate_planner::error::{SqlError, SqlState};
 
-use super::{Executor, Notice};
+use super::settings::SessionSettings;
 
-impl Executor {
-    /// Settings that the gateway reports at the start and when they change.
-    pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
-        self.settings.reported()
-    }
+/// Something the client is told beside the result.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Notice {
+    /// `NOTICE` or `WARNING`
+    pub severity: &'static str,
+    /// Its sort.
+    pub sqlstate: SqlState,
+    /// One line.
+    pub message: String,
+}
 
-    /// Reported settings that changed since the last call.
-    pub fn take_reported_settings(&mut self) -> Vec<(String, String)> {
-        self.follow_role();
-        let changes = self.settings.take_changes();
-        if changes.iter().any(|(name, _)| name == "application_name") {
-            self.name_application();
-        }
-        changes
-    }
+/// The notices of a session, in the order in which they were raised.
+#[derive(Debug, Default)]
+pub(crate) struct Notices(Vec<Notice>);
 
-    /// Notices since the last call.
-    pub fn take_notices(&mut self) -> Vec<Notice> {
-        let mut notices = std::mem::take(&mut self.notices);
-        notices.retain(|notice| self.settings.wants_notice(notice.severity));
-        notices
-    }
-
+impl Notices {
     pub(super) fn warn(&mut self, sqlstate: SqlState, message: impl Into<String>) {
-        self.notices.push(Notice { severity: "WARNING", sqlstate, message: message.into() });
+        self.0.push(Notice { severity: "WARNING", sqlstate, message: message.into() });
     }
 
     pub(super) fn note(&mut self, notice: &SqlError) {
         let (sqlstate, message) = (notice.sqlstate, notice.message.clone());
         let severity = if sqlstate == SqlState::WARNING { "WARNING" } else { "NOTICE" };
-        self.notices.push(Notice { severity, sqlstate, message });
+        self.0.push(Notice { severity, sqlstate, message });
+    }
+
+    /// Adds a `WARNING` for each text.
+    pub(super) fn warn_all(&mut self, warnings: impl IntoIterator<Item = String>) {
+        warnings.into_iter().for_each(|text| self.warn(SqlState::WARNING, text));
+    }
+
+    /// The number of waiting notices, for [`Self::truncate`].
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Drops all notices after the first `count`.
+    pub(super) fn truncate(&mut self, count: usize) {
+        self.0.truncate(count);
+    }
+
+    /// Removes all notices, and returns those that `client_min_messages` lets through.
+    pub(super) fn take(&mut self, settings: &SessionSettings) -> Vec<Notice> {
+        let mut notices = std::mem::take(&mut self.0);
+        notices.retain(|notice| settings.wants_notice(notice.severity));
+        notices
     }
 }

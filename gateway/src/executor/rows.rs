@@ -184,7 +184,7 @@ pub fn int8(n: u64) -> ScalarValue {
 
 /// A moment as a value of SQL.
 pub fn timestamptz(at: Option<Timestamp>) -> ScalarValue {
-    ScalarValue::TimestampMicrosecond(at.map(super::micros), Some(Arc::from("+00:00")))
+    ScalarValue::TimestampMicrosecond(at.map(micros), Some(Arc::from("+00:00")))
 }
 
 /// Columns of these types.
@@ -199,13 +199,13 @@ pub fn typed_columns(columns: &[(&str, PgType)]) -> Arc<[OutColumn]> {
 }
 
 /// How values are written as text.
-pub struct Written {
+pub struct TextFormat {
     pub(super) style: Style,
     /// What relations are called, if there are any.
     pub(super) names: Option<Names>,
 }
 
-impl Written {
+impl TextFormat {
     /// Writes something so.
     pub fn with<T>(&self, write: impl FnOnce() -> T) -> T {
         match &self.names {
@@ -213,4 +213,12 @@ impl Written {
             Some(names) => relations::with(names.clone(), || style::with(self.style, write)),
         }
     }
+}
+
+/// Values bound to a statement's parameters.
+pub type Params = Vec<ScalarValue>;
+
+/// Microseconds since 1970.
+pub(crate) fn micros(ts: Timestamp) -> i64 {
+    i64::try_from(ts.to_duration().as_micros()).unwrap_or(i64::MAX)
 }

@@ -7,37 +7,43 @@ use quorate_planner::catalog::databases::Home;
 use quorate_planner::catalog::named::Path;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, OnCommit};
-use quorate_planner::error::SqlError;
-use quorate_planner::full_name;
-use quorate_planner::parse::{Statement, StatementKind, parse};
+use quorate_planner::parse::{Statement, StatementKind};
 
-use super::commands::tag;
-use super::{Executor, Outcome, Params};
 use crate::Gateway;
 use crate::runtime::spawn_if_running;
 use crate::schema::abandoned::drop_schema;
-use crate::schema::builds::BuildGuard;
+use crate::schema::builds::{BuildGuard, Builds};
+use crate::schema::changer::SchemaChanger;
 
 /// The temporary objects of a session.
-pub(super) struct Temporary {
-    gateway: Arc<Gateway>,
+pub(crate) struct Temporary {
+    changer: Arc<SchemaChanger>,
+    builds: Arc<Builds>,
     /// The database of the session.
     home: Home,
     /// The name of their schema.
-    schema: String,
+    pub(super) schema: String,
     /// The statement under way makes one.
     making: bool,
     /// Others hear that the schema is in use for as long as this lives.
-    in_use: Option<BuildGuard>,
+    pub(super) in_use: Option<BuildGuard>,
     /// What happens at each commit.
-    on_commit: Vec<(String, OnCommit)>,
+    pub(super) on_commit: Vec<(String, OnCommit)>,
 }
 
 impl Temporary {
     /// None yet. `session`: a number that no other session has.
-    pub(super) fn new(gateway: Arc<Gateway>, session: u64, home: Home) -> Self {
+    pub(super) fn new(gateway: &Gateway, session: u64, home: Home) -> Self {
         let schema = format!("pg_temp_{session:x}");
-        Self { gateway, home, schema, making: false, in_use: None, on_commit: vec![] }
+        Self {
+            changer: gateway.schema.clone(),
+            builds: gateway.builds.clone(),
+            home,
+            schema,
+            making: false,
+            in_use: None,
+            on_commit: vec![],
+        }
     }
 
     /// The path with the schema in front, if the session has one or is about to make it.
@@ -57,7 +63,7 @@ impl Temporary {
     pub(super) fn made(&mut self, op: &DdlOp, catalog: &CatalogSnapshot) {
         let Some((name, on_commit)) = op.temporary() else { return };
         if let Some(schema) = catalog.schema(&self.schema) {
-            self.in_use = Some(self.gateway.builds.begin(schema.id));
+            self.in_use = Some(self.builds.begin(schema.id));
         }
         self.on_commit.retain(|(known, _)| known != name);
         self.on_commit.extend(on_commit.map(|action| (name.to_owned(), action)));
@@ -69,50 +75,13 @@ impl Drop for Temporary {
         if self.in_use.is_none() {
             return;
         }
-        let (gateway, op) = (self.gateway.clone(), drop_schema(&self.schema));
+        let (changer, op) = (self.changer.clone(), drop_schema(&self.schema));
         let home = self.home.clone();
         spawn_if_running(async move {
-            if let Err(error) = gateway.schema.change_as(op, Some(&home), FIRST).await {
+            if let Err(error) = changer.change_as(op, Some(&home), FIRST).await {
                 // Others find it abandoned.
                 tracing::debug!(%error, "the temporary objects of a session stay for a while");
             }
         });
-    }
-}
-
-impl Executor {
-    /// `DISCARD TEMP`
-    pub(super) async fn discard_temporary(&mut self) -> Result<Outcome, SqlError> {
-        if self.temporary.in_use.is_some() {
-            self.temporary.on_commit.clear();
-            let told = self.notices.len();
-            self.change_schema_as(FIRST, &drop_schema(&self.temporary.schema)).await?;
-            self.notices.truncate(told);
-        }
-        Ok(tag("DISCARD TEMP"))
-    }
-
-    /// Does with temporary tables what each commit does.
-    pub(super) async fn empty_temporary(&mut self) -> Result<(), SqlError> {
-        // What fails here is to be done again by the next commit.
-        for (name, action) in self.temporary.on_commit.clone() {
-            if self.catalog().table(&name).is_none() {
-                continue;
-            }
-            match action {
-                OnCommit::Drop => {
-                    let names = vec![name];
-                    let op = DdlOp::DropTable { names, if_exists: true, cascade: true };
-                    Box::pin(self.change_schema_as(FIRST, &op)).await?;
-                }
-                OnCommit::DeleteRows => {
-                    let delete = format!("DELETE FROM {}", full_name::sql_with_schema(&name));
-                    let statement = parse(&delete)?.swap_remove(0);
-                    let plan = Box::pin(self.plan(&statement, &[])).await?;
-                    Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;
-                }
-            }
-        }
-        Ok(())
     }
 }

@@ -24,7 +24,7 @@ impl Session {
             Copying::Out(rows, options) => self.copy_out(rows, &options, out).await,
             Copying::In(copy) => self.copy_in(copy, out).await,
         };
-        self.executor.activity().set_copy_progress(None);
+        self.executor.client.activity.set_copy_progress(None);
         Ok(format!("COPY {}", rows?))
     }
 
@@ -39,7 +39,7 @@ impl Session {
         out.put(Answer::CopyOut { columns: columns.len(), binary })?;
         let mut writer = RowWriter::new(options, columns);
         let (mut line, mut count) = (Vec::new(), 0);
-        let written = self.executor.written(&rows.columns);
+        let text_format = self.executor.text_format(&rows.columns);
         writer.begin(&mut line);
         loop {
             if !line.is_empty() {
@@ -59,8 +59,8 @@ impl Session {
                 () = out.gone() => return Err(client_gone().into()),
             };
             let Some((batch, row)) = next else { break };
-            written.with(|| writer.row(batch, row, &mut line))?;
-            self.executor.activity().add_copy_progress(line.len(), 1, 0);
+            text_format.with(|| writer.row(batch, row, &mut line))?;
+            self.executor.client.activity.add_copy_progress(line.len(), 1, 0);
             count += 1;
         }
         writer.end(&mut line);
@@ -106,11 +106,11 @@ impl Session {
             let written = tokio::select! {
                 biased;
                 () = cancelled.notified() => Err(self.why_cancelled()),
-                written = self.executor.copy_rows(&mut copy, &bytes, last) => written,
+                written = copy.push(&mut self.executor, &bytes, last) => written,
             };
-            written.map_err(|error| self.executor.cut_off(error))?;
+            written.map_err(|error| self.executor.txn.cut_off(error))?;
             if last {
-                return Ok(self.executor.copied(*copy).await?);
+                return Ok(copy.finish(&mut self.executor).await?);
             }
         }
     }

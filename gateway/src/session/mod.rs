@@ -31,7 +31,9 @@ use quorate_planner::types::{Format, style};
 use tokio::sync::Notify;
 
 use crate::executor::interrupt::timed_out;
-use crate::executor::{Executor, Hello, Outcome, Params, Ready, RowSource, Situation, Status};
+use crate::executor::{
+    Executor, Hello, Outcome, Params, PreparedStatement, RowSource, Situation, Status,
+};
 use crate::monitor::activity::Activity;
 use crate::notifications::Listener;
 use crate::pg::cancel::Registration;
@@ -137,12 +139,12 @@ impl Session {
 
     /// What others see of it.
     pub fn activity(&self) -> &Arc<Activity> {
-        self.executor.activity()
+        &self.executor.client.activity
     }
 
     /// Settings that the client is told at the start and when they change.
     pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
-        self.executor.reported_settings()
+        self.executor.settings.reported()
     }
 
     /// Tells the client what other sessions have said.
@@ -151,6 +153,7 @@ impl Session {
     /// It cannot be written.
     pub fn put_notifications(&self, out: &mut impl Output) -> io::Result<()> {
         self.executor
+            .channels
             .take_notifications()
             .iter()
             .try_for_each(|notification| out.put(Answer::Notification(notification)))
@@ -158,12 +161,12 @@ impl Session {
 
     /// What tells that they have said something.
     pub fn listener(&self) -> Option<Arc<Listener>> {
-        self.executor.listener()
+        self.executor.channels.listener()
     }
 
     /// Whether a transaction is open, in a block or until the next `Sync`.
     pub fn has_transaction(&self) -> bool {
-        self.executor.in_block() || self.executor.is_implicit()
+        self.executor.txn.in_block() || self.executor.txn.is_implicit()
     }
 
     /// Whether answers may still be taken back.
@@ -174,7 +177,7 @@ impl Session {
     /// Longest the session may wait for its client now, and the error after it.
     pub fn idle_timeout(&self) -> Option<(Duration, SqlError)> {
         let limit = self.executor.idle_timeout()?;
-        Some((limit, idle_too_long(self.executor.in_block())))
+        Some((limit, idle_too_long(self.executor.txn.in_block())))
     }
 
     /// Carries out a request.
@@ -198,12 +201,14 @@ impl Session {
                 Box::pin(self.parse(name, text, types, out)).await
             }
             Request::Bind(binding) => {
-                let savepoints = self.executor.savepoints_set();
-                style::with(self.executor.style(), || self.portals.bind(binding, savepoints))?;
+                let savepoints = self.executor.txn.savepoints_set();
+                style::with(self.executor.settings.style(), || {
+                    self.portals.bind(binding, savepoints)
+                })?;
                 Ok(out.put(Answer::Bound)?)
             }
             Request::DescribeStatement(name) => self.portals.describe_statement(name, out),
-            Request::DescribePortal(name) => match self.executor.cursor_columns(name) {
+            Request::DescribePortal(name) => match self.executor.cursors.columns(name) {
                 // What DECLARE makes is a portal, too.
                 Some(columns) => Ok(out.put(Answer::Columns(&columns, &[]))?),
                 None => self.portals.describe_portal(name, out),
@@ -248,7 +253,7 @@ impl Session {
     /// Nobody takes the answers any more.
     pub async fn end<O: Output>(&mut self, why: &SqlError, out: &mut O) -> io::Result<()> {
         self.portals = Portals::default();
-        self.executor.leave();
+        self.executor.txn.leave();
         if let Some(mark) = self.held.take() {
             out.back_to(mark);
         }
@@ -290,15 +295,15 @@ impl Session {
             Err(Failure::Sql(error)) if !ends_session(&error) => self.report(&error, out)?,
             other => other?,
         }
-        if !self.executor.in_block() {
+        if !self.executor.txn.in_block() {
             self.portals.drop_portals();
         }
         self.put_asides(out)?;
-        self.executor.set_idle();
-        if !self.executor.in_block() {
+        self.executor.client.set_idle(self.executor.txn.status());
+        if !self.executor.txn.in_block() {
             self.put_notifications(out)?;
         }
-        out.put(Answer::Ready(self.executor.status()))?;
+        out.put(Answer::Ready(self.executor.txn.status()))?;
         self.held = None;
         Ok(out.flush().await?)
     }
@@ -333,10 +338,10 @@ impl Session {
             if !std::mem::replace(&mut self.keeps_deadline, true) {
                 self.restart_deadline();
             }
-            let ready = self.prepare(statement, &[]).await?;
+            let prepared = self.prepare(statement, &[]).await?;
             let (before, mut retry) = (out.mark(), self.retry());
-            while let Err(failure) = self.run_one(&ready, i == last, out).await {
-                self.replay_block(failure, &ready, before, &mut retry, out).await?;
+            while let Err(failure) = self.run_one(&prepared, i == last, out).await {
+                self.replay_block(failure, &prepared, before, &mut retry, out).await?;
             }
         }
         self.end_implicit(out).await
@@ -344,12 +349,12 @@ impl Session {
 
     async fn run_one<O: Output>(
         &mut self,
-        ready: &Arc<Ready>,
+        prepared: &Arc<PreparedStatement>,
         last: bool,
         out: &mut O,
     ) -> Result<(), Failure> {
-        let idle = self.executor.is_idle();
-        let outcome = self.run(ready, Vec::new(), false, out).await?;
+        let idle = self.executor.txn.is_idle();
+        let outcome = self.run(prepared, Vec::new(), false, out).await?;
         self.put_asides(out)?;
         self.forget_statements();
         let (tag, rows) = match outcome {
@@ -373,13 +378,13 @@ impl Session {
         }
         out.put(Answer::Complete(tag.unwrap_or_else(|| format!("SELECT {sent}"))))?;
         let given = self.given(out, from);
-        self.remember(ready, idle, Vec::new(), &formats, given);
+        self.remember(prepared, idle, Vec::new(), &formats, given);
         Ok(())
     }
 
     /// What `DEALLOCATE`, `DISCARD ALL` and `ROLLBACK TO` asked for.
     fn forget_statements(&mut self) {
-        if let Some(savepoint) = self.executor.take_undone_since() {
+        if let Some(savepoint) = self.executor.txn.take_undone_since() {
             self.portals.drop_portals_since(savepoint);
         }
         for name in self.executor.take_deallocated() {
@@ -392,26 +397,28 @@ impl Session {
         &mut self,
         statement: Statement,
         oids: &[u32],
-    ) -> Result<Arc<Ready>, SqlError> {
+    ) -> Result<Arc<PreparedStatement>, SqlError> {
         if let StatementKind::Execute { name, args } = &statement.kind {
-            self.executor.refuse_when_failed(&statement)?;
-            let prepared = self.portals.find(name)?.clone();
-            return self.executor.executing(&statement, &prepared, args);
+            self.executor.txn.refuse_when_failed(&statement)?;
+            let prepared = self.portals.find(name)?;
+            return prepared.with_arguments(&statement, args);
         }
         self.executor.prepare_described(statement, oids).await
     }
 
     /// Keeps what a `PREPARE` names, and looks whether there is what a `DEALLOCATE` names.
-    async fn name_statement(&mut self, ready: &Ready) -> Result<(), SqlError> {
-        match ready.kind() {
-            StatementKind::Deallocate(Some(name)) if self.executor.status() != Status::Failed => {
+    async fn name_statement(&mut self, prepared: &PreparedStatement) -> Result<(), SqlError> {
+        match prepared.kind() {
+            StatementKind::Deallocate(Some(name))
+                if self.executor.txn.status() != Status::Failed =>
+            {
                 self.portals.find(name).map(|_| ())
             }
             StatementKind::Prepare { name, .. } => {
                 if self.portals.statement(name).is_some() {
                     return Err(duplicate(name));
                 }
-                if let Some((name, prepared)) = self.executor.named_by(ready).await? {
+                if let Some((name, prepared)) = self.executor.prepare_named(prepared).await? {
                     self.portals.put_statement(name, prepared);
                 }
                 Ok(())
@@ -422,12 +429,15 @@ impl Session {
 
     /// From now on it may take as long as a statement may.
     fn restart_deadline(&mut self) {
-        self.executor.interrupts().set_timeout(self.executor.statement_timeout());
+        self.executor
+            .client
+            .interrupts
+            .set_timeout(self.executor.settings.cached().statement_timeout);
     }
 
     /// What is left of that time.
     fn time_left(&self) -> Option<Duration> {
-        self.executor.interrupts().time_left()
+        self.executor.client.interrupts.time_left()
     }
 
     /// What was about the statement before is not about the next: a request to cancel that came too
@@ -446,12 +456,12 @@ impl Session {
     /// Runs a statement, to be cancelled unless it decides a transaction.
     async fn run(
         &mut self,
-        ready: &Arc<Ready>,
+        prepared: &Arc<PreparedStatement>,
         params: Params,
         in_portions: bool,
         out: &impl Output,
     ) -> Result<Outcome, SqlError> {
-        self.name_statement(ready).await?;
+        self.name_statement(prepared).await?;
         let situation = Situation {
             in_list: self.in_list,
             can_repeat: self.can_repeat,
@@ -463,13 +473,13 @@ impl Session {
         if !std::mem::take(&mut self.keeps_deadline) {
             self.restart_deadline();
         }
-        if ready.decides_transaction() {
-            let outcome = self.executor.run(ready, params, situation).await?;
-            if let StatementKind::Commit(true) | StatementKind::Rollback(true) = ready.kind() {
+        if prepared.decides_transaction() {
+            let outcome = self.executor.run(prepared, params, situation).await?;
+            if let StatementKind::Commit(true) | StatementKind::Rollback(true) = prepared.kind() {
                 // They are of the transaction that has ended.
                 self.portals.drop_portals();
             }
-            if !self.executor.is_implicit() {
+            if !self.executor.txn.is_implicit() {
                 // What it had to answer holds.
                 self.held = None;
             }
@@ -480,16 +490,16 @@ impl Session {
         tokio::select! {
             biased;
             () = cancelled.notified() => Err(self.why_cancelled()),
-            outcome = self.executor.run(ready, params, situation) => outcome,
+            outcome = self.executor.run(prepared, params, situation) => outcome,
             () = passed(left) => Err(timed_out()),
             () = out.gone() => Err(client_gone()),
         }
-        .map_err(|error| self.executor.cut_off(error))
+        .map_err(|error| self.executor.txn.cut_off(error))
     }
 
     /// Why a statement was interrupted.
     fn why_cancelled(&self) -> SqlError {
-        self.executor.interrupts().why_cancelled()
+        self.executor.client.interrupts.why_cancelled()
     }
 
     /// Sends up to `limit` rows; says how many, and whether that was all.
@@ -502,7 +512,7 @@ impl Session {
     ) -> Result<(usize, bool), Failure> {
         let shapes: Vec<_> =
             rows.columns.iter().map(|c| c.ty).zip(formats.iter().copied()).collect();
-        let written = self.executor.written(&rows.columns);
+        let text_format = self.executor.text_format(&rows.columns);
         let mut sent = 0;
         while sent < limit {
             let cancelled = self.cancelled.clone();
@@ -517,7 +527,7 @@ impl Session {
             let Some((batch, row)) = next else {
                 return Ok((sent, true));
             };
-            written.with(|| out.row(batch, row, &shapes))?;
+            text_format.with(|| out.row(batch, row, &shapes))?;
             sent += 1;
             if out.is_full() {
                 self.held = None;
@@ -564,8 +574,8 @@ impl Session {
             .into());
         }
         let statement = statements.pop().ok_or_else(|| SqlError::syntax("no statement"))?;
-        let ready = self.prepare(statement, types).await?;
-        self.portals.put_statement(name, ready);
+        let prepared = self.prepare(statement, types).await?;
+        self.portals.put_statement(name, prepared);
         self.put_asides(out)?;
         Ok(out.put(Answer::Parsed)?)
     }
@@ -577,9 +587,9 @@ impl Session {
         out: &mut O,
     ) -> Result<(), Failure> {
         self.replay = None;
-        let alone = limit == usize::MAX && self.executor.is_idle();
+        let alone = limit == usize::MAX && self.executor.txn.is_idle();
         match alone.then(|| self.portals.bound(&name)).flatten() {
-            Some(bound) if self.may_repeat(bound.ready.kind()) => {
+            Some(bound) if self.may_repeat(bound.prepared.kind()) => {
                 return self.execute_repeatable(name, bound, out).await;
             }
             _ => {}
@@ -588,7 +598,7 @@ impl Session {
         let (before, mut retry) = (out.mark(), self.retry());
         while let Err(failure) = self.execute_portal(name.clone(), limit, out).await {
             let Some(bound) = &bound else { return Err(failure) };
-            self.replay_block(failure, &bound.ready, before, &mut retry, out).await?;
+            self.replay_block(failure, &bound.prepared, before, &mut retry, out).await?;
             self.portals.put_portal(name.clone(), bound.portal());
         }
         Ok(())
@@ -602,9 +612,9 @@ impl Session {
         out: &mut O,
     ) -> Result<bool, Failure> {
         // It ends with what is undone of what it may have seen.
-        portal.savepoints = self.executor.savepoints_set();
-        let (ready, params) = (portal.ready.clone(), std::mem::take(&mut portal.params));
-        match self.run(&ready, params, in_portions, out).await? {
+        portal.savepoints = self.executor.txn.savepoints_set();
+        let (prepared, params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
+        match self.run(&prepared, params, in_portions, out).await? {
             Outcome::Empty => {
                 out.put(Answer::Empty)?;
                 return Ok(false);
@@ -626,8 +636,10 @@ impl Session {
     ) -> Result<(), Failure> {
         // The portal is out of the map while it runs and goes back unless it fails.
         let mut portal = self.portals.take_portal(&name)?;
-        let (idle, fresh) = (self.executor.is_idle(), portal.is_fresh());
-        if !fresh && let Err(error) = self.executor.check_open(&portal.ready) {
+        let (idle, fresh) = (self.executor.txn.is_idle(), portal.is_fresh());
+        if !fresh
+            && let Err(error) = self.executor.txn.refuse_when_failed(&portal.prepared.statement)
+        {
             self.portals.put_portal(name, portal);
             return Err(error.into());
         }
@@ -639,7 +651,7 @@ impl Session {
                 return Ok(());
             }
         } else {
-            self.executor.statement_resumed();
+            self.executor.recorder.resume_statement();
             // Each portion has the whole time.
             self.restart_deadline();
         }
@@ -660,7 +672,7 @@ impl Session {
             out.put(Answer::Complete(tag))?;
             // Only what the next `Sync` commits may still be taken back.
             let held = self.held.filter(|held| out.length_since(*held).is_some());
-            self.held = self.executor.is_implicit().then(|| held.unwrap_or(mark));
+            self.held = self.executor.txn.is_implicit().then(|| held.unwrap_or(mark));
         } else {
             out.put(Answer::Suspended)?;
         }
@@ -668,7 +680,7 @@ impl Session {
         match (fresh, finished) {
             (true, true) => {
                 let given = self.given(out, from);
-                self.remember(&portal.ready, idle, params, &portal.formats, given);
+                self.remember(&portal.prepared, idle, params, &portal.formats, given);
             }
             // A portal that had given everything gives nothing more.
             (false, true) if sent == 0 => {}

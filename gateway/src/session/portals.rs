@@ -15,7 +15,7 @@ use quorate_planner::types::{Format, PgType, recode};
 
 use super::output::{Answer, Output};
 use super::transaction_retry::size_of_params;
-use crate::executor::{Params, Ready, RowSource};
+use crate::executor::{Params, PreparedStatement, RowSource};
 
 /// Larger parameters are not kept to run a statement again.
 const PARAMS_BYTES_MAX: usize = 1 << 20;
@@ -23,7 +23,7 @@ const PARAMS_BYTES_MAX: usize = 1 << 20;
 /// Named statements and portals; the empty name is the unnamed one.
 #[derive(Default)]
 pub struct Portals {
-    statements: HashMap<String, Arc<Ready>>,
+    statements: HashMap<String, Arc<PreparedStatement>>,
     portals: HashMap<String, Portal>,
 }
 
@@ -47,7 +47,7 @@ pub struct Binding {
 /// A bound statement, perhaps half fetched.
 pub struct Portal {
     /// Its statement.
-    pub ready: Arc<Ready>,
+    pub prepared: Arc<PreparedStatement>,
     /// Its parameters, until it runs.
     pub params: Params,
     /// How each result column travels.
@@ -72,7 +72,7 @@ impl Portal {
 /// What a portal is made of, to be made again.
 pub struct Bound {
     /// Its statement.
-    pub ready: Arc<Ready>,
+    pub prepared: Arc<PreparedStatement>,
     /// Its parameters.
     pub params: Params,
     /// How each result column travels.
@@ -82,10 +82,10 @@ pub struct Bound {
 impl Bound {
     /// A portal that has not run.
     pub fn portal(&self) -> Portal {
-        let (ready, params, formats) =
-            (self.ready.clone(), self.params.clone(), self.formats.clone());
+        let (prepared, params, formats) =
+            (self.prepared.clone(), self.params.clone(), self.formats.clone());
         // It is of no block.
-        Portal { ready, params, formats, rows: None, tag: None, sent: 0, savepoints: 0 }
+        Portal { prepared, params, formats, rows: None, tag: None, sent: 0, savepoints: 0 }
     }
 }
 
@@ -95,20 +95,20 @@ impl Portals {
         let portal = self.portals.get(name)?;
         let small = size_of_params(&portal.params) <= PARAMS_BYTES_MAX;
         (portal.is_fresh() && small).then(|| Bound {
-            ready: portal.ready.clone(),
+            prepared: portal.prepared.clone(),
             params: portal.params.clone(),
             formats: portal.formats.clone(),
         })
     }
 
     /// A prepared statement.
-    pub fn statement(&self, name: &str) -> Option<&Arc<Ready>> {
+    pub fn statement(&self, name: &str) -> Option<&Arc<PreparedStatement>> {
         self.statements.get(name)
     }
 
     /// Keeps a statement; the unnamed one is replaced.
-    pub fn put_statement(&mut self, name: String, ready: Arc<Ready>) {
-        self.statements.insert(name, ready);
+    pub fn put_statement(&mut self, name: String, prepared: Arc<PreparedStatement>) {
+        self.statements.insert(name, prepared);
     }
 
     /// Forgets one statement (`DEALLOCATE`), or all.
@@ -150,14 +150,14 @@ impl Portals {
     /// Makes a portal of a statement and its parameters, after so many savepoints of the session.
     pub fn bind(&mut self, bind: Binding, savepoints: u64) -> Result<(), SqlError> {
         let Binding { portal: portal_name, statement: name, .. } = bind;
-        let ready = self.find(&name)?.clone();
+        let prepared = self.find(&name)?.clone();
         if !portal_name.is_empty() && self.portals.contains_key(&portal_name) {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_CURSOR,
                 format!("cursor \"{portal_name}\" already exists"),
             ));
         }
-        let types = ready.parameters();
+        let types = prepared.parameters();
         if bind.parameters.len() != types.len() {
             return Err(violation(format!(
                 "bind message supplies {} parameters, but prepared statement \"{name}\" \
@@ -171,9 +171,10 @@ impl Portals {
         for ((value, ty), format) in bind.parameters.iter().zip(types).zip(formats) {
             params.push(parse_parameter(value.as_deref(), *ty, format, bind.encoding)?);
         }
-        let columns = ready.columns().map_or(0, <[_]>::len);
+        let columns = prepared.columns().map_or(0, <[_]>::len);
         let formats = column_formats(&bind.result_formats, columns)?;
-        let portal = Portal { ready, params, formats, rows: None, tag: None, sent: 0, savepoints };
+        let portal =
+            Portal { prepared, params, formats, rows: None, tag: None, sent: 0, savepoints };
         self.portals.insert(portal_name, portal);
         Ok(())
     }
@@ -189,7 +190,7 @@ impl Portals {
     }
 
     /// A prepared statement, or the error that there is none.
-    pub fn find(&self, name: &str) -> Result<&Arc<Ready>, SqlError> {
+    pub fn find(&self, name: &str) -> Result<&Arc<PreparedStatement>, SqlError> {
         self.statements.get(name).ok_or_else(|| {
             let message = if name.is_empty() {
                 String::from("unnamed prepared statement does not exist")
@@ -202,15 +203,15 @@ impl Portals {
 
     /// Tells the parameters and columns of a statement.
     pub fn describe_statement(&self, name: &str, out: &mut impl Output) -> Result<(), Failure> {
-        let ready = self.find(name)?;
-        out.put(Answer::Parameters(ready.parameters()))?;
-        Ok(describe(ready, &[], out)?)
+        let prepared = self.find(name)?;
+        out.put(Answer::Parameters(prepared.parameters()))?;
+        Ok(describe(prepared, &[], out)?)
     }
 
     /// Tells the columns of a portal.
     pub fn describe_portal(&self, name: &str, out: &mut impl Output) -> Result<(), Failure> {
         let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
-        Ok(describe(&portal.ready, &portal.formats, out)?)
+        Ok(describe(&portal.prepared, &portal.formats, out)?)
     }
 }
 
@@ -225,8 +226,12 @@ pub enum Failure {
     Output(#[from] io::Error),
 }
 
-fn describe(ready: &Ready, formats: &[Format], out: &mut impl Output) -> io::Result<()> {
-    out.put(match ready.columns() {
+fn describe(
+    prepared: &PreparedStatement,
+    formats: &[Format],
+    out: &mut impl Output,
+) -> io::Result<()> {
+    out.put(match prepared.columns() {
         Some(columns) => Answer::Columns(columns, formats),
         None => Answer::NoRows,
     })

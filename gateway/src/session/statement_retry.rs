@@ -29,7 +29,10 @@ pub(super) struct Replay {
 impl Session {
     /// The attempts of a statement that begins now.
     pub(super) fn retry(&self) -> Retry {
-        Retry::begin(self.executor.monotonic(), self.executor.statement_timeout())
+        Retry::begin(
+            self.executor.recorder.now(),
+            self.executor.settings.cached().statement_timeout,
+        )
     }
 
     /// Whether a statement that comes now is a transaction of its own that may be tried again.
@@ -62,7 +65,9 @@ impl Session {
 
     fn may_repeat_now(&self) -> bool {
         // Another attempt would go by the settings from before.
-        self.executor.is_idle() && !self.executor.has_set() && self.executor.repeats_statements()
+        self.executor.txn.is_idle()
+            && !self.executor.settings.can_be_undone()
+            && self.executor.settings.cached().repeats_statements
     }
 
     /// After an error: `Ok` if the statement shall be run once more, its output taken back.
@@ -75,7 +80,7 @@ impl Session {
     ) -> Result<(), Failure> {
         let Failure::Sql(error) = &failure else { return Err(failure) };
         let unseen = out.length_since(before).is_some() || Bug::RetriedAfterSending.is_injected();
-        let now = self.executor.monotonic();
+        let now = self.executor.recorder.now();
         let Next::Again { pause, .. } = retry.failed(error.sqlstate, Scope::Statement, unseen, now)
         else {
             return Err(failure);
@@ -83,7 +88,7 @@ impl Session {
         out.back_to(before);
         self.held = None;
         self.executor.fail();
-        self.executor.count_repeated();
+        self.executor.recorder.count_repeated();
         self.lost_a_race = true;
         self.keeps_deadline = true;
         self.pause(pause, out).await

@@ -19,7 +19,7 @@ use super::output::{Answer, Mark, Output};
 use super::portals::Failure;
 use super::retry::{Next, Retry, Scope};
 use super::{Session, ends_session};
-use crate::executor::{Outcome, Params, Ready, Status};
+use crate::executor::{Outcome, Params, PreparedStatement, Status};
 
 /// Statements remembered of a block; of a longer one no more is.
 const STEPS_MAX: usize = 256;
@@ -39,7 +39,7 @@ pub(super) struct ReplayLog {
 
 /// A statement with what it gave.
 struct Step {
-    ready: Arc<Ready>,
+    prepared: Arc<PreparedStatement>,
     params: Params,
     formats: Vec<Format>,
     digest: u64,
@@ -60,21 +60,21 @@ impl Session {
     /// transaction was open before it.
     pub(super) fn remember(
         &mut self,
-        ready: &Arc<Ready>,
+        prepared: &Arc<PreparedStatement>,
         idle: bool,
         params: Params,
         formats: &[Format],
         given: Option<u64>,
     ) {
         self.executor.statement_ended(0);
-        let open = self.executor.status() == Status::InTransaction;
+        let open = self.executor.txn.status() == Status::InTransaction;
         // What was run before would mean something else.
         let configured = self.executor.take_configured();
-        if !open || configured || !self.executor.repeats_transactions() {
+        if !open || configured || !self.executor.settings.cached().repeats_transactions {
             self.block = None;
             return;
         }
-        match ready.kind() {
+        match prepared.kind() {
             // What an open transaction did before is not remembered.
             StatementKind::Begin(_) => self.block = idle.then(ReplayLog::default),
             StatementKind::Plan | StatementKind::Execute { .. } => {
@@ -83,9 +83,9 @@ impl Session {
                     return;
                 };
                 let Some(block) = &mut self.block else { return };
-                block.bytes += ready.text_len() * BYTES_PER_CHARACTER + size_of_params(&params);
-                let (ready, formats) = (ready.clone(), formats.to_vec());
-                block.steps.push(Step { ready, params, formats, digest });
+                block.bytes += prepared.text_len() * BYTES_PER_CHARACTER + size_of_params(&params);
+                let (prepared, formats) = (prepared.clone(), formats.to_vec());
+                block.steps.push(Step { prepared, params, formats, digest });
                 if block.steps.len() > STEPS_MAX || block.bytes > BYTES_MAX {
                     self.block = None;
                 }
@@ -108,7 +108,7 @@ impl Session {
     pub(super) async fn replay_block<O: Output>(
         &mut self,
         mut failure: Failure,
-        ready: &Arc<Ready>,
+        prepared: &Arc<PreparedStatement>,
         before: Mark,
         retry: &mut Retry,
         out: &mut O,
@@ -117,19 +117,19 @@ impl Session {
         while self.block.is_some()
             && let Failure::Sql(error) = &failure
         {
-            let (unseen, now) = (out.length_since(before).is_some(), self.executor.monotonic());
+            let (unseen, now) = (out.length_since(before).is_some(), self.executor.recorder.now());
             let next = retry.failed(error.sqlstate, Scope::Block, unseen, now);
             let Next::Again { pause, keeps_locks } = next else { break };
             out.back_to(before);
             self.held = None;
-            if std::mem::take(&mut first) && ready.decides_transaction() {
+            if std::mem::take(&mut first) && prepared.decides_transaction() {
                 // A COMMIT has no time of its own.
                 self.restart_deadline();
             }
-            if !self.executor.restart_block(keeps_locks) {
+            if !self.executor.txn.restart_block(keeps_locks) {
                 break;
             }
-            self.executor.count_replay();
+            self.executor.recorder.count_replay();
             let again = match self.pause(pause, out).await {
                 Ok(()) => self.run_steps(out).await,
                 Err(failure) => Err(failure),
@@ -143,7 +143,7 @@ impl Session {
             }
         }
         self.block = None;
-        if matches!(ready.kind(), StatementKind::Commit(_)) {
+        if matches!(prepared.kind(), StatementKind::Commit(_)) {
             // Its transaction is over, as after any COMMIT.
             self.executor.abandon_block();
         }
@@ -153,7 +153,13 @@ impl Session {
     /// Runs the steps of the block; whether each gave what it had given.
     async fn run_steps<O: Output>(&mut self, out: &mut O) -> Result<bool, Failure> {
         let Some(block) = self.block.take() else { return Ok(false) };
-        let mut same = self.executor.reopen_token().await.map(|()| true).map_err(Failure::from);
+        let mut same = self
+            .executor
+            .txn
+            .reopen_token(&self.executor.settings)
+            .await
+            .map(|()| true)
+            .map_err(Failure::from);
         if same.is_err() {
             self.block = Some(block);
             return same;
@@ -180,7 +186,7 @@ impl Session {
         mark: Mark,
         out: &mut O,
     ) -> Result<(), Failure> {
-        let (tag, rows) = match self.run(&step.ready, step.params.clone(), false, out).await? {
+        let (tag, rows) = match self.run(&step.prepared, step.params.clone(), false, out).await? {
             Outcome::Empty => return Ok(()),
             Outcome::Command { tag, rows } => (Some(tag), rows),
             Outcome::Rows(rows) => (None, Some(rows)),
@@ -190,9 +196,9 @@ impl Session {
         if let Some(mut rows) = rows {
             let types = rows.columns.iter().map(|column| column.ty);
             let shapes: Vec<_> = types.zip(step.formats.iter().copied()).collect();
-            let written = self.executor.written(&rows.columns);
+            let text_format = self.executor.text_format(&rows.columns);
             while let Some((batch, row)) = rows.next().await? {
-                written.with(|| out.row(batch, row, &shapes))?;
+                text_format.with(|| out.row(batch, row, &shapes))?;
                 sent += 1;
                 if out.length_since(mark).is_none_or(|length| length > RESULT_BYTES_MAX) {
                     return Ok(());

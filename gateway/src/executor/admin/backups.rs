@@ -1,0 +1,99 @@
+//! `BACKUP`, `RESTORE` and `SHOW BACKUPS` of a session.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use datafusion::common::ScalarValue;
+use quorate_planner::error::SqlError;
+use quorate_planner::parse::{AsOf, BackupCommand};
+use quorate_planner::types::{PgType, style};
+use quorate_proto::Timestamp;
+
+use super::Admin;
+use crate::backup::{Summary, Wanted};
+use crate::executor::OutColumn;
+use crate::executor::outcome::Outcome;
+use crate::executor::rows::{RowSource, int8, micros, timestamptz, typed_columns};
+
+const DONE: [(&str, PgType); 4] = [
+    ("tables", PgType::Int8),
+    ("rows", PgType::Int8),
+    ("bytes", PgType::Int8),
+    ("timestamp", PgType::TimestampTz),
+];
+const LISTED: [(&str, PgType); 6] = [
+    ("timestamp", PgType::TimestampTz),
+    ("kind", PgType::Text),
+    ("tables", PgType::Int8),
+    ("rows", PgType::Int8),
+    ("bytes", PgType::Int8),
+    ("restorable_since", PgType::TimestampTz),
+];
+
+/// The columns of the command's rows.
+pub(crate) fn columns(command: &BackupCommand) -> Arc<[OutColumn]> {
+    typed_columns(shape(command))
+}
+
+fn shape(command: &BackupCommand) -> &'static [(&'static str, PgType)] {
+    match command {
+        BackupCommand::Backup { .. } | BackupCommand::Restore { .. } => &DONE,
+        BackupCommand::Show { .. } => &LISTED,
+    }
+}
+
+fn value(summary: &Summary, column: &str) -> ScalarValue {
+    match column {
+        "kind" => ScalarValue::Utf8(Some(summary.kind.word().to_owned())),
+        "tables" => int8(summary.tables as u64),
+        "rows" => int8(summary.rows),
+        "bytes" => int8(summary.bytes),
+        "restorable_since" => timestamptz(Some(summary.since)),
+        _ => timestamptz(Some(summary.timestamp)),
+    }
+}
+
+impl Admin<'_> {
+    /// Carries out a command about backups.
+    pub(crate) async fn backup_command(
+        &mut self,
+        command: &BackupCommand,
+    ) -> Result<Outcome, SqlError> {
+        self.privileges().check_superuser("back up and restore")?;
+        self.gateway.check_clock()?;
+        let (tag, (found, warnings)) = match command {
+            BackupCommand::Backup { tables, url, changes, history } => {
+                self.restrictions.outside_a_block("BACKUP")?;
+                let wanted = Wanted { changes: *changes, history: *history };
+                let tables = self.client.qualify(tables);
+                let (summary, warnings) = self.gateway.backups.backup(&tables, url, wanted).await?;
+                ("BACKUP", (vec![summary], warnings))
+            }
+            BackupCommand::Restore { tables, url, as_of } => {
+                self.restrictions.outside_a_block("RESTORE")?;
+                self.restrictions.check_may_write("RESTORE")?;
+                let upto = as_of.as_ref().map(|as_of| self.timestamp_of(as_of)).transpose()?;
+                let tables = self.client.qualify(tables);
+                let before = self.txn.catalog();
+                let restore = self.gateway.restores.restore(&tables, url, upto);
+                let (summary, warnings) = self.gateway.jobs.run("RESTORE".into(), restore).await?;
+                self.warn_of_constraints(&before).await;
+                ("RESTORE", (vec![summary], warnings))
+            }
+            BackupCommand::Show { url } => ("SHOW", self.gateway.backups.list(url).await?),
+        };
+        warnings.iter().for_each(|warning| self.notices.note(warning));
+        let shape = shape(command);
+        let row = |summary| shape.iter().map(|(name, _)| value(summary, name)).collect();
+        let rows = RowSource::of_values(shape, &found.iter().map(row).collect::<Vec<_>>())?;
+        Ok(Outcome::Command { tag: String::from(tag), rows: Some(rows) })
+    }
+
+    /// The end of the microsecond that is named: moments are shown without what follows it.
+    fn timestamp_of(&self, as_of: &AsOf) -> Result<Timestamp, SqlError> {
+        let now = micros(self.gateway.kv().clock().physical());
+        let moment = style::with(self.settings.style(), || as_of.moment(now))?;
+        let since_1970 = Duration::from_micros(u64::try_from(moment).unwrap_or(0));
+        Ok(Timestamp::from_duration(since_1970 + Duration::from_nanos(999)))
+    }
+}

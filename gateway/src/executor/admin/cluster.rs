@@ -1,0 +1,306 @@
+//! Commands about nodes and ranges: `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and their
+//! kind.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use datafusion::common::ScalarValue;
+use quorate_planner::catalog::{CatalogSnapshot, describe_bound};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::{ClusterCommand, SplitTarget, key_prefix};
+use quorate_planner::types::PgType;
+use quorate_proto::Timestamp;
+use quorate_proto::pb::moves_request::Pause;
+use quorate_proto::pb::range_move::State;
+use quorate_proto::pb::{self, range_request};
+
+use super::Admin;
+use super::jobs::JOBS;
+use crate::cluster::placement::PlacedRange;
+use crate::config::NODE_SILENT_AFTER;
+use crate::executor::OutColumn;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};
+
+const NODES: [(&str, PgType); 8] = [
+    ("node", PgType::Int8),
+    ("sql", PgType::Text),
+    ("rpc", PgType::Text),
+    ("state", PgType::Text),
+    ("locality", PgType::Text),
+    ("replicas", PgType::Int8),
+    ("leads", PgType::Int8),
+    ("bytes", PgType::Int8),
+];
+const RANGES: [(&str, PgType); 7] = [
+    ("range", PgType::Int8),
+    ("start", PgType::Text),
+    ("end", PgType::Text),
+    ("leader", PgType::Int8),
+    ("replicas", PgType::Text),
+    ("bytes", PgType::Int8),
+    ("requests", PgType::Int8),
+];
+const MOVES: [(&str, PgType); 9] = [
+    ("range", PgType::Int8),
+    ("from", PgType::Int8),
+    ("to", PgType::Int8),
+    ("bytes", PgType::Int8),
+    ("reason", PgType::Text),
+    ("state", PgType::Text),
+    ("began", PgType::TimestampTz),
+    ("took_ms", PgType::Int8),
+    ("error", PgType::Text),
+];
+/// Of moves that were not begun.
+const PLANNED: usize = 5;
+
+/// The columns of the command's rows; `None` if it has none.
+pub(crate) fn columns(command: &ClusterCommand) -> Option<Arc<[OutColumn]>> {
+    shape(command).map(typed_columns)
+}
+
+fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> {
+    Some(match command {
+        ClusterCommand::ShowNodes => &NODES,
+        ClusterCommand::ShowRanges(_) => &RANGES,
+        ClusterCommand::ShowMoves => &MOVES,
+        ClusterCommand::ShowJobs => &JOBS,
+        ClusterCommand::ShowSystem => &[("name", PgType::Text), ("setting", PgType::Text)],
+        ClusterCommand::ExplainRebalance | ClusterCommand::Decommission { .. } => &MOVES[..PLANNED],
+        ClusterCommand::Rebalance(_)
+        | ClusterCommand::Job(..)
+        | ClusterCommand::PauseMoves(_)
+        | ClusterCommand::Relocate { .. }
+        | ClusterCommand::TransferLeader { .. }
+        | ClusterCommand::Drain(_)
+        | ClusterCommand::Recommission(_) => return None,
+    })
+}
+
+/// The number of a node or range, if there is one.
+fn id(n: u64) -> ScalarValue {
+    if n == 0 { ScalarValue::Int64(None) } else { int8(n) }
+}
+
+fn text(text: impl Into<String>) -> ScalarValue {
+    ScalarValue::Utf8(Some(text.into()))
+}
+
+fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<ScalarValue> {
+    let state = match (load.up, node.standing()) {
+        (_, pb::NodeStanding::Leaving) => String::from("leaving"),
+        (_, pb::NodeStanding::Drained) => String::from("drained"),
+        _ if load.disk_full => String::from("disk full"),
+        (true, _) => String::from("up"),
+        (false, _) if Duration::from_millis(load.silent_ms) < NODE_SILENT_AFTER => {
+            String::from("does not lead")
+        }
+        (false, _) => format!("silent for {} s", load.silent_ms / 1_000),
+    };
+    vec![
+        id(node.node_id),
+        text(&node.sql_addr),
+        text(&node.rpc_addr),
+        text(state),
+        text(&node.locality),
+        int8(load.replicas),
+        int8(load.leaders),
+        int8(load.bytes),
+    ]
+}
+
+fn move_row(moved: &pb::RangeMove, columns: usize) -> Vec<ScalarValue> {
+    let state = match moved.state() {
+        State::Planned => "planned",
+        State::Running => "running",
+        State::Done => "done",
+        State::Failed => "failed",
+    };
+    let began = Some(Timestamp(moved.began)).filter(|began| !began.is_zero());
+    let mut row = vec![
+        id(moved.range_id),
+        id(moved.from_node),
+        id(moved.to_node),
+        int8(moved.bytes),
+        text(&moved.reason),
+        text(state),
+        timestamptz(began),
+        int8(moved.took_ms),
+        text(&moved.error),
+    ];
+    row.truncate(columns);
+    row
+}
+
+/// A bound of a range as people know it: `account (id)=(500)`.
+fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> ScalarValue {
+    if key.is_empty() {
+        return ScalarValue::Utf8(None);
+    }
+    text(match describe_bound(catalog, key) {
+        Some(found) if found.columns.is_empty() => found.place(),
+        Some(found) => format!("{} {}", found.place(), found.key()),
+        None => quorate_txn::keys::Pretty(key).to_string(),
+    })
+}
+
+fn range_row(catalog: &CatalogSnapshot, placed: &PlacedRange) -> Vec<ScalarValue> {
+    let mut nodes: Vec<u64> = placed.descriptor.replicas.iter().map(|r| r.node_id).collect();
+    nodes.sort_unstable();
+    let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
+    vec![
+        id(placed.descriptor.range_id),
+        bound(catalog, &placed.descriptor.start),
+        bound(catalog, &placed.descriptor.end),
+        id(placed.leader),
+        text(nodes.join(",")),
+        int8(placed.bytes),
+        int8(placed.requests),
+    ]
+}
+
+impl Admin<'_> {
+    /// Carries out a command about the cluster.
+    pub(crate) async fn cluster_command(
+        &mut self,
+        command: &ClusterCommand,
+    ) -> Result<Outcome, SqlError> {
+        self.privileges().check_superuser("look at nodes and ranges, and change them")?;
+        self.gateway.check_clock()?;
+        let gateway = self.gateway;
+        let (done, rows) = match command {
+            ClusterCommand::ShowNodes => ("SHOW", self.node_rows().await?),
+            ClusterCommand::ShowRanges(of) => ("SHOW", self.range_rows(of.as_ref()).await?),
+            ClusterCommand::ShowMoves => {
+                let moves = gateway.cluster.moves(pb::MovesRequest::default()).await?.moves;
+                ("SHOW", moves.iter().map(|moved| move_row(moved, MOVES.len())).collect())
+            }
+            ClusterCommand::ExplainRebalance => {
+                let request = pb::MovesRequest { planned: true, ..pb::MovesRequest::default() };
+                let moves = gateway.cluster.moves(request).await?.moves;
+                let planned = moves.iter().filter(|moved| moved.state() == State::Planned);
+                ("EXPLAIN", planned.map(|moved| move_row(moved, PLANNED)).collect())
+            }
+            ClusterCommand::Rebalance(table) => return self.rebalance(table.as_ref()).await,
+            ClusterCommand::ShowJobs => ("SHOW", self.job_rows().await?),
+            ClusterCommand::Job(action, job) => return self.control_job(*action, *job).await,
+            ClusterCommand::ShowSystem => {
+                let settings = self.txn.catalog().access().system.0.clone().into_iter();
+                ("SHOW", settings.map(|(name, value)| vec![text(name), text(value)]).collect())
+            }
+            ClusterCommand::PauseMoves(pause) => return self.pause_moves(*pause).await,
+            ClusterCommand::Relocate { range, nodes } => {
+                self.may_change_the_cluster("ALTER RANGE")?;
+                let request = pb::ChangeReplicasRequest { node_ids: nodes.clone(), conf: 0 };
+                let body = range_request::Body::ChangeReplicas(request);
+                self.notices.warn_all(gateway.cluster.change_range(*range, nodes, body).await?);
+                return Ok(tag("ALTER RANGE"));
+            }
+            ClusterCommand::TransferLeader { range, node } => {
+                self.may_change_the_cluster("ALTER RANGE")?;
+                let request = pb::TransferLeaderRequest { node_id: *node };
+                gateway
+                    .cluster
+                    .change_range(*range, &[*node], range_request::Body::TransferLeader(request))
+                    .await?;
+                return Ok(tag("ALTER RANGE"));
+            }
+            ClusterCommand::Drain(node) => {
+                self.may_change_the_cluster("DRAIN")?;
+                gateway.cluster.change_standing(*node, pb::NodeStanding::Drained, false).await?;
+                return Ok(tag("DRAIN"));
+            }
+            ClusterCommand::Recommission(node) => {
+                self.may_change_the_cluster("RECOMMISSION")?;
+                gateway.cluster.change_standing(*node, pb::NodeStanding::Member, false).await?;
+                return Ok(tag("RECOMMISSION"));
+            }
+            ClusterCommand::Decommission { node, dry_run } => {
+                if !dry_run {
+                    self.may_change_the_cluster("DECOMMISSION")?;
+                }
+                let leaving = pb::NodeStanding::Leaving;
+                let pb::StandingResponse { moves, warnings, .. } =
+                    gateway.cluster.change_standing(*node, leaving, *dry_run).await?;
+                self.notices.warn_all(warnings);
+                ("DECOMMISSION", moves.iter().map(|moved| move_row(moved, PLANNED)).collect())
+            }
+        };
+        let shape = shape(command).unwrap_or_default();
+        let rows = Some(RowSource::of_values(shape, &rows)?);
+        Ok(Outcome::Command { tag: String::from(done), rows })
+    }
+
+    /// Warns of tables whose constraints were set since that catalog, if too few nodes meet them.
+    pub(crate) async fn warn_of_constraints(&mut self, before: &CatalogSnapshot) {
+        let after = self.txn.catalog();
+        self.notices.warn_all(self.gateway.cluster.unmet_constraints(before, &after).await);
+    }
+
+    async fn rebalance(&self, table: Option<&SplitTarget>) -> Result<Outcome, SqlError> {
+        self.may_change_the_cluster("REBALANCE")?;
+        let (start, end) = self.keys_of(&self.gateway.catalog().refresh().await?, table)?;
+        let request = pb::MovesRequest { rebalance: true, start, end, ..Default::default() };
+        if self.gateway.cluster.moves(request).await?.paused {
+            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+            return Err(SqlError::new(state, "moves are paused")
+                .with_hint("RESUME MOVES lets replicas move again."));
+        }
+        Ok(tag("REBALANCE"))
+    }
+
+    /// Where the keys of a table or index begin and end; without one, all keys.
+    fn keys_of(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        of: Option<&SplitTarget>,
+    ) -> Result<(Bytes, Bytes), SqlError> {
+        let Some(target) = of else { return Ok(Default::default()) };
+        let prefix = key_prefix(&catalog.of(&self.client.home), target)?;
+        let end = quorate_txn::keys::prefix_end(&prefix);
+        Ok((prefix, end))
+    }
+
+    pub(crate) async fn pause_moves(&self, pause: bool) -> Result<Outcome, SqlError> {
+        let (verb, asked) = match pause {
+            true => ("PAUSE", Pause::Pause),
+            false => ("RESUME", Pause::Resume),
+        };
+        self.may_change_the_cluster(verb)?;
+        let request = pb::MovesRequest { pause: asked.into(), ..pb::MovesRequest::default() };
+        // A node of an older release overlooks what is asked, and answers.
+        if self.gateway.cluster.moves(request).await?.paused != pause {
+            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+            let message = "moves cannot be paused while nodes run an older release";
+            return Err(SqlError::new(state, message));
+        }
+        Ok(tag(verb))
+    }
+
+    pub(crate) fn may_change_the_cluster(&self, what: &str) -> Result<(), SqlError> {
+        self.restrictions.outside_a_block(what)?;
+        self.restrictions.check_may_write(what)
+    }
+
+    async fn node_rows(&self) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
+        let report = self.gateway.cluster.report().await?;
+        let stay = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
+        let row = |node: &pb::NodeInfo| {
+            let load = report.loads.iter().find(|load| load.node_id == node.node_id);
+            node_row(node, &load.copied().unwrap_or_default())
+        };
+        Ok(stay.map(row).collect())
+    }
+
+    async fn range_rows(
+        &self,
+        of: Option<&SplitTarget>,
+    ) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
+        let catalog = self.gateway.catalog().refresh().await?;
+        let (start, end) = self.keys_of(&catalog, of)?;
+        let placed = self.gateway.cluster.placed_ranges(&start, &end).await?;
+        Ok(placed.iter().map(|range| range_row(&catalog, range)).collect())
+    }
+}

@@ -1,0 +1,99 @@
+//! `SHOW JOBS`, and `PAUSE`, `RESUME` and `CANCEL JOB`.
+
+use datafusion::common::ScalarValue;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::JobAction;
+use quorate_planner::types::PgType;
+use quorate_proto::pb::job::State;
+use quorate_proto::{Timestamp, pb};
+
+use super::Admin;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::rows::{int8, timestamptz};
+
+/// The columns of `SHOW JOBS`.
+pub(crate) const JOBS: [(&str, PgType); 7] = [
+    ("job", PgType::Int8),
+    ("node", PgType::Int8),
+    ("description", PgType::Text),
+    ("state", PgType::Text),
+    ("rows", PgType::Int8),
+    ("began", PgType::TimestampTz),
+    ("error", PgType::Text),
+];
+
+/// The job that moves replicas. It is the cluster's, and listed while it has work or is paused.
+const MOVES_JOB: u64 = 1;
+
+fn word(state: State) -> String {
+    state.as_str_name().to_lowercase()
+}
+
+fn moves_job(moves: &pb::MovesResponse) -> Option<pb::Job> {
+    let running =
+        moves.moves.iter().filter(|m| m.state() == pb::range_move::State::Running).count();
+    let what = if moves.rebalancing { "REBALANCE" } else { "moves" };
+    (running > 0 || moves.paused || moves.rebalancing).then(|| pb::Job {
+        job_id: MOVES_JOB,
+        description: format!("{what}: {running} under way (SHOW MOVES)"),
+        state: if moves.paused { State::Paused } else { State::Running }.into(),
+        ..pb::Job::default()
+    })
+}
+
+fn row(job: pb::Job) -> Vec<ScalarValue> {
+    let of_node = |n| if job.node_id == 0 { ScalarValue::Int64(None) } else { int8(n) };
+    vec![
+        int8(job.job_id),
+        of_node(job.node_id),
+        job.description.as_str().into(),
+        word(job.state()).into(),
+        of_node(job.rows),
+        timestamptz(Some(Timestamp(job.began)).filter(|began| !began.is_zero())),
+        job.error.as_str().into(),
+    ]
+}
+
+impl Admin<'_> {
+    pub(crate) async fn job_rows(&self) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
+        let moves = self.gateway.cluster.moves(pb::MovesRequest::default()).await?;
+        let jobs = self.gateway.jobs.list(pb::JobsRequest::default()).await?;
+        Ok(moves_job(&moves).into_iter().chain(jobs).map(row).collect())
+    }
+
+    pub(crate) async fn control_job(
+        &self,
+        action: JobAction,
+        job_id: u64,
+    ) -> Result<Outcome, SqlError> {
+        let (verb, wanted) = match action {
+            JobAction::Pause => ("PAUSE", State::Paused),
+            JobAction::Resume => ("RESUME", State::Running),
+            JobAction::Cancel => ("CANCEL", State::Canceled),
+        };
+        self.may_change_the_cluster(verb)?;
+        if job_id == MOVES_JOB {
+            if action != JobAction::Cancel {
+                return self.pause_moves(action == JobAction::Pause).await;
+            }
+            self.gateway
+                .cluster
+                .moves(pb::MovesRequest { cancel: true, ..Default::default() })
+                .await?;
+            return Ok(tag(verb));
+        }
+        let jobs =
+            self.gateway.jobs.list(pb::JobsRequest { job_id, wanted: wanted.into() }).await?;
+        match jobs.iter().find(|job| job.job_id == job_id).map(pb::Job::state) {
+            Some(state) if state == wanted => Ok(tag(verb)),
+            Some(state) => {
+                let message = format!("job {job_id} is over: {}", word(state));
+                Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+            }
+            None => {
+                let message = format!("job {job_id} does not exist, or its node does not answer");
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+            }
+        }
+    }
+}

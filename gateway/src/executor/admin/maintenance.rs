@@ -1,0 +1,54 @@
+//! `ANALYZE` and `VACUUM`.
+
+use std::sync::Arc;
+
+use quorate_planner::catalog::roles::On;
+use quorate_planner::catalog::{CatalogSnapshot, TableDef};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::parts;
+use quorate_planner::parse::Maintenance;
+
+use super::Admin;
+use crate::executor::outcome::{Outcome, tag};
+
+impl Admin<'_> {
+    /// Gathers statistics for this node. As in PostgreSQL, tables of other owners are skipped.
+    pub(crate) async fn maintenance(&mut self, asked: &Maintenance) -> Result<Outcome, SqlError> {
+        let done = if asked.vacuums { "VACUUM" } else { "ANALYZE" };
+        if asked.vacuums {
+            self.restrictions.outside_a_block(done)?;
+        }
+        if !asked.analyzes {
+            return Ok(tag(done));
+        }
+        self.gateway.ready().await?;
+        let catalog = self.txn.catalog();
+        let (access, role) = (catalog.access(), self.privileges().role);
+        for table in tables_of(&catalog, &asked.tables)? {
+            let owner = access.owner(On::Object(table.id));
+            if access.is_superuser(role) || access.has_rights_of(role, owner) {
+                self.gateway.analyzer.analyze(&table).await?;
+            } else if !asked.tables.is_empty() {
+                let name = parts(&table.name).1;
+                let message = format!("skipping \"{name}\" --- only its owner can analyze it");
+                self.notices.warn(SqlState::WARNING, message);
+            }
+        }
+        Ok(tag(done))
+    }
+}
+
+/// The tables of these names with their partitions; all tables for no name.
+fn tables_of(catalog: &CatalogSnapshot, names: &[String]) -> Result<Vec<Arc<TableDef>>, SqlError> {
+    for name in names {
+        if !catalog.is_taken(name) && !parts(name).1.starts_with("pg_") {
+            catalog.expect_table(name)?;
+        }
+    }
+    let is_named = |table: &&Arc<TableDef>| {
+        let parent = |own: &&Arc<TableDef>| catalog.table_by_id(own.partition_of.as_ref()?.parent);
+        let mut line = std::iter::successors(Some(*table), parent);
+        names.is_empty() || line.any(|own| names.contains(&own.name))
+    };
+    Ok(catalog.tables().filter(is_named).cloned().collect())
+}

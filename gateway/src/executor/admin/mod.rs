@@ -1,0 +1,35 @@
+//! Administrative statements. They read the session's state but change nothing in it, apart from
+//! adding notices.
+
+pub(super) mod backups;
+pub(super) mod cluster;
+mod jobs;
+mod maintenance;
+pub(super) mod schedules;
+pub(super) mod show;
+mod splits;
+
+use super::client::Client;
+use super::notices::Notices;
+use super::privileges::Privileges;
+use super::recorder::Recorder;
+use super::settings::SessionSettings;
+use super::transaction::{Restrictions, Transaction};
+use crate::Gateway;
+
+/// Runs the administrative statements of a session.
+pub(crate) struct Admin<'a> {
+    pub gateway: &'a Gateway,
+    pub client: &'a Client,
+    pub settings: &'a SessionSettings,
+    pub txn: &'a Transaction,
+    pub recorder: &'a Recorder,
+    pub restrictions: Restrictions,
+    pub notices: &'a mut Notices,
+}
+
+impl Admin<'_> {
+    fn privileges(&self) -> Privileges {
+        Privileges::of(self.gateway, self.client, self.settings, self.txn)
+    }
+}

@@ -1,0 +1,121 @@
+//! `CREATE SCHEDULE`, `SHOW SCHEDULES` and their kind.
+
+use std::sync::Arc;
+
+use datafusion::common::ScalarValue;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::{BackupCommand, ScheduleCommand};
+use quorate_planner::types::PgType;
+use quorate_proto::Timestamp;
+
+use super::Admin;
+use crate::backup::{Schedule, missing};
+use crate::executor::OutColumn;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::rows::{RowSource, timestamptz, typed_columns};
+
+const SHOWN: [(&str, PgType); 8] = [
+    ("name", PgType::Text),
+    ("backup", PgType::Text),
+    ("recurring", PgType::Text),
+    ("full_backup", PgType::Text),
+    ("state", PgType::Text),
+    ("next", PgType::TimestampTz),
+    ("last_backup", PgType::TimestampTz),
+    ("error", PgType::Text),
+];
+
+/// The columns of the command's rows; `None` if it has none.
+pub(crate) fn columns(command: &ScheduleCommand) -> Option<Arc<[OutColumn]>> {
+    (*command == ScheduleCommand::Show).then(|| typed_columns(&SHOWN))
+}
+
+fn shown(schedule: &Schedule) -> Vec<ScalarValue> {
+    let text = |text: &str| ScalarValue::Utf8(Some(text.to_owned()));
+    let full = if schedule.always_full { Some("ALWAYS") } else { schedule.full.as_deref() };
+    let state = match (schedule.running, schedule.paused) {
+        (Some(_), _) => "running",
+        (None, true) => "paused",
+        (None, false) => "waiting",
+    };
+    vec![
+        text(&schedule.name),
+        text(&schedule.statement()),
+        text(&schedule.recurring),
+        ScalarValue::Utf8(full.map(String::from)),
+        text(state),
+        timestamptz(schedule.next()),
+        timestamptz(schedule.last),
+        ScalarValue::Utf8(schedule.error.clone()),
+    ]
+}
+
+impl Admin<'_> {
+    /// Gives an error as a notice if the statement allows for it.
+    fn skip(&mut self, allowed: bool, mut error: SqlError) -> Result<(), SqlError> {
+        if !allowed {
+            return Err(error);
+        }
+        error.message.push_str(", skipping");
+        self.notices.note(&error);
+        Ok(())
+    }
+
+    /// Carries out a command about schedules.
+    pub(crate) async fn schedule_command(
+        &mut self,
+        command: &ScheduleCommand,
+    ) -> Result<Outcome, SqlError> {
+        self.privileges().check_superuser("schedule backups")?;
+        match command {
+            ScheduleCommand::Show => {
+                let rows: Vec<_> = self.gateway.schedules.list().await?.iter().map(shown).collect();
+                let rows = RowSource::of_values(&SHOWN, &rows)?;
+                Ok(Outcome::Command { tag: String::from("SHOW"), rows: Some(rows) })
+            }
+            ScheduleCommand::Create { name, if_not_exists, backup, recurring, full } => {
+                self.restrictions.outside_a_block("CREATE SCHEDULE")?;
+                let BackupCommand::Backup { tables, url, changes, history } = backup else {
+                    return Err(SqlError::internal("a schedule of something else"));
+                };
+                let schedule = Schedule {
+                    name: name.clone(),
+                    id: 0,
+                    tables: self.client.qualify(tables),
+                    url: url.clone(),
+                    always_full: !changes,
+                    history: *history,
+                    recurring: recurring.clone(),
+                    full: full.clone(),
+                    paused: false,
+                    since: Timestamp::ZERO,
+                    full_since: Timestamp::ZERO,
+                    running: None,
+                    last: None,
+                    error: None,
+                };
+                let (created, warnings) = self.gateway.schedules.create(schedule).await?;
+                self.notices.warn_all(warnings);
+                if !created {
+                    let message = format!("schedule \"{name}\" already exists");
+                    let error = SqlError::new(SqlState::DUPLICATE_OBJECT, message);
+                    self.skip(*if_not_exists, error)?;
+                }
+                Ok(tag("CREATE SCHEDULE"))
+            }
+            ScheduleCommand::Drop { name, if_exists } => {
+                self.restrictions.outside_a_block("DROP SCHEDULE")?;
+                if !self.gateway.schedules.remove(name).await? {
+                    self.skip(*if_exists, missing(name))?;
+                }
+                Ok(tag("DROP SCHEDULE"))
+            }
+            ScheduleCommand::Pause { name, paused } => {
+                let done = if *paused { "PAUSE SCHEDULE" } else { "RESUME SCHEDULE" };
+                self.restrictions.outside_a_block(done)?;
+                self.gateway.schedules.set_paused(name, *paused).await?;
+                Ok(tag(done))
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! `SHOW`: settings, row locks, and the timeline of the last transaction.
+
+use std::sync::Arc;
+
+use quorate_planner::error::SqlError;
+use quorate_proto::pb;
+
+use super::Admin;
+use crate::executor::outcome::Outcome;
+use crate::executor::rows::{RowSource, text_columns};
+use crate::executor::settings::spelled;
+use crate::executor::{OutColumn, timeline};
+use crate::kvclient::deadlocks::id_of;
+
+/// The name of `SHOW LOCKS`.
+const LOCKS: &str = "locks";
+/// The name of `SHOW LAST TRANSACTION`.
+const LAST_TRANSACTION: &str = "last transaction";
+
+const LOCK_COLUMNS: &[&str] = &[
+    "table",
+    "key",
+    "mode",
+    "state",
+    "age_ms",
+    "application",
+    "statement",
+    "node",
+    "transaction",
+    "blocked_by",
+];
+
+/// The columns of a report; `None` if there is none of this name.
+fn report_columns(name: &str) -> Option<&'static [&'static str]> {
+    match name {
+        LOCKS => Some(LOCK_COLUMNS),
+        LAST_TRANSACTION => Some(timeline::COLUMNS),
+        _ => None,
+    }
+}
+
+/// Columns of `SHOW`.
+pub(crate) fn columns(name: Option<&str>) -> Result<Arc<[OutColumn]>, SqlError> {
+    Ok(match name {
+        Some(name) if let Some(columns) = report_columns(name) => text_columns(columns),
+        Some(name) => text_columns(&[&spelled(name)?]),
+        None => text_columns(&["name", "setting", "description"]),
+    })
+}
+
+impl Admin<'_> {
+    /// Runs `SHOW`.
+    pub(crate) async fn show(&self, name: Option<&str>) -> Result<Outcome, SqlError> {
+        let report = match name {
+            Some(name) => self.report(name).await?,
+            None => None,
+        };
+        let rows = match name {
+            _ if let Some(report) = report => report,
+            Some(name) => {
+                let value = self.shown(name)?;
+                RowSource::of_texts(&[&spelled(name)?], vec![vec![value]])?
+            }
+            None => {
+                let row =
+                    |(name, value): (&str, String)| vec![name.to_string(), value, String::new()];
+                let rows = self.settings.all().into_iter().map(row).collect();
+                RowSource::of_texts(&["name", "setting", "description"], rows)?
+            }
+        };
+        Ok(Outcome::Command { tag: String::from("SHOW"), rows: Some(rows) })
+    }
+
+    /// What `SHOW` says of a setting.
+    pub(crate) fn shown(&self, name: &str) -> Result<String, SqlError> {
+        match name.eq_ignore_ascii_case("transaction_read_only") && self.txn.is_historical() {
+            true => Ok(String::from("on")),
+            false => self.settings.get(name),
+        }
+    }
+
+    /// The rows of a report.
+    pub(crate) async fn report(&self, name: &str) -> Result<Option<RowSource>, SqlError> {
+        Ok(match name {
+            LOCKS => {
+                self.privileges().check_superuser("see the locks of others")?;
+                let mut locks = self.gateway.kv().list_locks().await;
+                locks.sort_by(|a, b| {
+                    (&a.key, !a.granted, b.age_ms).cmp(&(&b.key, !b.granted, a.age_ms))
+                });
+                let rows = locks.iter().map(|lock| self.lock_row(lock)).collect();
+                Some(RowSource::of_texts(LOCK_COLUMNS, rows)?)
+            }
+            LAST_TRANSACTION => {
+                let last = self.recorder.last_transaction(self.txn.is_idle());
+                Some(RowSource::of_texts(timeline::COLUMNS, last.rows())?)
+            }
+            _ => None,
+        })
+    }
+
+    fn lock_row(&self, lock: &pb::RowLock) -> Vec<String> {
+        let names = self.gateway.kv().describe(&lock.key);
+        let (table, key) = match names {
+            Some(names) => (quorate_planner::full_name::plain(&names.table), names.key()),
+            None => (String::new(), self.gateway.kv().name(&lock.key)),
+        };
+        let mode = match lock.mode() {
+            pb::LockMode::KeyShare => "FOR KEY SHARE",
+            pb::LockMode::Share => "FOR SHARE",
+            pb::LockMode::NoKeyUpdate => "FOR NO KEY UPDATE",
+            pb::LockMode::Update => "FOR UPDATE",
+        };
+        let owner = lock.owner.clone().unwrap_or_default();
+        let blockers: Vec<String> =
+            lock.blockers.iter().map(|who| id_of(who).to_string()).collect();
+        vec![
+            table,
+            key,
+            mode.to_string(),
+            if lock.granted { "held" } else { "waits" }.to_string(),
+            lock.age_ms.to_string(),
+            owner.application.clone(),
+            owner.statement.clone(),
+            owner.node_id.to_string(),
+            id_of(&owner).to_string(),
+            blockers.join(", "),
+        ]
+    }
+}

@@ -1,0 +1,147 @@
+//! The identity of a session, and what other sessions and the audit log see of it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use quorate_planner::catalog::databases::Home;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::in_database;
+use quorate_planner::parse::{Statement, StatementKind};
+use quorate_planner::watchdog::{Interrupt, watched};
+use quorate_txn::clock::NodeClock;
+
+use super::interrupt::Interrupts;
+use super::rows::micros;
+use super::settings::SessionSettings;
+use super::transaction::Status;
+use crate::Gateway;
+use crate::monitor::activity::Activity;
+use crate::monitor::audit::Event;
+use crate::pg::cancel::Registration;
+
+/// What the client said of itself.
+pub struct Hello {
+    /// Who it says it is.
+    pub user: String,
+    /// The database asked for; the user's name by default, as in Postgres.
+    pub database: String,
+    /// Settings from the packet and its `options`.
+    pub settings: Vec<(String, String)>,
+}
+
+/// The client of a session.
+pub(crate) struct Client {
+    clock: Arc<NodeClock>,
+    /// The name the client logged in with.
+    pub(super) user: String,
+    pub(super) database: String,
+    /// The database as the catalog names it.
+    pub(super) home: Home,
+    pub(super) backend_pid: i32,
+    /// The session's row of `pg_stat_activity`.
+    pub(crate) activity: Arc<Activity>,
+    /// The statement timeout and cancel requests.
+    pub(crate) interrupts: Arc<Interrupts>,
+}
+
+fn interrupts(gateway: &Gateway, activity: &Arc<Activity>) -> Arc<Interrupts> {
+    Interrupts::new(gateway.kv().clone(), gateway.stop.stopping(), activity.clone())
+}
+
+impl Client {
+    /// A client that other sessions do not see yet.
+    pub(super) fn new(gateway: &Gateway, user: String, home: Home) -> Self {
+        Self {
+            clock: gateway.kv().clock().clone(),
+            user,
+            database: home.as_deref().unwrap_or(gateway.database()).to_owned(),
+            home,
+            backend_pid: 0,
+            activity: Arc::default(),
+            interrupts: interrupts(gateway, &Arc::default()),
+        }
+    }
+
+    /// Adopts the process id and the activity row under which the session was registered.
+    pub(super) fn register(
+        &mut self,
+        gateway: &Gateway,
+        own: &Registration,
+        address: Option<SocketAddr>,
+    ) {
+        self.backend_pid = own.pid;
+        self.activity = own.activity.clone();
+        self.interrupts = interrupts(gateway, &self.activity);
+        self.activity.start(address, &self.user, &self.database, micros(self.clock.physical()));
+    }
+
+    /// `current_user`
+    pub(super) fn role_name<'a>(&'a self, settings: &'a SessionSettings) -> &'a str {
+        settings.cached().role.as_ref().unwrap_or(&self.user)
+    }
+
+    /// Copies `application_name` to `pg_stat_activity`.
+    pub(super) fn update_application(&self, settings: &SessionSettings) {
+        self.activity.set_application(&settings.cached().application_name);
+    }
+
+    /// Writes the last statement to the audit log.
+    pub(super) fn audit(&self, settings: &SessionSettings, error: Option<&SqlError>) {
+        let seen = self.activity.row(self.backend_pid);
+        let (user, role, database) = (&self.user, self.role_name(settings), &self.database);
+        let event =
+            Event { user, role, database, from: seen.address, statement: Some(&seen.text), error };
+        event.record(self.clock.physical());
+    }
+
+    /// The same if it is about definitions, rights or the cluster. Denials of any statement are
+    /// written when the client is told.
+    pub(super) fn audit_command(
+        &self,
+        settings: &SessionSettings,
+        statement: &Statement,
+        error: Option<&SqlError>,
+    ) {
+        use StatementKind as Kind;
+        let is_audited = matches!(
+            statement.kind,
+            Kind::Ddl(_)
+                | Kind::Backup(_)
+                | Kind::Schedule(_)
+                | Kind::Cluster(_)
+                | Kind::SplitAt(..)
+                | Kind::UnsplitAt(..)
+        );
+        if is_audited && error.is_none_or(|e| e.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
+            self.audit(settings, error);
+        }
+    }
+
+    /// Parses or plans, unless the statement is canceled, times out or needs too much memory.
+    pub(super) fn watched<T>(
+        &self,
+        work: impl FnOnce() -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        let interrupt: Arc<dyn Interrupt> = self.interrupts.clone();
+        watched(Some(&interrupt), work).flatten()
+    }
+
+    /// It waits for its client.
+    pub fn set_idle(&self, status: Status) {
+        let state = match status {
+            Status::Idle => "idle",
+            Status::InTransaction => "idle in transaction",
+            Status::Failed => "idle in transaction (aborted)",
+        };
+        self.activity.set_idle(state, micros(self.clock.physical()));
+    }
+
+    /// Names of tables as the whole catalog has them.
+    pub(super) fn qualify(&self, names: &[String]) -> Vec<String> {
+        let name = |name: &String| match &self.home {
+            Some(database) => in_database(database, name),
+            None => name.clone(),
+        };
+        names.iter().map(name).collect()
+    }
+}

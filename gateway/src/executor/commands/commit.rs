@@ -1,0 +1,260 @@
+//! Begins, commits and rolls back the transaction of a session.
+
+use quorate_planner::dml::deferred;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::local;
+use quorate_planner::parse::{TxnModes, parse};
+
+use crate::executor::Executor;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::transaction::{Modes, Open, State};
+use crate::schema::bulk_load::{Filled, is_unknown};
+
+impl Executor {
+    /// `BEGIN` and `START TRANSACTION`; each is answered by what it is called in the text.
+    pub(crate) fn begin(&mut self, modes: &TxnModes, text: &str) -> Result<Outcome, SqlError> {
+        if self.txn.in_block() {
+            let text = "there is already a transaction in progress";
+            self.notices.warn(SqlState::ACTIVE_SQL_TRANSACTION, text);
+        } else {
+            self.txn.state = match std::mem::replace(&mut self.txn.state, State::Idle) {
+                // What the same pipeline did before belongs to the block, as in Postgres.
+                State::Implicit(open) if open.txn.as_of().is_some() => {
+                    return Err(SqlError::unsupported("BEGIN after AS OF SYSTEM TIME in one text"));
+                }
+                State::Implicit(open) => {
+                    open.txn.becomes_block();
+                    State::Block(open)
+                }
+                _ => {
+                    self.recorder.begin_transaction(self.situation.lost_a_race);
+                    State::Block(self.txn.begin_txn(&self.settings, true))
+                }
+            };
+            // A change of the defaults is for those to come.
+            let modes = Modes { as_of: None, ..self.txn.modes(&self.settings) };
+            self.txn.apply_modes(&mut self.settings, &modes)?;
+        }
+        self.set_modes(modes, "transaction", true)?;
+        Ok(tag(if text.starts_with(['b', 'B']) { "BEGIN" } else { "START TRANSACTION" }))
+    }
+
+    pub(crate) async fn commit(&mut self, chain: bool) -> Result<Outcome, SqlError> {
+        self.txn.only_in_a_block(chain, "COMMIT AND CHAIN")?;
+        let modes = chain.then(|| self.txn.modes(&self.settings));
+        let checked = match &self.txn.state {
+            State::Block(_) => self.before_commit().await,
+            _ => Ok(()),
+        };
+        match std::mem::replace(&mut self.txn.state, State::Idle) {
+            State::Block(open) => {
+                let (plain, before) = (open.is_plain(), open.txn.clone());
+                let token = open.token.clone();
+                let result = match checked {
+                    Ok(()) => self.commit_open(open).await,
+                    Err(error) => Err(error),
+                };
+                if let Err(error) = &result
+                    && error.sqlstate == SqlState::SERIALIZATION_FAILURE
+                    && self.situation.keeps_block
+                    && plain
+                {
+                    self.txn.state = State::Block(self.txn.begin_anew(&before, token, true));
+                    return Err(error.clone());
+                }
+                // Whatever still holds its rows, a portal perhaps: they are others' now.
+                before.end();
+                self.settings.transaction_ended(result.is_ok());
+                self.cursors.end(result.is_ok());
+                result?;
+                self.chained(modes)?;
+                Ok(tag("COMMIT"))
+            }
+            State::Failed(open) => {
+                if let Some(open) = open {
+                    open.txn.end();
+                }
+                self.settings.transaction_ended(false);
+                self.chained(modes)?;
+                Ok(tag("ROLLBACK"))
+            }
+            other @ (State::Idle | State::Implicit(_)) => {
+                self.txn.state = other;
+                self.finish_implicit().await?;
+                let text = "there is no transaction in progress";
+                self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
+                Ok(tag("COMMIT"))
+            }
+        }
+    }
+
+    pub(crate) fn rollback(&mut self, chain: bool) -> Result<Outcome, SqlError> {
+        self.txn.only_in_a_block(chain, "ROLLBACK AND CHAIN")?;
+        let modes = chain.then(|| self.txn.modes(&self.settings));
+        let before = std::mem::replace(&mut self.txn.state, State::Idle);
+        if let State::Block(open) | State::Failed(Some(open)) = &before {
+            open.txn.end();
+        }
+        self.settings.transaction_ended(false);
+        self.cursors.end(false);
+        if matches!(before, State::Idle | State::Implicit(_)) {
+            let text = "there is no transaction in progress";
+            self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
+        } else {
+            self.recorder.rollback();
+            self.chained(modes)?;
+        }
+        Ok(tag("ROLLBACK"))
+    }
+
+    /// `AND CHAIN`: another block begins at once, and what held for the last holds for it.
+    fn chained(&mut self, modes: Option<Modes>) -> Result<(), SqlError> {
+        let Some(modes) = modes else { return Ok(()) };
+        self.recorder.begin_transaction(self.situation.lost_a_race);
+        self.txn.state = State::Block(self.txn.begin_txn(&self.settings, true));
+        self.txn.apply_modes(&mut self.settings, &modes)
+    }
+
+    /// The block ended with the failure of its `COMMIT`.
+    pub fn abandon_block(&mut self) {
+        if let State::Block(open) = &self.txn.state {
+            open.txn.end();
+            self.txn.state = State::Idle;
+            self.settings.transaction_ended(false);
+        }
+    }
+
+    pub(crate) fn begin_implicit(&mut self) {
+        self.recorder.begin_transaction(self.situation.lost_a_race);
+        self.txn.state = State::Implicit(self.txn.begin_txn(&self.settings, false));
+    }
+
+    /// Handles an error: rolls back an implicit transaction, or marks the block as failed.
+    pub fn fail(&mut self) {
+        self.in_use = None;
+        // A block with a savepoint keeps its settings and cursors until it is resumed or ends.
+        if !self.txn.fail(&self.settings) {
+            self.settings.transaction_ended(false);
+            self.cursors.end(false);
+        }
+    }
+
+    /// Runs `ROLLBACK TO`, which also closes the cursors declared since the savepoint.
+    pub(crate) fn rollback_to(&mut self, name: &str) -> Result<(), SqlError> {
+        let savepoint = self.txn.rollback_to(&mut self.settings, name)?;
+        self.cursors.end_since(savepoint);
+        Ok(())
+    }
+
+    /// Commits the implicit transaction, if there is one.
+    ///
+    /// # Errors
+    /// `40001`, `23505`, `40003` and what else a commit can say.
+    pub async fn finish_implicit(&mut self) -> Result<(), SqlError> {
+        self.take_over_settings();
+        if matches!(self.txn.state, State::Implicit(_))
+            && let Err(error) = self.before_commit().await
+        {
+            self.fail();
+            return Err(error);
+        }
+        match std::mem::replace(&mut self.txn.state, State::Idle) {
+            State::Implicit(open) => {
+                self.recorder.end_statement(&open.txn);
+                let txn = open.txn.clone();
+                let done = self.commit_open(open).await;
+                // Whatever still holds its rows: they are others' now.
+                txn.end();
+                self.settings.transaction_ended(done.is_ok());
+                self.cursors.end(done.is_ok());
+                done
+            }
+            other => {
+                if matches!(other, State::Idle) {
+                    self.settings.transaction_ended(true);
+                }
+                self.txn.state = other;
+                Ok(())
+            }
+        }
+    }
+
+    /// Commits what is open.
+    pub(crate) async fn commit_open(&mut self, mut open: Open) -> Result<(), SqlError> {
+        self.cursors.before_commit().await?;
+        self.txn.write_token(&open)?;
+        let notifications = open.notifications.clone();
+        if !notifications.is_empty() || !notifications.channels().is_empty() {
+            Box::pin(self.channels.before_commit(&self.client, &notifications, &open.txn)).await?;
+        }
+        let before = (self.recorder.now(), open.txn.costs());
+        let done = self.gateway.commit(&open.txn, &open.pin).await;
+        self.recorder.commit(before, &open.txn, &done);
+        if done.as_ref().map_or_else(is_unknown, |_| true) {
+            open.filled.iter_mut().for_each(Filled::keep);
+        }
+        done?;
+        if open.schema.catalog.is_some() {
+            // The barrier would wait for our own pin.
+            drop(open.pin);
+            let late = Box::pin(self.gateway.schema.publish(open.schema)).await;
+            late.iter().for_each(|late| self.notices.note(late));
+        }
+        self.channels.after_commit(&notifications).await;
+        Ok(())
+    }
+
+    /// What is to be done before the transaction commits.
+    pub(crate) async fn before_commit(&mut self) -> Result<(), SqlError> {
+        self.check_deferred(true).await?;
+        self.empty_temporary().await
+    }
+
+    /// `SET CONSTRAINTS`
+    pub(crate) async fn set_constraints(
+        &mut self,
+        names: &[String],
+        deferred: bool,
+    ) -> Result<Outcome, SqlError> {
+        let catalog = self.txn.catalog();
+        for name in names {
+            let keys = catalog.tables().flat_map(|table| &table.foreign_keys);
+            let keys = keys.map(|key| (key.name.as_str(), key.deferrable));
+            let indexes = catalog.tables().flat_map(|table| &table.indexes);
+            let indexes = indexes.map(|index| (local(&index.name), index.deferred.is_some()));
+            let Some((_, deferrable)) = keys.chain(indexes).find(|(own, _)| own == name) else {
+                let message = format!("constraint \"{name}\" does not exist");
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            };
+            if !deferrable {
+                let message = format!("constraint \"{name}\" is not deferrable");
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+        }
+        if self.warn_outside_a_block("SET CONSTRAINTS") {
+            return Ok(tag("SET CONSTRAINTS"));
+        }
+        if let State::Block(open) | State::Implicit(open) = &self.txn.state {
+            open.deferred.set(names, deferred);
+        }
+        if !deferred {
+            self.check_deferred(false).await?;
+        }
+        Ok(tag("SET CONSTRAINTS"))
+    }
+
+    /// Looks at foreign keys that had to wait; `all`: also those that could go on waiting.
+    async fn check_deferred(&mut self, all: bool) -> Result<(), SqlError> {
+        let (State::Block(open) | State::Implicit(open)) = &self.txn.state else { return Ok(()) };
+        let deferred = open.deferred.clone();
+        if deferred.is_empty() {
+            return Ok(());
+        }
+        let statement = parse("SET CONSTRAINTS ALL IMMEDIATE")?.swap_remove(0);
+        let mut context = self.dml_context(&statement)?;
+        if all {
+            context.session.deferred = None;
+        }
+        deferred::check(&deferred, &context).await
+    }
+}

@@ -1,0 +1,191 @@
+//! Schema changes as a session issues them, and the clean-up of its temporary tables.
+
+use std::sync::Arc;
+
+use quorate_planner::catalog::databases::DatabaseOp;
+use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::{DdlOp, OnCommit, TableId};
+use quorate_planner::copy::Copy;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name;
+use quorate_planner::parse::parse;
+use quorate_proto::OLDEST_FORMAT;
+
+use crate::executor::Executor;
+use crate::executor::copy::BulkInsert;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::rows::Params;
+use crate::executor::transaction::{Open, State};
+use crate::schema::abandoned::drop_schema;
+use crate::schema::in_block::Block;
+use crate::schema::password;
+
+impl Executor {
+    pub(crate) async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
+        self.restrictions().check_may_write(op.tag())?;
+        let (notice, op) = (password::notice(op), &self.privileges().issued(&self.settings, op)?);
+        notice.iter().for_each(|notice| self.notices.note(notice));
+        if let DdlOp::Database(database) = op {
+            self.restrictions().outside_a_block(op.tag())?;
+            self.refuse_own(database)?;
+        }
+        if op.format() > OLDEST_FORMAT {
+            self.gateway.cluster.check_format(op.format()).await?;
+        }
+        let is_new = op.temporary().is_some_and(|(name, _)| !self.txn.catalog().is_taken(name));
+        let before = self.txn.catalog();
+        let done = match op.fills() {
+            Some(relation) => self.create_from_query(op, relation).await?,
+            None => {
+                let ops = op.steps(&self.txn.catalog())?;
+                if ops.len() > 1 && self.txn.is_idle() {
+                    // All of them, or none.
+                    self.begin_implicit();
+                }
+                for step in &ops {
+                    if step.format() > op.format() {
+                        self.gateway.cluster.check_format(step.format()).await?;
+                    }
+                    self.change_schema(&self.privileges().issued(&self.settings, step)?).await?;
+                }
+                tag(op.tag())
+            }
+        };
+        if is_new {
+            self.temporary.made(op, &self.txn.catalog());
+        }
+        self.admin().warn_of_constraints(&before).await;
+        Ok(done)
+    }
+
+    /// Refuses to drop the database of the session, and to make one that is there anyway.
+    fn refuse_own(&self, op: &DatabaseOp) -> Result<(), SqlError> {
+        let first = |name: &str| name == self.gateway.database() || name == "postgres";
+        let error = |state, message: String| Err(SqlError::new(state, message));
+        match op {
+            DatabaseOp::Create { name, .. } if first(name) => {
+                let message = format!("database \"{name}\" already exists");
+                error(SqlState::DUPLICATE_DATABASE, message)
+            }
+            DatabaseOp::Drop { name, .. } if *name == self.client.database => {
+                let message = String::from("cannot drop the currently open database");
+                error(SqlState::OBJECT_IN_USE, message)
+            }
+            DatabaseOp::Drop { name, .. } if first(name) => {
+                let message = format!("the first database, {name}, cannot be dropped");
+                error(SqlState::OBJECT_IN_USE, message)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A table or materialized view with the rows of its query, in one transaction.
+    async fn create_from_query(&mut self, op: &DdlOp, relation: &str) -> Result<Outcome, SqlError> {
+        if self.txn.is_idle() {
+            self.begin_implicit();
+        }
+        if !self.change_schema(op).await? {
+            return Ok(tag(op.tag()));
+        }
+        let sql = match op {
+            DdlOp::CreateOf(new) => Some(new.query.sql.clone()),
+            _ => {
+                let catalog = self.txn.catalog();
+                let table = catalog.table(relation);
+                table.and_then(|table| table.materialized.as_ref()).map(|own| own.sql.clone())
+            }
+        };
+        let query = parse(&sql.unwrap_or_default())?.remove(0);
+        let plan = self.planner().plan(&query, &[]).await?;
+        if matches!(op, DdlOp::Refresh { .. }) {
+            self.privileges().check_owner_may(relation, &plan)?;
+        }
+        let Outcome::Rows(mut rows) = self.execute(&query, &plan, Params::new(), true).await?
+        else {
+            return Err(SqlError::syntax("a query is expected"));
+        };
+        self.planner_settings.fills = true;
+        let adding = BulkInsert::begin(self, &query, &Copy::into_table(relation));
+        self.planner_settings.fills = false;
+        let mut adding = adding?;
+        while let Some(batch) = rows.next_batch().await? {
+            adding.add(self, batch).await?;
+        }
+        let count = adding.finish(self).await?;
+        Ok(match op {
+            DdlOp::CreateOf(_) => tag(format!("SELECT {count}")),
+            _ => tag(op.tag()),
+        })
+    }
+
+    /// Whether it changed anything.
+    pub(crate) async fn change_schema(&mut self, op: &DdlOp) -> Result<bool, SqlError> {
+        self.change_schema_as(self.privileges().role, op).await
+    }
+
+    /// The same with the rights of another role.
+    pub(crate) async fn change_schema_as(
+        &mut self,
+        role: TableId,
+        op: &DdlOp,
+    ) -> Result<bool, SqlError> {
+        if self.situation.in_list && self.txn.is_idle() {
+            self.begin_implicit();
+        }
+        self.txn.next_statement(&self.settings, &Arc::from("a change of the schema"));
+        if let State::Implicit(open) = &self.txn.state {
+            // The next statement is not to lock what this one writes: a change of the schema waits
+            // for nobody, so nobody is to wait for it.
+            open.txn.lock_before_writing();
+        }
+        let (notices, changed) = match &mut self.txn.state {
+            State::Block(open) | State::Implicit(open) => {
+                let Open { txn, pin, schema: pending, held, .. } = open;
+                let releases = &self.releases;
+                let block = Block { txn, pin, pending, held, releases };
+                self.gateway.schema.change_in_block(block, op, role).await?
+            }
+            State::Idle | State::Failed(_) => {
+                let home = Some(&self.client.home);
+                (self.gateway.schema.change_as(op.clone(), home, role).await?, true)
+            }
+        };
+        notices.iter().for_each(|notice| self.notices.note(notice));
+        Ok(changed)
+    }
+
+    /// `DISCARD TEMP`
+    pub(crate) async fn discard_temporary(&mut self) -> Result<Outcome, SqlError> {
+        if self.temporary.in_use.is_some() {
+            self.temporary.on_commit.clear();
+            let before = self.notices.count();
+            self.change_schema_as(FIRST, &drop_schema(&self.temporary.schema)).await?;
+            self.notices.truncate(before);
+        }
+        Ok(tag("DISCARD TEMP"))
+    }
+
+    /// Does with temporary tables what each commit does.
+    pub(crate) async fn empty_temporary(&mut self) -> Result<(), SqlError> {
+        // What fails here is to be done again by the next commit.
+        for (name, action) in self.temporary.on_commit.clone() {
+            if self.txn.catalog().table(&name).is_none() {
+                continue;
+            }
+            match action {
+                OnCommit::Drop => {
+                    let names = vec![name];
+                    let op = DdlOp::DropTable { names, if_exists: true, cascade: true };
+                    Box::pin(self.change_schema_as(FIRST, &op)).await?;
+                }
+                OnCommit::DeleteRows => {
+                    let delete = format!("DELETE FROM {}", full_name::sql_with_schema(&name));
+                    let statement = parse(&delete)?.swap_remove(0);
+                    let plan = Box::pin(self.planner().plan(&statement, &[])).await?;
+                    Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

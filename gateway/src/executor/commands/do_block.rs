@@ -1,0 +1,110 @@
+//! `DO`: several statements as one. They share its transaction, and where errors are expected, what
+//! came before one is undone alone.
+
+use futures::future::BoxFuture;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::{DoBlock, Step};
+
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::transaction::State;
+use crate::executor::{Executor, Situation};
+
+/// No name of a user's savepoint has a space at its end.
+const MARK: &str = "do ";
+
+impl Executor {
+    /// Carries out a `DO` block.
+    pub(crate) async fn do_block(&mut self, block: &DoBlock) -> Result<Outcome, SqlError> {
+        if matches!(self.txn.state, State::Idle) {
+            self.begin_implicit();
+        }
+        // Savepoints are there in a block alone.
+        let implicit = matches!(self.txn.state, State::Implicit(_));
+        self.txn.state = match std::mem::replace(&mut self.txn.state, State::Idle) {
+            State::Implicit(open) => State::Block(open),
+            other => other,
+        };
+        let done = self.carry_out(block).await;
+        if implicit {
+            self.txn.state = match std::mem::replace(&mut self.txn.state, State::Idle) {
+                State::Block(open) => State::Implicit(open),
+                other => other,
+            };
+        }
+        done.map(|()| tag("DO"))
+    }
+
+    async fn carry_out(&mut self, block: &DoBlock) -> Result<(), SqlError> {
+        if block.handlers.is_empty() {
+            return self.steps(&block.steps).await;
+        }
+        self.txn.savepoint(&self.settings, MARK)?;
+        let done = self.steps(&block.steps).await;
+        let handler = done.as_ref().err().and_then(|error| {
+            let knows =
+                |state: &Option<SqlState>| state.is_none_or(|state| state == error.sqlstate);
+            block.handlers.iter().find(|handler| handler.states.iter().any(knows))
+        });
+        if let Some(handler) = handler {
+            self.fail();
+            self.rollback_to(MARK)?;
+            self.txn.release(MARK)?;
+            return self.steps(&handler.steps).await;
+        }
+        done?;
+        self.txn.release(MARK)
+    }
+
+    fn steps<'a>(&'a mut self, steps: &'a [Step]) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            for step in steps {
+                match step {
+                    Step::Run(text) => drop(self.rows_of(text).await?),
+                    Step::If(arms) => {
+                        for (condition, steps) in arms {
+                            let sql = format!("SELECT ({condition})::boolean");
+                            if self.rows_of(&sql).await?.as_deref() == Some("t") {
+                                self.steps(steps).await?;
+                                break;
+                            }
+                        }
+                    }
+                    Step::Raise(state, text) => {
+                        let said = SqlError::new(*state, text.clone());
+                        match *state {
+                            SqlState::SUCCESSFUL_COMPLETION | SqlState::WARNING => {
+                                self.notices.note(&said)
+                            }
+                            _ => return Err(said),
+                        }
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Runs a text to its end; the first value of its last row.
+    async fn rows_of(&mut self, text: &str) -> Result<Option<String>, SqlError> {
+        let mut last = None;
+        for statement in self.split(text)? {
+            let prepared = self.prepare(statement, &[]).await?;
+            let situation = Situation { in_list: true, ..Situation::default() };
+            let outcome = self.run(&prepared, Vec::new(), situation).await?;
+            if let Outcome::Rows(mut rows) | Outcome::Command { rows: Some(mut rows), .. } = outcome
+            {
+                while let Some((batch, row)) = rows.next().await? {
+                    let column = batch.columns().first();
+                    last = column.map(|column| {
+                        if column.is_null(row) {
+                            return Ok(String::new());
+                        }
+                        let text = datafusion::arrow::util::display::array_value_to_string;
+                        text(column, row).map(|text| if text == "true" { "t".into() } else { text })
+                    });
+                }
+            }
+        }
+        Ok(last.transpose()?)
+    }
+}

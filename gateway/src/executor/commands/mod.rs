@@ -1,0 +1,180 @@
+//! Dispatches the statements that have no plan: transaction control, settings, DDL and so on.
+
+mod commit;
+mod ddl;
+mod declare;
+mod do_block;
+mod set;
+
+use std::sync::Arc;
+
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::exec::advisory::AdvisoryAccess;
+use quorate_planner::exec::run::NotifyAccess as _;
+use quorate_planner::parse::{ChannelCommand, LockTable, StatementKind};
+
+use super::Executor;
+use super::admin::Admin;
+use super::outcome::{Outcome, tag};
+use super::statement::prepared::PreparedStatement;
+use super::transaction::State;
+use super::transaction::tokens::TOKEN_SETTING;
+
+impl Executor {
+    fn admin(&mut self) -> Admin<'_> {
+        Admin {
+            restrictions: self.restrictions(),
+            gateway: &self.gateway,
+            client: &self.client,
+            settings: &self.settings,
+            txn: &self.txn,
+            recorder: &self.recorder,
+            notices: &mut self.notices,
+        }
+    }
+
+    /// Carries out a statement that is no plan.
+    pub(super) async fn command(
+        &mut self,
+        prepared: &Arc<PreparedStatement>,
+    ) -> Result<Outcome, SqlError> {
+        use StatementKind as Kind;
+        match &prepared.statement.kind {
+            Kind::Empty | Kind::Plan | Kind::Execute { .. } => Ok(Outcome::Empty),
+            // The connection keeps what was prepared.
+            Kind::Prepare { .. } => Ok(tag("PREPARE")),
+            Kind::Ddl(op) => self.ddl(op).await,
+            Kind::Copy(copy) => Box::pin(self.copy(&prepared.statement, copy)).await,
+            Kind::Declare(_) => Err(SqlError::internal("it has a query")),
+            Kind::Fetch(fetch) => {
+                let (tag, rows) = self.cursors.fetch(fetch).await?;
+                Ok(Outcome::Command { tag, rows })
+            }
+            Kind::CloseCursor(name) => self.cursors.close(name.as_deref()).map(tag),
+            Kind::Begin(modes) => self.begin(modes, &prepared.statement.text),
+            Kind::Commit(chain) => self.commit(*chain).await,
+            Kind::Rollback(chain) => self.rollback(*chain),
+            Kind::Savepoint(name) => {
+                self.txn.savepoint(&self.settings, name).map(|()| tag("SAVEPOINT"))
+            }
+            Kind::RollbackTo(name) => self.rollback_to(name).map(|()| tag("ROLLBACK")),
+            Kind::Release(name) => self.txn.release(name).map(|()| tag("RELEASE")),
+            Kind::SetTransaction(modes) => {
+                if !self.warn_outside_a_block("SET TRANSACTION") {
+                    self.set_modes(modes, "transaction", true)?;
+                }
+                Ok(tag("SET"))
+            }
+            Kind::SetCharacteristics(modes) => {
+                self.set_modes(modes, "default_transaction", false)?;
+                Ok(tag("SET"))
+            }
+            Kind::TxnStatus(_) => Err(SqlError::internal("it is no command")),
+            Kind::Set(name, value, local) => {
+                if name.eq_ignore_ascii_case(TOKEN_SETTING) {
+                    self.txn.set_token(&self.settings, value, *local).await?;
+                }
+                self.set(name, value, *local)
+            }
+            Kind::Show(name) => self.admin().show(name.as_deref()).await,
+            Kind::Reset(name) => {
+                match name {
+                    Some(name) => self.set_value(name, None, false)?,
+                    None => self.settings.reset_all(true),
+                }
+                Ok(tag("RESET"))
+            }
+            Kind::DiscardAll => self.discard_all().await,
+            Kind::SetConstraints { names, deferred } => {
+                self.set_constraints(names, *deferred).await
+            }
+            Kind::DiscardTemporary => self.discard_temporary().await,
+            Kind::Nothing(done) => Ok(tag(*done)),
+            Kind::Deallocate(name) => {
+                self.deallocated.push(name.clone());
+                Ok(tag(if name.is_some() { "DEALLOCATE" } else { "DEALLOCATE ALL" }))
+            }
+            Kind::SplitAt(target, rows) => self.admin().split_ranges(target, rows).await,
+            Kind::UnsplitAt(target, rows) => {
+                self.admin().unsplit_ranges(target, rows.as_deref()).await
+            }
+            Kind::Backup(command) => Box::pin(self.admin().backup_command(command)).await,
+            Kind::Do(block) => Box::pin(self.do_block(block)).await,
+            Kind::Schedule(command) => Box::pin(self.admin().schedule_command(command)).await,
+            Kind::Cluster(command) => Box::pin(self.admin().cluster_command(command)).await,
+            Kind::Channel(command) => self.channel(command),
+            Kind::Noted(done, why) => {
+                self.notices.note(why);
+                Ok(tag(done.clone()))
+            }
+            Kind::LockTable(lock) => self.lock_tables(lock).await,
+            Kind::Maintenance(asked) => Box::pin(self.admin().maintenance(asked)).await,
+        }
+    }
+
+    pub(super) fn channel(&mut self, command: &ChannelCommand) -> Result<Outcome, SqlError> {
+        if self.txn.is_idle() {
+            self.begin_implicit();
+        }
+        if let State::Implicit(open) | State::Block(open) = &self.txn.state {
+            match command {
+                ChannelCommand::Listen(channel) => {
+                    open.notifications.listen(Some(channel.clone()), true)
+                }
+                ChannelCommand::Unlisten(channel) => {
+                    open.notifications.listen(channel.clone(), false)
+                }
+                ChannelCommand::Notify(channel, payload) => {
+                    open.notifications.notify(channel, payload)?
+                }
+            }
+        }
+        Ok(tag(command.tag()))
+    }
+
+    async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {
+        if !self.txn.in_block() {
+            let message = "LOCK TABLE can only be used in transaction blocks";
+            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+        }
+        let catalog = self.txn.catalog();
+        for name in &lock.tables {
+            let found = catalog.table(name).ok_or_else(|| {
+                let message = format!("relation \"{name}\" does not exist");
+                SqlError::new(SqlState::UNDEFINED_TABLE, message)
+            })?;
+            self.privileges().check_lock(found, lock.exclusive)?;
+            if lock.exclusive {
+                let info = self.txn.statement_info(&self.settings, &Arc::from("LOCK TABLE"));
+                self.advisory.lock_table(found.id, info, lock.nowait).await?;
+            }
+        }
+        Ok(tag("LOCK TABLE"))
+    }
+
+    async fn discard_all(&mut self) -> Result<Outcome, SqlError> {
+        self.restrictions().outside_a_block("DISCARD ALL")?;
+        self.settings.reset_all(false);
+        self.advisory.unlock_all();
+        self.channels.unlisten();
+        self.sequences = Arc::default();
+        self.discard_temporary().await?;
+        self.deallocated.push(None);
+        Ok(tag("DISCARD ALL"))
+    }
+
+    /// Whether a statement has no effect because there is no block, of which the client is told.
+    pub(super) fn warn_outside_a_block(&mut self, what: &str) -> bool {
+        if self.txn.in_block() {
+            return false;
+        }
+        let text = format!("{what} can only be used in transaction blocks");
+        self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
+        true
+    }
+
+    /// Prepared statements to forget since the last call; `None`: all.
+    pub fn take_deallocated(&mut self) -> Vec<Option<String>> {
+        std::mem::take(&mut self.deallocated)
+    }
+}

@@ -1,0 +1,100 @@
+//! `SET`, `SET TRANSACTION`, and the changes that `set_config` makes during a statement.
+
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::{SetValue, TxnModes};
+
+use crate::executor::Executor;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::settings::defs::NO_ROLE;
+use crate::executor::settings::in_use::Change;
+use crate::executor::settings::joined;
+use crate::executor::transaction::{on_or_off, spelled};
+
+impl Executor {
+    pub(crate) fn set(
+        &mut self,
+        name: &str,
+        value: &SetValue,
+        local: bool,
+    ) -> Result<Outcome, SqlError> {
+        let value = match value {
+            SetValue::Default => None,
+            SetValue::Values(values) => Some(joined(name, values)?),
+        };
+        let of_block = name.to_ascii_lowercase().starts_with("transaction_");
+        if (local && !self.situation.in_list || of_block) && !self.txn.in_block() {
+            let what = if local { "SET LOCAL" } else { name };
+            let text = format!("{what} can only be used in transaction blocks");
+            self.notices.warn(SqlState::NO_ACTIVE_SQL_TRANSACTION, text);
+        }
+        self.set_value(name, value.as_deref(), local)?;
+        if let Some(name) = self.settings.inert_name(name) {
+            let text = format!("\"{name}\" is kept and has no effect");
+            self.notices.note(&SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text));
+        }
+        Ok(tag("SET"))
+    }
+
+    /// Sets a value, or the default.
+    pub(crate) fn set_value(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<(), SqlError> {
+        let lower = name.to_ascii_lowercase();
+        match lower.as_str() {
+            "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => {
+                self.txn.set_own(&mut self.settings, &lower, value, local)
+            }
+            // An implicit transaction is one, too: it ends with the text, or with `Sync`.
+            _ => {
+                self.privileges().check_setting(&lower, value.unwrap_or(NO_ROLE))?;
+                self.settings.set(name, value, local, true)
+            }
+        }
+    }
+
+    pub(crate) fn set_modes(
+        &mut self,
+        modes: &TxnModes,
+        prefix: &str,
+        local: bool,
+    ) -> Result<(), SqlError> {
+        if let Some(level) = modes.isolation {
+            self.set_value(&format!("{prefix}_isolation"), Some(spelled(level)), local)?;
+        }
+        if let Some(as_of) = &modes.as_of {
+            if prefix != "transaction" {
+                return Err(SqlError::unsupported("AS OF SYSTEM TIME for all transactions"));
+            }
+            self.txn.set_as_of(&self.settings, as_of)?;
+        }
+        let flags = [("read_only", modes.read_only), ("deferrable", modes.deferrable)];
+        for (name, on) in flags {
+            if let Some(on) = on {
+                self.set_value(&format!("{prefix}_{name}"), Some(on_or_off(on)), local)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes over what the running statement has set by `set_config`.
+    pub(crate) fn take_over_settings(&mut self) {
+        let Some(in_use) = &self.in_use else { return };
+        let changes = in_use.take_changes();
+        self.configured |= !changes.is_empty();
+        for Change { name, value, local } in changes {
+            // It was checked before, against the same settings.
+            if let Err(error) = self.set_value(&name, Some(&value), local) {
+                self.notices.note(&error);
+            }
+        }
+    }
+
+    /// Whether a function has changed the session since the last call: its settings, or what locks
+    /// it holds.
+    pub fn take_configured(&mut self) -> bool {
+        std::mem::take(&mut self.configured) | self.advisory.take_changed()
+    }
+}

@@ -1,0 +1,276 @@
+//! What the session may do. It acts as a role: the one it has logged in as, or another that it is a
+//! member of (`SET ROLE`). Every plan, command and schema change is looked at here before it runs.
+//!
+//! In an open cluster everybody is let in, and who gives no role's name acts as the first one.
+
+use std::sync::Arc;
+
+use quorate_planner::catalog::grants::Issuer;
+use quorate_planner::catalog::hba::{HBA, Rules};
+use quorate_planner::catalog::may::{Need, check_needs, check_superuser};
+use quorate_planner::catalog::role_ops::{NewPassword, RoleOp};
+use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableDef, TableId};
+use quorate_planner::copy::{Copy, Of};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::parts;
+use quorate_planner::plan::Prepared;
+
+use super::client::{Client, Hello};
+use super::settings::SessionSettings;
+use super::settings::defs::{NO_ROLE, ROLE};
+use super::transaction::Transaction;
+use crate::Gateway;
+
+/// It has no rights at all.
+const NOBODY: TableId = TableId(u64::MAX);
+
+/// The role of a name; in an open cluster the first one, if there is none.
+pub(crate) fn role_id(catalog: &CatalogSnapshot, name: &str, is_open: bool) -> TableId {
+    match catalog.access().role_named(name) {
+        Some(role) => role.id,
+        None if is_open => FIRST,
+        None => NOBODY,
+    }
+}
+
+/// A session begins with the settings of the cluster, then of its role, then its client's. Stored
+/// ones that do not hold are left out, and returned.
+///
+/// # Errors
+/// `42501` for a database that is not for the role, or a role that it may not become; `53300` if it
+/// has as many sessions as it may.
+pub(super) fn begin_session(
+    gateway: &Gateway,
+    catalog: &Arc<CatalogSnapshot>,
+    hello: &Hello,
+    settings: &mut SessionSettings,
+) -> Result<Vec<SqlError>, SqlError> {
+    let (access, own) = (catalog.access(), role_id(catalog, &hello.user, gateway.is_open()));
+    if !access.rights(own, catalog.database(), Sort::Database).has(Rights::CONNECT) {
+        return Err(denied("database", &hello.database)
+            .with_detail("User does not have CONNECT privilege."));
+    }
+    let role = access.role(own).filter(|role| role.name == hello.user);
+    if let Some(most) = role.filter(|role| !role.can.superuser).and_then(|role| role.sessions_max) {
+        let sessions = gateway.cancels.activities();
+        let open = sessions.iter().filter(|(_, activity)| activity.has_user(&hello.user)).count();
+        if open >= most as usize {
+            let message = format!("too many connections for role \"{}\"", hello.user);
+            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+        }
+    }
+    let privileges = Privileges {
+        catalog: catalog.clone(),
+        newer: None,
+        own,
+        role: own,
+        is_open: gateway.is_open(),
+    };
+    let mut left_out = Vec::new();
+    let of_role = role.into_iter().flat_map(|role| &role.settings).map(|(name, to)| (name, to));
+    for (name, value) in access.system.0.iter().filter(|(name, _)| *name != HBA).chain(of_role) {
+        let set =
+            privileges.check_setting(name, value).and_then(|()| settings.set_at_start(name, value));
+        left_out.extend(set.err().map(|why| SqlError::new(SqlState::WARNING, why.message.clone())));
+    }
+    for (name, value) in &hello.settings {
+        privileges.check_setting(name, value)?;
+        settings.set_at_start(name, value)?;
+    }
+    let acting = settings.cached().role.as_ref().map(|name| role_id(catalog, name, false));
+    settings.set_superuser(access.is_superuser(acting.unwrap_or(own)));
+    // The client receives all reported settings when the session begins.
+    settings.take_changes();
+    Ok(left_out)
+}
+
+/// A snapshot of the session's roles, and of the catalogs that their rights are checked in.
+#[derive(Debug, Clone)]
+pub(crate) struct Privileges {
+    /// The catalog that the session uses.
+    catalog: Arc<CatalogSnapshot>,
+    /// The node's catalog, if it is newer. A right that it lacks has been revoked.
+    pub(super) newer: Option<Arc<CatalogSnapshot>>,
+    /// The role that the session logged in as.
+    own: TableId,
+    /// The role that the session acts as.
+    pub(super) role: TableId,
+    /// Whether the cluster runs without authentication.
+    is_open: bool,
+}
+
+impl Privileges {
+    /// The current privileges of a session.
+    pub(super) fn of(
+        gateway: &Gateway,
+        client: &Client,
+        settings: &SessionSettings,
+        txn: &Transaction,
+    ) -> Self {
+        let (catalog, is_open) = (txn.catalog(), gateway.is_open());
+        let own = role_id(&catalog, &client.user, is_open);
+        let role =
+            settings.cached().role.as_ref().map_or(own, |name| role_id(&catalog, name, false));
+        Self { catalog, newer: txn.newer_catalog(), own, role, is_open }
+    }
+
+    /// Whether the current role is a superuser.
+    pub(super) fn is_superuser(&self) -> bool {
+        self.catalog.access().is_superuser(self.role)
+    }
+
+    /// Whether a value of a setting is for this session.
+    ///
+    /// # Errors
+    /// `22023` for a role that is not there, `42501`.
+    pub(super) fn check_setting(&self, setting: &str, value: &str) -> Result<(), SqlError> {
+        if !setting.eq_ignore_ascii_case(ROLE) || value == NO_ROLE {
+            return Ok(());
+        }
+        let access = self.catalog.access();
+        let Some(role) = access.role_named(value) else {
+            let message = format!("role \"{value}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        };
+        let may = |catalog: &Arc<CatalogSnapshot>| catalog.access().may_become(self.own, role.id);
+        match may(&self.catalog) && self.newer.as_ref().is_none_or(may) {
+            true => Ok(()),
+            false => {
+                let message = format!("permission denied to set role \"{value}\"");
+                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+            }
+        }
+    }
+
+    /// Checks a right in the transaction's catalog, and in the newest one: a `REVOKE` applies to
+    /// the next statement of a transaction that is already open.
+    fn check(
+        &self,
+        right: impl Fn(&CatalogSnapshot, TableId) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        right(&self.catalog, self.role)?;
+        self.newer.as_ref().map_or(Ok(()), |newer| right(newer, self.role))
+    }
+
+    /// # Errors
+    /// `42501`
+    pub(super) fn check_plan(&self, plan: &Prepared) -> Result<(), SqlError> {
+        self.check(|catalog, role| check_needs(catalog, role, &plan.needs))
+    }
+
+    /// An error as the client is told it: without values of rows that its role may not read. A
+    /// denial goes into the audit log.
+    pub fn redact(&self, error: &SqlError) -> SqlError {
+        let (catalog, role, mut redacted) = (&self.catalog, self.role, error.clone());
+        let access = catalog.access();
+        let quotes_rows = ["23", "40", "55P03", "57014"]
+            .iter()
+            .any(|class| error.sqlstate.code().starts_with(class));
+        if !quotes_rows || access.is_superuser(role) {
+            return redacted;
+        }
+        // An error that names no table may quote rows of any; one about a foreign key, of both.
+        let is_meant = |table: &&Arc<TableDef>| {
+            error.table.as_deref().is_none_or(|name| parts(name).1 == parts(&table.name).1)
+        };
+        let mut meant = catalog.tables().filter(is_meant).flat_map(|table| {
+            let keys = table.foreign_keys.iter();
+            let broken = keys.filter(|key| Some(&key.name) == error.constraint.as_ref());
+            broken.map(|key| key.parent).chain([table.id])
+        });
+        if !meant.all(|id| access.rights(role, On::Object(id), Sort::Table).has(Rights::SELECT)) {
+            redacted.detail = None;
+        }
+        redacted
+    }
+
+    /// Whether the owner of a materialized view may read what its query does.
+    ///
+    /// # Errors
+    /// `42501`
+    pub(super) fn check_owner_may(&self, view: &str, plan: &Prepared) -> Result<(), SqlError> {
+        let catalog = &self.catalog;
+        let on = catalog.object(Sort::Table, view)?;
+        check_needs(catalog, catalog.access().owner(on), &plan.needs)
+    }
+
+    /// # Errors
+    /// `42501`
+    pub(super) fn check_superuser(&self, what: &str) -> Result<(), SqlError> {
+        self.check(|catalog, role| check_superuser(catalog, role, what))
+    }
+
+    /// # Errors
+    /// `42501`
+    pub(super) fn check_copy(&self, copy: &Copy) -> Result<(), SqlError> {
+        let catalog = &self.catalog;
+        let Of::Table(name, columns) = &copy.of else { return Ok(()) };
+        let Some(table) = catalog.table(name) else { return Ok(()) };
+        let named = table
+            .visible_columns()
+            .filter(|column| columns.is_empty() || columns.contains(&column.name));
+        let columns = Some(named.map(|column| column.id).collect());
+        let needs = [Need { relation: table.id, rights: Rights::INSERT, columns }];
+        self.check(|catalog, role| check_needs(catalog, role, &needs))
+    }
+
+    /// Whether the role may lock a table: as a reader, or so that others wait.
+    ///
+    /// # Errors
+    /// `42501`
+    pub(super) fn check_lock(&self, table: &TableDef, exclusive: bool) -> Result<(), SqlError> {
+        let enough =
+            [Rights::UPDATE, Rights::DELETE, Rights::TRUNCATE, Rights::SELECT, Rights::INSERT];
+        self.check(|catalog, role| {
+            let own = catalog.access().rights(role, On::Object(table.id), Sort::Table);
+            let may =
+                enough.iter().take(if exclusive { 3 } else { 5 }).any(|right| own.has(*right));
+            // The newest catalog lacks a table that the transaction has made.
+            match may || catalog.table_by_id(table.id).is_none() {
+                true => Ok(()),
+                false => Err(denied("table", parts(&table.name).1)),
+            }
+        })
+    }
+
+    /// A change of the schema as this session says it: with the role that does it, and with what
+    /// proves a password in the place of the password.
+    ///
+    /// # Errors
+    /// `42501`; `0A000` for a password that is hashed by MD5.
+    pub(super) fn issued(&self, settings: &SessionSettings, op: &DdlOp) -> Result<DdlOp, SqlError> {
+        let catalog = &self.catalog;
+        let mut op = op.clone();
+        match &mut op {
+            DdlOp::Role(RoleOp::SetForAll { setting: Some(name), value: Some(value) }) => {
+                match name == HBA {
+                    true => drop(Rules::parse(value)?),
+                    false => settings.clone().set_at_start(name, value)?,
+                }
+            }
+            DdlOp::Role(role) => {
+                if let Some(password) = role.password()
+                    && let NewPassword::Plain(plain) = password
+                {
+                    *password = crate::schema::password::stored(plain)?;
+                }
+            }
+            DdlOp::Access(access) => {
+                let (role, skips_missing) = (Some(self.role), self.is_open);
+                access.issued_by(Issuer { role, skips_missing });
+            }
+            _ => {}
+        }
+        // Dumps of other clusters name their roles.
+        if self.is_open
+            && let Some(owner) = op.owner()
+            && owner.as_ref().is_some_and(|name| catalog.access().role_named(name).is_none())
+        {
+            *owner = None;
+        }
+        op.name_current(catalog.access().name_of(self.role));
+        op.check_rights(catalog, self.role)?;
+        Ok(op)
+    }
+}

@@ -1,0 +1,132 @@
+//! Records what a session's statements cost: for `SHOW LAST TRANSACTION`, the metrics,
+//! `pg_stat_statements` and the log of slow statements.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_planner::error::SqlError;
+use quorate_planner::parse::Statement;
+use quorate_planner::parse::fingerprint::without_values;
+
+use super::client::Client;
+use super::settings::SessionSettings;
+use super::timeline::Timeline;
+use crate::Gateway;
+use crate::kvclient::Txn;
+use crate::kvclient::commit::Committed;
+use crate::kvclient::costs::Costs;
+
+/// The measurements of one session.
+pub(crate) struct Recorder {
+    gateway: Arc<Gateway>,
+    /// The open transaction, or the one that ended last.
+    current: Timeline,
+    /// The transaction before the current one.
+    previous: Timeline,
+    /// The text and fingerprint of the statement being measured.
+    running: Option<(Arc<str>, Arc<str>)>,
+}
+
+impl Recorder {
+    pub(super) fn new(gateway: Arc<Gateway>) -> Self {
+        Self { gateway, current: Timeline::default(), previous: Timeline::default(), running: None }
+    }
+
+    /// Monotonic time.
+    pub(crate) fn now(&self) -> Duration {
+        self.gateway.kv().clock().monotonic()
+    }
+
+    /// Starts a new timeline, unless the transaction is a retry of the current one.
+    pub(super) fn begin_transaction(&mut self, is_retry: bool) {
+        if !is_retry {
+            let next = Timeline::begin(self.now());
+            self.previous = std::mem::replace(&mut self.current, next);
+        }
+    }
+
+    /// The timeline of the last transaction that has ended.
+    pub(super) fn last_transaction(&self, is_idle: bool) -> &Timeline {
+        if is_idle { &self.current } else { &self.previous }
+    }
+
+    /// Records the start of a plan's execution.
+    pub(super) fn begin_statement(&mut self, statement: &Statement, txn: &Txn) {
+        self.current.statement(self.now(), &statement.text, txn.costs());
+        self.running = Some((statement.text.clone(), statement.fingerprint.clone()));
+    }
+
+    /// Records the start of a `COPY FROM`, which `pg_stat_statements` does not count.
+    pub(super) fn begin_copy(&mut self, statement: &Statement, txn: &Txn) {
+        self.current.statement(self.now(), &statement.text, txn.costs());
+    }
+
+    /// Records that the client fetches more rows of a suspended statement.
+    pub(crate) fn resume_statement(&mut self) {
+        self.current.resumed();
+    }
+
+    /// Closes the last statement in the timeline. Returns its duration if it was still running.
+    pub(super) fn end_statement(&mut self, txn: &Txn) -> Option<Duration> {
+        self.current.ended(self.now(), txn.costs())
+    }
+
+    /// Reports the duration of the last statement, and the rows it returned or changed.
+    pub(super) fn measure(
+        &mut self,
+        client: &Client,
+        settings: &SessionSettings,
+        took: Duration,
+        rows: usize,
+    ) {
+        self.gateway.measured.statements.note(took);
+        let Some((text, fingerprint)) = self.running.take() else { return };
+        let (user, database) = (client.user.as_str(), client.database.as_str());
+        let statements = &self.gateway.cancels.statements;
+        statements.note((user, database), (&text, &fingerprint), took, rows);
+        if settings.cached().log_after.is_some_and(|limit| took >= limit) {
+            let took_ms = took.as_millis();
+            tracing::warn!(took_ms, rows, user, database, text = without_values(&text), "slow");
+        }
+    }
+
+    /// Counts an error, and adds it to the timeline if a transaction is open.
+    pub(super) fn fail_statement(&mut self, error: &SqlError, txn: Option<&Txn>) {
+        self.gateway.measured.failed(error.sqlstate);
+        if let Some(txn) = txn {
+            self.current.failed(self.now(), error.to_string(), txn.costs());
+        }
+    }
+
+    /// Records the outcome of a commit. `before` holds the time and the costs at its start.
+    pub(super) fn commit(
+        &mut self,
+        before: (Duration, Costs),
+        txn: &Txn,
+        done: &Result<Committed, SqlError>,
+    ) {
+        let after = (self.now(), txn.costs());
+        self.current.commit(before, after, done.clone().map_err(|error| error.to_string()));
+        if done.as_ref().is_ok_and(|done| *done != Committed::Nothing) {
+            self.gateway.measured.commits.note(after.0.saturating_sub(before.0));
+        }
+    }
+
+    /// Records a `ROLLBACK`.
+    pub(super) fn rollback(&mut self) {
+        self.current.rolled_back(self.now());
+    }
+
+    /// Records the retry of a transaction block.
+    pub(crate) fn count_replay(&mut self) {
+        self.current.run_again(self.now(), "the block");
+        self.gateway.kv().commits.replayed.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Records the retry of a statement.
+    pub(crate) fn count_repeated(&mut self) {
+        self.current.run_again(self.now(), "the statement");
+        self.gateway.kv().commits.repeated.fetch_add(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,61 @@
+//! The settings that every statement asks for, read once from their text.
+
+use std::time::Duration;
+
+use quorate_planner::parse::IsolationLevel;
+
+use super::SessionSettings;
+use super::defs::{NO_ROLE, ROLE, millis};
+
+/// What the settings of a session say, until one of them changes.
+#[derive(Debug)]
+pub struct CachedSettings {
+    /// Whether the open transaction, or the next, may not write.
+    pub read_only: bool,
+    /// The level of the open transaction, or of the next.
+    pub isolation: IsolationLevel,
+    /// Whether statements outside a block that lost a race are run again.
+    pub repeats_statements: bool,
+    /// Whether blocks that lost a race are run again.
+    pub repeats_transactions: bool,
+    /// Longest a statement waits for a lock.
+    pub lock_timeout: Option<Duration>,
+    /// Longest a statement may take.
+    pub statement_timeout: Option<Duration>,
+    /// Longest a session may wait for its client in a block.
+    pub idle_in_block: Option<Duration>,
+    /// The same outside of one.
+    pub idle: Option<Duration>,
+    /// From how long on a statement is logged.
+    pub log_after: Option<Duration>,
+    /// What the client calls itself.
+    pub application_name: String,
+    /// What `SET ROLE` has named.
+    pub role: Option<String>,
+}
+
+impl CachedSettings {
+    pub(crate) fn of(settings: &SessionSettings) -> Self {
+        let is_on = |name| settings.builtin(name) == "on";
+        let span = |shown: &str| millis(shown).map(Duration::from_millis);
+        let limit = |name| span(&settings.builtin(name)).filter(|limit| !limit.is_zero());
+        let role = settings.builtin(ROLE);
+        Self {
+            read_only: is_on("transaction_read_only"),
+            isolation: match &*settings.builtin("transaction_isolation") {
+                "serializable" => IsolationLevel::Serializable,
+                "read committed" | "read uncommitted" => IsolationLevel::ReadCommitted,
+                _ => IsolationLevel::RepeatableRead,
+            },
+            repeats_statements: is_on("quorate.repeat_statements"),
+            repeats_transactions: is_on("quorate.repeat_transactions"),
+            lock_timeout: limit("lock_timeout"),
+            statement_timeout: limit("statement_timeout"),
+            idle_in_block: limit("idle_in_transaction_session_timeout"),
+            idle: limit("idle_session_timeout"),
+            log_after: settings.own_value("log_min_duration_statement").and_then(|own| span(own)),
+            application_name: settings.builtin("application_name").into_owned(),
+            role: (role != NO_ROLE).then(|| role.into_owned()),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The settings of a session as `current_setting` and `set_config` see them while a statement runs.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorate_planner::error::SqlError;
+use quorate_planner::exec::settings::{CursorRow, SettingRow, SettingsAccess};
+
+use super::{SessionSettings, is_per_transaction};
+use crate::executor::privileges::Privileges;
+
+/// Settings with what the statement has changed: the session takes that over when it ends.
+#[derive(Debug)]
+pub(crate) struct InUse(Mutex<State>);
+
+#[derive(Debug)]
+struct State {
+    settings: SessionSettings,
+    /// The session's roles.
+    privileges: Privileges,
+    cursors: Vec<CursorRow>,
+    changes: Vec<Change>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Change {
+    pub name: String,
+    pub value: String,
+    pub local: bool,
+}
+
+impl InUse {
+    /// For a statement that begins with these.
+    pub fn new(
+        settings: SessionSettings,
+        privileges: Privileges,
+        cursors: Vec<CursorRow>,
+    ) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(State { settings, privileges, cursors, changes: Vec::new() })))
+    }
+
+    /// Removes and returns the changes that `set_config` has made.
+    pub fn take_changes(&self) -> Vec<Change> {
+        std::mem::take(&mut self.0.lock().changes)
+    }
+}
+
+impl SettingsAccess for InUse {
+    fn get(&self, name: &str) -> Result<String, SqlError> {
+        self.0.lock().settings.get(name)
+    }
+
+    fn set(&self, name: &str, value: &str, local: bool) -> Result<String, SqlError> {
+        if is_per_transaction(name) {
+            return Err(SqlError::unsupported(format_args!("set_config of \"{name}\""))
+                .with_hint("Use SET TRANSACTION or SET."));
+        }
+        let mut state = self.0.lock();
+        state.privileges.check_setting(name, value)?;
+        state.settings.set(name, Some(value), local, true)?;
+        let (name, value) = (name.to_owned(), value.to_owned());
+        let shown = state.settings.get(&name)?;
+        state.changes.push(Change { name, value, local });
+        Ok(shown)
+    }
+
+    fn all(&self) -> Vec<SettingRow> {
+        self.0.lock().settings.rows()
+    }
+
+    fn cursors(&self) -> Vec<CursorRow> {
+        self.0.lock().cursors.clone()
+    }
+}

@@ -1,0 +1,627 @@
+//! Session settings (`SET`, `SHOW`, `RESET`): their values, and how transactions change and undo
+//! them. Which there are is in `defs`.
+
+mod cache;
+pub(super) mod defs;
+pub(super) mod in_use;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
+
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::exec::settings::SettingRow;
+use quorate_planner::fulltext::config::Config;
+use quorate_planner::parse::SearchPath;
+use quorate_planner::types::style::{DateStyle, IntervalStyle};
+use quorate_planner::types::{Style, Zone};
+
+use cache::CachedSettings;
+use defs::{
+    INTERVAL_STYLES, Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed,
+    counted,
+};
+
+/// What is said of a single transaction.
+const PER_TRANSACTION: &[&str] = &[
+    "quorate.commit_token",
+    "transaction_deferrable",
+    "transaction_isolation",
+    "transaction_read_only",
+];
+
+/// What decides how values are read and written, and where names are looked for.
+const AFFECT_MEANING: &[&str] = &[
+    "bytea_output",
+    "DateStyle",
+    "extra_float_digits",
+    "IntervalStyle",
+    "search_path",
+    "TimeZone",
+];
+
+/// Settings of their own that clients may have in a session.
+const CUSTOM_MAX: usize = 1_000;
+
+/// The name of a setting, as it is kept.
+type Name = Cow<'static, str>;
+
+type Values = BTreeMap<Name, String>;
+
+/// The settings of one session.
+///
+/// # Invariants
+/// * `values` holds names of the table, as the table spells them, and custom ones.
+/// * `style` and `path` are what the values say; so is `cached`, or it is empty.
+#[derive(Debug, Clone)]
+pub struct SessionSettings {
+    values: Arc<Values>,
+    at_start: Arc<Values>,
+    /// What a `ROLLBACK` puts back: values as they were when the transaction set them first.
+    undo: Arc<BTreeMap<Name, Option<String>>>,
+    /// What every end of the transaction puts back (`SET LOCAL`).
+    local: Arc<BTreeSet<Name>>,
+    changed: BTreeSet<Name>,
+    /// Names that only the client knows (`app.user`): once set, they are empty and not unknown.
+    custom: Arc<BTreeSet<String>>,
+    style: Style,
+    path: SearchPath,
+    cached: OnceLock<Arc<CachedSettings>>,
+}
+
+/// Settings as they were at a savepoint, shared until they are changed.
+#[derive(Debug, Clone)]
+pub struct Saved {
+    values: Arc<Values>,
+    undo: Arc<BTreeMap<Name, Option<String>>>,
+    local: Arc<BTreeSet<Name>>,
+}
+
+fn folded(name: &str) -> impl Iterator<Item = u8> {
+    name.bytes().map(|b| b.to_ascii_lowercase())
+}
+
+/// The settings by their names as they are spelled.
+static BY_NAME: LazyLock<HashMap<&'static str, &'static SettingDef>> =
+    LazyLock::new(|| TABLE.iter().map(|def| (def.name, def)).collect());
+
+/// A setting by its name in any case.
+fn find(name: &str) -> Option<&'static SettingDef> {
+    if let Some(def) = BY_NAME.get(name) {
+        return Some(def);
+    }
+    let found = TABLE.binary_search_by(|def| folded(def.name).cmp(folded(name)));
+    found.ok().map(|at| &TABLE[at])
+}
+
+fn unknown(name: &str) -> SqlError {
+    let message = format!("unrecognized configuration parameter \"{name}\"");
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+}
+
+/// A name that may be the client's own: words with dots between.
+fn is_custom(name: &str) -> bool {
+    let word = |word: &str| {
+        let mut chars = word.chars();
+        chars.next().is_some_and(|c| c.is_alphabetic() || c == '_')
+            && chars.all(|c| c.is_alphanumeric() || c == '_' || c == '$')
+    };
+    name.contains('.') && name.split('.').all(word) && !name.starts_with("quorate.")
+}
+
+/// Whether a setting ends with its transaction, and is set by statements of its own.
+pub fn is_per_transaction(name: &str) -> bool {
+    PER_TRANSACTION.iter().any(|own| own.eq_ignore_ascii_case(name))
+}
+
+/// The name of a setting as `SHOW` spells it.
+///
+/// # Errors
+/// `42704` for none that could be.
+pub fn spelled(name: &str) -> Result<String, SqlError> {
+    match find(name) {
+        Some(def) => Ok(def.name.to_owned()),
+        None if is_custom(name) => Ok(name.to_ascii_lowercase()),
+        None => Err(unknown(name)),
+    }
+}
+
+/// Several values of a `SET` as one.
+///
+/// # Errors
+/// `22023` for a setting that takes one.
+pub fn joined(name: &str, values: &[String]) -> Result<String, SqlError> {
+    match (find(name).map(|def| def.kind), values) {
+        (Some(Kind::Path), values) => {
+            Ok(values.iter().map(|v| quoted(v)).collect::<Vec<_>>().join(", "))
+        }
+        (_, [one]) => Ok(one.clone()),
+        (Some(Kind::DateStyle | Kind::Text), values) => Ok(values.join(", ")),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("SET {name} takes only one argument"),
+        )),
+    }
+}
+
+/// A name as it must be written to be read as it is.
+fn quoted(name: &str) -> String {
+    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+    let begins = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_');
+    match begins && name.chars().all(plain) {
+        true => name.to_owned(),
+        false => format!("\"{}\"", name.replace('"', "\"\"")),
+    }
+}
+
+impl SessionSettings {
+    /// The defaults.
+    pub fn new(user: &str, max_clock_offset: Duration) -> Self {
+        let max_clock_offset = format!("{}ms", max_clock_offset.as_millis());
+        Self {
+            values: Arc::default(),
+            at_start: Arc::new(BTreeMap::from([
+                ("session_authorization".into(), user.to_string()),
+                ("max_clock_offset".into(), max_clock_offset),
+            ])),
+            undo: Arc::default(),
+            local: Arc::default(),
+            changed: BTreeSet::new(),
+            custom: Arc::default(),
+            style: Style::default(),
+            path: SearchPath::default(),
+            cached: OnceLock::new(),
+        }
+    }
+
+    /// A setting from the startup packet: `RESET` goes back to it.
+    pub fn set_at_start(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+        let (name, value) = self.checked(name, value)?;
+        if PER_TRANSACTION.contains(&&*name) {
+            return Err(SqlError::new(
+                SqlState::CANT_CHANGE_RUNTIME_PARAM,
+                format!("parameter \"{name}\" cannot be set during connection start"),
+            )
+            .with_hint("It is of one transaction: set it there."));
+        }
+        Arc::make_mut(&mut self.at_start).insert(name, value);
+        self.cached.take();
+        self.update_derived();
+        Ok(())
+    }
+
+    /// Sets `is_superuser`, which follows the session's role.
+    pub fn set_superuser(&mut self, is_superuser: bool) {
+        const NAME: &str = "is_superuser";
+        let value = if is_superuser { "on" } else { "off" };
+        if self.builtin(NAME) != value {
+            Arc::make_mut(&mut self.at_start).insert(NAME.into(), value.to_owned());
+            self.changed.insert(NAME.into());
+        }
+    }
+
+    /// Whether a setting was set or put back since the last [`Self::take_changes`].
+    pub fn has_changed(&self, name: &str) -> bool {
+        self.changed.contains(name)
+    }
+
+    /// A name as it is kept, and the value as it is shown.
+    fn checked(&mut self, name: &str, value: &str) -> Result<(Name, String), SqlError> {
+        if let Some(def) = find(name) {
+            return Ok((def.name.into(), def.check(value, &self.value(def))?));
+        }
+        let own = self.custom_name(name)?;
+        if value.len() > TEXT_BYTES_MAX {
+            let message = format!("the value of parameter \"{name}\" is too long");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        Ok((own, value.to_owned()))
+    }
+
+    /// A name of the client's own, known from now on.
+    fn custom_name(&mut self, name: &str) -> Result<Name, SqlError> {
+        let name = spelled(name)?;
+        if !self.custom.contains(&name) {
+            if self.custom.len() >= CUSTOM_MAX {
+                let message = format!("a session has at most {CUSTOM_MAX} settings of its own");
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+            }
+            Arc::make_mut(&mut self.custom).insert(name.clone());
+        }
+        Ok(name.into())
+    }
+
+    /// `SHOW name`
+    pub fn get(&self, name: &str) -> Result<String, SqlError> {
+        if let Some(def) = find(name) {
+            return Ok(self.value(def).into_owned());
+        }
+        let name = name.to_ascii_lowercase();
+        match self.own_value(&name) {
+            Some(value) => Ok(value.clone()),
+            None if self.custom.contains(&name) => Ok(String::new()),
+            None => Err(unknown(&name)),
+        }
+    }
+
+    fn values_mut(&mut self) -> &mut Values {
+        self.cached.take();
+        Arc::make_mut(&mut self.values)
+    }
+
+    /// What every statement asks for.
+    pub fn cached(&self) -> &CachedSettings {
+        self.cached.get_or_init(|| Arc::new(CachedSettings::of(self)))
+    }
+
+    pub(crate) fn own_value(&self, name: &str) -> Option<&String> {
+        self.values.get(name).or_else(|| self.at_start.get(name))
+    }
+
+    fn value(&self, def: &'static SettingDef) -> Cow<'_, str> {
+        match (self.own_value(def.name), def.name) {
+            (Some(value), _) => value.into(),
+            (None, "transaction_isolation") => self.builtin("default_transaction_isolation"),
+            (None, "transaction_read_only") => self.builtin("default_transaction_read_only"),
+            (None, "transaction_deferrable") => self.builtin("default_transaction_deferrable"),
+            (None, _) => def.default.into(),
+        }
+    }
+
+    /// The value of a setting of the table.
+    pub(crate) fn builtin(&self, name: &str) -> Cow<'_, str> {
+        find(name).map(|def| self.value(def)).unwrap_or_default()
+    }
+
+    /// `SHOW ALL`
+    pub fn all(&self) -> Vec<(&'static str, String)> {
+        TABLE.iter().map(|def| (def.name, self.value(def).into_owned())).collect()
+    }
+
+    /// The rows of `pg_settings`.
+    pub fn rows(&self) -> Vec<SettingRow> {
+        let row = |def: &'static SettingDef| {
+            let (setting, unit) = counted(def, &self.value(def));
+            SettingRow {
+                name: def.name.to_owned(),
+                setting,
+                unit,
+                context: if def.kind == Kind::Fixed { "internal" } else { "user" },
+                vartype: def.kind.vartype(),
+                boot_val: counted(def, def.default).0,
+            }
+        };
+        TABLE.iter().map(row).collect()
+    }
+
+    /// `SET [LOCAL] name = value`; `None` is `DEFAULT`. In a transaction, a rollback undoes it.
+    pub fn set(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+        in_transaction: bool,
+    ) -> Result<(), SqlError> {
+        let (name, value) = match (value, find(name)) {
+            (Some(value), _) => {
+                let (name, value) = self.checked(name, value)?;
+                (name, Some(value))
+            }
+            (None, Some(def)) if def.kind == Kind::Fixed => {
+                return Err(cannot_be_changed(def));
+            }
+            (None, Some(def)) => (def.name.into(), None),
+            (None, None) => (self.custom_name(name)?, None),
+        };
+        if local && !in_transaction {
+            return Ok(());
+        }
+        if in_transaction {
+            let before = self.values.get(&name).cloned();
+            Arc::make_mut(&mut self.undo).entry(name.clone()).or_insert(before);
+            let of_transaction = Arc::make_mut(&mut self.local);
+            if local {
+                of_transaction.insert(name.clone());
+            } else {
+                of_transaction.remove(&name);
+            }
+        }
+        let values = self.values_mut();
+        match value {
+            Some(value) => values.insert(name.clone(), value),
+            None => values.remove(&name),
+        };
+        if AFFECT_MEANING.contains(&&*name) {
+            self.update_derived();
+        }
+        self.changed.insert(name);
+        Ok(())
+    }
+
+    /// What a user who has set it should know: that nothing goes by it.
+    pub fn inert_name(&self, name: &str) -> Option<&'static str> {
+        let def = find(name).filter(|def| def.inert)?;
+        (self.value(def) != def.default).then_some(def.name)
+    }
+
+    fn update_derived(&mut self) {
+        let of = |name: &str| self.get(name).unwrap_or_default();
+        let intervals = match INTERVAL_STYLES.iter().position(|style| *style == of("IntervalStyle"))
+        {
+            Some(1) => IntervalStyle::PostgresVerbose,
+            Some(2) => IntervalStyle::SqlStandard,
+            Some(3) => IntervalStyle::Iso8601,
+            _ => IntervalStyle::Postgres,
+        };
+        let style = Style {
+            zone: Zone::of_setting(&of("TimeZone")).unwrap_or_default(),
+            dates: DateStyle::default().changed_by(&of("DateStyle")).unwrap_or_default(),
+            intervals,
+            float_digits: of("extra_float_digits").parse().unwrap_or(1).min(1),
+            escapes_bytea: of("bytea_output") == "escape",
+            words: Config::named(&of("default_text_search_config")).unwrap_or_default(),
+        };
+        let path = SearchPath::parse(&of("search_path")).unwrap_or_default();
+        (self.style, self.path) = (style, path);
+    }
+
+    /// How values are read and written as text.
+    pub fn style(&self) -> Style {
+        self.style
+    }
+
+    /// Where names without a schema are looked for.
+    pub fn path(&self) -> &SearchPath {
+        &self.path
+    }
+
+    /// Whether the client wants to be told of a notice or warning.
+    pub fn wants_notice(&self, severity: &str) -> bool {
+        let rank = |level: &str| MESSAGE_LEVELS.iter().position(|l| l.eq_ignore_ascii_case(level));
+        rank(severity) >= rank(&self.builtin("client_min_messages"))
+    }
+
+    /// Whether a rollback would change any.
+    pub fn can_be_undone(&self) -> bool {
+        !self.undo.is_empty()
+    }
+
+    /// `RESET ALL`, `DISCARD ALL`: not of what is said of the transaction alone. The latter is no
+    /// part of one, and nothing comes back after it.
+    pub fn reset_all(&mut self, in_transaction: bool) {
+        if !in_transaction {
+            self.transaction_ended(true);
+        }
+        let of_session = |name: &&Name| !PER_TRANSACTION.contains(&&***name);
+        let names: Vec<Name> = self.values.keys().filter(of_session).cloned().collect();
+        for name in names {
+            let before = self.values_mut().remove(&name);
+            if in_transaction {
+                Arc::make_mut(&mut self.undo).entry(name.clone()).or_insert(before);
+                Arc::make_mut(&mut self.local).remove(&name);
+            }
+            self.changed.insert(name);
+        }
+        self.update_derived();
+    }
+
+    /// The transaction ended: its `SET LOCAL` are undone, after a rollback its `SET` too.
+    pub fn transaction_ended(&mut self, committed: bool) {
+        if self.undo.is_empty() {
+            return;
+        }
+        let meaning = AFFECT_MEANING.iter().any(|name| self.undo.contains_key(*name));
+        for (name, before) in Arc::unwrap_or_clone(std::mem::take(&mut self.undo)) {
+            if committed && !self.local.contains(&name) && !PER_TRANSACTION.contains(&&*name) {
+                continue;
+            }
+            let values = self.values_mut();
+            match before {
+                Some(value) => values.insert(name.clone(), value),
+                None => values.remove(&name),
+            };
+            self.changed.insert(name);
+        }
+        self.local = Arc::default();
+        if meaning {
+            self.update_derived();
+        }
+    }
+
+    /// What the client is told at the start.
+    pub fn reported(&self) -> Vec<(&'static str, String)> {
+        let reported = TABLE.iter().filter(|def| def.reported);
+        reported.map(|def| (def.name, self.value(def).into_owned())).collect()
+    }
+
+    /// Reported settings that changed since the last call.
+    pub fn take_changes(&mut self) -> Vec<(String, String)> {
+        if self.changed.is_empty() {
+            return Vec::new();
+        }
+        let changed = std::mem::take(&mut self.changed);
+        let reported = TABLE.iter().filter(|k| k.reported && changed.contains(k.name));
+        reported.map(|def| (def.name.to_string(), self.value(def).into_owned())).collect()
+    }
+
+    /// What a savepoint keeps of the settings.
+    pub fn saved(&self) -> Saved {
+        Saved { values: self.values.clone(), undo: self.undo.clone(), local: self.local.clone() }
+    }
+
+    /// Back to what a savepoint kept.
+    pub fn back_to(&mut self, saved: &Saved) {
+        let names = self.values.keys().chain(saved.values.keys());
+        let changed = names.filter(|name| self.values.get(*name) != saved.values.get(*name));
+        self.changed.extend(changed.cloned().collect::<Vec<_>>());
+        self.values.clone_from(&saved.values);
+        self.cached.take();
+        self.undo.clone_from(&saved.undo);
+        self.local.clone_from(&saved.local);
+        self.update_derived();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings() -> SessionSettings {
+        SessionSettings::new("u", Duration::from_millis(250))
+    }
+
+    #[test]
+    fn a_name_is_cut_off_and_a_longer_text_refused() {
+        let mut s = settings();
+        s.set("application_name", Some(&"ä".repeat(40)), false, false).unwrap();
+        assert_eq!(s.cached().application_name, "ä".repeat(31));
+        let long = "x".repeat(TEXT_BYTES_MAX + 1);
+        let error = s.set("search_path", Some(&long), false, false).unwrap_err();
+        assert_eq!(error.sqlstate, SqlState::INVALID_PARAMETER_VALUE);
+        s.set("search_path", Some(&long[1..]), false, false).unwrap();
+    }
+
+    #[test]
+    fn a_rollback_undoes_set_and_a_commit_only_set_local() {
+        let mut s = settings();
+        s.set("application_name", Some("a"), false, true).unwrap();
+        s.set("extra_float_digits", Some("3"), true, true).unwrap();
+        s.transaction_ended(true);
+        assert_eq!(s.get("application_name").unwrap(), "a");
+        assert_eq!(s.get("extra_float_digits").unwrap(), "1");
+        s.set("application_name", Some("b"), false, true).unwrap();
+        s.transaction_ended(false);
+        assert_eq!(s.get("application_name").unwrap(), "a");
+    }
+
+    #[test]
+    fn what_would_change_nothing_is_refused() {
+        let mut s = settings();
+        let state = |r: Result<(), SqlError>| r.unwrap_err().sqlstate;
+        let refused = SqlState::FEATURE_NOT_SUPPORTED;
+        assert_eq!(state(s.set("standard_conforming_strings", Some("off"), false, false)), refused);
+        let chaos = s.set("default_transaction_isolation", Some("chaos"), false, false);
+        assert_eq!(state(chaos), SqlState::INVALID_PARAMETER_VALUE);
+        assert_eq!(state(s.set("nonsense", Some("1"), false, false)), SqlState::UNDEFINED_OBJECT);
+        let fixed = s.set("server_version", Some("16"), false, false);
+        assert_eq!(state(fixed), SqlState::CANT_CHANGE_RUNTIME_PARAM);
+        let of_node = s.set("max_clock_offset", Some("1s"), false, false);
+        assert_eq!(state(of_node), SqlState::CANT_CHANGE_RUNTIME_PARAM);
+        s.reset_all(false);
+        assert_eq!(s.get("max_clock_offset").unwrap(), "250ms");
+    }
+
+    #[test]
+    fn a_time_zone_is_found_by_name_and_goes_with_its_transaction() {
+        let mut s = settings();
+        let wrong = s.set("TimeZone", Some("Nowhere/Nothing"), false, false).unwrap_err();
+        assert_eq!(wrong.sqlstate, SqlState::INVALID_PARAMETER_VALUE);
+        s.set("timezone", Some("europe/berlin"), false, false).unwrap();
+        assert_eq!(s.get("TimeZone").unwrap(), "Europe/Berlin");
+        assert_eq!(s.style().zone.name(), "Europe/Berlin");
+        s.set("timezone", Some("Asia/Tokyo"), true, true).unwrap();
+        assert_eq!(s.style().zone.name(), "Asia/Tokyo");
+        s.transaction_ended(true);
+        assert_eq!(s.style().zone.name(), "Europe/Berlin");
+        s.reset_all(false);
+        assert!(s.style().zone.is_utc());
+    }
+
+    #[test]
+    fn timeouts_take_units() {
+        let mut s = settings();
+        for (given, shown, millis) in [
+            ("2s", "2s", 2_000),
+            ("0.5s", "500ms", 500),
+            ("90000", "90s", 90_000),
+            ("1500us", "2ms", 2),
+            ("2147483647", "2147483647ms", 2_147_483_647),
+        ] {
+            s.set("statement_timeout", Some(given), false, false).unwrap();
+            assert_eq!(s.get("statement_timeout").unwrap(), shown);
+            assert_eq!(s.cached().statement_timeout, Some(Duration::from_millis(millis)));
+        }
+        for wrong in ["2147483648", "-1", "1 fortnight", "", "."] {
+            let state = s.set("lock_timeout", Some(wrong), false, false).unwrap_err().sqlstate;
+            assert_eq!(state, SqlState::INVALID_PARAMETER_VALUE, "{wrong}");
+        }
+        s.set("statement_timeout", Some("0"), false, false).unwrap();
+        assert_eq!(s.get("statement_timeout").unwrap(), "0");
+        assert_eq!(s.cached().statement_timeout, None);
+        s.set("statement_timeout", None, false, false).unwrap();
+        assert_eq!(s.cached().statement_timeout, None);
+    }
+
+    #[test]
+    fn reported_settings_are_told_once_when_they_change() {
+        let mut s = settings();
+        assert!(s.reported().contains(&("session_authorization", String::from("u"))));
+        s.set("application_name", Some("x"), false, false).unwrap();
+        let told = (String::from("application_name"), String::from("x"));
+        assert_eq!(s.take_changes(), [told]);
+        assert!(s.take_changes().is_empty());
+    }
+
+    #[test]
+    fn the_table_is_sorted_and_names_are_unique() {
+        let names: Vec<String> = TABLE.iter().map(|k| k.name.to_ascii_lowercase()).collect();
+        assert!(names.is_sorted());
+        assert!(names.windows(2).all(|w| w[0] != w[1]));
+    }
+
+    #[test]
+    fn values_are_checked_and_shown_as_postgres_does() {
+        let mut s = settings();
+        for (name, value, shown) in [
+            ("datestyle", "dmy", "ISO, DMY"),
+            ("DateStyle", "SQL", "SQL, DMY"),
+            ("intervalstyle", "ISO_8601", "iso_8601"),
+            ("work_mem", "65536", "64MB"),
+            ("temp_buffers", "100", "800kB"),
+            ("tcp_keepalives_idle", "120", "2min"),
+            ("random_page_cost", "1.10", "1.1"),
+            ("synchronous_commit", "no", "off"),
+            ("client_encoding", "unicode", "UTF8"),
+            ("client_encoding", "iso-8859-1", "LATIN1"),
+            ("timezone", "interval '-08:30'", "<-08:30>+08:30"),
+            ("App.User", "7", "7"),
+        ] {
+            s.set(name, Some(value), false, false).unwrap();
+            assert_eq!(s.get(name).unwrap(), shown, "{name}");
+        }
+        for (name, value, state) in [
+            ("datestyle", "nonsense", "22023"),
+            ("extra_float_digits", "4", "22023"),
+            ("client_encoding", "johab", "0A000"),
+            ("client_encoding", "klingon", "22023"),
+            ("transform_null_equals", "on", "0A000"),
+            ("jit", "maybe", "22023"),
+            ("search_path", "a b", "22023"),
+            ("quorate.nonsense", "1", "42704"),
+        ] {
+            let error = s.set(name, Some(value), false, false).unwrap_err();
+            assert_eq!(error.sqlstate.code(), state, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_setting_of_the_clients_own_stays_known_once_it_was_set() {
+        let mut s = settings();
+        assert_eq!(s.get("app.user").unwrap_err().sqlstate, SqlState::UNDEFINED_OBJECT);
+        s.set("app.user", Some("x"), true, true).unwrap();
+        assert_eq!(s.get("app.user").unwrap(), "x");
+        s.transaction_ended(true);
+        assert_eq!(s.get("app.user").unwrap(), "");
+    }
+
+    #[test]
+    fn several_values_are_joined_where_a_list_is_taken() {
+        let of = |name, values: &[&str]| {
+            joined(name, &values.iter().map(|v| v.to_string()).collect::<Vec<_>>())
+        };
+        assert_eq!(of("search_path", &["$user", "public"]).unwrap(), "\"$user\", public");
+        assert_eq!(of("datestyle", &["iso", "dmy"]).unwrap(), "iso, dmy");
+        assert!(of("timezone", &["a", "b"]).is_err());
+    }
+}

@@ -1,0 +1,133 @@
+//! Plans a statement against the catalog that its session uses.
+
+use std::sync::Arc;
+
+use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::Statement;
+use quorate_planner::plan::{Prepared, Settings};
+use quorate_planner::types::PgType;
+
+use super::prepared::{Planned, PreparedStatement};
+use crate::Gateway;
+use crate::executor::client::Client;
+use crate::executor::settings::SessionSettings;
+use crate::executor::temporary::Temporary;
+use crate::executor::transaction::Transaction;
+
+/// The parts of a session that planning reads and updates.
+pub(crate) struct StatementPlanner<'a> {
+    pub gateway: &'a Gateway,
+    pub client: &'a Client,
+    pub settings: &'a SessionSettings,
+    pub temporary: &'a Temporary,
+    /// Planning may move the transaction to a newer catalog.
+    pub txn: &'a mut Transaction,
+    /// The settings that plans depend on, including the resolved search path.
+    pub options: &'a mut Settings,
+}
+
+impl StatementPlanner<'_> {
+    /// The plan of a statement that is run now: its own, unless the catalog or the settings are
+    /// others by now.
+    pub(crate) async fn current_plan(
+        &mut self,
+        prepared: &PreparedStatement,
+    ) -> Result<Arc<Prepared>, SqlError> {
+        self.txn.use_newest_catalog();
+        if let Some(Planned { plan, catalog, settings }) = &*prepared.latest.lock()
+            && catalog.as_ptr() == Arc::as_ptr(&self.txn.catalog())
+            && settings == self.options
+            && plan.is_current()
+        {
+            return Ok(plan.clone());
+        }
+        let planning = self.plan_and_catalog(&prepared.statement, &prepared.param_types);
+        let (plan, catalog) = Box::pin(planning).await?;
+        *prepared.latest.lock() = Some(self.planned(&plan, &catalog));
+        Ok(plan)
+    }
+
+    pub(crate) fn planned(&self, plan: &Arc<Prepared>, catalog: &Arc<CatalogSnapshot>) -> Planned {
+        let (catalog, settings) = (Arc::downgrade(catalog), self.options.clone());
+        Planned { plan: plan.clone(), catalog, settings }
+    }
+
+    /// The statement with the names of a command looked up; a schema that is not known here may
+    /// be a new one.
+    pub(crate) async fn looked_up(&mut self, statement: Statement) -> Result<Statement, SqlError> {
+        match statement.clone().looked_up(&self.txn.catalog(), &self.options.path) {
+            Err(error)
+                if error.sqlstate == SqlState::INVALID_SCHEMA_NAME
+                    && self.txn.may_change_catalog() =>
+            {
+                self.gateway.catalog().refresh().await?;
+                self.update_path();
+                statement.looked_up(&self.txn.catalog(), &self.options.path)
+            }
+            other => other,
+        }
+    }
+
+    /// Where names are looked for in the catalog that the session goes by.
+    pub(crate) fn update_path(&mut self) {
+        self.txn.use_newest_catalog();
+        let catalog = self.txn.catalog();
+        let path = self.settings.path().in_catalog(&catalog, &self.client.user);
+        self.options.path = self.temporary.before(path, &catalog);
+    }
+
+    /// A plan for the statement; names that are not known are looked up in the newest catalog.
+    pub(crate) async fn plan(
+        &mut self,
+        statement: &Statement,
+        param_types: &[Option<PgType>],
+    ) -> Result<Arc<Prepared>, SqlError> {
+        self.plan_and_catalog(statement, param_types).await.map(|(plan, _)| plan)
+    }
+
+    /// The same with the catalog that it was made for. Outside of a transaction the next look may
+    /// find a newer one, for whose writers the plan is none (rule D1).
+    pub(crate) async fn plan_and_catalog(
+        &mut self,
+        statement: &Statement,
+        param_types: &[Option<PgType>],
+    ) -> Result<(Arc<Prepared>, Arc<CatalogSnapshot>), SqlError> {
+        self.update_path();
+        let catalog = self.txn.catalog();
+        match self.plan_against(&catalog, statement, param_types) {
+            Err(e) if names_nothing(&e) && self.txn.may_change_catalog() => {
+                let newer = self.gateway.catalog().refresh().await?.of(&self.client.home);
+                if newer.version() == catalog.version() {
+                    return Err(e);
+                }
+                self.update_path();
+                let catalog = self.txn.catalog();
+                let plan = self.plan_against(&catalog, statement, param_types)?;
+                Ok((plan, catalog))
+            }
+            other => other.map(|plan| (plan, catalog)),
+        }
+    }
+
+    fn plan_against(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        statement: &Statement,
+        param_types: &[Option<PgType>],
+    ) -> Result<Arc<Prepared>, SqlError> {
+        let planner = self.gateway.planner();
+        self.client.watched(|| planner.prepare(statement, catalog, self.options, param_types))
+    }
+}
+
+/// Whether the error may only mean that our catalog is old.
+fn names_nothing(error: &SqlError) -> bool {
+    [
+        SqlState::UNDEFINED_TABLE,
+        SqlState::UNDEFINED_COLUMN,
+        SqlState::UNDEFINED_OBJECT,
+        SqlState::DUPLICATE_TABLE,
+    ]
+    .contains(&error.sqlstate)
+}

@@ -1,0 +1,226 @@
+//! Prepares statements, for the extended protocol and for `PREPARE` and `EXECUTE` in SQL. Both share
+//! one set of names.
+
+use std::sync::Arc;
+
+use datafusion::common::ScalarValue;
+use parking_lot::Mutex;
+use quorate_planner::catalog::{DdlOp, type_named};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::{Statement, StatementKind, parse};
+use quorate_planner::plan::ddl::{OpenDefault, open_defaults, with_values};
+use quorate_planner::semantics::cast::{Context, allowed};
+use quorate_planner::types::PgType;
+
+use super::prepared::PreparedStatement;
+use crate::executor::Executor;
+use crate::executor::admin::{backups, cluster, schedules, show};
+use crate::executor::outcome::Outcome;
+use crate::executor::rows::Params;
+use crate::executor::transaction::{State, tokens};
+
+impl Executor {
+    /// The statements of a text.
+    pub fn split(&mut self, text: &str) -> Result<Vec<Statement>, SqlError> {
+        let statements = self.client.watched(|| parse(text))?;
+        statements.iter().flat_map(|one| &one.notices).for_each(|notice| self.notices.note(notice));
+        Ok(statements)
+    }
+
+    /// Makes a statement ready to run. Parameter types the client did not say are found out.
+    ///
+    /// # Errors
+    /// What planning says; `25P02` in a failed block.
+    pub async fn prepare(
+        &mut self,
+        mut statement: Statement,
+        param_types: &[Option<PgType>],
+    ) -> Result<Arc<PreparedStatement>, SqlError> {
+        self.txn.refuse_when_failed(&statement)?;
+        if matches!(statement.kind, StatementKind::Plan | StatementKind::Begin(_)) {
+            self.gateway.ready().await?;
+        }
+        self.update_plan_settings(&statement);
+        statement = self.planner().looked_up(statement).await?;
+        let param_types = param_types.to_vec();
+        let mut latest = None;
+        let (plan, columns) = match &statement.kind {
+            StatementKind::Plan => {
+                let (plan, catalog) =
+                    self.planner().plan_and_catalog(&statement, &param_types).await?;
+                latest = Some(self.planner().planned(&plan, &catalog));
+                let columns = plan.columns.clone();
+                (Some(plan), columns)
+            }
+            StatementKind::Ddl(op) => {
+                let planner = self.gateway.planner();
+                let settle = || planner.settle_ddl(op, &self.txn.catalog(), &self.planner_settings);
+                let op = self.client.watched(settle)?;
+                let op = Box::pin(self.with_new_values(op)).await?;
+                statement.kind = StatementKind::Ddl(op);
+                (None, None)
+            }
+            StatementKind::Show(name) => (None, Some(show::columns(name.as_deref())?)),
+            StatementKind::TxnStatus(txn_status) => (None, Some(tokens::columns(txn_status))),
+            StatementKind::Fetch(fetch) if !fetch.moves => {
+                (None, self.cursors.columns(&fetch.cursor))
+            }
+            StatementKind::Backup(command) => (None, Some(backups::columns(command))),
+            StatementKind::Schedule(command) => (None, schedules::columns(command)),
+            StatementKind::Cluster(command) => (None, cluster::columns(command)),
+            _ => (None, None),
+        };
+        let query = match &statement.kind {
+            StatementKind::Declare(declare) => Some(self.declared(declare).await?),
+            _ => None,
+        };
+        Ok(Arc::new(PreparedStatement {
+            statement,
+            param_types,
+            plan,
+            latest: Arc::new(Mutex::new(latest)),
+            columns,
+            query,
+            args: None,
+        }))
+    }
+
+    /// Like [`Executor::prepare`], with the parameter types as the protocol gives them.
+    ///
+    /// # Errors
+    /// As there, and `42704` for a type that is not known.
+    pub async fn prepare_described(
+        &mut self,
+        statement: Statement,
+        oids: &[u32],
+    ) -> Result<Arc<PreparedStatement>, SqlError> {
+        let unknown = PgType::Unknown.oid();
+        let ty = |oid: &u32| match *oid {
+            oid if oid == 0 || oid == unknown => Ok(None),
+            oid => PgType::by_oid(oid).map(Some).ok_or_else(|| {
+                let message = format!("type with OID {oid} does not exist");
+                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+            }),
+        };
+        let types = oids.iter().map(ty).collect::<Result<Vec<_>, _>>()?;
+        self.prepare(statement, &types).await
+    }
+
+    /// What a statement means now.
+    pub(crate) fn update_plan_settings(&mut self, statement: &Statement) {
+        self.follow_role();
+        self.planner_settings.style = self.settings.style();
+        self.temporary.settle(statement);
+        self.planner().update_path();
+        self.planner_settings.past = self.txn.reads_history(statement);
+        self.planner_settings.cursor = statement.of_cursor;
+    }
+
+    /// The statement that a `PREPARE` names, ready to run; `None` for any other statement.
+    ///
+    /// # Errors
+    /// What planning it says, its places counted in the whole text.
+    pub async fn prepare_named(
+        &mut self,
+        prepared: &PreparedStatement,
+    ) -> Result<Option<(String, Arc<PreparedStatement>)>, SqlError> {
+        let StatementKind::Prepare { name, types, body, offset } = &prepared.statement.kind else {
+            return Ok(None);
+        };
+        self.txn.refuse_when_failed(&prepared.statement)?;
+        let moved = |error: SqlError| match error.position {
+            Some(place) => error.at(place + offset),
+            None => error,
+        };
+        let types = types.iter().map(|ty| type_named(ty).map(Some));
+        let types = types.collect::<Result<Vec<_>, _>>().map_err(moved)?;
+        let mut statements = parse(body).map_err(moved)?;
+        let statement = match (statements.pop(), statements.is_empty()) {
+            (Some(statement), true) if statement.kind == StatementKind::Plan => statement,
+            _ => return Err(SqlError::syntax("only a query or a write can be prepared")),
+        };
+        let named = self.prepare(statement, &types).await.map_err(moved)?;
+        Ok(Some((name.clone(), named)))
+    }
+
+    /// The values of the arguments of an `EXECUTE`.
+    pub(crate) async fn argument_values(
+        &mut self,
+        prepared: &PreparedStatement,
+        args: &[String],
+    ) -> Result<Params, SqlError> {
+        if args.is_empty() {
+            return Ok(Params::new());
+        }
+        let types = prepared.param_types().to_vec();
+        let plain = format!("SELECT {}", args.join(", "));
+        let given = self.prepare(one(&plain)?, &[]).await?;
+        let given: Vec<PgType> = given.columns().unwrap_or_default().iter().map(|c| c.ty).collect();
+        if given.len() != types.len() {
+            return Err(SqlError::syntax("an argument of EXECUTE is one expression"));
+        }
+        let mut casts = Vec::with_capacity(args.len());
+        for (i, ((arg, from), to)) in args.iter().zip(given).zip(&types).enumerate() {
+            let untyped = arg.starts_with('\'') || arg.eq_ignore_ascii_case("null");
+            let fits = matches!(allowed(from, *to), Some(Context::Implicit | Context::Assignment));
+            if !untyped && !fits {
+                return Err(SqlError::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    format!(
+                        "parameter ${} of type {} cannot be coerced to the expected type {}",
+                        i + 1,
+                        from.sql_name(),
+                        to.sql_name()
+                    ),
+                )
+                .with_hint("You will need to rewrite or cast the expression."));
+            }
+            casts.push(format!("CAST({arg} AS {})", to.without_modifier()));
+        }
+        self.computed(&casts).await
+    }
+
+    /// A change of a table with the values that its new columns have in rows that are there.
+    pub(crate) async fn with_new_values(&mut self, op: DdlOp) -> Result<DdlOp, SqlError> {
+        let open = open_defaults(&op, &self.txn.catalog())?;
+        if open.is_empty() {
+            return Ok(op);
+        }
+        let cast = |default: &OpenDefault| format!("CAST({} AS {})", default.sql, default.ty);
+        let casts: Vec<String> = open.iter().map(cast).collect();
+        let values = self.computed(&casts).await?;
+        with_values(op, open.iter().map(|default| default.ty).zip(values).collect())
+    }
+
+    /// The values of expressions without columns.
+    async fn computed(&mut self, expressions: &[String]) -> Result<Params, SqlError> {
+        let select = format!("SELECT {}", expressions.join(", "));
+        let computed = self.prepare(one(&select)?, &[]).await?;
+        let Some(plan) = computed.plan.clone() else {
+            return Err(SqlError::internal("a SELECT has a plan"));
+        };
+        if matches!(self.txn.state, State::Idle) {
+            self.begin_implicit();
+        }
+        let outcome = self.execute(&computed.statement, &plan, Params::new(), false).await?;
+        let Outcome::Rows(mut rows) = outcome else {
+            return Err(SqlError::internal("a SELECT gives rows"));
+        };
+        let Some((batch, row)) = rows.next().await? else {
+            return Err(SqlError::internal("a SELECT without FROM gives a row"));
+        };
+        let columns = batch.columns().iter();
+        let values = columns.map(|column| ScalarValue::try_from_array(column, row));
+        let values = values.collect::<Result<Params, _>>()?;
+        self.statement_ended(1);
+        Ok(values)
+    }
+}
+
+fn one(text: &str) -> Result<Statement, SqlError> {
+    let mut statements = parse(text)?;
+    match (statements.pop(), statements.is_empty()) {
+        (Some(statement), true) => Ok(statement),
+        _ => Err(SqlError::syntax("an argument of EXECUTE is one expression")),
+    }
+}

@@ -1,0 +1,125 @@
+//! Statements that are ready to run.
+
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::error::SqlError;
+use quorate_planner::parse::{Statement, StatementKind};
+use quorate_planner::plan::{Prepared, Settings};
+use quorate_planner::types::PgType;
+
+use crate::executor::OutColumn;
+use crate::executor::transaction::tokens;
+
+/// A plan with what it was made for.
+pub(crate) struct Planned {
+    pub(crate) plan: Arc<Prepared>,
+    /// Not kept alive by a statement that nobody runs.
+    pub(crate) catalog: Weak<CatalogSnapshot>,
+    /// The settings that change meaning.
+    pub(crate) settings: Settings,
+}
+
+/// A statement that can be run, again and again.
+pub struct PreparedStatement {
+    pub(crate) statement: Statement,
+    pub(crate) param_types: Vec<Option<PgType>>,
+    pub(crate) plan: Option<Arc<Prepared>>,
+    /// The plan it was last run by; `plan` stays the one the client was told of.
+    pub(crate) latest: Arc<Mutex<Option<Planned>>>,
+    pub(crate) columns: Option<Arc<[OutColumn]>>,
+    /// The query of a `DECLARE`.
+    pub(crate) query: Option<Arc<PreparedStatement>>,
+    /// The arguments of an `EXECUTE`, as SQL.
+    pub(crate) args: Option<Arc<[String]>>,
+}
+
+impl PreparedStatement {
+    /// A statement that was prepared, to be run with the arguments of an `EXECUTE`.
+    ///
+    /// # Errors
+    /// `42601` for a wrong number of arguments, `25P02` in a failed block.
+    pub fn with_arguments(
+        &self,
+        execute: &Statement,
+        args: &[String],
+    ) -> Result<Arc<Self>, SqlError> {
+        let wanted = self.param_types().len();
+        if wanted != args.len() {
+            let StatementKind::Execute { name, .. } = &execute.kind else {
+                return Err(SqlError::internal("no EXECUTE"));
+            };
+            let message = format!("wrong number of parameters for prepared statement \"{name}\"");
+            return Err(SqlError::syntax(message)
+                .with_detail(format!("Expected {wanted} parameters but got {}.", args.len())));
+        }
+        Ok(Arc::new(Self {
+            statement: self.statement.clone(),
+            param_types: self.param_types.clone(),
+            plan: self.plan.clone(),
+            latest: self.latest.clone(),
+            columns: self.columns.clone(),
+            query: None,
+            args: Some(args.into()),
+        }))
+    }
+
+    /// Types of the client's parameters; an `EXECUTE` has none.
+    pub fn parameters(&self) -> &[PgType] {
+        if let Some(query) = &self.query {
+            return query.parameters();
+        }
+        match (&self.args, &self.statement.kind) {
+            (Some(_), _) => &[],
+            (None, StatementKind::TxnStatus(txn_status)) => tokens::parameters(&txn_status.query),
+            (None, _) => self.param_types(),
+        }
+    }
+
+    /// Bytes of its text.
+    pub fn text_len(&self) -> usize {
+        self.statement.text.len()
+    }
+
+    /// Its statement.
+    pub fn kind(&self) -> &StatementKind {
+        &self.statement.kind
+    }
+
+    pub(crate) fn param_types(&self) -> &[PgType] {
+        self.plan.as_ref().map_or(&[][..], |plan| &plan.param_types)
+    }
+
+    /// Result columns; `None` if there is no result.
+    pub fn columns(&self) -> Option<&[OutColumn]> {
+        self.columns.as_deref()
+    }
+
+    /// Whether running it decides the fate of a transaction: it must not be interrupted.
+    pub fn decides_transaction(&self) -> bool {
+        if let StatementKind::Set(name, ..) = &self.statement.kind {
+            // It may wait for another that has it.
+            return !name.eq_ignore_ascii_case(tokens::TOKEN_SETTING);
+        }
+        if let StatementKind::Ddl(op) = &self.statement.kind {
+            return op.fills().is_none();
+        }
+        !matches!(
+            self.statement.kind,
+            StatementKind::Plan
+                | StatementKind::Empty
+                | StatementKind::Show(_)
+                | StatementKind::TxnStatus(_)
+                | StatementKind::Backup(_)
+                | StatementKind::Schedule(_)
+                | StatementKind::Do(_)
+                | StatementKind::Cluster(_)
+                | StatementKind::Copy(_)
+                | StatementKind::Declare(_)
+                | StatementKind::Fetch(_)
+                | StatementKind::LockTable(_)
+                | StatementKind::Maintenance(_)
+        )
+    }
+}

@@ -1,0 +1,274 @@
+//! Runs a prepared statement: checks that it is allowed, and executes its plan in the open
+//! transaction.
+
+use std::sync::Arc;
+
+use datafusion::arrow::util::display::array_value_to_string;
+use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::dml::run::DmlContext;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::exec::SessionValues;
+use quorate_planner::exec::settings::SettingsAccess;
+use quorate_planner::kv::KvTxn as _;
+use quorate_planner::parse::{Statement, StatementKind};
+use quorate_planner::plan::{ExecContext, Execution, Prepared};
+
+use super::prepared::PreparedStatement;
+use crate::executor::outcome::Outcome;
+use crate::executor::privileges::Privileges;
+use crate::executor::rows::{Params, RowSource, micros};
+use crate::executor::transaction::State;
+use crate::executor::{Executor, Situation};
+use crate::sequences;
+
+/// How often a statement is begun once more because rows it has locked were changed before.
+const ATTEMPTS_MAX: usize = 100;
+
+impl Executor {
+    /// Runs a statement.
+    ///
+    /// # Errors
+    /// What the statement says.
+    pub async fn run(
+        &mut self,
+        prepared: &Arc<PreparedStatement>,
+        params: Params,
+        situation: Situation,
+    ) -> Result<Outcome, SqlError> {
+        self.situation = situation;
+        self.advisory.check()?;
+        self.releases.done().await;
+        let statement = &prepared.statement;
+        self.client
+            .activity
+            .set_active(&statement.text, micros(self.gateway.kv().clock().physical()));
+        self.txn.refuse_when_failed(statement)?;
+        self.update_plan_settings(statement);
+        if let StatementKind::TxnStatus(call) = &statement.kind {
+            let rows = self.txn.txn_status(&self.settings, call, &params);
+            return Box::pin(rows).await.map(Outcome::Rows);
+        }
+        if let (StatementKind::Declare(declare), Some(query)) = (&statement.kind, &prepared.query) {
+            let text = statement.text.clone();
+            return Box::pin(self.declare(declare, text, query, params)).await;
+        }
+        let Some(described) = &prepared.plan else {
+            // In a box, as all that is rare: what a statement's execution holds is moved about.
+            let ended = Box::pin(self.command(prepared)).await;
+            self.client.audit_command(&self.settings, statement, ended.as_ref().err());
+            return ended;
+        };
+        self.gateway.check_clock()?;
+        if matches!(self.txn.state, State::Idle) {
+            self.begin_implicit();
+        }
+        self.txn.apply_as_of(&self.settings, statement)?;
+        let mut params = match &prepared.args {
+            Some(args) => Box::pin(self.argument_values(prepared, args)).await?,
+            None => params,
+        };
+        let plan = self.planner().current_plan(prepared).await?;
+        if !same_shape(described, &plan) {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cached plan must not change result type",
+            ));
+        }
+        if let Some(command) = plan.writes_by() {
+            self.restrictions().check_may_write(command)?;
+        }
+        for table in plan.writes_tables() {
+            self.txn.refuse_while_building(table)?;
+        }
+        if let Some(strength) = plan.locks_rows() {
+            self.restrictions().check_may_write(&format!("SELECT {}", strength.clause()))?;
+        }
+        if let Some((cursor, table)) = &plan.current_of {
+            params.extend(self.cursors.current(cursor, table)?);
+        }
+        self.lock_if_contended(&plan).await?;
+        let portions = situation.in_portions && plan.writes_by().is_none();
+        let outcome = self.execute(statement, &plan, params, portions).await?;
+        match outcome {
+            Outcome::Rows(rows) if situation.is_last && plan.analyzes_write() => {
+                Box::pin(self.with_commit(rows)).await
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// `EXPLAIN ANALYZE` of a write that is a transaction of its own: what its commit costs belongs
+    /// to it.
+    async fn with_commit(&mut self, mut rows: RowSource) -> Result<Outcome, SqlError> {
+        let mut lines = Vec::new();
+        while let Some((batch, row)) = rows.next().await? {
+            lines.push(vec![array_value_to_string(batch.column(0), row)?]);
+        }
+        if let State::Implicit(open) = &self.txn.state {
+            let (txn, before) = (open.txn.clone(), open.txn.costs());
+            self.finish_implicit().await?;
+            let cost = txn.costs().since(&before);
+            lines.push(vec![format!(
+                "Commit: ranges={}, rpc_rounds={}, consensus_rounds={}",
+                cost.ranges, cost.rpc_rounds, cost.consensus_rounds
+            )]);
+        }
+        Ok(Outcome::Rows(RowSource::of_texts(&["QUERY PLAN"], lines)?))
+    }
+
+    /// A statement that is a transaction of its own locks no rows: its commit follows at once, and
+    /// if it loses a race it is run again with locks. What cannot be run again locks from the
+    /// first.
+    async fn lock_if_contended(&mut self, plan: &Prepared) -> Result<(), SqlError> {
+        let Situation { can_repeat, lost_a_race, .. } = self.situation;
+        let State::Implicit(open) = &self.txn.state else { return Ok(()) };
+        if !can_repeat {
+            if open.txn.locks_before_writing() {
+                return Ok(());
+            }
+            return Box::pin(open.txn.lock_written()).await;
+        }
+        for table in plan.writes_tables() {
+            let contended = &self.gateway.contended;
+            let now = self.gateway.kv().clock().monotonic();
+            if lost_a_race {
+                contended.note(table, now);
+            }
+            if contended.is(table, now) {
+                open.txn.lock_before_writing();
+            }
+        }
+        Ok(())
+    }
+
+    /// Executes a plan in the open transaction.
+    pub(crate) async fn execute(
+        &mut self,
+        statement: &Statement,
+        plan: &Arc<Prepared>,
+        params: Params,
+        portions: bool,
+    ) -> Result<Outcome, SqlError> {
+        self.privileges().check_plan(plan)?;
+        if let State::Implicit(open) | State::Block(open) = &self.txn.state {
+            self.recorder.begin_statement(statement, &open.txn);
+        }
+        self.txn.defer(&self.settings).await?;
+        self.txn.next_statement(&self.settings, &statement.text);
+        let mut again = 0;
+        let locks = plan.asks_for_advisory_locks();
+        if locks {
+            let can_stop = plan.writes_by().is_none();
+            let info = self.txn.statement_info(&self.settings, &statement.text);
+            self.advisory.begins(info, can_stop, self.situation.lost_a_race);
+        } else {
+            self.advisory.cannot_stop();
+        }
+        loop {
+            self.in_use = Some(self.settings_in_use());
+            let context = self.context(statement, params.clone(), portions)?;
+            match attempt(plan, context, locks).await {
+                Err(_) if locks && self.advisory.must_wait() => {
+                    if let Err(error) = Box::pin(self.advisory.wait()).await {
+                        self.statement_failed(&error);
+                        return Err(error);
+                    }
+                }
+                Err(_) if again < ATTEMPTS_MAX && self.txn.was_overtaken() => again += 1,
+                Err(error) => {
+                    self.statement_failed(&error);
+                    return Err(error);
+                }
+                Ok(outcome) => {
+                    if let State::Implicit(open) | State::Block(open) = &self.txn.state {
+                        open.txn.gives_out();
+                    }
+                    self.advisory.cannot_stop();
+                    return Ok(outcome);
+                }
+            }
+        }
+    }
+
+    fn context(
+        &self,
+        statement: &Statement,
+        params: Params,
+        portions: bool,
+    ) -> Result<ExecContext, SqlError> {
+        let (State::Implicit(open) | State::Block(open)) = &self.txn.state else {
+            return Err(SqlError::internal("a plan runs without a transaction"));
+        };
+        let begun = micros(open.txn.begun_at());
+        let Privileges { role, newer, .. } = self.privileges();
+        // What is written between its portions is not part of it.
+        let txn =
+            if portions { Arc::new(open.txn.snapshot_of_writes()?) } else { open.txn.clone() };
+        Ok(ExecContext {
+            txn,
+            params,
+            lifted: statement.lifted.clone(),
+            session: SessionValues {
+                user: self.client.role_name(&self.settings).to_owned(),
+                session_user: self.client.user.clone(),
+                role,
+                database: self.client.database.clone(),
+                backend_pid: self.client.backend_pid,
+                txn_time_us: begun,
+                statement_time_us: micros(self.gateway.kv().clock().physical()),
+                node_started_us: micros(self.gateway.began),
+                style: self.settings.style(),
+                schema: self.planner_settings.path.iter().find(|own| !is_temporary(own)).cloned(),
+                names: Some((open.catalog().clone(), self.planner_settings.path.clone())),
+                settings: self.in_use.clone().map(|in_use| in_use as Arc<dyn SettingsAccess>),
+                sequences: Some(Arc::new(
+                    sequences::Access::new(
+                        self.gateway.sequences.clone(),
+                        open.catalog().clone(),
+                        self.sequences.clone(),
+                        role,
+                    )
+                    .with_rights_of(newer)
+                    .after_restarts(&open.txn, &open.schema.restarted),
+                )),
+                notify: Some(open.notifications.clone()),
+                activity: Some(self.gateway.cancels.clone()),
+                advisory: Some(self.advisory.clone()),
+                deferred: Some(open.deferred.clone()),
+                interrupt: Some(self.client.interrupts.clone()),
+                handed: Arc::default(),
+            },
+            catalog: open.catalog().clone(),
+        })
+    }
+
+    pub(crate) fn dml_context(&self, statement: &Statement) -> Result<DmlContext, SqlError> {
+        let ExecContext { txn, params, session, catalog, .. } =
+            self.context(statement, Params::new(), false)?;
+        Ok(DmlContext::new(txn, params, session, catalog))
+    }
+}
+
+/// One attempt at a statement. If it locks the rows it gives, or what else, all are locked before
+/// it gives any: it may have to be begun once more.
+async fn attempt(plan: &Prepared, context: ExecContext, locks: bool) -> Result<Outcome, SqlError> {
+    let columns = plan.columns.clone().unwrap_or_default();
+    Ok(match plan.execute(context).await? {
+        Execution::Rows(stream)
+            if locks || plan.locks_rows().is_some() || plan.writes_by().is_some() =>
+        {
+            Outcome::Rows(RowSource::taken(columns, stream).await?)
+        }
+        Execution::Rows(stream) => Outcome::Rows(RowSource::new(columns, stream)),
+        Execution::Command { tag, returning } => {
+            Outcome::Command { tag, rows: returning.map(|stream| RowSource::new(columns, stream)) }
+        }
+    })
+}
+
+fn same_shape(a: &Prepared, b: &Prepared) -> bool {
+    match (&a.columns, &b.columns) {
+        (Some(a), Some(b)) => a.iter().map(|c| c.ty.oid()).eq(b.iter().map(|c| c.ty.oid())),
+        (a, b) => a.is_none() && b.is_none(),
+    }
+}

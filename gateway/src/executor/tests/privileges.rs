@@ -1,0 +1,205 @@
+//! Every kind of statement, said by a role without rights.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use quorate_planner::catalog::DdlOp;
+use quorate_planner::error::SqlState;
+use quorate_planner::parse::{StatementKind, parse};
+use quorate_proto::Timestamp;
+use quorate_txn::clock::NodeClock;
+use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
+
+use super::{gateway, run, session};
+use crate::executor::{Executor, Hello};
+use crate::schema::key_names::CatalogNames;
+use crate::testing::{FakeNode, TestClock};
+
+const SET_UP: &str =
+    "CREATE ROLE nobody; CREATE TABLE t (a int PRIMARY KEY, b text, c int NOT NULL);
+    INSERT INTO t VALUES (1, 'secret', 1); CREATE INDEX i ON t (b); CREATE SEQUENCE s;
+    CREATE VIEW v AS SELECT a FROM t; CREATE MATERIALIZED VIEW m AS SELECT a FROM t;
+    CREATE TYPE e AS ENUM ('x')";
+
+/// One a line; the last statement of a line is the one that is denied.
+const DENIED: &str = "SELECT * FROM t
+    EXPLAIN SELECT * FROM v
+    INSERT INTO t VALUES (2)
+    UPDATE t SET b = ''
+    WITH d AS (DELETE FROM t) SELECT 1
+    MERGE INTO t USING (SELECT 1 x) o ON a = x WHEN MATCHED THEN DELETE
+    COPY t TO STDOUT
+    COPY t FROM STDIN
+    BEGIN; DECLARE c CURSOR FOR SELECT * FROM t
+    BEGIN; LOCK TABLE t IN SHARE UPDATE EXCLUSIVE MODE
+    DO $$ BEGIN DELETE FROM t; END $$
+    SHOW LOCKS
+    SHOW JOBS
+    SHOW SYSTEM
+    CANCEL JOB 1
+    DRAIN NODE 1
+    ALTER TABLE t SPLIT AT VALUES (1)
+    ALTER TABLE t UNSPLIT ALL
+    BACKUP INTO 'file:///nowhere'
+    SHOW SCHEDULES
+    CREATE TABLE n (a int)
+    DROP TABLE t CASCADE
+    CREATE INDEX ON t (c)
+    CREATE VIEW n AS SELECT 1
+    DROP VIEW v
+    ALTER VIEW v RENAME TO n
+    REFRESH MATERIALIZED VIEW m
+    DROP INDEX i
+    TRUNCATE t
+    ALTER TABLE t SET (replicas = 1)
+    ALTER TABLE t ADD n int
+    ALTER INDEX i RENAME TO n
+    ALTER TABLE i RENAME TO n
+    ALTER SEQUENCE s RENAME TO n
+    ALTER TYPE e SET SCHEMA public
+    CREATE TYPE n AS ENUM ()
+    ALTER TYPE e ADD VALUE 'y'
+    DROP TYPE e
+    CREATE SEQUENCE n
+    ALTER SEQUENCE s RESTART
+    DROP SEQUENCE s
+    CREATE SCHEMA n
+    CREATE DATABASE n
+    ALTER ROLE nobody SUPERUSER
+    ALTER SYSTEM RESET hba
+    GRANT SELECT ON t TO nobody
+    COMMENT ON TABLE t IS ''";
+
+/// How many kinds [`guarded`] numbers.
+const GUARDED: usize = 33;
+
+/// A number for each kind that reaches beyond its session. A new kind has to be put on one side.
+#[rustfmt::skip]
+fn guarded(kind: &StatementKind) -> Option<usize> {
+    use {DdlOp as D, StatementKind as K};
+    Some(match kind {
+        K::Plan => 1, K::Copy(_) => 2, K::Declare(_) => 3, K::LockTable(_) => 4, K::Do(_) => 5,
+        K::Show(_) => 6, K::Cluster(_) => 7, K::SplitAt(..) => 8, K::UnsplitAt(..) => 9,
+        K::Backup(_) => 10, K::Schedule(_) => 11,
+        K::Ddl(op) => match op {
+            D::CreateTable { .. } => 12, D::DropTable { .. } => 13, D::CreateIndex(_) => 14,
+            D::CreateOf(_) => 15, D::DropView { .. } => 16, D::AlterRelation { .. } => 17,
+            D::Refresh { .. } => 18, D::DropIndex { .. } => 19, D::Truncate { .. } => 20,
+            D::SetOptions { .. } => 21, D::AlterTable { .. } => 22, D::Access(_) => 23,
+            D::CreateType { .. } => 24, D::AlterType { .. } => 25, D::DropType { .. } => 26,
+            D::CreateSequence { .. } => 27, D::AlterSequence { .. } => 28,
+            D::DropSequence { .. } => 29, D::Schema(_) => 30, D::Database(_) => 31,
+            D::Role(_) => 32, D::Comment { .. } => GUARDED,
+            // No client can say these.
+            D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
+            D::Withdraw(_) => return None,
+        },
+        // `EXECUTE` runs as the statement that was prepared.
+        K::Channel(_) | K::Empty | K::Begin(_) | K::Commit(_) | K::Rollback(_) | K::Savepoint(_)
+        | K::RollbackTo(_) | K::Release(_) | K::SetTransaction(_) | K::SetCharacteristics(_)
+        | K::Set(..) | K::TxnStatus(_) | K::Reset(_) | K::DiscardAll | K::DiscardTemporary
+        | K::SetConstraints { .. } | K::Nothing(_) | K::Deallocate(_) | K::Prepare { .. }
+        | K::Execute { .. } | K::Fetch(_) | K::CloseCursor(_) | K::Maintenance(_)
+        | K::Noted(..) => return None,
+    })
+}
+
+async fn superuser() -> Executor {
+    let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
+    let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+    let mut first = session(&gateway(&node, &clock));
+    run(&mut first, SET_UP).await.unwrap();
+    first
+}
+
+#[tokio::test]
+async fn every_kind_of_statement_is_denied_to_a_role_without_rights() {
+    let (first, mut kinds) = (superuser().await, HashSet::new());
+    for line in DENIED.lines() {
+        let mut nobody = session(&first.gateway);
+        run(&mut nobody, "SET ROLE nobody").await.unwrap();
+        let error = run(&mut nobody, line).await.expect_err(line);
+        assert_eq!(error.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{line}: {error}");
+        kinds.extend(guarded(&parse(line).unwrap().pop().unwrap().kind));
+    }
+    assert_eq!(kinds, (1..=GUARDED).collect());
+}
+
+#[tokio::test]
+async fn errors_quote_rows_only_to_those_who_may_read_them() {
+    let mut first = superuser().await;
+    for (right, is_quoted) in [("UPDATE", false), ("SELECT", true)] {
+        run(&mut first, &format!("GRANT {right} ON t TO nobody")).await.unwrap();
+        let mut nobody = session(&first.gateway);
+        let error = run(&mut nobody, "SET ROLE nobody; UPDATE t SET c = NULL").await.unwrap_err();
+        assert_eq!(format!("{:?}", nobody.redact(&error)).contains("secret"), is_quoted);
+    }
+}
+
+#[tokio::test]
+async fn sessions_begin_with_the_settings_of_the_cluster() {
+    let mut first = superuser().await;
+    let wrong = run(&mut first, "ALTER SYSTEM SET idle_session_timeout = 'soon'").await;
+    assert_eq!(wrong.unwrap_err().sqlstate, SqlState::INVALID_PARAMETER_VALUE);
+    run(&mut first, "ALTER SYSTEM SET idle_session_timeout = '1min'").await.unwrap();
+    assert_eq!(session(&first.gateway).idle_timeout().map(|after| after.as_secs()), Some(60));
+    run(&mut first, "ALTER SYSTEM RESET ALL").await.unwrap();
+    assert_eq!(session(&first.gateway).idle_timeout(), None);
+}
+
+#[tokio::test]
+async fn returning_a_whole_row_needs_the_right_to_read_all_of_it() {
+    let mut first = superuser().await;
+    run(&mut first, "GRANT INSERT, UPDATE, SELECT (a) ON t TO nobody").await.unwrap();
+    let upsert = "INSERT INTO t VALUES (1, '', 1) ON CONFLICT (a) DO UPDATE SET c = 2 RETURNING";
+    for (list, may) in [("old.a", true), ("t", false), ("old", false), ("new.b", false)] {
+        let mut nobody = session(&first.gateway);
+        let error = run(&mut nobody, &format!("SET ROLE nobody; {upsert} {list}")).await.err();
+        assert_eq!(error.map(|e| e.sqlstate), (!may).then_some(SqlState::INSUFFICIENT_PRIVILEGE));
+    }
+}
+
+#[tokio::test]
+async fn a_revoke_applies_to_the_next_statement_of_an_open_transaction() {
+    let mut first = superuser().await;
+    for (level, right, statement) in [
+        ("READ COMMITTED", "SELECT", "SELECT * FROM t"),
+        ("REPEATABLE READ", "SELECT", "SELECT * FROM t"),
+        ("SERIALIZABLE", "SELECT", "LOCK TABLE t IN ACCESS SHARE MODE"),
+    ] {
+        run(&mut first, &format!("GRANT {right} ON t TO nobody")).await.unwrap();
+        let mut nobody = session(&first.gateway);
+        let begin = format!("SET ROLE nobody; BEGIN ISOLATION LEVEL {level}; SELECT 1 FROM t");
+        run(&mut nobody, &format!("{begin}; {statement}")).await.unwrap();
+        run(&mut first, &format!("REVOKE {right} ON t FROM nobody")).await.unwrap();
+        let error = run(&mut nobody, statement).await.expect_err(statement);
+        assert_eq!(error.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE, "{level}: {statement}");
+    }
+}
+
+#[tokio::test]
+async fn the_client_is_sent_is_superuser_when_the_role_changes() {
+    let mut first = superuser().await;
+    for (statement, value) in [("SET ROLE nobody", "off"), ("RESET ROLE", "on")] {
+        run(&mut first, statement).await.unwrap();
+        assert_eq!(first.take_reported_settings(), [("is_superuser".into(), value.into())]);
+    }
+    let (user, database) = (String::from("nobody"), first.gateway.database().to_owned());
+    let nobody = Executor::open(first.gateway.clone(), Hello { user, database, settings: vec![] });
+    assert!(nobody.unwrap().settings.reported().contains(&("is_superuser", "off".into())));
+}
+
+#[tokio::test]
+async fn view_options_without_effect_raise_a_warning() {
+    let mut first = superuser().await;
+    for (statement, warnings) in [
+        ("CREATE VIEW a WITH (security_barrier, check_option = local) AS SELECT * FROM t", 2),
+        ("ALTER VIEW a SET (security_barrier = on)", 1),
+        ("ALTER VIEW a SET (security_barrier = false)", 0),
+    ] {
+        first.take_notices();
+        run(&mut first, statement).await.unwrap();
+        let severities: Vec<_> = first.take_notices().iter().map(|own| own.severity).collect();
+        assert_eq!(severities, vec!["WARNING"; warnings], "{statement}");
+    }
+}

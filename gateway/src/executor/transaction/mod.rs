@@ -1,0 +1,320 @@
+//! The transaction of a session: its state, the catalog it uses, its modes, savepoints and commit
+//! token. The executor commits it, because a commit also involves cursors and notifications.
+
+mod modes;
+mod open;
+mod savepoints;
+pub(super) mod tokens;
+
+use std::sync::Arc;
+
+use quorate_planner::catalog::databases::Home;
+use quorate_planner::catalog::{CatalogSnapshot, IndexState, TableId};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::{Statement, StatementKind};
+
+use super::advisory::Advisory;
+use super::settings::SessionSettings;
+use crate::Gateway;
+use crate::kvclient::statement_info::StatementInfo;
+use crate::kvclient::{KvClient, Txn};
+use crate::schema::catalog::CatalogStore;
+
+pub(super) use modes::{Modes, on_or_off, spelled};
+pub(super) use open::Open;
+
+/// What `ReadyForQuery` says.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    /// No transaction block.
+    Idle,
+    /// In a transaction block.
+    InTransaction,
+    /// In a transaction block that failed.
+    Failed,
+}
+
+/// The open transaction.
+pub(crate) enum State {
+    /// None.
+    Idle,
+    /// Of one statement (or of what comes before one `Sync`).
+    Implicit(Open),
+    /// Between `BEGIN` and its end.
+    Block(Open),
+    /// A block that failed: only its end is accepted, or going back to a savepoint if it has one.
+    Failed(Option<Open>),
+}
+
+/// The transaction state of a session.
+pub(crate) struct Transaction {
+    kv: Arc<KvClient>,
+    store: Arc<CatalogStore>,
+    home: Home,
+    advisory: Arc<Advisory>,
+    pub(super) state: State,
+    /// The modes of the block that has failed, for `AND CHAIN`.
+    failed_modes: Modes,
+    /// The number of savepoints that the session has set.
+    savepoints_set: u64,
+    /// The savepoint of the last `ROLLBACK TO`, until the session has closed the portals after it.
+    undone_since: Option<u64>,
+}
+
+impl Transaction {
+    /// The state of a new session: no transaction is open.
+    pub(super) fn new(gateway: &Gateway, home: Home, advisory: Arc<Advisory>) -> Self {
+        Self {
+            kv: gateway.kv().clone(),
+            store: gateway.catalog().clone(),
+            home,
+            advisory,
+            state: State::Idle,
+            failed_modes: Modes::default(),
+            savepoints_set: 0,
+            undone_since: None,
+        }
+    }
+
+    /// The open transaction, unless it has failed.
+    pub(super) fn open(&self) -> Option<&Open> {
+        match &self.state {
+            State::Implicit(open) | State::Block(open) => Some(open),
+            State::Idle | State::Failed(_) => None,
+        }
+    }
+
+    /// Ends an implicit transaction after an error, or marks a block as failed. Returns whether the
+    /// block can still be resumed by `ROLLBACK TO`.
+    pub(super) fn fail(&mut self, settings: &SessionSettings) -> bool {
+        if matches!(self.state, State::Block(_)) {
+            self.failed_modes = self.modes(settings);
+        }
+        self.state = match std::mem::replace(&mut self.state, State::Idle) {
+            State::Idle => State::Idle,
+            State::Implicit(open) => {
+                open.txn.end();
+                State::Idle
+            }
+            State::Block(open) => State::Failed(open.after_failure()),
+            State::Failed(open) => State::Failed(open),
+        };
+        matches!(self.state, State::Failed(Some(_)))
+    }
+
+    /// What `ReadyForQuery` says now.
+    pub(crate) fn status(&self) -> Status {
+        match self.state {
+            State::Idle | State::Implicit(_) => Status::Idle,
+            State::Block(_) => Status::InTransaction,
+            State::Failed(_) => Status::Failed,
+        }
+    }
+
+    /// Whether no transaction is open, not even one of what came before the next `Sync`.
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self.state, State::Idle)
+    }
+
+    /// Whether a transaction is open that ends with the next `Sync`.
+    pub(crate) fn is_implicit(&self) -> bool {
+        matches!(self.state, State::Implicit(_))
+    }
+
+    /// Whether a transaction block is open.
+    pub(crate) fn in_block(&self) -> bool {
+        self.status() != Status::Idle
+    }
+
+    pub(crate) fn begin_txn(&self, settings: &SessionSettings, explicit: bool) -> Open {
+        let pin = self.store.pin_of(&self.home);
+        let level = settings.cached().isolation;
+        let txn = Txn::begin_at(self.kv.clone(), explicit, level);
+        Open::new(txn, pin, &self.advisory)
+    }
+
+    /// Begins the open block anew: it has not run anything, as of the same `now()`. Answers whether
+    /// it could: schema changes and savepoints are not begun anew.
+    pub(crate) fn restart_block(&mut self, keep_locks: bool) -> bool {
+        let (begun, token) = match &self.state {
+            State::Block(open) if open.is_plain() => (open.txn.clone(), open.token.clone()),
+            _ => return false,
+        };
+        self.state = State::Block(self.begin_anew(&begun, token, keep_locks));
+        true
+    }
+
+    /// A block in the place of one with this transaction.
+    pub(crate) fn begin_anew(&self, before: &Txn, token: Option<String>, keep_locks: bool) -> Open {
+        let open =
+            Open::new(before.anew(keep_locks), self.store.pin_of(&self.home), &self.advisory);
+        Open { token, ..open }
+    }
+
+    /// A statement begins in the open transaction.
+    pub(crate) fn next_statement(&mut self, settings: &SessionSettings, text: &Arc<str>) {
+        let info = self.statement_info(settings, text);
+        if let State::Implicit(open) | State::Block(open) = &mut self.state {
+            open.txn = Arc::new(open.txn.statement(info));
+        }
+    }
+
+    pub(crate) fn statement_info(
+        &self,
+        settings: &SessionSettings,
+        text: &Arc<str>,
+    ) -> StatementInfo {
+        StatementInfo {
+            application: settings.cached().application_name.clone(),
+            statement: text.clone(),
+            lock_timeout: settings.cached().lock_timeout,
+            session: self.advisory.session(),
+        }
+    }
+
+    /// In a failed block nothing runs but its end.
+    ///
+    /// # Errors
+    /// `25P02`
+    pub(crate) fn refuse_when_failed(&self, statement: &Statement) -> Result<(), SqlError> {
+        if matches!(self.state, State::Failed(_)) && !ends_transaction(statement) {
+            return Err(SqlError::new(
+                SqlState::IN_FAILED_SQL_TRANSACTION,
+                "current transaction is aborted, commands ignored until end of transaction block",
+            ));
+        }
+        Ok(())
+    }
+
+    /// An error that has cut off a statement also tells what it was waiting for.
+    pub(crate) fn cut_off(&self, error: SqlError) -> SqlError {
+        match &self.state {
+            State::Implicit(open) | State::Block(open) => open.txn.cut_off(error),
+            State::Idle | State::Failed(_) => error,
+        }
+    }
+
+    /// Whether the statement shall be begun once more, at a later time.
+    pub(crate) fn was_overtaken(&mut self) -> bool {
+        let (State::Implicit(open) | State::Block(open)) = &mut self.state else { return false };
+        match open.txn.again() {
+            Some(again) => {
+                open.txn = Arc::new(again);
+                true
+            }
+            None => false,
+        }
+    }
+
+    /// The connection ends: what is open is rolled back.
+    pub(crate) fn leave(&mut self) {
+        let before = std::mem::replace(&mut self.state, State::Idle);
+        if let State::Implicit(open) | State::Block(open) | State::Failed(Some(open)) = before {
+            open.txn.end();
+        }
+    }
+
+    pub(crate) fn only_in_a_block(&self, chain: bool, what: &str) -> Result<(), SqlError> {
+        if !chain || self.in_block() {
+            return Ok(());
+        }
+        let message = format!("{what} can only be used in transaction blocks");
+        Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message))
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<CatalogSnapshot> {
+        match &self.state {
+            State::Implicit(open) | State::Block(open) => open.catalog().clone(),
+            State::Idle | State::Failed(_) => self.store.current().of(&self.home),
+        }
+    }
+
+    /// Whether the next statement may go by another catalog than the one before it.
+    pub(crate) fn may_change_catalog(&self) -> bool {
+        match &self.state {
+            State::Idle => true,
+            State::Implicit(open) | State::Block(open) => open.may_change_catalog(),
+            State::Failed(_) => false,
+        }
+    }
+
+    /// A statement that takes a snapshot goes by the newest catalog: its client may have heard of
+    /// schema changes since the transaction began.
+    pub(crate) fn use_newest_catalog(&mut self) {
+        let may = self.may_change_catalog();
+        let (State::Implicit(open) | State::Block(open)) = &mut self.state else { return };
+        let store = &self.store;
+        if may && store.current().version() > open.pin.catalog().version() {
+            open.pin = store.pin_of(&self.home);
+            open.txn.use_catalog(open.pin.right());
+        }
+    }
+
+    /// Writers of a table wait outside while one of its indexes is being built (docs/limits.md).
+    pub(crate) fn refuse_while_building(&self, table: TableId) -> Result<(), SqlError> {
+        let catalog = self.catalog();
+        let Some(table) = catalog.table_by_id(table) else {
+            return Ok(());
+        };
+        if table.before.is_some() || table.held {
+            return Err(quorate_planner::catalog::alter_table::under_way(&table.name));
+        }
+        match table.indexes.iter().find(|index| index.state == IndexState::Building) {
+            None => Ok(()),
+            Some(index) => Err(SqlError::new(
+                SqlState::OBJECT_IN_USE,
+                format!("index \"{}\" of table \"{}\" is being built", index.name, table.name),
+            )
+            .with_hint("Try again when it is complete, or drop it.")
+            .on_table(table.name.clone())),
+        }
+    }
+
+    /// The node's catalog, if it has changed since the open transaction chose its own.
+    pub(crate) fn newer_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
+        let (State::Implicit(open) | State::Block(open)) = &self.state else { return None };
+        let newest = self.store.current();
+        (newest.version() > open.pin.catalog().version()).then(|| newest.of(&self.home))
+    }
+}
+
+/// What the transaction state forbids a statement to do.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Restrictions {
+    /// The statement shares its transaction with others.
+    pub(super) in_transaction: bool,
+    /// The transaction is read-only or reads a historical timestamp.
+    pub(super) read_only: bool,
+}
+
+impl Restrictions {
+    /// Not beside other statements either, with which it would have to be taken back.
+    pub(super) fn outside_a_block(self, what: &str) -> Result<(), SqlError> {
+        if self.in_transaction {
+            return Err(SqlError::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                format!("{what} cannot run inside a transaction block"),
+            )
+            .with_hint("End the transaction first."));
+        }
+        Ok(())
+    }
+
+    /// Fails with `25006` in a read-only transaction.
+    pub(super) fn check_may_write(self, what: &str) -> Result<(), SqlError> {
+        if self.read_only {
+            return Err(SqlError::new(
+                SqlState::READ_ONLY_SQL_TRANSACTION,
+                format!("cannot execute {what} in a read-only transaction"),
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn ends_transaction(statement: &Statement) -> bool {
+    matches!(
+        statement.kind,
+        StatementKind::Commit(_) | StatementKind::Rollback(_) | StatementKind::RollbackTo(_)
+    )
+}

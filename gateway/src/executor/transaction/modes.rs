@@ -1,0 +1,194 @@
+//! The bounds of transactions, and what holds for each: level, read only, deferrable, the moment
+//! of the past.
+
+use std::time::Duration;
+
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::parse::{AsOf, IsolationLevel, Statement};
+use quorate_planner::types::style;
+use quorate_proto::Timestamp;
+
+use super::open::Open;
+use super::{State, Transaction};
+use crate::executor::rows::micros;
+use crate::executor::settings::SessionSettings;
+use crate::kvclient::errors::check_own_clock;
+
+/// What holds for a transaction; `AND CHAIN` hands it on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Modes {
+    /// As the setting spells it.
+    pub(crate) isolation: String,
+    pub(crate) read_only: bool,
+    pub(crate) deferrable: bool,
+    pub(crate) as_of: Option<Timestamp>,
+}
+
+pub(crate) fn on_or_off(on: bool) -> &'static str {
+    if on { "on" } else { "off" }
+}
+
+pub(crate) fn spelled(level: IsolationLevel) -> &'static str {
+    match level {
+        IsolationLevel::ReadCommitted => "read committed",
+        IsolationLevel::RepeatableRead => "repeatable read",
+        IsolationLevel::Serializable => "serializable",
+    }
+}
+
+fn too_late(message: &str) -> SqlError {
+    SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message)
+}
+
+impl Transaction {
+    /// What holds for the open transaction, or for the next.
+    pub(crate) fn modes(&self, settings: &SessionSettings) -> Modes {
+        if let State::Failed(_) = &self.state {
+            // Its settings may have been put back already.
+            return self.failed_modes.clone();
+        }
+        let of = |name: &str| settings.get(name).unwrap_or_default();
+        let mut isolation = of("transaction_isolation");
+        let mut as_of = None;
+        if let State::Implicit(open) | State::Block(open) = &self.state {
+            as_of = open.txn.as_of();
+            // Of one that is under way it is settled.
+            let level = open.txn.isolation();
+            if level != settings.cached().isolation {
+                isolation = spelled(level).to_owned();
+            }
+        }
+        Modes {
+            isolation,
+            read_only: settings.cached().read_only,
+            deferrable: of("transaction_deferrable") == "on",
+            as_of,
+        }
+    }
+
+    /// They hold for the block that has just begun.
+    pub(crate) fn apply_modes(
+        &self,
+        settings: &mut SessionSettings,
+        modes: &Modes,
+    ) -> Result<(), SqlError> {
+        let mut set = |name, value| settings.set(name, Some(value), true, true);
+        set("transaction_isolation", modes.isolation.as_str())?;
+        set("transaction_read_only", on_or_off(modes.read_only))?;
+        set("transaction_deferrable", on_or_off(modes.deferrable))?;
+        let State::Block(open) = &self.state else { return Ok(()) };
+        open.txn.set_isolation(settings.cached().isolation)?;
+        modes.as_of.map_or(Ok(()), |moment| open.txn.set_as_of(moment))
+    }
+
+    /// Sets what holds for the open transaction alone. Outside of a block that is this statement.
+    pub(crate) fn set_own(
+        &self,
+        settings: &mut SessionSettings,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<(), SqlError> {
+        let in_block = self.in_block();
+        let mut changed = settings.clone();
+        // A block does not follow the default any more.
+        let default = changed.get(&format!("default_{name}"))?;
+        let value = value.unwrap_or(&default);
+        changed.set(name, Some(value), local, in_block)?;
+        if !in_block {
+            return Ok(());
+        }
+        if let State::Block(open) = &self.state {
+            let isolation = changed.cached().isolation;
+            if name == "transaction_isolation" && isolation != open.txn.isolation() {
+                if !open.savepoints.is_empty() {
+                    let text =
+                        "SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction";
+                    return Err(too_late(text));
+                }
+                open.txn.set_isolation(isolation)?;
+            }
+            if settings.cached().read_only && !changed.cached().read_only {
+                may_write_again(open)?;
+            }
+        }
+        *settings = changed;
+        Ok(())
+    }
+
+    pub(crate) fn is_historical(&self) -> bool {
+        match &self.state {
+            State::Implicit(open) | State::Block(open) => open.txn.as_of().is_some(),
+            State::Idle | State::Failed(_) => false,
+        }
+    }
+
+    /// A statement reads a moment of the past only as a transaction of its own: others that belong
+    /// to the same one would read it too, without saying so.
+    pub(crate) fn apply_as_of(
+        &self,
+        settings: &SessionSettings,
+        statement: &Statement,
+    ) -> Result<(), SqlError> {
+        match (&statement.as_of, &self.state) {
+            (Some(as_of), State::Implicit(_)) => self.set_as_of(settings, as_of),
+            (Some(_), _) => Err(too_late(
+                "AS OF SYSTEM TIME of a block is said in its BEGIN or SET TRANSACTION",
+            )),
+            (None, State::Implicit(open)) if open.txn.as_of().is_some() => {
+                Err(SqlError::unsupported(
+                    "statements with and without AS OF SYSTEM TIME in one transaction",
+                ))
+            }
+            (None, _) => Ok(()),
+        }
+    }
+
+    /// `DEFERRABLE`: the first statement of a serializable transaction that only reads waits until
+    /// it cannot fail because of others.
+    pub(crate) async fn defer(&self, settings: &SessionSettings) -> Result<(), SqlError> {
+        let (State::Implicit(open) | State::Block(open)) = &self.state else { return Ok(()) };
+        let defers = settings.cached().read_only
+            && open.txn.isolation() == IsolationLevel::Serializable
+            && settings.builtin("transaction_deferrable") == "on";
+        if defers && !open.txn.has_begun() && open.txn.as_of().is_none() {
+            open.txn.defer().await;
+            check_own_clock(self.kv.clock())?;
+        }
+        Ok(())
+    }
+
+    /// Whether a statement reads a moment of the past.
+    pub(crate) fn reads_history(&self, statement: &Statement) -> bool {
+        self.is_historical() || statement.as_of.is_some()
+    }
+
+    /// The open transaction reads a moment of the past.
+    pub(crate) fn set_as_of(
+        &self,
+        settings: &SessionSettings,
+        as_of: &AsOf,
+    ) -> Result<(), SqlError> {
+        let (State::Implicit(open) | State::Block(open)) = &self.state else { return Ok(()) };
+        if !open.savepoints.is_empty() {
+            return Err(too_late("AS OF SYSTEM TIME must be set before the first savepoint"));
+        }
+        let now = micros(self.kv.clock().physical());
+        let moment = style::with(settings.style(), || as_of.moment(now))?;
+        let since_1970 = u64::try_from(moment).unwrap_or(0);
+        open.txn.set_as_of(Timestamp::from_duration(Duration::from_micros(since_1970)))
+    }
+}
+
+/// Whether a block that was read only may become another.
+fn may_write_again(open: &Open) -> Result<(), SqlError> {
+    if !open.savepoints.is_empty() {
+        return Err(too_late(
+            "cannot set transaction read-write mode inside a read-only transaction",
+        ));
+    }
+    if open.txn.has_begun() {
+        return Err(too_late("transaction read-write mode must be set before any query"));
+    }
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! Savepoints of a block: `SAVEPOINT`, `ROLLBACK TO`, `RELEASE`.
+
+use quorate_planner::error::{SqlError, SqlState};
+
+use super::open::Open;
+use super::{State, Transaction};
+use crate::executor::settings::{Saved, SessionSettings};
+use crate::kvclient::Txn;
+use crate::kvclient::txn::TxnMark;
+use crate::schema::in_block::PendingSchema;
+
+/// What `ROLLBACK TO` goes back to.
+pub(crate) struct Savepoint {
+    name: String,
+    /// Which of its session it is.
+    number: u64,
+    mark: TxnMark,
+    settings: Saved,
+    schema: PendingSchema,
+    notifications: (usize, usize),
+}
+
+impl Savepoint {
+    /// Gives up the row locks got since.
+    pub(crate) fn release_locks_since(&self, txn: &Txn) {
+        txn.release_since(&self.mark);
+    }
+}
+
+fn outside_a_block(what: &str) -> SqlError {
+    let message = format!("{what} can only be used in transaction blocks");
+    SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message)
+}
+
+/// The latest savepoint of a name hides earlier ones.
+fn find(open: &Open, name: &str) -> Result<usize, SqlError> {
+    open.savepoints.iter().rposition(|savepoint| savepoint.name == name).ok_or_else(|| {
+        let message = format!("savepoint \"{name}\" does not exist");
+        SqlError::new(SqlState::INVALID_SAVEPOINT, message)
+    })
+}
+
+impl Transaction {
+    pub(crate) fn savepoint(
+        &mut self,
+        settings: &SessionSettings,
+        name: &str,
+    ) -> Result<(), SqlError> {
+        let State::Block(open) = &mut self.state else { return Err(outside_a_block("SAVEPOINT")) };
+        self.savepoints_set += 1;
+        open.savepoints.push(Savepoint {
+            name: name.to_string(),
+            number: self.savepoints_set,
+            mark: open.txn.mark(),
+            settings: settings.saved(),
+            schema: open.schema.clone(),
+            notifications: open.notifications.mark(),
+        });
+        Ok(())
+    }
+
+    /// Also out of a failed block: it goes on as if it had not run what followed the savepoint.
+    pub(crate) fn rollback_to(
+        &mut self,
+        settings: &mut SessionSettings,
+        name: &str,
+    ) -> Result<u64, SqlError> {
+        let (State::Block(open) | State::Failed(Some(open))) = &mut self.state else {
+            return Err(match self.state {
+                State::Failed(None) => {
+                    let message = format!("savepoint \"{name}\" does not exist");
+                    SqlError::new(SqlState::INVALID_SAVEPOINT, message)
+                }
+                _ => outside_a_block("ROLLBACK TO SAVEPOINT"),
+            });
+        };
+        let at = find(open, name)?;
+        // The savepoint itself stays.
+        open.savepoints.truncate(at + 1);
+        let savepoint = &open.savepoints[at];
+        open.txn.back_to(&savepoint.mark);
+        open.schema = savepoint.schema.clone();
+        open.notifications.back_to(savepoint.notifications);
+        settings.back_to(&savepoint.settings);
+        let number = savepoint.number;
+        self.undone_since = Some(number);
+        self.state = match std::mem::replace(&mut self.state, State::Idle) {
+            State::Failed(Some(open)) => State::Block(open),
+            other => other,
+        };
+        Ok(number)
+    }
+
+    /// How many savepoints the session has set so far.
+    pub fn savepoints_set(&self) -> u64 {
+        self.savepoints_set
+    }
+
+    /// The savepoint that was gone back to since the last call, by its number.
+    pub fn take_undone_since(&mut self) -> Option<u64> {
+        self.undone_since.take()
+    }
+
+    pub(crate) fn release(&mut self, name: &str) -> Result<(), SqlError> {
+        let State::Block(open) = &mut self.state else {
+            return Err(outside_a_block("RELEASE SAVEPOINT"));
+        };
+        let at = find(open, name)?;
+        open.savepoints.truncate(at);
+        if open.savepoints.is_empty() {
+            open.txn.forget_marks();
+        }
+        Ok(())
+    }
+}
