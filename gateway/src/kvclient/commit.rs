@@ -194,7 +194,7 @@ impl<M: Machine> Driver<M> {
             let answers = kv.sender().round(requests, ATTEMPT_TIMEOUT).await;
             let waited = kv.clock().monotonic().saturating_sub(began);
             let failed = answers.iter().any(Result::is_err);
-            let is_hopeless = failed && kv.sender().hopeless(waited).is_some();
+            let is_hopeless = failed && kv.sender().health.missing_majority(waited).is_some();
             for (call, answer) in calls.into_iter().zip(answers) {
                 inputs.push(match answer {
                     Ok(body) => Input::Reply(call, body),

@@ -116,8 +116,8 @@ impl KvClient {
         let mut others = range.replicas.iter().map(|r| NodeId(r.node_id)).filter(may);
         match others.clone().find(|node| own == Some(*node)) {
             Some(own) => Some(own),
-            None if self.sender.is_suspect(leader) => {
-                others.find(|node| !self.sender.is_suspect(*node))
+            None if self.sender.health.is_suspect(leader) => {
+                others.find(|node| !self.sender.health.is_suspect(*node))
             }
             None => None,
         }
@@ -130,7 +130,7 @@ impl KvClient {
         let (leader, now) = (NodeId(route.leader_node_id), self.clock().monotonic());
         if known.is_some()
             || leader.0 == 0
-            || self.sender.is_suspect(leader)
+            || self.sender.health.is_suspect(leader)
             || !self.followers.may_answer(range, leader, now)
         {
             return (known, false);
@@ -180,7 +180,7 @@ impl KvClient {
         }
         let asked = vec![addressed(route, body)];
         // Where nobody leads, nobody else answers any sooner.
-        let timeout = match self.sender.is_suspect(NodeId(route.leader_node_id)) {
+        let timeout = match self.sender.health.is_suspect(NodeId(route.leader_node_id)) {
             true => ATTEMPT_TIMEOUT,
             false => FOLLOWER_TIMEOUT,
         };

@@ -536,7 +536,9 @@ impl Locks {
             }
             failure if failure.curable() => {
                 let since = *failing_since.get_or_insert(now);
-                if let Some(silent) = self.kv.sender().hopeless(now.saturating_sub(since)) {
+                if let Some(silent) =
+                    self.kv.sender().health.missing_majority(now.saturating_sub(since))
+                {
                     return Err(errors::no_majority(&silent, "locking rows"));
                 }
                 if now.saturating_sub(since) > READ_TIMEOUT {

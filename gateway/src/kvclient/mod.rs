@@ -25,6 +25,7 @@ pub mod costs;
 pub mod deadlocks;
 pub mod errors;
 pub mod followers;
+mod health;
 pub mod intent;
 pub(crate) mod internal;
 pub mod listing;

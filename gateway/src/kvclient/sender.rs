@@ -1,5 +1,8 @@
 //! Sends requests to the leaders of ranges and heals the route from what comes back.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,12 +16,10 @@ use quorate_proto::{CallError, Connector, NodeId, RetryClass};
 use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::ATTEMPT_TIMEOUT;
 
+use super::health::NodeHealth;
 use super::observed::Observed;
 use super::ranges::{RangeCache, Route};
-use crate::config::{
-    MAJORITY_TIMEOUT, NO_MAJORITY_TTL, SEND_RETRY_PAUSE_MAX, SEND_RETRY_PAUSE_MIN, SUSPECT_TTL,
-    UNRESPONSIVE_TTL,
-};
+use crate::config::{SEND_RETRY_PAUSE_MAX, SEND_RETRY_PAUSE_MIN};
 use crate::runtime;
 
 /// Why a request was not answered.
@@ -61,10 +62,7 @@ pub struct Sender {
     clock: Arc<NodeClock>,
     cluster_id: Bytes,
     cache: Mutex<RangeCache>,
-    /// Nodes that did not answer the last call in time, and until when others are asked rather.
-    doubted: Mutex<BTreeMap<NodeId, Duration>>,
-    /// The last range found without a majority: until when that counts, and who is silent.
-    stuck: Mutex<Option<(Duration, String)>>,
+    pub(super) health: NodeHealth,
     /// Counters.
     pub metrics: SenderMetrics,
 }
@@ -73,12 +71,12 @@ impl Sender {
     /// A sender with an empty range cache.
     pub fn new(connector: Arc<dyn Connector>, clock: Arc<NodeClock>, cluster_id: Bytes) -> Self {
         Self {
+            health: NodeHealth::new(clock.clone()),
             connector,
             clock,
             cluster_id,
             cache: Mutex::new(RangeCache::default()),
-            doubted: Mutex::default(),
-            stuck: Mutex::default(),
+
             metrics: SenderMetrics::default(),
         }
     }
@@ -114,7 +112,7 @@ impl Sender {
         let known = self.connector.node(node).is_some();
         let reply = self.send_in_passing(node, call).await;
         if known && reply.is_err() {
-            self.doubted.lock().insert(node, self.clock.monotonic() + SUSPECT_TTL);
+            self.health.call_failed(node);
         }
         reply
     }
@@ -156,7 +154,7 @@ impl Sender {
         })?;
         self.metrics.calls.fetch_add(1, Ordering::Relaxed);
         let reply = service.call(call).await?;
-        self.doubted.lock().remove(&node);
+        self.health.answered(node);
         self.compare(node, reply)
     }
 
@@ -216,7 +214,7 @@ impl Sender {
     /// The node that leads the range of a key, as far as is known here, unless it is in doubt.
     pub(super) fn known_leader(&self, key: &[u8]) -> Option<NodeId> {
         let leader = self.cache.lock().find(key)?.leader_node_id;
-        (leader != 0).then_some(NodeId(leader)).filter(|node| !self.is_suspect(*node))
+        (leader != 0).then_some(NodeId(leader)).filter(|node| !self.health.is_suspect(*node))
     }
 
     /// The route of the range that holds the keys just below `end`.
@@ -253,9 +251,12 @@ impl Sender {
         let mut why = String::from("no node is known");
         for attempt in 0..LOCATE_ATTEMPTS {
             self.refuse_if_off()?;
-            let (sure, doubted): (Vec<_>, Vec<_>) =
-                self.connector.nodes().into_iter().partition(|node| !self.claim_probe(*node));
-            for node in sure.into_iter().chain(doubted) {
+            let (sure, suspects): (Vec<_>, Vec<_>) = self
+                .connector
+                .nodes()
+                .into_iter()
+                .partition(|node| !self.health.claim_probe(*node));
+            for node in sure.into_iter().chain(suspects) {
                 let body = node_request::Body::Locate(pb::LocateRequest {
                     start: Bytes::copy_from_slice(start),
                     end: Bytes::copy_from_slice(end),
@@ -371,7 +372,7 @@ impl Sender {
                     };
                     if let Err(Failure::Range(e)) = &body {
                         if matches!(e.retry_class(), RetryClass::Here | RetryClass::There) {
-                            self.count_silent(&route);
+                            self.health.count_silent(&route);
                         }
                         self.heal(&route, node, e);
                     }
@@ -383,7 +384,7 @@ impl Sender {
                 tracing::debug!(%node, error = %e, "no answer");
                 let failure = lost(!e.unsent(), e.to_string());
                 let mut answer = |(i, route): (usize, Route)| {
-                    self.count_silent(&route);
+                    self.health.count_silent(&route);
                     self.suspect(&route, node);
                     (i, Err(failure.clone()))
                 };
@@ -421,64 +422,18 @@ impl Sender {
     /// The node to ask: the leader, or any replica while it is not known or does not answer.
     fn target(&self, route: &Route) -> Option<NodeId> {
         let leader = (route.leader_node_id != 0).then_some(NodeId(route.leader_node_id));
-        if let Some(leader) = leader.filter(|leader| !self.claim_probe(*leader)) {
+        if let Some(leader) = leader.filter(|leader| !self.health.claim_probe(*leader)) {
             return Some(leader);
         }
         let replicas = &route.range.replicas;
         let nodes = || replicas.iter().map(|replica| NodeId(replica.node_id));
-        let mut sure: Vec<NodeId> = nodes().filter(|node| !self.claim_probe(*node)).collect();
+        let mut sure: Vec<NodeId> =
+            nodes().filter(|node| !self.health.claim_probe(*node)).collect();
         if sure.is_empty() {
             sure = leader.map_or_else(|| nodes().collect(), |leader| vec![leader]);
         }
         let turn = usize::try_from(self.metrics.calls.load(Ordering::Relaxed)).unwrap_or(0);
         sure.get(turn.checked_rem(sure.len())?).copied()
-    }
-
-    /// Whether a node is in doubt. Who does not call it asks this, and not [`Sender::claim_probe`].
-    pub(super) fn is_suspect(&self, node: NodeId) -> bool {
-        let now = self.clock.monotonic();
-        self.doubted.lock().get(&node).is_some_and(|until| now < *until)
-    }
-
-    /// Notes whether a range that did not do what it was asked has a majority that answers.
-    fn count_silent(&self, route: &Route) {
-        let now = self.clock.monotonic();
-        let doubted = self.doubted.lock();
-        let is_silent = |node: &u64| {
-            doubted.get(&NodeId(*node)).is_some_and(|until| now < *until + UNRESPONSIVE_TTL)
-        };
-        let voters = route.range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
-        let voters: Vec<u64> = voters.map(|replica| replica.node_id).collect();
-        let silent: Vec<u64> = voters.iter().copied().filter(is_silent).collect();
-        if silent.len() * 2 < voters.len().max(1) {
-            return;
-        }
-        let names: Vec<String> = silent.iter().map(|node| NodeId(*node).to_string()).collect();
-        *self.stuck.lock() = Some((now + NO_MAJORITY_TTL, names.join(", ")));
-    }
-
-    /// Whoever has waited for so long while a range has no majority need not wait for longer: the
-    /// nodes that are silent, if there is such a range now.
-    pub(super) fn hopeless(&self, waited: Duration) -> Option<String> {
-        if waited < MAJORITY_TIMEOUT {
-            return None;
-        }
-        let stuck = self.stuck.lock().clone();
-        stuck.filter(|(until, _)| self.clock.monotonic() < *until).map(|(_, silent)| silent)
-    }
-
-    /// Whether a node is better not asked now: a call to one that is frozen takes seconds to fail.
-    /// When the doubt ends, whoever asks first finds out, the others wait for that.
-    fn claim_probe(&self, node: NodeId) -> bool {
-        let now = self.clock.monotonic();
-        match self.doubted.lock().get_mut(&node) {
-            None => false,
-            Some(until) if now < *until => true,
-            Some(until) => {
-                *until = now + ATTEMPT_TIMEOUT;
-                false
-            }
-        }
     }
 
     /// Corrects the cache from an error.
@@ -566,211 +521,5 @@ impl std::fmt::Display for Failure {
             Self::Range(e) => f.write_str(&e.message),
             Self::Lost { why, .. } => f.write_str(why),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::AtomicBool;
-
-    use async_trait::async_trait;
-    use quorate_proto::{NodeService, Timestamp, TxnId};
-    use quorate_txn::config::MAX_CLOCK_OFFSET;
-
-    use super::*;
-    use crate::testing::TestClock;
-
-    /// Two nodes and a range of the whole keyspace.
-    struct Pair {
-        route: Mutex<pb::RangeRoute>,
-        first_is_down: AtomicBool,
-        first_is_ahead: AtomicBool,
-        /// The second node, when it is asked to pass something on.
-        reaches_first: AtomicBool,
-        calls_to_first: AtomicU64,
-    }
-
-    struct Member(Arc<Pair>, NodeId);
-
-    #[async_trait]
-    impl NodeService for Member {
-        async fn call(&self, call: pb::Call) -> Result<pb::Reply, CallError> {
-            let Self(pair, id) = self;
-            if *id == NodeId(1) {
-                pair.calls_to_first.fetch_add(1, Ordering::Relaxed);
-            }
-            if *id == NodeId(1) && pair.first_is_down.load(Ordering::Relaxed) {
-                let why = String::from("it is down");
-                return Err(CallError::Unreachable { node: id.to_string(), why });
-            }
-            let route = pair.route.lock().clone();
-            let node = call.node.map(|_| pb::NodeResponse {
-                body: Some(node_response::Body::Locate(pb::LocateResponse {
-                    routes: vec![route.clone()],
-                    nodes: Vec::new(),
-                })),
-            });
-            let passed_on = call.relay && pair.reaches_first.load(Ordering::Relaxed);
-            let answer = |_| pb::RangeResponse {
-                body: Some(if route.leader_node_id == id.0 || passed_on {
-                    range_response::Body::Heartbeat(pb::HeartbeatResponse {})
-                } else {
-                    let hint = pb::NotLeader {
-                        leader_node_id: route.leader_node_id,
-                        descriptor: route.descriptor.clone(),
-                    };
-                    let mut replicas = route.descriptor.iter().flat_map(|range| &range.replicas);
-                    let knows = replicas.any(|replica| replica.node_id == id.0);
-                    let kind = Kind::NotLeader(if knows { hint } else { pb::NotLeader::default() });
-                    range_response::Body::Error(pb::RangeError::new(kind, "not the leader"))
-                }),
-            };
-            let responses = call.requests.into_iter().map(answer).collect();
-            let ahead = *id == NodeId(1) && pair.first_is_ahead.load(Ordering::Relaxed);
-            let by = if ahead { Duration::from_secs(1) } else { Duration::ZERO };
-            let clock = Timestamp(call.clock).bound_after(by).0;
-            Ok(pb::Reply { node, responses, clock, ..pb::Reply::default() })
-        }
-    }
-
-    struct Both(Arc<Pair>);
-
-    impl Connector for Both {
-        fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
-            Some(Arc::new(Member(self.0.clone(), node)))
-        }
-
-        fn nodes(&self) -> Vec<NodeId> {
-            vec![NodeId(2), NodeId(1)]
-        }
-
-        fn learn(&self, _nodes: &[pb::NodeInfo]) {}
-    }
-
-    fn route(nodes: &[u64], leader_node_id: u64) -> pb::RangeRoute {
-        let replica = |id: &u64| pb::Replica { node_id: *id, peer_id: *id, role: 0 };
-        let descriptor = pb::RangeDescriptor {
-            range_id: 1,
-            epoch: Some(pb::Epoch { conf: nodes.len() as u64, version: 1 }),
-            replicas: nodes.iter().map(replica).collect(),
-            ..pb::RangeDescriptor::default()
-        };
-        pb::RangeRoute { descriptor: Some(descriptor), leader_node_id }
-    }
-
-    fn pair_led_by_the_first(replicas: &[u64]) -> (Arc<Pair>, Sender, Outgoing) {
-        let pair = Arc::new(Pair {
-            route: Mutex::new(route(replicas, 1)),
-            first_is_down: AtomicBool::default(),
-            first_is_ahead: AtomicBool::default(),
-            reaches_first: AtomicBool::default(),
-            calls_to_first: AtomicU64::default(),
-        });
-        let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
-        let sender = Sender::new(Arc::new(Both(pair.clone())), Arc::new(clock), Bytes::new());
-        let beat =
-            pb::HeartbeatRequest { txn_id: TxnId(1).to_bytes(), ..pb::HeartbeatRequest::default() };
-        let key = Bytes::from("k");
-        (pair, sender, Outgoing { key, body: range_request::Body::Heartbeat(beat) })
-    }
-
-    /// A call to a frozen node takes seconds to fail: only one finds that out.
-    #[tokio::test]
-    async fn a_node_that_did_not_answer_is_not_asked_while_others_can_be() {
-        let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
-        let timeout = Duration::from_secs(5);
-        sender.settle(request.clone(), timeout).await.expect("the first node leads");
-        pair.first_is_down.store(true, Ordering::Relaxed);
-        let before = pair.calls_to_first.load(Ordering::Relaxed);
-        let asked = || pair.calls_to_first.load(Ordering::Relaxed) - before;
-        for _ in 0..20 {
-            // The second node still takes the first for the leader.
-            sender.round(vec![request.clone()], ATTEMPT_TIMEOUT).await;
-        }
-        assert_eq!(asked(), 1);
-        *pair.route.lock() = route(&[1, 2], 2);
-        for _ in 0..20 {
-            sender.settle(request.clone(), timeout).await.expect("the second node leads");
-        }
-        assert_eq!(asked(), 1);
-    }
-
-    /// The link to the leader is cut, and not the one between the others.
-    #[tokio::test]
-    async fn a_leader_that_others_reach_answers_through_them() {
-        let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
-        let timeout = Duration::from_secs(5);
-        sender.settle(request.clone(), timeout).await.expect("the first node leads");
-        pair.first_is_down.store(true, Ordering::Relaxed);
-        sender.settle(request.clone(), Duration::ZERO).await.expect_err("nobody passes it on");
-        pair.reaches_first.store(true, Ordering::Relaxed);
-        let before = pair.calls_to_first.load(Ordering::Relaxed);
-        for _ in 0..20 {
-            sender.settle(request.clone(), timeout).await.expect("the second node reaches it");
-        }
-        assert_eq!(pair.calls_to_first.load(Ordering::Relaxed), before);
-    }
-
-    /// Who has waited for a while need not wait for longer, until the others answer again.
-    #[tokio::test]
-    async fn a_range_that_has_lost_its_majority_is_known_until_it_is_back() {
-        let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
-        sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
-        assert_eq!(sender.hopeless(MAJORITY_TIMEOUT), None);
-        pair.first_is_down.store(true, Ordering::Relaxed);
-        sender.settle(request.clone(), Duration::ZERO).await.expect_err("nobody leads");
-        assert_eq!(sender.hopeless(MAJORITY_TIMEOUT).as_deref(), Some("n1"));
-        assert_eq!(sender.hopeless(MAJORITY_TIMEOUT / 2), None, "it may come back");
-        *pair.route.lock() = route(&[1, 2, 3], 2);
-        sender.cache.lock().forget(&request.key);
-        *sender.stuck.lock() = None;
-        sender.settle(request, Duration::ZERO).await.expect("two of three are a majority");
-        assert_eq!(sender.hopeless(MAJORITY_TIMEOUT), None);
-    }
-
-    /// T3: the clock of the leader jumps. A gateway that knows its own to be right goes on with
-    /// whoever leads next; one that does not know answers nothing; one that is off asks nobody.
-    #[tokio::test]
-    async fn a_leader_whose_clock_is_off_is_left_by_who_agrees_with_the_others() {
-        let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
-        let timeout = Duration::from_secs(5);
-        sender.settle(request.clone(), timeout).await.expect("the first node leads");
-        pair.first_is_ahead.store(true, Ordering::Relaxed);
-        let skewed = |answer: Result<_, Failure>| match answer {
-            Err(Failure::Range(e)) => matches!(e.kind, Some(Kind::ClockSkew(_))),
-            _ => false,
-        };
-        assert!(skewed(sender.settle(request.clone(), timeout).await));
-        assert!(sender.clock.refusals() > 0);
-        *pair.route.lock() = route(&[1, 2], 2);
-        sender.clock.set_standing(Standing::Agrees);
-        sender.settle(request.clone(), timeout).await.expect("the second node leads");
-        sender.clock.set_standing(Standing::Off { ahead_us: Some(-812_000) });
-        let before = sender.metrics.calls.load(Ordering::Relaxed);
-        let refused = sender.settle(request.clone(), timeout).await;
-        assert!(matches!(&refused, Err(e) if e.to_string().contains("-812 ms")), "{refused:?}");
-        sender.cache.lock().forget(&request.key);
-        assert!(skewed(sender.settle(request, timeout).await));
-        assert_eq!(sender.metrics.calls.load(Ordering::Relaxed), before);
-    }
-
-    #[tokio::test]
-    async fn a_route_whose_replicas_have_all_moved_is_located_anew() {
-        let (pair, sender, request) = pair_led_by_the_first(&[1]);
-        sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
-        *pair.route.lock() = route(&[2], 2);
-        sender.settle(request.clone(), Duration::ZERO).await.expect_err("it knows of nothing");
-        sender.settle(request, Duration::ZERO).await.expect("the second node leads");
-    }
-
-    /// The route was cached while the range had one replica, and that replica's node dies.
-    #[tokio::test]
-    async fn a_route_whose_replicas_are_all_silent_is_located_anew() {
-        let (pair, sender, request) = pair_led_by_the_first(&[1]);
-        let timeout = Duration::from_secs(5);
-        sender.settle(request.clone(), timeout).await.expect("the first node leads");
-        *pair.route.lock() = route(&[1, 2], 2);
-        pair.first_is_down.store(true, Ordering::Relaxed);
-        sender.settle(request, timeout).await.expect("the second node leads");
     }
 }

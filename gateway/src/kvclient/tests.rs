@@ -1,5 +1,7 @@
 //! Transactions over a cluster in memory: the real state machine and leader, without replication.
 
+mod commits;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,163 +104,6 @@ pub(super) async fn until(mut done: impl FnMut() -> bool) {
         runtime::pause(Duration::from_millis(1)).await;
     }
     panic!("the condition did not come true");
-}
-
-#[tokio::test]
-async fn a_commit_in_one_range_is_one_request_and_leaves_no_lock() {
-    let (node, kv) = cluster();
-    write(&kv, &["a", "b"], "1").await.unwrap();
-    assert_eq!(*node.log.lock(), ["commit"]);
-    assert_eq!(node.locks(), 0);
-    assert_eq!(read(&kv, "b").await, Some(Bytes::from("1")));
-}
-
-#[tokio::test]
-async fn a_commit_in_two_ranges_answers_after_the_prepares_and_resolves_behind() {
-    let (node, kv) = cluster();
-    node.split(b"m");
-    write(&kv, &["a", "z"], "1").await.unwrap();
-    let told_after: Vec<_> = node.log.lock().clone();
-    assert_eq!(told_after.iter().filter(|name| **name == "prepare").count(), 2);
-    until(|| node.locks() == 0).await;
-    until(|| node.log.lock().contains(&"drop_record")).await;
-    assert_eq!(read(&kv, "a").await, Some(Bytes::from("1")));
-    assert_eq!(read(&kv, "z").await, Some(Bytes::from("1")));
-}
-
-#[tokio::test]
-async fn commits_cost_one_consensus_round_and_reads_none() {
-    let (node, kv) = cluster();
-    let rounds = || kv.commits.consensus_rounds.load(std::sync::atomic::Ordering::Relaxed);
-    write(&kv, &["a"], "0").await.unwrap();
-    assert_eq!(rounds(), 1);
-    read(&kv, "a").await;
-    assert_eq!(rounds(), 1);
-    node.split(b"m");
-    // The first attempt is answered with the newer descriptors and proposes nothing.
-    read(&kv, "z").await;
-    write(&kv, &["b", "z"], "1").await.unwrap();
-    assert_eq!(rounds(), 2);
-    let txn = Txn::begin(kv.clone(), true);
-    txn.lock(vec![Bytes::from("y")], for_update()).await.unwrap();
-    txn.write(WriteOp::put("c", "1")).unwrap();
-    kv.clone().commit(txn.intent().unwrap()).await.unwrap();
-    // Something left to check (rule P9): the verdict is replicated before the answer.
-    assert_eq!(rounds(), 4);
-}
-
-#[tokio::test]
-async fn a_lost_answer_is_asked_for_again_and_the_write_happens_once() {
-    let (node, kv) = cluster();
-    let mut lost = 0;
-    node.set_fault(Some(Box::new(move |body| {
-        if matches!(body, Body::Commit(_)) && lost < 3 {
-            lost += 1;
-            return FaultKind::LoseAnswer;
-        }
-        FaultKind::Pass
-    })));
-    let txn = Txn::begin(kv.clone(), true);
-    txn.write(WriteOp::insert("a", "1")).unwrap();
-    // A retry that met its own row would say 23505.
-    kv.clone().commit(txn.intent().unwrap()).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_commit_nobody_answers_is_unknown_and_never_a_failure() {
-    let (node, kv) = cluster();
-    node.set_fault(Some(Box::new(|body| match body {
-        Body::Read(_) => FaultKind::Pass,
-        _ => FaultKind::LoseAnswer,
-    })));
-    let error = write(&kv, &["a"], "1").await.unwrap_err();
-    assert_eq!(error.sqlstate, SqlState::STATEMENT_COMPLETION_UNKNOWN);
-    node.set_fault(None);
-    assert_eq!(read(&kv, "a").await, Some(Bytes::from("1")));
-}
-
-#[tokio::test]
-async fn a_write_over_a_newer_version_is_40001_with_table_and_key() {
-    let (_, kv) = cluster();
-    write(&kv, &["a"], "0").await.unwrap();
-    let txn = Txn::begin(kv.clone(), true);
-    txn.get(vec![Bytes::from("a")]).await.unwrap();
-    txn.write(WriteOp::put("a", "mine")).unwrap();
-    write(&kv, &["a"], "theirs").await.unwrap();
-    let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
-    assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
-    assert_eq!(error.table.as_deref(), Some("t"));
-    assert!(error.detail.as_ref().unwrap().contains("(k)=(a)"), "{error:?}");
-    assert_eq!(read(&kv, "a").await, Some(Bytes::from("theirs")));
-}
-
-#[tokio::test]
-async fn an_insert_over_a_row_is_23505() {
-    let (_, kv) = cluster();
-    write(&kv, &["a"], "0").await.unwrap();
-    let txn = Txn::begin(kv.clone(), true);
-    txn.write(WriteOp::insert("a", "1")).unwrap();
-    let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
-    assert_eq!(error.sqlstate, SqlState::UNIQUE_VIOLATION);
-    assert_eq!(error.detail.as_deref(), Some("Key (k)=(a) already exists."));
-}
-
-/// Which of the two ranges is asked first must not decide between "try again" and "it is there".
-#[tokio::test]
-async fn a_row_inserted_since_its_absence_was_read_is_40001() {
-    let (node, kv) = cluster();
-    node.split(b"m");
-    write(&kv, &["counter"], "1").await.unwrap();
-    let txn = Txn::begin(kv.clone(), true);
-    // Takes the next number, sees that no row has it, and inserts one.
-    txn.get(vec![Bytes::from("counter"), Bytes::from("row1")]).await.unwrap();
-    txn.write(WriteOp::put("counter", "2")).unwrap();
-    txn.write(WriteOp::insert("row1", "mine")).unwrap();
-    write(&kv, &["row1"], "theirs").await.unwrap();
-    let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
-    assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
-    assert!(error.detail.as_ref().unwrap().contains("(k)=(row1)"), "{error:?}");
-}
-
-#[tokio::test]
-async fn a_reader_finishes_the_commit_of_a_dead_coordinator() {
-    let (node, kv) = cluster();
-    node.split(b"m");
-    // Prepared everywhere, acknowledged, and then the coordinator is never heard of again.
-    node.set_fault(Some(Box::new(|body| match body {
-        Body::Verdict(_) | Body::Resolve(_) | Body::Heartbeat(_) | Body::Hint(_) => {
-            FaultKind::LoseRequest
-        }
-        _ => FaultKind::Pass,
-    })));
-    write(&kv, &["a", "z"], "1").await.unwrap();
-    assert_eq!(node.locks(), 2);
-    node.set_fault(None);
-    assert_eq!(read(&kv, "z").await, Some(Bytes::from("1")));
-    assert_eq!(read(&kv, "a").await, Some(Bytes::from("1")));
-    until(|| node.locks() == 0).await;
-}
-
-#[tokio::test]
-async fn a_half_prepared_transaction_of_a_dead_coordinator_is_aborted() {
-    let (node, kv) = cluster();
-    node.split(b"m");
-    let mut prepares = 0;
-    node.set_fault(Some(Box::new(move |body| {
-        prepares += usize::from(matches!(body, Body::Prepare(_)));
-        match body {
-            Body::Prepare(p) if p.record == 0 => FaultKind::LoseRequest,
-            Body::Prepare(_) if prepares <= 2 => FaultKind::Pass,
-            Body::Read(_) => FaultKind::Pass,
-            _ => FaultKind::LoseRequest,
-        }
-    })));
-    let error = write(&kv, &["a", "z"], "1").await.unwrap_err();
-    assert_eq!(error.sqlstate, SqlState::STATEMENT_COMPLETION_UNKNOWN);
-    node.set_fault(None);
-    assert_eq!(read(&kv, "a").await, None);
-    assert_eq!(read(&kv, "z").await, None);
-    until(|| node.locks() == 0).await;
 }
 
 #[tokio::test]
@@ -632,18 +477,6 @@ async fn a_read_that_moved_above_the_physical_clock_waits_for_it() {
     assert_eq!(clock_waits(&kv), waits + 1);
 }
 
-/// P10: prepares for ranges led by one node travel in one call.
-#[tokio::test]
-async fn prepares_for_one_node_share_a_call() {
-    let (node, kv) = cluster();
-    node.split(b"m");
-    read(&kv, "a").await;
-    read(&kv, "z").await;
-    node.calls.lock().clear();
-    write(&kv, &["a", "z"], "1").await.unwrap();
-    assert_eq!(node.calls.lock()[0], 2);
-}
-
 /// Reads of one statement in parallel: one that moves the timestamp must not leave another's row
 /// behind that was read before.
 #[tokio::test]
@@ -722,77 +555,4 @@ async fn a_read_that_comes_back_while_others_are_checked_is_checked_too() {
             assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
         }
     }
-}
-
-/// A prepare by hand, of a coordinator that is never heard of again.
-async fn prepare_by_hand(kv: &Arc<KvClient>, id: u128, keys: &[&'static str]) -> Timestamp {
-    let all: Vec<Bytes> = keys.iter().map(|key| Bytes::from(*key)).collect();
-    let meta = pb::TxnMeta {
-        txn_id: TxnId(id).to_bytes(),
-        anchor: all[0].clone(),
-        commit_start: kv.clock().now().0,
-    };
-    let read_at = kv.clock().now().0;
-    let mut greatest = Timestamp::ZERO;
-    for key in &all {
-        let write = pb::Write {
-            key: key.clone(),
-            value: Bytes::from("left"),
-            read_at,
-            ..Default::default()
-        };
-        let at_anchor = *key == all[0];
-        let body = Body::Prepare(pb::PrepareRequest {
-            txn: Some(meta.clone()),
-            writes: vec![write],
-            record: i32::from(at_anchor),
-            keys: if at_anchor { all.clone() } else { Vec::new() },
-            lock_owner: Bytes::new(),
-            who: None,
-        });
-        let request = Outgoing { key: key.clone(), body };
-        match kv.sender().settle(request, ATTEMPT_TIMEOUT).await.unwrap() {
-            pb::range_response::Body::Prepare(pb::PrepareResponse {
-                outcome: Some(pb::prepare_response::Outcome::MinCommitTs(ts)),
-            }) => greatest = greatest.max(Timestamp(ts)),
-            other => panic!("{other:?}"),
-        }
-    }
-    greatest
-}
-
-/// P3, P4, P11: a sweep finishes what a dead coordinator left, and nothing of a living one.
-#[tokio::test]
-async fn what_a_dead_coordinator_left_is_finished_by_a_sweep() {
-    let physical = TestClock::new();
-    let clock = node_clock(physical.clone());
-    let (node, kv) = cluster_of(clock.clone(), clock);
-    node.split(b"m");
-    prepare_by_hand(&kv, 7, &["a", "z"]).await;
-    assert_eq!(node.leftovers().len(), 3, "a record and two locks");
-    kv.clean_up(node.leftovers()).await;
-    assert_eq!(node.locks(), 2, "it may be alive");
-    let asked = node.log.lock().iter().filter(|name| **name == "lookup").count();
-    assert_eq!(asked, 1, "for all of its locks");
-    physical.advance(TXN_TTL);
-    kv.clean_up(node.leftovers()).await;
-    assert_eq!((node.locks(), node.leftovers()), (0, Vec::new()));
-    assert_eq!(read(&kv, "z").await, Some(Bytes::from("left")));
-    // Decided, and then nobody resolved it.
-    let ts = prepare_by_hand(&kv, 8, &["b", "y"]).await;
-    let meta = node.leftovers().into_iter().find_map(|left| match left {
-        AbandonedTxn::Undecided { txn, .. } => Some(txn.to_pb()),
-        AbandonedTxn::Unresolved { .. } => None,
-    });
-    let verdict = Some(pb::Verdict { committed_ts: ts.0 });
-    let body = Body::Verdict(pb::VerdictRequest { txn: meta, verdict, resolve: Vec::new() });
-    let request = Outgoing { key: Bytes::from("b"), body };
-    kv.sender().settle(request, ATTEMPT_TIMEOUT).await.unwrap();
-    let records = node.leftovers().into_iter();
-    let records: Vec<_> =
-        records.filter(|left| matches!(left, AbandonedTxn::Unresolved { .. })).collect();
-    assert_eq!(records.len(), 1);
-    kv.clean_up(records).await;
-    assert_eq!((node.locks(), node.leftovers()), (0, Vec::new()));
-    assert_eq!(read(&kv, "y").await, Some(Bytes::from("left")));
 }

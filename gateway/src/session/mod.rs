@@ -14,9 +14,11 @@
 //!   the next batch is asked for when they are written out.
 
 mod copying;
+mod extended;
 pub mod output;
 pub mod portals;
 pub mod retry;
+mod simple;
 mod statement_retry;
 mod transaction_retry;
 
@@ -40,7 +42,7 @@ use crate::pg::cancel::Registration;
 use crate::shutdown::{Stage, Stopping};
 use crate::{Gateway, runtime};
 use output::{Answer, Mark, Output};
-use portals::{Binding, Failure, Portal, Portals};
+use portals::{Binding, Failure, Portals};
 use statement_retry::Replay;
 use transaction_retry::ReplayLog;
 
@@ -308,80 +310,6 @@ impl Session {
         Ok(out.flush().await?)
     }
 
-    async fn text<O: Output>(&mut self, text: &str, out: &mut O) -> Result<(), Failure> {
-        self.portals.drop_unnamed();
-        self.is_text = true;
-        let done = self.statements(text, out).await;
-        (self.is_text, self.in_list) = (false, false);
-        self.end_request(done, out).await
-    }
-
-    async fn statements<O: Output>(&mut self, text: &str, out: &mut O) -> Result<(), Failure> {
-        self.restart_deadline();
-        let statements = self.executor.split(text)?;
-        // Parsing counts for the first statement.
-        self.keeps_deadline = true;
-        self.in_list = statements.len() > 1;
-        match self.may_repeat_all(&statements) {
-            true => self.text_repeatable(&statements, out).await,
-            false => self.run_all(statements, out).await,
-        }
-    }
-
-    async fn run_all<O: Output>(
-        &mut self,
-        statements: Vec<Statement>,
-        out: &mut O,
-    ) -> Result<(), Failure> {
-        let last = statements.len().saturating_sub(1);
-        for (i, statement) in statements.into_iter().enumerate() {
-            if !std::mem::replace(&mut self.keeps_deadline, true) {
-                self.restart_deadline();
-            }
-            let prepared = self.prepare(statement, &[]).await?;
-            let (before, mut retry) = (out.mark(), self.retry());
-            while let Err(failure) = self.run_one(&prepared, i == last, out).await {
-                self.replay_block(failure, &prepared, before, &mut retry, out).await?;
-            }
-        }
-        self.end_implicit(out).await
-    }
-
-    async fn run_one<O: Output>(
-        &mut self,
-        prepared: &Arc<PreparedStatement>,
-        last: bool,
-        out: &mut O,
-    ) -> Result<(), Failure> {
-        let idle = self.executor.txn.is_idle();
-        let outcome = self.run(prepared, Vec::new(), false, out).await?;
-        self.put_asides(out)?;
-        self.forget_statements();
-        let (tag, rows) = match outcome {
-            Outcome::Empty => return Ok(out.put(Answer::Empty)?),
-            Outcome::Command { tag, rows } => (Some(tag), rows),
-            Outcome::Rows(rows) => (None, Some(rows)),
-            Outcome::Copy(copying) => (Some(Box::pin(self.copy(copying, out)).await?), None),
-        };
-        let (mut sent, mut formats) = (0, Vec::new());
-        let mut from = out.mark();
-        if let Some(mut rows) = rows {
-            formats = vec![Format::Text; rows.columns.len()];
-            out.put(Answer::Columns(&rows.columns, &formats))?;
-            from = out.mark();
-            sent = self.send_rows(&mut rows, &formats, usize::MAX, out).await?.0;
-        }
-        // Its commit is none of its time.
-        self.executor.statement_ended(tag.as_deref().map_or(sent, counted));
-        if last {
-            self.end_implicit(out).await?;
-        }
-        out.put(Answer::Complete(tag.unwrap_or_else(|| format!("SELECT {sent}"))))?;
-        let given = self.given(out, from);
-        self.remember(prepared, idle, Vec::new(), &formats, given);
-        Ok(())
-    }
-
     /// What `DEALLOCATE`, `DISCARD ALL` and `ROLLBACK TO` asked for.
     fn forget_statements(&mut self) {
         if let Some(savepoint) = self.executor.txn.take_undone_since() {
@@ -553,142 +481,6 @@ impl Session {
             done = out.flush() => Ok(done?),
             () = passed(left) => Err(timed_out().into()),
         }
-    }
-
-    async fn parse(
-        &mut self,
-        name: String,
-        text: &str,
-        types: &[u32],
-        out: &mut impl Output,
-    ) -> Result<(), Failure> {
-        if !name.is_empty() && self.portals.statement(&name).is_some() {
-            return Err(duplicate(&name).into());
-        }
-        self.restart_deadline();
-        let mut statements = self.executor.split(text)?;
-        if statements.len() > 1 {
-            return Err(SqlError::syntax(
-                "cannot insert multiple commands into a prepared statement",
-            )
-            .into());
-        }
-        let statement = statements.pop().ok_or_else(|| SqlError::syntax("no statement"))?;
-        let prepared = self.prepare(statement, types).await?;
-        self.portals.put_statement(name, prepared);
-        self.put_asides(out)?;
-        Ok(out.put(Answer::Parsed)?)
-    }
-
-    async fn execute_named<O: Output>(
-        &mut self,
-        name: String,
-        limit: usize,
-        out: &mut O,
-    ) -> Result<(), Failure> {
-        self.replay = None;
-        let alone = limit == usize::MAX && self.executor.txn.is_idle();
-        match alone.then(|| self.portals.bound(&name)).flatten() {
-            Some(bound) if self.may_repeat(bound.prepared.kind()) => {
-                return self.execute_repeatable(name, bound, out).await;
-            }
-            _ => {}
-        }
-        let bound = self.block.is_some().then(|| self.portals.bound(&name)).flatten();
-        let (before, mut retry) = (out.mark(), self.retry());
-        while let Err(failure) = self.execute_portal(name.clone(), limit, out).await {
-            let Some(bound) = &bound else { return Err(failure) };
-            self.replay_block(failure, &bound.prepared, before, &mut retry, out).await?;
-            self.portals.put_portal(name.clone(), bound.portal());
-        }
-        Ok(())
-    }
-
-    /// Runs the statement of a portal; `false` if there is none.
-    async fn begin_portal<O: Output>(
-        &mut self,
-        portal: &mut Portal,
-        in_portions: bool,
-        out: &mut O,
-    ) -> Result<bool, Failure> {
-        // It ends with what is undone of what it may have seen.
-        portal.savepoints = self.executor.txn.savepoints_set();
-        let (prepared, params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
-        match self.run(&prepared, params, in_portions, out).await? {
-            Outcome::Empty => {
-                out.put(Answer::Empty)?;
-                return Ok(false);
-            }
-            Outcome::Command { tag, rows } => (portal.tag, portal.rows) = (Some(tag), rows),
-            Outcome::Rows(rows) => portal.rows = Some(rows),
-            Outcome::Copy(copying) => portal.tag = Some(Box::pin(self.copy(copying, out)).await?),
-        }
-        self.put_asides(out)?;
-        self.forget_statements();
-        Ok(true)
-    }
-
-    async fn execute_portal<O: Output>(
-        &mut self,
-        name: String,
-        limit: usize,
-        out: &mut O,
-    ) -> Result<(), Failure> {
-        // The portal is out of the map while it runs and goes back unless it fails.
-        let mut portal = self.portals.take_portal(&name)?;
-        let (idle, fresh) = (self.executor.txn.is_idle(), portal.is_fresh());
-        if !fresh
-            && let Err(error) = self.executor.txn.refuse_when_failed(&portal.prepared.statement)
-        {
-            self.portals.put_portal(name, portal);
-            return Err(error.into());
-        }
-        let remembered = self.block.is_some();
-        let params = if remembered { portal.params.clone() } else { Vec::new() };
-        if fresh {
-            if !self.begin_portal(&mut portal, limit != usize::MAX, out).await? {
-                self.portals.put_portal(name, portal);
-                return Ok(());
-            }
-        } else {
-            self.executor.recorder.resume_statement();
-            // Each portion has the whole time.
-            self.restart_deadline();
-        }
-        let from = out.mark();
-        let (sent, finished) = match &mut portal.rows {
-            Some(rows) => {
-                let formats = portal.formats.clone();
-                self.send_rows(rows, &formats, limit, out).await?
-            }
-            None => (0, true),
-        };
-        portal.sent += sent;
-        let mut changed = sent;
-        if finished {
-            let mark = out.mark();
-            let tag = portal.tag.clone().unwrap_or_else(|| format!("SELECT {sent}"));
-            changed = changed.max(counted(&tag));
-            out.put(Answer::Complete(tag))?;
-            // Only what the next `Sync` commits may still be taken back.
-            let held = self.held.filter(|held| out.length_since(*held).is_some());
-            self.held = self.executor.txn.is_implicit().then(|| held.unwrap_or(mark));
-        } else {
-            out.put(Answer::Suspended)?;
-        }
-        self.executor.statement_ended(changed);
-        match (fresh, finished) {
-            (true, true) => {
-                let given = self.given(out, from);
-                self.remember(&portal.prepared, idle, params, &portal.formats, given);
-            }
-            // A portal that had given everything gives nothing more.
-            (false, true) if sent == 0 => {}
-            // In portions: not to be compared.
-            _ => self.block = None,
-        }
-        self.portals.put_portal(name, portal);
-        Ok(())
     }
 }
 

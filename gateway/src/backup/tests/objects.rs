@@ -1,0 +1,198 @@
+//! Backups of objects other than tables: types, sequences, views, schemas, roles and databases.
+
+use super::*;
+
+const OBJECTS: &str = "CREATE TYPE mood AS ENUM ('sad', 'happy');
+    ALTER TYPE mood ADD VALUE 'ok' BEFORE 'happy';
+    CREATE DOMAIN moods AS mood CHECK (value <> 'sad');
+    CREATE TABLE counted (id serial PRIMARY KEY, m mood, l mood[], d moods, CHECK (id < 100));
+    INSERT INTO counted (m, l, d) VALUES ('ok', '{happy,ok}', 'happy'), ('sad', NULL, 'ok');
+    ALTER TABLE counted ADD COLUMN late int NOT NULL DEFAULT 7;
+    CREATE SEQUENCE alone START WITH 5; SELECT nextval('alone')";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn types_conditions_and_sequences_come_back_with_their_tables() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok(OBJECTS).await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    // Other ids there, and the same type already.
+    to.ok("CREATE TABLE other (a int); CREATE TYPE mood AS ENUM ('sad', 'happy');
+        ALTER TYPE mood ADD VALUE 'ok' BEFORE 'happy'")
+        .await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    for query in [
+        "SELECT id, m::text, l::text, d::text, late FROM counted ORDER BY m",
+        "SELECT max(m)::text FROM counted",
+        "SELECT count(*) FROM pg_type WHERE typname IN ('mood', 'moods')",
+    ] {
+        assert_eq!(to.ok(query).await, from.ok(query).await, "{query}");
+    }
+    let next = "INSERT INTO counted (m) VALUES ('happy') RETURNING id > 2";
+    assert_eq!(to.ok(next).await, ["true"]);
+    assert_eq!(to.ok("SELECT nextval('alone') > 5").await, ["true"]);
+    for wrong in ["INSERT INTO counted (d) VALUES ('sad')", "INSERT INTO counted (id) VALUES (100)"]
+    {
+        assert_eq!(to.refused(wrong).await.sqlstate, SqlState::CHECK_VIOLATION, "{wrong}");
+    }
+    to.ok("ALTER TYPE mood ADD VALUE 'more'; INSERT INTO counted (m, d) VALUES ('more', 'more')")
+        .await;
+    to.ok("ALTER TABLE counted ADD COLUMN more moods").await;
+    // Another type of the same name.
+    let third = cluster();
+    third.ok("CREATE TYPE mood AS ENUM ('sad')").await;
+    let refused = third.refused(&format!("RESTORE FROM {url}")).await;
+    assert_eq!(refused.sqlstate, SqlState::DUPLICATE_OBJECT);
+    assert!(third.gateway.markers.list().await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn views_and_what_is_computed_come_back() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE TABLE t (id int PRIMARY KEY, name text,
+            upper text GENERATED ALWAYS AS (upper(name)) STORED);
+        CREATE UNIQUE INDEX ON t (lower(name)) WHERE id < 10;
+        INSERT INTO t VALUES (1, 'Ann'), (2, 'Bob'), (11, 'ann');
+        CREATE VIEW v AS SELECT * FROM t WHERE id < 10; CREATE VIEW w AS SELECT count(*) n FROM v;
+        CREATE MATERIALIZED VIEW m AS SELECT upper FROM v; ALTER TABLE t ADD COLUMN later int")
+        .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    to.ok("CREATE TABLE other (a int)").await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    for query in ["SELECT * FROM v ORDER BY id", "SELECT n FROM w", "SELECT * FROM m ORDER BY 1"] {
+        assert_eq!(to.ok(query).await, from.ok(query).await, "{query}");
+    }
+    let taken = to.refused("INSERT INTO t VALUES (3, 'BOB')").await;
+    assert_eq!(taken.sqlstate, SqlState::UNIQUE_VIOLATION);
+    assert_eq!(to.ok("INSERT INTO t VALUES (12, 'BOB') RETURNING upper").await, ["BOB"]);
+    to.ok("REFRESH MATERIALIZED VIEW m").await;
+    let used = to.refused("DROP TABLE t").await;
+    assert_eq!(used.sqlstate, SqlState::DEPENDENT_OBJECTS_STILL_EXIST);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn schemas_come_back_with_what_they_hold() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE SCHEMA app; CREATE SCHEMA \"Empty one\"; COMMENT ON SCHEMA app IS 'ours';
+        CREATE TYPE app.mood AS ENUM ('sad', 'ok');
+        CREATE TABLE app.t (id serial PRIMARY KEY, m app.mood); CREATE TABLE t (id int);
+        INSERT INTO app.t (m) VALUES ('ok'); INSERT INTO t VALUES (7);
+        CREATE VIEW app.v AS SELECT id, m FROM app.t")
+        .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    // One of them is there already.
+    to.ok("CREATE SCHEMA app").await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    for query in [
+        "SELECT * FROM app.v",
+        "SELECT * FROM t",
+        "SELECT nspname FROM pg_namespace WHERE nspname ILIKE ANY ('{app,empty%}') ORDER BY 1",
+    ] {
+        assert_eq!(to.ok(query).await, from.ok(query).await, "{query}");
+    }
+    to.ok("INSERT INTO app.t (m) VALUES ('sad')").await;
+    to.ok("DROP SCHEMA app CASCADE; DROP SCHEMA \"Empty one\"").await;
+    assert_eq!(to.ok("SELECT * FROM t").await, ["7"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn roles_come_back_with_their_rights() {
+    let (from, (_folder, url)) = (cluster(), place());
+    from.ok("CREATE ROLE boss SUPERUSER; CREATE ROLE bob").await;
+    from.ok("CREATE ROLE ann LOGIN PASSWORD 'x' IN ROLE boss").await;
+    from.ok("CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t VALUES (1, 2)").await;
+    from.ok("ALTER TABLE t OWNER TO ann; GRANT SELECT (a) ON t TO bob").await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    for (what, can) in [("", "ann|true|1"), ("TABLE t ", "ann|false|0")] {
+        let to = cluster();
+        to.ok(&format!("RESTORE {what}FROM {url}")).await;
+        // A role that comes with a single table owns it, and cannot do anything else.
+        let role = "SELECT tableowner, rolcanlogin, (SELECT count(*) FROM pg_auth_members)
+            FROM pg_tables JOIN pg_authid ON rolname = tableowner WHERE tablename = 't'";
+        assert_eq!(to.ok(role).await, [can], "{what}");
+        assert_eq!(to.ok("SET ROLE bob; SELECT a FROM t").await, ["1"]);
+        let denied = to.refused("SET ROLE bob; SELECT b FROM t").await;
+        assert_eq!(denied.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn databases_are_apart_copied_and_in_backups() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (7)").await;
+    from.ok("CREATE DATABASE shop").await;
+    let make = "CREATE SCHEMA app; CREATE TYPE mood AS ENUM ('sad', 'ok');
+        CREATE TABLE t (id serial PRIMARY KEY, m mood DEFAULT 'ok');
+        CREATE TABLE app.u (t int REFERENCES t, v text UNIQUE);
+        INSERT INTO t VALUES (DEFAULT), (DEFAULT); INSERT INTO app.u VALUES (2, 'x');
+        CREATE VIEW w AS SELECT v, m FROM app.u JOIN t ON t = id";
+    from.run_in("shop", make).await.unwrap();
+    from.ok("CREATE DATABASE copy TEMPLATE shop").await;
+    from.run_in("copy", "INSERT INTO t (m) VALUES ('sad'); DELETE FROM t WHERE id = 1")
+        .await
+        .unwrap();
+    assert_eq!(from.ok("SELECT * FROM t").await, ["7"]);
+    assert_eq!(
+        from.run_in("shop", "SELECT id, m::text FROM t ORDER BY id").await.unwrap(),
+        ["1|ok", "2|ok"]
+    );
+    let refused = |rows: Result<Vec<String>, SqlError>| rows.unwrap_err().sqlstate;
+    let taken = from.run_in("copy", "INSERT INTO app.u VALUES (2, 'x')").await;
+    assert_eq!(refused(taken), SqlState::UNIQUE_VIOLATION);
+    let parent = from.run_in("copy", "DELETE FROM t WHERE id = 2").await;
+    assert_eq!(refused(parent), SqlState::FOREIGN_KEY_VIOLATION);
+    assert_eq!(refused(from.run_in("none", "SELECT 1").await), SqlState::INVALID_CATALOG_NAME);
+    assert_eq!(refused(from.run("CREATE DATABASE shop").await), SqlState::DUPLICATE_DATABASE);
+    assert_eq!(refused(from.run_in("shop", "DROP DATABASE shop").await), SqlState::OBJECT_IN_USE);
+
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    for (database, query) in [
+        ("quorate", "SELECT * FROM t"),
+        ("shop", "SELECT * FROM w"),
+        ("copy", "SELECT m FROM t ORDER BY id"),
+        ("copy", "SELECT datname FROM pg_database ORDER BY 1"),
+    ] {
+        let (there, here) = (to.run_in(database, query).await, from.run_in(database, query).await);
+        assert_eq!(there.unwrap(), here.unwrap(), "{database}: {query}");
+    }
+    to.ok("DROP DATABASE shop; DROP DATABASE copy").await;
+    assert_eq!(refused(to.run_in("shop", "SELECT 1").await), SqlState::INVALID_CATALOG_NAME);
+    assert_eq!(to.tables().await.len(), 1);
+}
+
+/// Each gateway takes values of its own, and none gives one that another has given.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_of_a_sequence_is_given_once_by_whichever_gateway() {
+    let one = cluster();
+    one.ok("CREATE TABLE t (id serial PRIMARY KEY, by int)").await;
+    let connector = Arc::new(OneNode(one.node.clone()));
+    let clock = one.gateway.kv().clock().clone();
+    let gateway = Gateway::new(connector, clock, Bytes::new(), SAFE_POINT_LAG);
+    let two = Cluster { physical: one.physical.clone(), node: one.node.clone(), gateway };
+    for _ in 0..3 {
+        one.ok("INSERT INTO t (by) SELECT 1 FROM generate_series(1, 50)").await;
+        two.ok("INSERT INTO t (by) SELECT 2 FROM generate_series(1, 50)").await;
+    }
+    assert_eq!(one.ok("SELECT count(*), count(DISTINCT by) FROM t").await, ["300|2"]);
+    one.ok("SELECT setval('t_id_seq', 10000)").await;
+    assert_eq!(one.ok("INSERT INTO t (by) VALUES (3) RETURNING id").await, ["10001"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn composite_types_and_hash_partitions_come_back() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE TYPE mood AS ENUM ('sad'); CREATE TYPE pair AS (m mood, r int4range);
+        CREATE TABLE u (k jsonb PRIMARY KEY, p pair[], n money UNIQUE DEFERRABLE);
+        INSERT INTO u VALUES ('1', ARRAY['(sad,empty)'::pair], '1');
+        CREATE TABLE h (b int) PARTITION BY HASH (b);
+        CREATE TABLE h0 PARTITION OF h FOR VALUES WITH (MODULUS 1, REMAINDER 0)")
+        .await;
+    from.ok(&format!("BACKUP TABLE u, h INTO {url}")).await;
+    to.ok("CREATE TABLE other (a int)").await;
+    to.ok(&format!("RESTORE TABLE u, h FROM {url}")).await;
+    assert_eq!(to.ok("SELECT (p[1]).m = 'sad'::mood FROM u WHERE k = '1.0'").await, ["true"]);
+    let twice = to.refused("INSERT INTO u VALUES ('2', NULL, '1')").await;
+    assert_eq!(twice.sqlstate, SqlState::UNIQUE_VIOLATION);
+    to.ok("INSERT INTO h VALUES (7)").await;
+    assert_eq!(to.ok("SELECT b FROM h0").await, ["7"]);
+}

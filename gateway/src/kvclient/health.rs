@@ -1,0 +1,86 @@
+//! Tracks the nodes that have stopped answering, so that requests avoid them and statements stop
+//! waiting for a range that has lost its majority.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_proto::{NodeId, pb};
+use quorate_txn::clock::NodeClock;
+use quorate_txn::config::ATTEMPT_TIMEOUT;
+
+use super::ranges::Route;
+use crate::config::{MAJORITY_TIMEOUT, NO_MAJORITY_TTL, SUSPECT_TTL, UNRESPONSIVE_TTL};
+
+/// What this gateway has observed about the availability of nodes.
+pub(super) struct NodeHealth {
+    clock: Arc<NodeClock>,
+    /// Nodes whose last call failed, and the time until which other replicas are preferred.
+    suspects: Mutex<BTreeMap<NodeId, Duration>>,
+    /// For the last range found without a majority: when that finding expires, and the silent nodes.
+    pub(super) no_majority: Mutex<Option<(Duration, String)>>,
+}
+
+impl NodeHealth {
+    pub(super) fn new(clock: Arc<NodeClock>) -> Self {
+        Self { clock, suspects: Mutex::default(), no_majority: Mutex::default() }
+    }
+
+    /// Records that a call to the node failed.
+    pub(super) fn call_failed(&self, node: NodeId) {
+        self.suspects.lock().insert(node, self.clock.monotonic() + SUSPECT_TTL);
+    }
+
+    /// Records that the node answered.
+    pub(super) fn answered(&self, node: NodeId) {
+        self.suspects.lock().remove(&node);
+    }
+
+    /// Whether a node is in doubt. Who does not call it asks this, and not [`Self::claim_probe`].
+    pub(super) fn is_suspect(&self, node: NodeId) -> bool {
+        let now = self.clock.monotonic();
+        self.suspects.lock().get(&node).is_some_and(|until| now < *until)
+    }
+
+    /// Notes whether a range that did not do what it was asked has a majority that answers.
+    pub(super) fn count_silent(&self, route: &Route) {
+        let now = self.clock.monotonic();
+        let suspects = self.suspects.lock();
+        let is_silent = |node: &u64| {
+            suspects.get(&NodeId(*node)).is_some_and(|until| now < *until + UNRESPONSIVE_TTL)
+        };
+        let voters = route.range.replicas.iter().filter(|r| r.role() == pb::ReplicaRole::Voter);
+        let voters: Vec<u64> = voters.map(|replica| replica.node_id).collect();
+        let silent: Vec<u64> = voters.iter().copied().filter(is_silent).collect();
+        if silent.len() * 2 < voters.len().max(1) {
+            return;
+        }
+        let names: Vec<String> = silent.iter().map(|node| NodeId(*node).to_string()).collect();
+        *self.no_majority.lock() = Some((now + NO_MAJORITY_TTL, names.join(", ")));
+    }
+
+    /// Whoever has waited for so long while a range has no majority need not wait for longer: the
+    /// nodes that are silent, if there is such a range now.
+    pub(super) fn missing_majority(&self, waited: Duration) -> Option<String> {
+        if waited < MAJORITY_TIMEOUT {
+            return None;
+        }
+        let stuck = self.no_majority.lock().clone();
+        stuck.filter(|(until, _)| self.clock.monotonic() < *until).map(|(_, silent)| silent)
+    }
+
+    /// Whether a node is better not asked now: a call to one that is frozen takes seconds to fail.
+    /// When the doubt ends, whoever asks first finds out, the others wait for that.
+    pub(super) fn claim_probe(&self, node: NodeId) -> bool {
+        let now = self.clock.monotonic();
+        match self.suspects.lock().get_mut(&node) {
+            None => false,
+            Some(until) if now < *until => true,
+            Some(until) => {
+                *until = now + ATTEMPT_TIMEOUT;
+                false
+            }
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Routing around nodes that are down, cut off or have a wrong clock.
+
+use std::sync::atomic::AtomicBool;
+
+use async_trait::async_trait;
+use quorate_proto::{NodeService, Timestamp, TxnId};
+use quorate_txn::config::MAX_CLOCK_OFFSET;
+
+use super::*;
+use crate::config::MAJORITY_TIMEOUT;
+use crate::testing::TestClock;
+
+/// Two nodes and a range of the whole keyspace.
+struct Pair {
+    route: Mutex<pb::RangeRoute>,
+    first_is_down: AtomicBool,
+    first_is_ahead: AtomicBool,
+    /// The second node, when it is asked to pass something on.
+    reaches_first: AtomicBool,
+    calls_to_first: AtomicU64,
+}
+
+struct Member(Arc<Pair>, NodeId);
+
+#[async_trait]
+impl NodeService for Member {
+    async fn call(&self, call: pb::Call) -> Result<pb::Reply, CallError> {
+        let Self(pair, id) = self;
+        if *id == NodeId(1) {
+            pair.calls_to_first.fetch_add(1, Ordering::Relaxed);
+        }
+        if *id == NodeId(1) && pair.first_is_down.load(Ordering::Relaxed) {
+            let why = String::from("it is down");
+            return Err(CallError::Unreachable { node: id.to_string(), why });
+        }
+        let route = pair.route.lock().clone();
+        let node = call.node.map(|_| pb::NodeResponse {
+            body: Some(node_response::Body::Locate(pb::LocateResponse {
+                routes: vec![route.clone()],
+                nodes: Vec::new(),
+            })),
+        });
+        let passed_on = call.relay && pair.reaches_first.load(Ordering::Relaxed);
+        let answer = |_| pb::RangeResponse {
+            body: Some(if route.leader_node_id == id.0 || passed_on {
+                range_response::Body::Heartbeat(pb::HeartbeatResponse {})
+            } else {
+                let hint = pb::NotLeader {
+                    leader_node_id: route.leader_node_id,
+                    descriptor: route.descriptor.clone(),
+                };
+                let mut replicas = route.descriptor.iter().flat_map(|range| &range.replicas);
+                let knows = replicas.any(|replica| replica.node_id == id.0);
+                let kind = Kind::NotLeader(if knows { hint } else { pb::NotLeader::default() });
+                range_response::Body::Error(pb::RangeError::new(kind, "not the leader"))
+            }),
+        };
+        let responses = call.requests.into_iter().map(answer).collect();
+        let ahead = *id == NodeId(1) && pair.first_is_ahead.load(Ordering::Relaxed);
+        let by = if ahead { Duration::from_secs(1) } else { Duration::ZERO };
+        let clock = Timestamp(call.clock).bound_after(by).0;
+        Ok(pb::Reply { node, responses, clock, ..pb::Reply::default() })
+    }
+}
+
+struct Both(Arc<Pair>);
+
+impl Connector for Both {
+    fn node(&self, node: NodeId) -> Option<Arc<dyn NodeService>> {
+        Some(Arc::new(Member(self.0.clone(), node)))
+    }
+
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![NodeId(2), NodeId(1)]
+    }
+
+    fn learn(&self, _nodes: &[pb::NodeInfo]) {}
+}
+
+fn route(nodes: &[u64], leader_node_id: u64) -> pb::RangeRoute {
+    let replica = |id: &u64| pb::Replica { node_id: *id, peer_id: *id, role: 0 };
+    let descriptor = pb::RangeDescriptor {
+        range_id: 1,
+        epoch: Some(pb::Epoch { conf: nodes.len() as u64, version: 1 }),
+        replicas: nodes.iter().map(replica).collect(),
+        ..pb::RangeDescriptor::default()
+    };
+    pb::RangeRoute { descriptor: Some(descriptor), leader_node_id }
+}
+
+fn pair_led_by_the_first(replicas: &[u64]) -> (Arc<Pair>, Sender, Outgoing) {
+    let pair = Arc::new(Pair {
+        route: Mutex::new(route(replicas, 1)),
+        first_is_down: AtomicBool::default(),
+        first_is_ahead: AtomicBool::default(),
+        reaches_first: AtomicBool::default(),
+        calls_to_first: AtomicU64::default(),
+    });
+    let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
+    let sender = Sender::new(Arc::new(Both(pair.clone())), Arc::new(clock), Bytes::new());
+    let beat =
+        pb::HeartbeatRequest { txn_id: TxnId(1).to_bytes(), ..pb::HeartbeatRequest::default() };
+    let key = Bytes::from("k");
+    (pair, sender, Outgoing { key, body: range_request::Body::Heartbeat(beat) })
+}
+
+/// A call to a frozen node takes seconds to fail: only one finds that out.
+#[tokio::test]
+async fn a_node_that_did_not_answer_is_not_asked_while_others_can_be() {
+    let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
+    let timeout = Duration::from_secs(5);
+    sender.settle(request.clone(), timeout).await.expect("the first node leads");
+    pair.first_is_down.store(true, Ordering::Relaxed);
+    let before = pair.calls_to_first.load(Ordering::Relaxed);
+    let asked = || pair.calls_to_first.load(Ordering::Relaxed) - before;
+    for _ in 0..20 {
+        // The second node still takes the first for the leader.
+        sender.round(vec![request.clone()], ATTEMPT_TIMEOUT).await;
+    }
+    assert_eq!(asked(), 1);
+    *pair.route.lock() = route(&[1, 2], 2);
+    for _ in 0..20 {
+        sender.settle(request.clone(), timeout).await.expect("the second node leads");
+    }
+    assert_eq!(asked(), 1);
+}
+
+/// The link to the leader is cut, and not the one between the others.
+#[tokio::test]
+async fn a_leader_that_others_reach_answers_through_them() {
+    let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
+    let timeout = Duration::from_secs(5);
+    sender.settle(request.clone(), timeout).await.expect("the first node leads");
+    pair.first_is_down.store(true, Ordering::Relaxed);
+    sender.settle(request.clone(), Duration::ZERO).await.expect_err("nobody passes it on");
+    pair.reaches_first.store(true, Ordering::Relaxed);
+    let before = pair.calls_to_first.load(Ordering::Relaxed);
+    for _ in 0..20 {
+        sender.settle(request.clone(), timeout).await.expect("the second node reaches it");
+    }
+    assert_eq!(pair.calls_to_first.load(Ordering::Relaxed), before);
+}
+
+/// Who has waited for a while need not wait for longer, until the others answer again.
+#[tokio::test]
+async fn a_range_that_has_lost_its_majority_is_known_until_it_is_back() {
+    let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
+    sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
+    assert_eq!(sender.health.missing_majority(MAJORITY_TIMEOUT), None);
+    pair.first_is_down.store(true, Ordering::Relaxed);
+    sender.settle(request.clone(), Duration::ZERO).await.expect_err("nobody leads");
+    assert_eq!(sender.health.missing_majority(MAJORITY_TIMEOUT).as_deref(), Some("n1"));
+    assert_eq!(sender.health.missing_majority(MAJORITY_TIMEOUT / 2), None, "it may come back");
+    *pair.route.lock() = route(&[1, 2, 3], 2);
+    sender.cache.lock().forget(&request.key);
+    *sender.health.no_majority.lock() = None;
+    sender.settle(request, Duration::ZERO).await.expect("two of three are a majority");
+    assert_eq!(sender.health.missing_majority(MAJORITY_TIMEOUT), None);
+}
+
+/// T3: the clock of the leader jumps. A gateway that knows its own to be right goes on with
+/// whoever leads next; one that does not know answers nothing; one that is off asks nobody.
+#[tokio::test]
+async fn a_leader_whose_clock_is_off_is_left_by_who_agrees_with_the_others() {
+    let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
+    let timeout = Duration::from_secs(5);
+    sender.settle(request.clone(), timeout).await.expect("the first node leads");
+    pair.first_is_ahead.store(true, Ordering::Relaxed);
+    let skewed = |answer: Result<_, Failure>| match answer {
+        Err(Failure::Range(e)) => matches!(e.kind, Some(Kind::ClockSkew(_))),
+        _ => false,
+    };
+    assert!(skewed(sender.settle(request.clone(), timeout).await));
+    assert!(sender.clock.refusals() > 0);
+    *pair.route.lock() = route(&[1, 2], 2);
+    sender.clock.set_standing(Standing::Agrees);
+    sender.settle(request.clone(), timeout).await.expect("the second node leads");
+    sender.clock.set_standing(Standing::Off { ahead_us: Some(-812_000) });
+    let before = sender.metrics.calls.load(Ordering::Relaxed);
+    let refused = sender.settle(request.clone(), timeout).await;
+    assert!(matches!(&refused, Err(e) if e.to_string().contains("-812 ms")), "{refused:?}");
+    sender.cache.lock().forget(&request.key);
+    assert!(skewed(sender.settle(request, timeout).await));
+    assert_eq!(sender.metrics.calls.load(Ordering::Relaxed), before);
+}
+
+#[tokio::test]
+async fn a_route_whose_replicas_have_all_moved_is_located_anew() {
+    let (pair, sender, request) = pair_led_by_the_first(&[1]);
+    sender.settle(request.clone(), Duration::ZERO).await.expect("the first node leads");
+    *pair.route.lock() = route(&[2], 2);
+    sender.settle(request.clone(), Duration::ZERO).await.expect_err("it knows of nothing");
+    sender.settle(request, Duration::ZERO).await.expect("the second node leads");
+}
+
+/// The route was cached while the range had one replica, and that replica's node dies.
+#[tokio::test]
+async fn a_route_whose_replicas_are_all_silent_is_located_anew() {
+    let (pair, sender, request) = pair_led_by_the_first(&[1]);
+    let timeout = Duration::from_secs(5);
+    sender.settle(request.clone(), timeout).await.expect("the first node leads");
+    *pair.route.lock() = route(&[1, 2], 2);
+    pair.first_is_down.store(true, Ordering::Relaxed);
+    sender.settle(request, timeout).await.expect("the second node leads");
+}

@@ -1,0 +1,146 @@
+//! The extended query protocol: `Parse`, and `Execute` of a portal.
+
+use quorate_planner::error::SqlError;
+
+use super::output::{Answer, Output};
+use super::portals::{Failure, Portal};
+use super::{Session, counted, duplicate};
+use crate::executor::Outcome;
+
+impl Session {
+    pub(super) async fn parse(
+        &mut self,
+        name: String,
+        text: &str,
+        types: &[u32],
+        out: &mut impl Output,
+    ) -> Result<(), Failure> {
+        if !name.is_empty() && self.portals.statement(&name).is_some() {
+            return Err(duplicate(&name).into());
+        }
+        self.restart_deadline();
+        let mut statements = self.executor.split(text)?;
+        if statements.len() > 1 {
+            return Err(SqlError::syntax(
+                "cannot insert multiple commands into a prepared statement",
+            )
+            .into());
+        }
+        let statement = statements.pop().ok_or_else(|| SqlError::syntax("no statement"))?;
+        let prepared = self.prepare(statement, types).await?;
+        self.portals.put_statement(name, prepared);
+        self.put_asides(out)?;
+        Ok(out.put(Answer::Parsed)?)
+    }
+
+    pub(super) async fn execute_named<O: Output>(
+        &mut self,
+        name: String,
+        limit: usize,
+        out: &mut O,
+    ) -> Result<(), Failure> {
+        self.replay = None;
+        let alone = limit == usize::MAX && self.executor.txn.is_idle();
+        match alone.then(|| self.portals.bound(&name)).flatten() {
+            Some(bound) if self.may_repeat(bound.prepared.kind()) => {
+                return self.execute_repeatable(name, bound, out).await;
+            }
+            _ => {}
+        }
+        let bound = self.block.is_some().then(|| self.portals.bound(&name)).flatten();
+        let (before, mut retry) = (out.mark(), self.retry());
+        while let Err(failure) = self.execute_portal(name.clone(), limit, out).await {
+            let Some(bound) = &bound else { return Err(failure) };
+            self.replay_block(failure, &bound.prepared, before, &mut retry, out).await?;
+            self.portals.put_portal(name.clone(), bound.portal());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn execute_portal<O: Output>(
+        &mut self,
+        name: String,
+        limit: usize,
+        out: &mut O,
+    ) -> Result<(), Failure> {
+        // The portal is out of the map while it runs and goes back unless it fails.
+        let mut portal = self.portals.take_portal(&name)?;
+        let (idle, fresh) = (self.executor.txn.is_idle(), portal.is_fresh());
+        if !fresh
+            && let Err(error) = self.executor.txn.refuse_when_failed(&portal.prepared.statement)
+        {
+            self.portals.put_portal(name, portal);
+            return Err(error.into());
+        }
+        let remembered = self.block.is_some();
+        let params = if remembered { portal.params.clone() } else { Vec::new() };
+        if fresh {
+            if !self.begin_portal(&mut portal, limit != usize::MAX, out).await? {
+                self.portals.put_portal(name, portal);
+                return Ok(());
+            }
+        } else {
+            self.executor.recorder.resume_statement();
+            // Each portion has the whole time.
+            self.restart_deadline();
+        }
+        let from = out.mark();
+        let (sent, finished) = match &mut portal.rows {
+            Some(rows) => {
+                let formats = portal.formats.clone();
+                self.send_rows(rows, &formats, limit, out).await?
+            }
+            None => (0, true),
+        };
+        portal.sent += sent;
+        let mut changed = sent;
+        if finished {
+            let mark = out.mark();
+            let tag = portal.tag.clone().unwrap_or_else(|| format!("SELECT {sent}"));
+            changed = changed.max(counted(&tag));
+            out.put(Answer::Complete(tag))?;
+            // Only what the next `Sync` commits may still be taken back.
+            let held = self.held.filter(|held| out.length_since(*held).is_some());
+            self.held = self.executor.txn.is_implicit().then(|| held.unwrap_or(mark));
+        } else {
+            out.put(Answer::Suspended)?;
+        }
+        self.executor.statement_ended(changed);
+        match (fresh, finished) {
+            (true, true) => {
+                let given = self.given(out, from);
+                self.remember(&portal.prepared, idle, params, &portal.formats, given);
+            }
+            // A portal that had given everything gives nothing more.
+            (false, true) if sent == 0 => {}
+            // In portions: not to be compared.
+            _ => self.block = None,
+        }
+        self.portals.put_portal(name, portal);
+        Ok(())
+    }
+
+    /// Runs the statement of a portal; `false` if there is none.
+    async fn begin_portal<O: Output>(
+        &mut self,
+        portal: &mut Portal,
+        in_portions: bool,
+        out: &mut O,
+    ) -> Result<bool, Failure> {
+        // It ends with what is undone of what it may have seen.
+        portal.savepoints = self.executor.txn.savepoints_set();
+        let (prepared, params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
+        match self.run(&prepared, params, in_portions, out).await? {
+            Outcome::Empty => {
+                out.put(Answer::Empty)?;
+                return Ok(false);
+            }
+            Outcome::Command { tag, rows } => (portal.tag, portal.rows) = (Some(tag), rows),
+            Outcome::Rows(rows) => portal.rows = Some(rows),
+            Outcome::Copy(copying) => portal.tag = Some(Box::pin(self.copy(copying, out)).await?),
+        }
+        self.put_asides(out)?;
+        self.forget_statements();
+        Ok(true)
+    }
+}
