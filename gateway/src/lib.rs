@@ -110,7 +110,7 @@ pub struct Gateway {
     /// Signals the shutdown to sessions.
     pub stop: Stop,
     /// Latencies and errors of statements.
-    pub measured: monitor::metrics::Measured,
+    pub metrics: monitor::metrics::SessionMetrics,
 }
 
 impl Gateway {
@@ -148,7 +148,7 @@ impl Gateway {
             cancels: Arc::default(),
             attempts: pg::login::Attempts::default(),
             stop: Stop::default(),
-            measured: monitor::metrics::Measured::default(),
+            metrics: monitor::metrics::SessionMetrics::default(),
             kv,
             planner,
             catalog,

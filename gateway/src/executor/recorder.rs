@@ -80,7 +80,7 @@ impl Recorder {
         took: Duration,
         rows: usize,
     ) {
-        self.gateway.measured.statements.note(took);
+        self.gateway.metrics.statements.observe(took.as_secs_f64());
         let Some((text, fingerprint)) = self.running.take() else { return };
         let (user, database) = (client.user.as_str(), client.database.as_str());
         let statements = &self.gateway.cancels.statements;
@@ -93,7 +93,7 @@ impl Recorder {
 
     /// Counts an error, and adds it to the timeline if a transaction is open.
     pub(super) fn fail_statement(&mut self, error: &SqlError, txn: Option<&Txn>) {
-        self.gateway.measured.failed(error.sqlstate);
+        self.gateway.metrics.failed(error.sqlstate);
         if let Some(txn) = txn {
             self.current.failed(self.now(), error.to_string(), txn.costs());
         }
@@ -109,7 +109,7 @@ impl Recorder {
         let after = (self.now(), txn.costs());
         self.current.commit(before, after, done.clone().map_err(|error| error.to_string()));
         if done.as_ref().is_ok_and(|done| *done != Committed::Nothing) {
-            self.gateway.measured.commits.note(after.0.saturating_sub(before.0));
+            self.gateway.metrics.commits.observe(after.0.saturating_sub(before.0).as_secs_f64());
         }
     }
 

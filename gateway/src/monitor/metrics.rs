@@ -1,172 +1,239 @@
-//! Figures for Prometheus: what a gateway measures, and the text form they travel in.
+//! The metrics of a node for Prometheus. `metrics.txt` lists every name with its type and labels.
 
-use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
-use parking_lot::Mutex;
+use prometheus::core::Collector;
+use prometheus::{
+    Counter, Gauge, GaugeVec, Histogram, HistogramOpts, IntCounterVec, Opts, Registry, TextEncoder,
+};
 use quorate_planner::error::SqlState;
+use quorate_proto::{pb, tls};
 
-/// Upper ends of a histogram's buckets, in microseconds.
-const BOUNDS_US: [u64; 14] = [
-    500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
-    2_500_000, 5_000_000, 10_000_000,
-];
+use crate::Gateway;
 
+/// The upper bounds of the latency buckets, in seconds.
+const BUCKETS: [f64; 14] =
+    [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 /// Errors that operators alert on. Their counters exist from the start, because Prometheus's
 /// `increase()` misses the first sample of a series.
 const ALERTED: [SqlState; 2] =
     [SqlState::CANNOT_CONNECT_NOW, SqlState::STATEMENT_COMPLETION_UNKNOWN];
 
-/// How long something took, each time.
-#[derive(Debug, Default)]
-pub struct Histogram {
-    buckets: [AtomicU64; BOUNDS_US.len()],
-    count: AtomicU64,
-    sum_us: AtomicU64,
+fn options(name: &str, help: &str) -> Opts {
+    Opts::new(name, help).namespace("quorate")
 }
 
-impl Histogram {
-    /// It took so long once more.
-    pub fn note(&self, took: Duration) {
-        let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let at = BOUNDS_US.partition_point(|bound| *bound < us);
-        if let Some(bucket) = self.buckets.get(at) {
-            bucket.fetch_add(1, Ordering::Relaxed);
-        }
-        self.count.fetch_add(1, Ordering::Relaxed);
-        self.sum_us.fetch_add(us, Ordering::Relaxed);
-    }
-}
-
-/// What sessions have measured.
-#[derive(Debug, Default)]
-pub struct Measured {
-    /// Statements, without the commit that may follow.
+/// The metrics that sessions update.
+#[derive(Debug)]
+pub struct SessionMetrics {
+    /// The latency of statements, without the commit that may follow.
     pub statements: Histogram,
-    /// Commits.
+    /// The latency of commits.
     pub commits: Histogram,
-    errors: Mutex<BTreeMap<SqlState, u64>>,
+    errors: IntCounterVec,
 }
 
-impl Measured {
-    /// A client was told of an error.
+impl Default for SessionMetrics {
+    fn default() -> Self {
+        let histogram = |name, help| {
+            let options = HistogramOpts::from(options(name, help)).buckets(BUCKETS.to_vec());
+            Histogram::with_opts(options).expect("the name and the buckets are valid")
+        };
+        let errors = options("errors", "Errors told to clients, by SQLSTATE.");
+        let errors = IntCounterVec::new(errors, &["sqlstate"]).expect("the names are valid");
+        for state in ALERTED {
+            errors.with_label_values(&[state.code()]);
+        }
+        let help = "How long statements took, without the commit that may follow.";
+        Self {
+            statements: histogram("statement_seconds", help),
+            commits: histogram("commit_seconds", "How long commits took."),
+            errors,
+        }
+    }
+}
+
+impl SessionMetrics {
+    /// Counts an error that is sent to a client.
     pub fn failed(&self, state: SqlState) {
-        *self.errors.lock().entry(state).or_default() += 1;
+        self.errors.with_label_values(&[state.code()]).inc();
     }
 }
 
-/// What a figure does.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// It only rises.
-    Counter,
-    /// It is what there is now.
-    Gauge,
-}
+/// The metrics of one request to `/metrics`. Most are counted elsewhere, and are copied here.
+pub(crate) struct Scrape(Registry);
 
-/// The text that Prometheus reads (its exposition format, version 0.0.4).
-#[derive(Debug, Default)]
-pub struct Exposition(String);
-
-impl Exposition {
-    /// The text.
-    pub fn into_text(self) -> String {
-        self.0
+#[expect(clippy::cast_precision_loss, reason = "Prometheus keeps samples as f64")]
+impl Scrape {
+    /// Collects the metrics of the gateway and of the node's certificates.
+    pub fn of(gateway: &Gateway) -> Self {
+        let scrape = Self(Registry::new());
+        let sender = &gateway.kv().sender().metrics;
+        let commits = &gateway.kv().commits;
+        let cache = gateway.planner().cache_stats();
+        let count = |n: &AtomicU64| n.load(Ordering::Relaxed);
+        let counters = [
+            ("rpc_rounds", count(&sender.rounds), "Rounds of requests to ranges."),
+            ("rpc_calls", count(&sender.calls), "Calls to nodes."),
+            ("rpc_rerouted", count(&sender.rerouted), "Requests sent again to another node."),
+            ("commits", count(&commits.committed), "Transactions that committed writes."),
+            ("aborts", count(&commits.aborted), "Transactions refused at commit."),
+            ("unknown_outcomes", count(&commits.unknown), "Commits that ended in 40003."),
+            ("commit_clock_waits", count(&commits.clock_waits), "Commits that waited for a clock."),
+            ("commit_consensus_rounds", count(&commits.consensus_rounds), "Rounds of consensus."),
+            ("repeated_statements", count(&commits.repeated), "Statements run again unseen."),
+            ("replayed_transactions", count(&commits.replayed), "Blocks run again unseen."),
+            ("recoveries", count(&commits.recoveries), "Transactions of others that were ended."),
+            ("plan_cache_hits", cache.hits, "Statements planned before."),
+            ("plan_cache_misses", cache.misses, "Statements planned anew."),
+        ];
+        for (name, value, help) in counters {
+            scrape.counter(name, help, value as f64);
+        }
+        scrape.gauge("sessions", "Clients that are connected.", gateway.cancels.len() as f64);
+        scrape.add(Ok(gateway.metrics.statements.clone()));
+        scrape.add(Ok(gateway.metrics.commits.clone()));
+        scrape.add(Ok(gateway.metrics.errors.clone()));
+        if let Some(certs) = tls::own() {
+            let expiry = certs.configs().validity.map(|own| (own.name, own.not_after as f64));
+            let help = "When a certificate in use expires, in seconds since 1970.";
+            scrape.gauges("certificate_expiry_timestamp_seconds", help, "certificate", expiry);
+        }
+        scrape
     }
 
-    // Writing to a string cannot fail.
-    fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        let _ = writeln!(self.0, "{line}");
-    }
-
-    fn head(&mut self, name: &str, kind: impl Display, help: &str) {
-        let help = help.replace('\\', "\\\\").replace('\n', " ");
-        self.line(format_args!("# HELP quorate_{name} {help}"));
-        self.line(format_args!("# TYPE quorate_{name} {kind}"));
-    }
-
-    /// One figure, or one for each value of a label.
-    pub fn figures<'a>(
-        &mut self,
-        (name, kind, help): (&str, Kind, &str),
-        samples: impl IntoIterator<Item = (Option<(&'a str, String)>, f64)>,
-    ) {
-        let kind = if kind == Kind::Counter { "counter" } else { "gauge" };
-        self.head(name, kind, help);
-        for (label, value) in samples {
-            match label {
-                None => self.line(format_args!("quorate_{name} {value}")),
-                Some((label, of)) => {
-                    self.line(format_args!("quorate_{name}{{{label}=\"{of}\"}} {value}"));
-                }
+    /// Adds the metrics of the storage layer, and the last measured offsets of other nodes' clocks.
+    pub fn add_node(&self, status: &pb::StatusResponse) {
+        for metric in &status.described {
+            let name = format!("shard_{}", metric.name);
+            match metric.counter {
+                true => self.counter(&name, &metric.help, metric.value),
+                false => self.gauge(&name, &metric.help, metric.value),
             }
         }
+        type Value = fn(&pb::ClockOffset) -> f64;
+        let clocks: [(&str, &str, bool, Value); 4] = [
+            ("clock_offset_us", "Its clock minus this one's.", true, |seen| seen.offset_us as f64),
+            ("clock_offset_error_us", "How exact that is.", true, |seen| seen.error_us as f64),
+            ("clock_offset_age_ms", "How old that is.", false, |seen| seen.age_ms as f64),
+            ("clock_refused", "1 if one of its readings was refused.", false, |seen| {
+                f64::from(u8::from(seen.refused))
+            }),
+        ];
+        for (name, help, if_measured, value) in clocks {
+            let seen = status.clock_offsets.iter().filter(|seen| seen.measured || !if_measured);
+            let samples = seen.map(|seen| (seen.node_id.to_string(), value(seen)));
+            self.gauges(&format!("shard_{name}"), help, "node", samples);
+        }
     }
 
-    /// A histogram, in seconds.
-    #[expect(clippy::cast_precision_loss, reason = "figures for people: 53 bits will do")]
-    pub fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
-        self.head(name, "histogram", help);
-        let mut below = 0;
-        for (bound, bucket) in BOUNDS_US.iter().zip(&histogram.buckets) {
-            below += bucket.load(Ordering::Relaxed);
-            let seconds = *bound as f64 / 1e6;
-            self.line(format_args!("quorate_{name}_bucket{{le=\"{seconds}\"}} {below}"));
-        }
-        // Not less than the buckets, whatever is noted meanwhile.
-        let count = histogram.count.load(Ordering::Relaxed).max(below);
-        let sum = histogram.sum_us.load(Ordering::Relaxed) as f64 / 1e6;
-        self.line(format_args!("quorate_{name}_bucket{{le=\"+Inf\"}} {count}"));
-        self.line(format_args!("quorate_{name}_sum {sum}"));
-        self.line(format_args!("quorate_{name}_count {count}"));
+    /// Encodes the metrics in the text exposition format.
+    pub fn into_text(self) -> String {
+        let text = TextEncoder::new().encode_to_string(&self.0.gather());
+        text.expect("gathered families have a name and a sample")
     }
 
-    /// What a gateway has measured.
-    #[expect(clippy::cast_precision_loss, reason = "figures for people: 53 bits will do")]
-    pub fn measured(&mut self, measured: &Measured) {
-        let help = "How long statements took, without the commit that may follow.";
-        self.histogram("statement_seconds", help, &measured.statements);
-        self.histogram("commit_seconds", "How long commits took.", &measured.commits);
-        let mut errors = measured.errors.lock().clone();
-        for state in ALERTED {
-            errors.entry(state).or_default();
+    /// A metric that the registry rejects is left out, so that the others are still served.
+    fn add(&self, metric: prometheus::Result<impl Collector + 'static>) {
+        if let Err(error) = metric.and_then(|metric| self.0.register(Box::new(metric))) {
+            tracing::error!(%error, "a metric is left out");
         }
-        let label = |state: SqlState| Some(("sqlstate", state.code().to_owned()));
-        let errors = errors.iter().map(|(state, count)| (label(*state), *count as f64));
-        let about = ("errors", Kind::Counter, "Errors told to clients, by SQLSTATE.");
-        self.figures(about, errors);
+    }
+
+    fn counter(&self, name: &str, help: &str, value: f64) {
+        self.add(Counter::with_opts(options(name, help)).inspect(|new| new.inc_by(value)));
+    }
+
+    fn gauge(&self, name: &str, help: &str, value: f64) {
+        self.add(Gauge::with_opts(options(name, help)).inspect(|new| new.set(value)));
+    }
+
+    /// Adds a gauge with one sample for each value of a label.
+    fn gauges(
+        &self,
+        name: &str,
+        help: &str,
+        label: &str,
+        samples: impl IntoIterator<Item = (String, f64)>,
+    ) {
+        self.add(GaugeVec::new(options(name, help), &[label]).inspect(|new| {
+            for (of, value) in samples {
+                new.with_label_values(&[&of]).set(value);
+            }
+        }));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::sync::Arc;
 
-    #[test]
-    fn a_histogram_counts_what_took_at_most_so_long() {
-        let measured = Measured::default();
+    use bytes::Bytes;
+    use quorate_proto::Timestamp;
+    use quorate_txn::clock::NodeClock;
+    use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
+
+    use super::*;
+    use crate::schema::key_names::CatalogNames;
+    use crate::testing::{FakeNode, OneNode, TestClock};
+
+    fn gateway() -> Arc<Gateway> {
+        let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
+        let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
+        Gateway::new(Arc::new(OneNode(node)), clock, Bytes::new(), SAFE_POINT_LAG)
+    }
+
+    fn with_offset(measured: bool) -> Scrape {
+        let offset =
+            pb::ClockOffset { node_id: 3, measured, offset_us: -812_000, ..Default::default() };
+        let scrape = Scrape::of(&gateway());
+        scrape.add_node(&pb::StatusResponse { clock_offsets: vec![offset], ..Default::default() });
+        scrape
+    }
+
+    /// The metrics of the storage layer and of certificates need a real node: the integration test
+    /// `metrics` checks the whole list.
+    #[tokio::test]
+    async fn the_gateway_keeps_its_released_metrics() {
+        let line = |family: &prometheus::proto::MetricFamily| {
+            let kind = format!("{:?}", family.get_field_type()).to_lowercase();
+            let labels = family.get_metric()[0].get_label().iter().map(|label| label.get_name());
+            [family.get_name(), &kind].into_iter().chain(labels).collect::<Vec<_>>().join(" ")
+        };
+        let found: Vec<String> = with_offset(true).0.gather().iter().map(line).collect();
+        let is_own = |line: &&str| {
+            line.ends_with(" node") || !line.contains("_shard_") && !line.contains("_certificate_")
+        };
+        assert_eq!(found, include_str!("metrics.txt").lines().filter(is_own).collect::<Vec<_>>());
+    }
+
+    #[tokio::test]
+    async fn a_bucket_counts_latencies_up_to_its_bound() {
+        let gateway = gateway();
         for us in [400, 500, 501, 30_000_000] {
-            measured.statements.note(Duration::from_micros(us));
+            gateway.metrics.statements.observe(std::time::Duration::from_micros(us).as_secs_f64());
         }
-        measured.failed(SqlState::SERIALIZATION_FAILURE);
-        let mut text = Exposition::default();
-        text.measured(&measured);
-        let text = text.into_text();
+        gateway.metrics.failed(SqlState::SERIALIZATION_FAILURE);
+        let text = Scrape::of(&gateway).into_text();
         for line in [
-            "# TYPE quorate_statement_seconds histogram",
             "quorate_statement_seconds_bucket{le=\"0.0005\"} 2",
             "quorate_statement_seconds_bucket{le=\"0.001\"} 3",
             "quorate_statement_seconds_bucket{le=\"10\"} 3",
             "quorate_statement_seconds_bucket{le=\"+Inf\"} 4",
             "quorate_statement_seconds_sum 30.001401",
             "quorate_commit_seconds_count 0",
-            "# TYPE quorate_errors counter",
             "quorate_errors{sqlstate=\"40001\"} 1",
             "quorate_errors{sqlstate=\"40003\"} 0",
         ] {
             assert!(text.lines().any(|found| found == line), "{line} in {text}");
         }
+    }
+
+    #[tokio::test]
+    async fn an_offset_has_its_node_as_a_label() {
+        let text = with_offset(true).into_text();
+        assert!(text.contains("quorate_shard_clock_offset_us{node=\"3\"} -812000\n"), "{text}");
+        let silent = with_offset(false).into_text();
+        assert!(!silent.contains("offset_us{"), "{silent}");
     }
 }

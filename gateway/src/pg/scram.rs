@@ -7,6 +7,8 @@
 use std::num::NonZeroU32;
 use std::sync::LazyLock;
 
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
+use base64::{Engine as _, alphabet};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::saslprep;
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -30,12 +32,17 @@ struct Proof {
     server_key: Vec<u8>,
 }
 
+/// Padded base64. Like PostgreSQL, it accepts input whose unused last bits are set.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+
 fn base64(bytes: &[u8]) -> String {
-    quorate_planner::semantics::base64::encode(bytes)
+    BASE64.encode(bytes)
 }
 
 fn from_base64(text: &str) -> Option<Vec<u8>> {
-    quorate_planner::semantics::base64::decode(text)
+    let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    BASE64.decode(digits).ok()
 }
 
 impl Proof {
@@ -296,6 +303,13 @@ mod tests {
             // Earlier releases stored this verifier.
             assert_eq!(login(Some(&scram_sha_256(password.as_bytes())), password, false), Ok(true));
         }
+    }
+
+    #[test]
+    fn base64_is_one_line_and_its_decoder_skips_white_space() {
+        assert_eq!(base64(&[0; 90]), "A".repeat(120));
+        assert_eq!(from_base64("YW\nJ="), Some(b"ab".to_vec()));
+        assert_eq!(from_base64("YWI"), None);
     }
 
     #[test]

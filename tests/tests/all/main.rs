@@ -21,6 +21,7 @@ mod functions;
 mod harness;
 mod large;
 mod limits;
+mod metrics;
 mod package;
 mod past;
 mod placement;
