@@ -1,4 +1,4 @@
-//! Jobs: work that takes as long as tables are large, which operators see and steer.
+//! Jobs: work whose duration grows with table size, which operators can list, pause and cancel.
 //!
 //! A job runs in one task of one gateway. Between two pieces of work it calls `step`, where it
 //! waits while it is paused and fails once it is canceled; it holds no row locks there.
@@ -17,9 +17,9 @@ use crate::cluster::Cluster;
 use crate::config::JOB_LIST_TIMEOUT;
 use crate::kvclient::KvClient;
 
-/// A job's number is that of its node times this, and a count.
+/// A job's id is its node's id times this factor, plus a counter.
 const PER_NODE: u64 = 1_000_000;
-/// Jobs that a node remembers, unless more of them run.
+/// The number of recent jobs that a node keeps; running ones are always kept.
 const REMEMBERED: usize = 100;
 
 type Job = Arc<watch::Sender<pb::Job>>;
@@ -40,7 +40,7 @@ fn set_state(job: &Job, wanted: State) {
     });
 }
 
-/// A job whose statement is given up counts as canceled.
+/// Marks its job as canceled if the statement is dropped.
 struct Running(Job);
 
 impl Drop for Running {
@@ -49,10 +49,10 @@ impl Drop for Running {
     }
 }
 
-/// The job of this task, if there is one, has gone through so many more rows.
+/// Reports progress for the current task's job, if there is one, and waits while it is paused.
 ///
 /// # Errors
-/// `57014` if it was canceled.
+/// `57014` if the job was canceled.
 pub(crate) async fn step(rows: usize) -> Result<(), SqlError> {
     let Ok(job) = CURRENT.try_with(Arc::clone) else { return Ok(()) };
     job.send_modify(|job| job.rows += rows as u64);
@@ -77,7 +77,7 @@ impl Jobs {
         Arc::new(Self { kv: kv.clone(), cluster: cluster.clone(), known: Mutex::default() })
     }
 
-    /// All jobs, after one of them was told what the request says.
+    /// Applies the requested state change, if any, and returns all jobs of this gateway.
     pub fn answer(&self, request: &pb::JobsRequest) -> Vec<pb::Job> {
         let jobs = self.known.lock();
         if let Some(job) = jobs.values().find(|job| job.borrow().job_id == request.job_id) {
@@ -96,7 +96,7 @@ impl Jobs {
         Running(job)
     }
 
-    /// Does some work as a job.
+    /// Runs `work` as a job.
     pub(crate) async fn run<T>(
         &self,
         description: String,

@@ -1,14 +1,14 @@
 //! Sessions, the Postgres protocol, routing and distributed execution.
 //!
 //! # The life of a query
-//! 1. [`pg::serve`] accepts a connection; [`pg::startup`] lets the client in.
-//! 2. [`pg::connection`] takes its messages one at a time and hands each to a
-//!    [`session::Session`], which runs its statements by an [`executor::Executor`].
-//! 3. The executor finds the plan in the planner's cache, or has it made against the catalog copy
-//!    of [`schema::catalog::CatalogStore`].
+//! 1. [`pg::serve`] accepts a connection; [`pg::startup`] and [`pg::login`] admit the client.
+//! 2. [`pg::connection`] takes its messages one at a time and hands each to a [`session::Session`],
+//!    which runs statements with an [`executor::Executor`].
+//! 3. The executor finds the plan in the planner's cache, or builds it against the catalog copy in
+//!    [`schema::catalog::CatalogStore`].
 //! 4. The plan reads through [`kvclient::Txn`]: keys are grouped by range
-//!    ([`kvclient::ranges::RangeCache`]), ranges by leader, and asked in one round
-//!    ([`kvclient::sender::Sender::round`]). What is in the way is waited for or recovered
+//!    ([`kvclient::ranges::RangeCache`]) and ranges by leader, and all are requested in one round
+//!    ([`kvclient::sender::Sender::round`]). A blocking transaction is waited for or recovered
 //!    ([`kvclient::commit`]).
 //! 5. Batches become rows of the protocol as the client takes them ([`pg::reply`]).
 //!
@@ -17,7 +17,8 @@
 //!    transaction's own reads see them.
 //! 4. At the end of the transaction [`kvclient::commit`] runs the coordinator: one proposal when
 //!    one range holds everything, else prepares in parallel and a verdict.
-//! 5. The client is told after the commit timestamp has passed on our physical clock (rule T4).
+//! 5. The commit is acknowledged after its timestamp has passed on this node's physical clock (rule
+//!    T4).
 
 #![allow(
     clippy::result_large_err,
@@ -180,27 +181,27 @@ impl Gateway {
         Scheduler::new(&self.kv, &self.builds, &self.schedules, &self.backups)
     }
 
-    /// Whether everybody who can connect is let in, and may do everything.
+    /// Whether the cluster admits every client without authentication, with all rights.
     pub fn is_open(&self) -> bool {
         tls::own().is_none_or(|certs| certs.is_open())
     }
 
-    /// The name of the database.
+    /// The name of the first database.
     pub fn database(&self) -> &str {
         DATABASE
     }
 
-    /// Plans statements.
+    /// The query planner.
     pub fn planner(&self) -> &Planner {
         &self.planner
     }
 
-    /// The way to the data.
+    /// The key-value client.
     pub fn kv(&self) -> &Arc<KvClient> {
         &self.kv
     }
 
-    /// The oldest moment that a running transaction reads.
+    /// The oldest read timestamp of a running transaction.
     pub fn oldest_read(&self) -> Option<Timestamp> {
         self.kv.running.oldest()
     }
@@ -213,33 +214,34 @@ impl Gateway {
     /// Returns once statements can run here.
     ///
     /// # Errors
-    /// `57P03` while the node's clock is off; the stored catalog could not be read.
+    /// `57P03` while the node's clock is off, or an error from reading the stored catalog.
     pub async fn ready(&self) -> Result<(), SqlError> {
         self.check_clock()?;
         self.catalog.loaded().await
     }
 
-    /// Whether the node's clock lets it run statements (rule T3).
+    /// Checks that the node's clock allows it to run statements (rule T3).
     ///
     /// # Errors
-    /// `57P03` while it is off.
+    /// `57P03` while the clock is off.
     pub fn check_clock(&self) -> Result<(), SqlError> {
         kvclient::errors::check_own_clock(self.kv.clock())
     }
 
-    /// Commits a transaction that goes by the pinned catalog.
+    /// Commits a transaction that uses the pinned catalog.
     ///
     /// # Errors
-    /// `40001`, `23505`, `40003`, `53100`, …; after `40003` it may or may not be committed.
+    /// `40001`, `23505`, `40003`, `53100`, …; after `40003` the transaction may or may not be
+    /// committed.
     pub async fn commit(&self, txn: &Txn, pin: &Pin) -> Result<Committed, SqlError> {
         let Some(mut intent) = txn.intent() else {
             return Ok(Committed::Nothing);
         };
-        // Nothing has been sent yet: the client can be told that nothing will be.
+        // Nothing has been sent yet, so a failure here is a definite abort.
         self.check_clock()?;
         txn.check_clock()?;
         if !self.catalog.is_fresh() {
-            // The copy was not compared for a while, perhaps only because this node is busy.
+            // The copy has not been refreshed for a while, perhaps only because this node is busy.
             self.catalog.refresh().await?;
         }
         intent.start = Some(pin.begin_commit()?);

@@ -1,17 +1,17 @@
 //! `LISTEN` and `NOTIFY` between the sessions of all gateways.
 //!
-//! # The way of a notification
-//! 1. The transaction that says it writes a row for it when it commits ([`PendingNotifications::write`]): it is
-//!    there if the transaction is, and not before.
-//! 2. Its gateway then tells every node, and waits a moment until each has read
+//! # The life of a notification
+//! 1. The notifying transaction writes a row for it at commit ([`PendingNotifications::write`]), so
+//!    the notification exists exactly when the transaction has committed.
+//! 2. Its gateway then prompts every node, and waits briefly until each has read the rows
 //!    ([`Notifications::broadcast`]).
-//! 3. A gateway with listeners reads the rows that it has not seen (`Notifications::read`) and hands them
-//!    to its sessions; also once a second, should nobody have told it.
-//! 4. Rows that are older than `NOTIFICATION_TTL` are deleted by whoever says something.
+//! 3. A gateway with listeners reads the new rows (`Notifications::read`) and delivers them to its
+//!    sessions. It also polls once a second, in case a prompt was lost.
+//! 4. Any gateway that broadcasts deletes the rows older than `NOTIFICATION_TTL`.
 //!
-//! Because of step 2, what is said after somebody has heard that another transaction has committed
-//! is read after what that one has said: listeners hear it in the order of the commits. Only a node
-//! that does not answer within `NOTIFY_TIMEOUT` may hear the two in another one.
+//! Because of step 2, a notification sent after another transaction's commit was acknowledged is
+//! read after that transaction's notifications, so listeners receive them in commit order. Only a
+//! node that does not answer within `NOTIFY_TIMEOUT` may see another order.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -35,33 +35,34 @@ use crate::kvclient::{KvClient, Txn};
 use crate::monitor::activity::Activity;
 use crate::runtime;
 
-/// Bytes of a payload, and of a channel's name, less one, as in PostgreSQL.
+/// The exclusive limits on the bytes of a payload and of a channel name, as in PostgreSQL.
 const PAYLOAD_BYTES_MAX: usize = 8000;
 const CHANNEL_BYTES_MAX: usize = 64;
-/// Notifications that wait for one client; with more its session ends.
+/// The most notifications queued for one client; beyond it the session is terminated.
 const WAITING_MAX: usize = 100_000;
 
-/// Something that was said.
+/// A notification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
-    /// In which database.
+    /// The database.
     home: Option<String>,
-    /// Where.
+    /// The channel.
     pub channel: String,
-    /// What.
+    /// The payload.
     pub payload: String,
-    /// By which session.
+    /// The process id of the sending session.
     pub pid: i32,
 }
 
-/// What a transaction says, and the channels that its session listens to from its commit on.
+/// The notifications of a transaction, and its `LISTEN` and `UNLISTEN` statements, which take
+/// effect at commit.
 #[derive(Debug, Default)]
 pub struct PendingNotifications(Mutex<Pending>);
 
 #[derive(Debug, Default)]
 struct Pending {
     queued: Vec<(String, String)>,
-    /// The same, to be found in.
+    /// The entries of `queued`, for finding duplicates.
     known: HashSet<(String, String)>,
     channels: Vec<(Option<String>, bool)>,
 }
@@ -80,7 +81,7 @@ impl NotifyAccess for PendingNotifications {
         }
         let new = (channel.to_owned(), payload.to_owned());
         let mut pending = self.0.lock();
-        // The same is said once.
+        // Duplicates are sent once.
         if pending.known.insert(new.clone()) {
             pending.queued.push(new);
         }
@@ -89,18 +90,18 @@ impl NotifyAccess for PendingNotifications {
 }
 
 impl PendingNotifications {
-    /// From the commit on the session listens to a channel, or not any more; `None`: to none.
+    /// Records a `LISTEN` or `UNLISTEN` for the commit; `None` stands for all channels.
     pub fn listen(&self, channel: Option<String>, listens: bool) {
         self.0.lock().channels.push((channel, listens));
     }
 
-    /// Where it is, for [`PendingNotifications::back_to`].
+    /// A mark for [`PendingNotifications::back_to`].
     pub fn mark(&self) -> (usize, usize) {
         let pending = self.0.lock();
         (pending.queued.len(), pending.channels.len())
     }
 
-    /// Forgets what came later.
+    /// Discards everything after a mark.
     pub fn back_to(&self, (queued, channels): (usize, usize)) {
         let mut pending = self.0.lock();
         for later in pending.queued.split_off(queued) {
@@ -109,12 +110,12 @@ impl PendingNotifications {
         pending.channels.truncate(channels);
     }
 
-    /// Changes of channels, which the session carries out.
+    /// The channel changes for the session to apply.
     pub fn channels(&self) -> Vec<(Option<String>, bool)> {
         self.0.lock().channels.clone()
     }
 
-    /// Whether something is said.
+    /// Whether there are no notifications.
     pub fn is_empty(&self) -> bool {
         self.0.lock().queued.is_empty()
     }
@@ -122,7 +123,7 @@ impl PendingNotifications {
     /// Adds the rows to the transaction.
     ///
     /// # Errors
-    /// They are too much for it.
+    /// The rows exceed the transaction's size limit.
     pub fn write(&self, txn: &Txn, home: &Home, pid: i32) -> Result<(), SqlError> {
         let queued = self.0.lock().queued.clone();
         let mut prefix = txn.kv().clock().now().0.to_be_bytes().to_vec();
@@ -142,7 +143,7 @@ impl PendingNotifications {
     }
 }
 
-/// A session that listens.
+/// A listening session.
 #[derive(Debug)]
 pub struct Listener {
     home: Home,
@@ -153,13 +154,13 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// One that listens to nothing yet.
+    /// Creates a listener without channels.
     pub fn new(home: Home, activity: Arc<Activity>) -> Arc<Self> {
         let (channels, waiting, woken) = (Mutex::default(), Mutex::default(), Notify::new());
         Arc::new(Self { home, activity, channels, waiting, woken })
     }
 
-    /// Carries changes out.
+    /// Applies channel changes.
     pub fn change<'a>(&self, changes: impl Iterator<Item = &'a (Option<String>, bool)>) {
         let mut channels = self.channels.lock();
         for (channel, listens) in changes {
@@ -171,17 +172,17 @@ impl Listener {
         }
     }
 
-    /// Whether it listens to anything.
+    /// Whether the listener has no channels.
     pub fn has_no_channels(&self) -> bool {
         self.channels.lock().is_empty()
     }
 
-    /// What has come since the last call.
+    /// The notifications received since the last call.
     pub fn take(&self) -> Vec<Notification> {
         self.waiting.lock().drain(..).collect()
     }
 
-    /// Returns when something has come.
+    /// Waits until a notification is queued.
     pub async fn notified(&self) {
         while self.waiting.lock().is_empty() {
             self.woken.notified().await;
@@ -196,7 +197,7 @@ impl Listener {
         }
         let mut waiting = self.waiting.lock();
         if waiting.len() >= WAITING_MAX {
-            // Its client does not read: nothing is left out in silence.
+            // The client does not read. End its session rather than drop notifications silently.
             self.activity.end();
             return;
         }
@@ -207,9 +208,9 @@ impl Listener {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// The keys of the rows that were there.
+    /// The keys of the rows found by the last read.
     keys: HashSet<Bytes>,
-    /// Who asked before the last reading began.
+    /// The number of read requests made before the last read began.
     served: u64,
 }
 
@@ -247,7 +248,7 @@ impl Notifications {
         listeners.iter().filter_map(Weak::upgrade).filter(|own| !own.has_no_channels()).collect()
     }
 
-    /// Reads what was said since the last time and hands it out.
+    /// Reads the new notifications and delivers them.
     async fn read(&self) -> Result<(), SqlError> {
         let asked = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
         let mut seen = self.seen.lock().await;
@@ -278,10 +279,10 @@ impl Notifications {
         Ok(())
     }
 
-    /// A session listens from now on: it hears nothing that was said before.
+    /// Registers a listener, which receives no earlier notifications.
     ///
     /// # Errors
-    /// What was said before cannot be read.
+    /// The existing notifications cannot be read.
     pub async fn add_listener(self: &Arc<Self>, listener: &Arc<Listener>) -> Result<(), SqlError> {
         self.read().await?;
         let mut listeners = self.listeners.lock();
@@ -294,7 +295,7 @@ impl Notifications {
         Ok(())
     }
 
-    /// Somebody may have said something.
+    /// Reads and delivers new notifications, if this gateway has listeners.
     pub async fn poll(&self) {
         if self.listeners().is_empty() {
             return;
@@ -304,7 +305,7 @@ impl Notifications {
         }
     }
 
-    /// After a commit that has said something: everybody reads it.
+    /// Prompts all gateways to read, after a commit with notifications.
     pub async fn broadcast(&self) {
         let request = pb::BarrierRequest { notified: true, ..pb::BarrierRequest::default() };
         let sender = self.kv.sender();
@@ -320,13 +321,13 @@ impl Notifications {
         );
         let kv = self.kv.clone();
         runtime::spawn(async move {
-            // Others may delete the same.
+            // Other gateways may delete the same rows.
             let _ = delete_all(&kv, old).await;
         });
     }
 }
 
-/// Reads for as long as somebody listens.
+/// Polls for as long as there are listeners.
 async fn poll_while_listening(notifications: Weak<Notifications>) {
     loop {
         runtime::pause(NOTIFICATION_POLL_INTERVAL).await;

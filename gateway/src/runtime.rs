@@ -1,5 +1,5 @@
-//! Where the gateway touches the runtime: tasks, timers, randomness. Everything else takes its time
-//! and chance from here, so that a simulator can drive it.
+//! The gateway's only access to the runtime: tasks, timers and randomness. All other code gets time
+//! and randomness from here, so that a simulator can drive it.
 
 #![expect(
     clippy::disallowed_methods,
@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_planner::exec::yielding::in_place;
 use rand::Rng;
 
-/// Runs a task until it ends by itself.
+/// Spawns a task.
 pub fn spawn<F>(task: F) -> tokio::task::JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -21,8 +21,7 @@ where
     tokio::spawn(task)
 }
 
-/// Runs a task until it ends by itself, unless the runtime is gone already: for what is left when
-/// a value is dropped.
+/// Spawns a task unless the runtime has shut down, for clean-up when a value is dropped.
 pub fn spawn_if_running<F>(task: F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -32,7 +31,7 @@ where
     }
 }
 
-/// Computes for long on a thread of its own, so that no task waits for it.
+/// Runs a long computation on a blocking thread, so that it delays no task.
 ///
 /// # Errors
 /// The computation panicked.
@@ -42,7 +41,7 @@ pub async fn compute<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await
 }
 
-/// Waits on this thread, which is lost to other tasks meanwhile; `None` where there is no other.
+/// Blocks this thread on a future; `None` if the runtime has no other thread.
 pub fn wait<F: Future>(future: F) -> Option<F::Output> {
     let runtime = tokio::runtime::Handle::try_current().ok()?;
     let others = runtime.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread;
@@ -61,7 +60,7 @@ pub async fn pause(span: Duration) {
     tokio::time::sleep(span).await;
 }
 
-/// `None` if the future takes longer.
+/// Runs a future with a timeout; `None` if it expires.
 pub async fn within<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
     tokio::time::timeout(limit, future).await.ok()
 }

@@ -1,9 +1,9 @@
-//! The values of sequences. They are a row in the store that transactions do not take back; a
-//! gateway takes them in blocks, so that most need no round trip.
+//! Sequence values. A sequence's position is a stored row that rollbacks do not undo. A gateway
+//! reserves values in blocks, so most need no round trip.
 //!
-//! A value is given at most once, unless somebody sets the sequence back. What is left of a block
-//! is lost when the node stops. When a sequence is set, every gateway that answers gives up its
-//! block. A transaction that restarts a sequence counts on in its own writes: others see the
+//! A value is returned at most once, unless the sequence is set back. The rest of a block is lost
+//! when the node stops. When a sequence is set, every reachable gateway discards its block. A
+//! transaction that restarts a sequence keeps the position in its own writes; others see the
 //! restart, and the values taken since, when it commits.
 
 use std::collections::HashMap;
@@ -30,11 +30,11 @@ use crate::config::{
 use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 
-/// Either lets a role take numbers.
+/// Either right allows `nextval`.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);
-/// Values of the first block of a sequence.
+/// The size of a sequence's first block.
 const BLOCK: i64 = 32;
-/// The most that a block has.
+/// The largest block size.
 const BLOCK_MAX: i64 = 8192;
 
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +63,7 @@ impl Sequences {
         })
     }
 
-    /// The next value of a block that has one left.
+    /// The next reserved value, if the block has one left.
     fn next(&self, id: TableId) -> Option<i64> {
         let mut blocks = self.blocks.lock();
         let block = blocks.get_mut(&id).filter(|block| block.left > 0)?;
@@ -73,13 +73,13 @@ impl Sequences {
         Some(value)
     }
 
-    /// The value that this gateway has given last.
+    /// The value that this gateway returned last.
     fn last(&self, id: TableId) -> Option<i64> {
         let blocks = self.blocks.lock();
         blocks.get(&id).map(|block| block.next.wrapping_sub(block.increment))
     }
 
-    /// How many values to take now.
+    /// The size of the next block.
     fn wanted(&self, def: &SequenceDef, now: Duration) -> i64 {
         if def.cache > 1 {
             return def.cache;
@@ -92,7 +92,7 @@ impl Sequences {
         }
     }
 
-    /// Gives blocks up.
+    /// Discards the blocks of these sequences.
     pub fn forget(&self, ids: &[u64]) {
         self.blocks.lock().retain(|id, _| !ids.contains(&id.0));
     }
@@ -120,7 +120,7 @@ impl Sequences {
         Ok(run.first)
     }
 
-    /// Reads where a sequence is, and writes where it is then.
+    /// Updates the stored position of a sequence, with retries on conflicts.
     async fn move_sequence<T>(
         &self,
         def: &SequenceDef,
@@ -149,7 +149,7 @@ impl Sequences {
         Ok(())
     }
 
-    /// Has every gateway that answers give up its blocks.
+    /// Makes every reachable gateway discard its blocks of these sequences.
     pub(crate) async fn invalidate_everywhere(&self, ids: &[TableId]) {
         if ids.is_empty() {
             return;
@@ -166,7 +166,7 @@ impl Sequences {
     }
 }
 
-/// Where a sequence is, for a backup.
+/// The stored position of a sequence, as `txn` sees it.
 pub(crate) async fn sequence_state(
     txn: &Txn,
     def: &SequenceDef,
@@ -175,7 +175,7 @@ pub(crate) async fn sequence_state(
     stored.map_or_else(|| Ok(def.beginning()), |bytes| SequenceState::decode(&bytes))
 }
 
-/// The values that a session got last.
+/// A session's last values, for `currval` and `lastval`.
 #[derive(Debug, Default)]
 pub struct SessionSequences(Mutex<Last>);
 
@@ -185,7 +185,7 @@ struct Last {
     values: HashMap<TableId, i64>,
 }
 
-/// The sequences of a catalog, as a statement asks them.
+/// A statement's access to the sequences of its catalog.
 pub struct Access {
     sequences: Arc<Sequences>,
     catalog: Arc<CatalogSnapshot>,
@@ -204,7 +204,7 @@ impl fmt::Debug for Access {
 }
 
 impl Access {
-    /// For a statement of a session.
+    /// Creates the access for a statement of a session.
     pub fn new(
         sequences: Arc<Sequences>,
         catalog: Arc<CatalogSnapshot>,
@@ -214,26 +214,27 @@ impl Access {
         Self { sequences, catalog, newer: None, session, role, restarted: None }
     }
 
-    /// The same with the rights of a newer catalog as well.
+    /// Also checks rights in a newer catalog.
     pub fn with_rights_of(self, newer: Option<Arc<CatalogSnapshot>>) -> Self {
         Self { newer, ..self }
     }
 
-    /// The same within a transaction that has restarted these sequences.
+    /// Uses the writes of a transaction for the sequences that it has restarted.
     pub fn after_restarts(self, txn: &Arc<Txn>, ids: &[TableId]) -> Self {
         Self { restarted: (!ids.is_empty()).then(|| (txn.clone(), ids.to_vec())), ..self }
     }
 
-    /// The transaction whose writes have the value of a sequence, if it is not in the store.
+    /// The transaction whose writes hold the position of a sequence, if it was restarted.
     fn keeper(&self, def: &SequenceDef) -> Option<&Txn> {
         self.restarted.as_ref().filter(|(_, ids)| ids.contains(&def.id)).map(|(txn, _)| &**txn)
     }
 
-    /// The sequence of a name, for a role that has one of these rights. That of an identity gives
-    /// numbers to everybody who may add rows.
+    /// Finds a sequence on which the role has one of these rights. An identity column's sequence
+    /// also serves every role that may insert into the table.
     fn find_for(&self, name: &SequenceName, wanted: Rights) -> Result<&SequenceDef, SqlError> {
         let def = self.find(name)?;
-        // A `REVOKE` applies at once. The newest catalog lacks what the transaction has made.
+        // A `REVOKE` applies at once. The newest catalog lacks sequences that the transaction
+        // created.
         let newer = self.newer.as_ref().filter(|newer| newer.sequence(&def.name).is_some());
         match self.may(&self.catalog, def, wanted)
             && newer.is_none_or(|newer| self.may(newer, def, wanted))
@@ -300,7 +301,7 @@ fn no_value(message: String) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
-/// Waits on the thread of the caller, which computes a row.
+/// Blocks the calling thread, which is evaluating a row.
 fn waited<T>(work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlError> {
     runtime::wait(work).unwrap_or_else(|| Err(SqlError::unsupported("a sequence here")))
 }

@@ -1,6 +1,6 @@
-//! How the sessions of a node end when it is told to stop: those without an open transaction first,
-//! the others after it, and when that takes too long, in the middle of it. Whoever is in the middle
-//! of a commit hears how it ended.
+//! The shutdown of a node's sessions. Idle sessions end first, the others after their transaction,
+//! or in the middle of it if that takes too long. A client whose commit is in progress receives its
+//! outcome.
 
 use std::future::Future;
 
@@ -12,19 +12,19 @@ use crate::config::{
 };
 use crate::{Gateway, runtime};
 
-/// What sessions do.
+/// The stage of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     Serving,
-    /// Each ends when it waits for its client and has no open transaction; nobody is let in.
+    /// A session ends when it is idle without an open transaction. New clients are refused.
     Draining,
-    /// Each ends as soon as it is not in the middle of a commit.
+    /// A session ends as soon as it is not in the middle of a commit.
     Ending,
-    /// They are dropped.
+    /// The remaining sessions are dropped.
     Abandoned,
 }
 
-/// Tells all sessions of a node to end.
+/// Signals the shutdown to all sessions of a node.
 #[derive(Debug)]
 pub struct Stop(watch::Sender<Stage>);
 
@@ -35,17 +35,17 @@ impl Default for Stop {
 }
 
 impl Stop {
-    /// For a session, to hear of it.
+    /// Subscribes a session to the shutdown.
     pub fn stopping(&self) -> Stopping {
         Stopping(self.0.subscribe())
     }
 
-    /// Whether the node stops.
+    /// Whether the shutdown has begun.
     pub fn has_begun(&self) -> bool {
         *self.0.borrow() >= Stage::Draining
     }
 
-    /// The stages only go up.
+    /// Advances to a stage. Stages never go back.
     fn reach(&self, stage: Stage) {
         self.0.send_if_modified(|now| {
             let before = std::mem::replace(now, stage.max(*now));
@@ -54,7 +54,7 @@ impl Stop {
     }
 }
 
-/// What a session hears of it.
+/// A session's view of the shutdown.
 #[derive(Debug, Clone)]
 pub struct Stopping(watch::Receiver<Stage>);
 
@@ -62,20 +62,20 @@ impl Stopping {
     /// Returns when this stage is reached.
     pub async fn reached(&mut self, stage: Stage) {
         if self.0.wait_for(|now| *now >= stage).await.is_err() {
-            // Nobody can say so any more.
+            // The sender is gone, so the stage is never reached.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Whether it is reached.
+    /// Whether this stage is reached.
     pub fn has_reached(&self, stage: Stage) -> bool {
         *self.0.borrow() >= stage
     }
 }
 
 impl Gateway {
-    /// Ends all sessions in bounded time, and finishes what they leave, so that nobody elsewhere
-    /// waits for it: verdicts are written, locks resolved and given up. `sessions` is
+    /// Ends all sessions in bounded time and finishes their clean-up, so that other nodes need not
+    /// wait for it: verdicts are written, locks resolved and released. `sessions` is
     /// [`crate::pg::serve`].
     pub async fn end_sessions(&self, sessions: impl Future<Output = ()>) {
         let mut sessions = std::pin::pin!(sessions);

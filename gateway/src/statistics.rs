@@ -1,5 +1,5 @@
-//! Gathers the statistics of tables: when a client asks, and by itself for the tables whose plans
-//! have a choice. An idle node reads nothing.
+//! Gathers table statistics: on request, and automatically for tables whose plans have a choice. An
+//! idle node reads nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 use crate::schema::catalog::CatalogStore;
 
-/// A table rests for so many times as long as it took to read it.
+/// The pause before a table is analyzed again, as a multiple of the time that reading it took.
 const REST: u32 = 100;
 
 /// Gathers table statistics for the planner of this node.
@@ -34,8 +34,8 @@ impl Analyzer {
         Arc::new(Self { kv: kv.clone(), catalog: catalog.clone(), planner: planner.clone() })
     }
 
-    /// Gathers the statistics of a table. Each page is read by itself: no old version is kept for
-    /// it, and no transaction depends on it.
+    /// Gathers the statistics of a table. Each page is read in its own transaction, so no old
+    /// version is retained and no transaction depends on the scan.
     pub(crate) async fn analyze(&self, table: &Arc<TableDef>) -> Result<(), SqlError> {
         let mut sample = Sample::new(table)?;
         while sample.read_page(&Txn::begin(self.kv.clone(), false)).await? {
@@ -45,7 +45,7 @@ impl Analyzer {
         Ok(())
     }
 
-    /// Gathers those that are wanted and due. `due` has the time for each storage.
+    /// Gathers the statistics that are wanted and due. `due` holds the due time of each storage.
     pub(crate) async fn analyze_due(&self, due: &mut BTreeMap<TableId, Duration>) {
         let catalog = self.catalog.current();
         let find = |id| catalog.table_by_id(id).cloned();
@@ -65,7 +65,7 @@ impl Analyzer {
         }
     }
 
-    /// Keeps statistics fresh; it never ends by itself.
+    /// Keeps statistics fresh. Never returns.
     pub async fn keep_fresh(self: Arc<Self>) {
         let mut due = BTreeMap::new();
         loop {

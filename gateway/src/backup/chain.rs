@@ -1,5 +1,4 @@
-//! Backups that build on one another: a full one, and what was changed since, again and again
-//! (rule Z2).
+//! Backup chains: a full backup followed by incremental ones (rule Z2).
 
 use std::collections::BTreeMap;
 
@@ -13,34 +12,34 @@ use super::files::{FileInfo, damaged};
 use super::manifest::{Manifest, reason, warning};
 use super::store::{self, Store};
 
-/// After so many backups of changes comes a full one: a restore reads them all.
+/// The number of incremental backups after which a full one is taken: a restore reads them all.
 const LENGTH_MAX: usize = 100;
 
-/// The keys of a table that another backup speaks for, without the table's prefix.
+/// The key spans of a table that a backup covers, without the table's prefix.
 type Known = Vec<(Bytes, Bytes)>;
 
-/// The backup that another one goes on from.
+/// The backup that an incremental backup builds on.
 #[derive(Debug)]
 pub struct Base {
-    /// Its folder.
+    /// The folder of the base.
     pub folder: String,
-    /// Its moment.
+    /// The timestamp of the base.
     pub timestamp: Timestamp,
-    /// How many follow the full one with that which is made now.
+    /// The number of incremental backups in the chain, including the new one.
     pub length: usize,
-    /// It was cut off, or is still being made and may get more files.
+    /// The base was interrupted, or is still running and may get more files.
     pub partial: bool,
-    /// The storages of its tables; `None`: all of their keys.
+    /// The covered spans of each table storage; `None` means all keys.
     known: BTreeMap<TableId, Option<Known>>,
 }
 
 impl Base {
-    /// The newest backup of this cluster that another can go on from. A full one that was cut off
-    /// is one for the keys it has. If that backup, or one that it needs, is damaged, missing or
-    /// not encrypted with the node's key, there is no base and a warning says why.
+    /// Finds the newest backup of this cluster that can serve as a base. An interrupted full backup
+    /// serves for the keys it has. If that backup, or one that it needs, is damaged, missing or not
+    /// encrypted with the node's key, there is no base and a warning gives the reason.
     ///
     /// # Errors
-    /// The place cannot be read, or is encrypted and the node has no key.
+    /// The destination cannot be read, or is encrypted and the node has no key.
     pub async fn newest(
         store: &dyn Store,
         cluster: &str,
@@ -58,7 +57,7 @@ impl Base {
 
     async fn find(store: &dyn Store, cluster: &str) -> Result<Option<Self>, SqlError> {
         let folders = match store::backups(store).await {
-            // It is made with the first backup.
+            // The first backup creates the destination.
             Err(error) if error.sqlstate == SqlState::UNDEFINED_FILE => return Ok(None),
             folders => folders?,
         };
@@ -102,8 +101,8 @@ impl Base {
         Ok(Self { folder, timestamp: manifest.timestamp, length, partial, known })
     }
 
-    /// Cuts the keys of a storage, which have this prefix, where what the base knows of them begins
-    /// and ends: each part with the moment after which changes are enough.
+    /// Splits a span of a storage with this prefix at the bounds of what the base covers. Returns
+    /// each part with the timestamp after which its changes suffice.
     pub fn cut(&self, storage: TableId, prefix: &[u8], span: Span) -> Vec<(Span, Timestamp)> {
         let known = match self.known.get(&storage) {
             None => return vec![(span, Timestamp::ZERO)],
@@ -130,12 +129,12 @@ impl Base {
     }
 }
 
-/// Files of a table in one backup, by their first key.
+/// The files of a table in one backup, ordered by first key.
 #[derive(Debug, Clone, Default)]
 pub struct Layer {
-    /// The folder they are in.
+    /// The folder of the backup.
     pub folder: String,
-    /// Each with the keys it speaks for.
+    /// Each file with the key span it covers.
     pub files: Vec<(Bytes, Bytes, FileInfo)>,
 }
 
@@ -153,7 +152,7 @@ impl Layer {
         Ok(Self { folder: folder.to_owned(), files: sorted })
     }
 
-    /// Whether it says of all keys around this one what they are.
+    /// Whether the file that covers this key holds all rows, rather than changes.
     pub fn is_whole_at(&self, key: &[u8]) -> bool {
         let after = self.files.partition_point(|(start, ..)| &start[..] <= key);
         let file = after.checked_sub(1).map(|at| &self.files[at]);
@@ -166,10 +165,10 @@ impl Layer {
 pub struct Chain(Vec<(String, Manifest)>);
 
 impl Chain {
-    /// Those down from this one.
+    /// Loads the chain that ends with this backup.
     ///
     /// # Errors
-    /// `58P01` if one is gone.
+    /// `58P01` if a backup of the chain is missing.
     pub async fn load(
         store: &dyn Store,
         folder: String,
@@ -196,8 +195,8 @@ impl Chain {
         found.map(|(folder, _)| folder.as_str())
     }
 
-    /// Checks that another backup may build on these: all files are there with their sizes, and
-    /// are encrypted if the new one will be. Their content is not read.
+    /// Checks that another backup may build on this chain: all files exist with the right sizes,
+    /// and are encrypted if the new backup will be. Their content is not read.
     async fn check(&self, store: &dyn Store) -> Result<(), SqlError> {
         if let Some(folder) = self.unauthenticated() {
             let message = format!("backup \"{folder}\" is not encrypted");
@@ -213,17 +212,17 @@ impl Chain {
         Ok(())
     }
 
-    /// Whether it is a single backup.
+    /// Whether the chain is a single backup.
     pub fn is_single(&self) -> bool {
         self.0.len() == 1
     }
 
-    /// The size of all their files.
+    /// The total size of the chain's files.
     pub fn bytes(&self) -> u64 {
         self.0.iter().map(|(_, manifest)| manifest.summary().bytes).sum()
     }
 
-    /// What the backups have of a storage, the oldest first.
+    /// The files of a storage in each backup, the oldest backup first.
     ///
     /// # Errors
     /// `XX001`

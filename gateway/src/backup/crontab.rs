@@ -16,10 +16,10 @@ fn invalid(line: &str, why: &str) -> SqlError {
         .with_hint("It is written as in a crontab, for instance '30 3 * * *' or '@hourly'.")
 }
 
-/// The first moment after another that a crontab's line names; `None` if there is none.
+/// The first time after `after` that a crontab line matches; `None` if there is none.
 ///
 /// # Errors
-/// `22023` if it is no such line.
+/// `22023` if the line is invalid.
 pub fn next_time(line: &str, after: Timestamp) -> Result<Option<Timestamp>, SqlError> {
     let cron = Cron::from_str(line).map_err(|error| invalid(line, &error.to_string()))?;
     let seconds = i64::try_from(after.to_duration().as_secs()).unwrap_or(i64::MAX);

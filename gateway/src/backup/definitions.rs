@@ -1,5 +1,5 @@
-//! What a backup has beside tables: their schemas, types, sequences and views. In another
-//! cluster they get other ids, and tables are told.
+//! The objects in a backup other than tables: schemas, types, sequences and views. A restore gives
+//! them new ids and updates the references in tables.
 
 use std::collections::BTreeMap;
 
@@ -20,21 +20,21 @@ use serde::{Deserialize, Serialize};
 use crate::kvclient::Txn;
 use crate::sequences::sequence_state;
 
-/// A sequence and where it was.
+/// A sequence and its position.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SequenceBackup {
-    /// Its definition, as the catalog had it.
+    /// The definition from the catalog.
     pub definition: SequenceDef,
     /// The last value.
     pub last: i64,
-    /// Whether it was given already.
+    /// Whether `last` has already been returned.
     pub called: bool,
 }
 
 /// Schemas, types, sequences and views.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Definitions {
-    /// Types that users made.
+    /// User-defined types.
     pub types: Vec<TypeDef>,
     /// Sequences.
     pub sequences: Vec<SequenceBackup>,
@@ -44,10 +44,10 @@ pub struct Definitions {
     /// Schemas, from format 8 of the cluster on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schemas: Vec<SchemaDef>,
-    /// Roles but for the first, from format 11 of the cluster on, with what proves their passwords,
+    /// All roles except the first, with their password verifiers, from cluster format 11 on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<RoleDef>,
-    /// and whose each object is, and who may do what with it.
+    /// The owner and the privileges of each object, from cluster format 11 on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub access: Vec<AccessDef>,
     /// What `ALTER SYSTEM` has set, from format 12 of the cluster on.
@@ -55,7 +55,7 @@ pub struct Definitions {
     pub system: SystemSettings,
 }
 
-/// These names of tables, and those of their partitions at any depth.
+/// Returns these table names and those of their partitions at any depth.
 pub(super) fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String> {
     let mut names = names.to_vec();
     let mut next: Vec<_> = all.iter().filter(|table| names.contains(&table.name)).collect();
@@ -71,7 +71,7 @@ pub(super) fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String
     names
 }
 
-/// The roles that are named with an object.
+/// The roles that an object's owner and privileges refer to.
 fn roles_in(def: &AccessDef) -> Vec<TableId> {
     let columns = def.columns.iter().flat_map(|(_, grants)| grants);
     let grants = def.grants.iter().flatten().chain(columns);
@@ -79,7 +79,7 @@ fn roles_in(def: &AccessDef) -> Vec<TableId> {
 }
 
 impl Definitions {
-    /// Whether there are none.
+    /// Whether there are no definitions.
     pub fn is_empty(&self) -> bool {
         self.types.is_empty()
             && self.sequences.is_empty()
@@ -90,7 +90,7 @@ impl Definitions {
             && self.system.is_empty()
     }
 
-    /// Leaves what these tables need.
+    /// Keeps only the definitions that these tables need.
     pub fn only_for(&mut self, tables: &[&TableDef]) {
         let columns = || tables.iter().flat_map(|table| &table.columns);
         self.types.retain(|def| columns().any(|column| def.is_of(column)));
@@ -100,7 +100,7 @@ impl Definitions {
             let defaults = || columns().filter_map(|column| column.default.as_ref());
             tables.iter().any(owned) || defaults().any(|default| asks(&default.sql, &def.name))
         });
-        // Views of these tables alone, and of such views.
+        // Keep the views that depend only on these tables and on such views.
         let mut there: Vec<TableId> = tables.iter().map(|table| table.id).collect();
         loop {
             let reads_only = |view: &&ViewDef| view.reads.iter().all(|(id, _)| there.contains(id));
@@ -122,22 +122,22 @@ impl Definitions {
         let schemas = self.schemas.iter().map(|def| def.id);
         there.extend(types.chain(sequences).chain(schemas));
         self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
-        // Members of roles that are not there are none.
+        // Drop memberships in roles that are not kept.
         let named: Vec<TableId> = self.access.iter().flat_map(roles_in).collect();
         self.roles.retain(|role| named.contains(&role.id));
         self.disarm_roles();
         self.system = SystemSettings::default();
     }
 
-    /// How many ids they need in another cluster.
+    /// The number of ids that a restore needs for these definitions.
     pub fn ids(&self) -> u64 {
         let others = self.sequences.len() + self.views.len() + self.schemas.len();
         let others = others + self.roles.len();
         (self.types.len() * 2 + others) as u64
     }
 
-    /// The same with the ids from `first` on, told to the tables, whose ids were `before`. A type
-    /// that is there already and the same is used as it is.
+    /// Assigns new ids from `first` on, and updates the tables, whose old ids are `before`. An
+    /// existing identical type is reused.
     ///
     /// # Errors
     /// `42710` for another type of the same name, `42P07` for a sequence whose name is taken.
@@ -196,7 +196,7 @@ impl Definitions {
         Ok(new)
     }
 
-    /// All types as they are there; those that are not are made.
+    /// Maps every type to its counterpart in the target cluster, and creates the missing ones.
     fn settle_types(
         &self,
         catalog: &CatalogSnapshot,
@@ -208,7 +208,7 @@ impl Definitions {
         for def in &self.types {
             let (id, _) = (ids.next().unwrap_or(u64::MAX), ids.next());
             let mut own = def.clone();
-            // What it is made of may have another id as well.
+            // The types it consists of may have new ids too.
             for (old, now) in self.types.iter().zip(&settled) {
                 own = own.made_of(old, now);
             }
@@ -231,7 +231,7 @@ impl Definitions {
         Ok(settled)
     }
 
-    /// Roles that are made for single tables own them, and can do nothing else.
+    /// Roles created by a restore of single tables own those tables and have no other rights.
     fn disarm_roles(&mut self) {
         for role in &mut self.roles {
             role.can = Attributes { inherit: true, ..Attributes::default() };
@@ -241,8 +241,8 @@ impl Definitions {
         }
     }
 
-    /// Roles are known by their names. Those that are not there are made, and what they may do with
-    /// objects of the backup holds for them.
+    /// Matches roles by name and creates the missing ones. Privileges on the backup's objects are
+    /// granted to the matched roles.
     fn settle_roles(
         &self,
         catalog: &CatalogSnapshot,
@@ -251,7 +251,7 @@ impl Definitions {
         new: &mut Self,
     ) {
         if !self.system.is_empty() {
-            // What the cluster has set itself stays.
+            // The target cluster's own settings take precedence.
             new.system = self.system.clone();
             new.system.0.extend(catalog.access().system.0.clone());
         }
@@ -285,7 +285,7 @@ impl Definitions {
                 member.of = of.unwrap_or(member.of);
                 of.is_some()
             });
-            // They name schemas, which may be others here.
+            // Default privileges refer to schemas, whose ids may differ here.
             role.defaults.clear();
             new.roles.push(role);
         }
@@ -304,7 +304,7 @@ impl Definitions {
         }
     }
 
-    /// The schemas that are not there, with ids of their own.
+    /// The schemas that the target lacks, with new ids.
     fn missing_schemas(
         &self,
         catalog: &CatalogSnapshot,
@@ -315,7 +315,7 @@ impl Definitions {
         missing.map(|(def, id)| SchemaDef { id: TableId(id), ..def.clone() }).collect()
     }
 
-    /// Refuses names that were taken meanwhile.
+    /// Fails if a name has been taken in the meantime.
     ///
     /// # Errors
     /// `42710`, `42P07`
@@ -335,10 +335,10 @@ impl Definitions {
         }
     }
 
-    /// The rows that make them.
+    /// The catalog writes that create these definitions.
     ///
     /// # Errors
-    /// A definition that cannot be written.
+    /// A definition cannot be encoded.
     pub fn writes(&self) -> Result<Vec<WriteOp>, SqlError> {
         let mut writes = Vec::new();
         for def in &self.schemas {
@@ -368,7 +368,7 @@ impl Definitions {
     }
 }
 
-/// Those of a catalog, with the values that a transaction reads.
+/// Collects the definitions of a catalog, with the sequence values that `txn` reads.
 pub(crate) async fn read_definitions(
     txn: &Txn,
     catalog: &CatalogSnapshot,

@@ -1,4 +1,4 @@
-//! `BACKUP`: from the tables of a moment to files.
+//! `BACKUP`: writes a snapshot of tables to files.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,48 +33,48 @@ use crate::kvclient::{KvClient, Txn, tokens};
 use crate::runtime;
 use crate::schema::catalog::{CatalogStore, read};
 
-/// Files after which a backup that is being made is written down.
+/// The number of files between two partial manifests.
 const NOTED_EVERY: usize = 32;
 
-/// How often a page is asked for while the copy of the catalog here changes.
+/// How often a page is requested while this gateway's catalog keeps changing.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The part of a machine's cores that a backup keeps busy, about.
+/// The approximate share of a machine's cores that a backup uses.
 const SHARE: f64 = 0.2;
 
-/// What the parts of a backup share.
+/// The state that the parts of a backup share.
 struct Export {
     txn: Txn,
     store: Arc<dyn Store>,
     folder: String,
-    /// Names given to files.
+    /// The counter for file names.
     files: AtomicU64,
     clock: Arc<NodeClock>,
-    /// How long each task rests after a page, in times of what it took.
+    /// How long each task pauses after a page, as a multiple of the time the page took.
     rest: f64,
-    /// What happened to rows after this moment is kept, too; zero: nothing is.
+    /// Row history after this timestamp is included; zero means no history.
     history_after: Timestamp,
-    /// From when on that was known of all pages so far.
+    /// The timestamp from which the history of all pages so far is complete.
     history_since: AtomicU64,
-    /// What is finished, in case it is cut off.
+    /// The progress so far, in case the backup is interrupted.
     so_far: Mutex<SoFar>,
 }
 
-/// A backup as it is being made.
+/// The progress of a running backup.
 struct SoFar {
     manifest: Manifest,
-    /// Files since it was last written down.
+    /// The number of files since the last partial manifest.
     new: usize,
 }
 
-/// Keys that become files of their own: those of a table in one range, or commit tokens.
+/// Keys that get files of their own: a table's keys in one range, or the commit tokens.
 struct Part {
-    /// The place of the table; that after the last is for tokens.
+    /// The index of the table; the index after the last table stands for the tokens.
     owner: usize,
     span: Span,
-    /// Bytes that all keys of the owner begin with.
+    /// The length of the prefix that all keys of the owner share.
     prefix: usize,
-    /// Changes after this moment are enough; zero: all rows are wanted.
+    /// Only changes after this timestamp are needed; zero means all rows.
     after: Timestamp,
     /// The base may have rows of these keys, so an empty span needs a file, too.
     covers_base: bool,
@@ -91,9 +91,9 @@ impl Part {
 /// Rows that become one file.
 struct Run {
     rows: Rows,
-    /// Its first key.
+    /// The first key of the file.
     start: Bytes,
-    /// They are changes.
+    /// The rows are changes since the base.
     changes: bool,
 }
 
@@ -123,19 +123,19 @@ impl Backups {
         })
     }
 
-    /// The backups at a url, the oldest first, and a warning for each that cannot be read.
+    /// Lists the backups at a URL, the oldest first, with a warning for each unreadable one.
     ///
     /// # Errors
-    /// The url cannot be read, or none of its backups can.
+    /// The URL cannot be read, or none of its backups can.
     pub async fn list(&self, url: &str) -> Result<(Vec<Summary>, Vec<SqlError>), SqlError> {
         super::listing::list(&*store::open(url)?).await
     }
 
-    /// Backs up tables, or all, as of now. The second value is warnings for the client.
+    /// Backs up the named tables, or all, as of now. Also returns warnings for the client.
     ///
     /// # Errors
-    /// `42P01` for a table that does not exist, `72000` if old versions could not be kept for as
-    /// long as it took; the url cannot be written.
+    /// `42P01` for a table that does not exist, `72000` if old versions were removed before the
+    /// backup finished, or an error from writing to the URL.
     pub async fn backup(
         &self,
         tables: &[String],
@@ -145,7 +145,7 @@ impl Backups {
         self.backup_into(store::open(url)?, tables, wanted).await
     }
 
-    /// The same for a place that is open.
+    /// Like [`Self::backup`], for a store that is already open.
     pub(super) async fn backup_into(
         &self,
         store: Arc<dyn Store>,
@@ -167,7 +167,7 @@ impl Backups {
         hex::encode(self.kv.sender().cluster_id())
     }
 
-    /// Writes what this transaction reads, or what has changed since a backup.
+    /// Writes the snapshot of `txn`, or its changes since `base`.
     pub(super) async fn export(
         &self,
         txn: Txn,
@@ -179,7 +179,7 @@ impl Backups {
         let cluster_format = self.cluster.report().await?.format.max(OLDEST_FORMAT);
         let moment = txn.read_ts();
         let catalog = read(&txn).await?;
-        // Pages compare definitions with the copy here, which must not be the older one.
+        // Reading a page compares definitions with this gateway's catalog, which must not be older.
         self.catalog.refresh().await?;
         let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
         let definitions = chosen(&catalog, &super::definitions::with_partitions(&all, tables))?;
@@ -238,14 +238,14 @@ impl Backups {
         Ok(manifest.summary())
     }
 
-    /// Where ranges begin that may be merged with the one before.
+    /// The start keys of ranges that may be merged with their predecessor.
     async fn merging_ranges(&self) -> Result<Vec<Bytes>, SqlError> {
         let placed = self.cluster.placed_ranges(&Bytes::new(), &Bytes::new()).await?;
-        // What is not known yet was cut a moment ago.
+        // A range without a status has only just been split.
         Ok(placed.into_iter().filter(|p| !p.apart).map(|p| p.descriptor.start).collect())
     }
 
-    /// A transaction that reads a moment after everything acknowledged by now (rule Z1).
+    /// Begins a transaction whose snapshot includes everything acknowledged so far (rule Z1).
     pub(super) async fn begin_snapshot(&self) -> Result<Txn, SqlError> {
         let txn = Txn::begin(self.kv.clone(), false);
         txn.defer().await;
@@ -254,7 +254,7 @@ impl Backups {
         Ok(txn.statement(StatementInfo::default()))
     }
 
-    /// The rows of the tables, cut where ranges begin, and these places for each table.
+    /// Divides the tables' rows at range boundaries. Also returns the boundaries of each table.
     async fn parts(
         &self,
         definitions: &[TableDef],
@@ -287,7 +287,7 @@ impl Backups {
         Ok((splits, parts))
     }
 
-    /// Where ranges begin among the keys with this prefix.
+    /// The start keys of ranges that begin with this prefix.
     async fn range_starts(&self, prefix: &Bytes) -> Result<Vec<Bytes>, SqlError> {
         let mut starts = Vec::new();
         let mut key = prefix.clone();
@@ -308,7 +308,7 @@ impl Backups {
     }
 }
 
-/// The definitions of the tables with these names, or of all, as they can be restored.
+/// The definitions of the named tables, or of all, in a form that can be restored.
 fn chosen(catalog: &CatalogSnapshot, names: &[String]) -> Result<Vec<TableDef>, SqlError> {
     let mut found: Vec<TableDef> = match names {
         [] => {
@@ -321,7 +321,7 @@ fn chosen(catalog: &CatalogSnapshot, names: &[String]) -> Result<Vec<TableDef>, 
             .collect::<Result<_, _>>()?,
     };
     for table in &mut found {
-        // Its statement has not returned at that moment.
+        // The `ALTER TABLE` had not returned at the backup's timestamp.
         if let Some(before) = table.before.take() {
             *table = *before;
         }
@@ -330,13 +330,13 @@ fn chosen(catalog: &CatalogSnapshot, names: &[String]) -> Result<Vec<TableDef>, 
     Ok(found)
 }
 
-/// So that clients keep most of a machine with so many cores.
+/// The pause factor that leaves most of a machine with `cores` cores to clients.
 #[expect(clippy::cast_precision_loss, reason = "few cores and few tasks")]
 fn rest(cores: usize) -> f64 {
     (PARALLEL as f64 / (cores as f64 * SHARE) - 1.0).max(0.0)
 }
 
-/// Says of versions that are gone what that means for a backup.
+/// Adds a backup-specific detail to the error for garbage-collected versions.
 fn too_late(error: SqlError) -> SqlError {
     match error.sqlstate == too_old().sqlstate {
         true => error.with_detail("Old versions of rows could not be kept until all were read."),
@@ -345,7 +345,7 @@ fn too_late(error: SqlError) -> SqlError {
 }
 
 impl Export {
-    /// Writes all parts, some at a time; the files of each owner, in no order.
+    /// Writes all parts, several at a time. Returns the files of each owner, unordered.
     async fn write_all(
         self: &Arc<Self>,
         parts: Vec<Part>,
@@ -375,7 +375,7 @@ impl Export {
                 self.history_since.fetch_max(page.history_since.0, Ordering::Relaxed);
                 (left, read) = (page.resume.clone(), page.rows.len());
                 let start = page.covered.start.clone();
-                // A file is all rows of its keys, or changes.
+                // A file holds either all rows of its span or only changes.
                 if run.as_ref().is_some_and(|run| run.changes == page.whole)
                     && let Some(before) = run.take()
                 {
@@ -399,14 +399,14 @@ impl Export {
         })
     }
 
-    /// The file of a run that ends before this key, unless it would say nothing.
+    /// Writes the file of a run that ends before `end`, unless the file is not needed.
     async fn finish(
         &self,
         part: &Part,
         run: Run,
         end: &Bytes,
     ) -> Result<Option<FileInfo>, SqlError> {
-        // Where all rows of another backup are gone, an empty file says so.
+        // An empty file records that all of the base's rows in the span were deleted.
         let says = run.rows.bytes() > 0 || (part.covers_base && !run.changes);
         if !says {
             return Ok(None);
@@ -424,7 +424,7 @@ impl Export {
         Ok(Some(info))
     }
 
-    /// Writes down now and then what is finished.
+    /// Records a finished file, and writes a partial manifest at intervals.
     async fn note(&self, owner: usize, file: &FileInfo) -> Result<(), SqlError> {
         let partial = {
             let mut so_far = self.so_far.lock();
@@ -441,8 +441,8 @@ impl Export {
         partial.write_partial(&*self.store, &self.folder).await
     }
 
-    /// A page of rows. A schema change may come between the looks at the two catalogs that are
-    /// compared: then it is asked for once more.
+    /// Reads a page of rows. Retries if a schema change comes between the reads of the two catalogs
+    /// that are compared.
     async fn page(&self, span: Span, after: Timestamp) -> Result<Changes, SqlError> {
         let mut attempt = 1;
         loop {
@@ -484,13 +484,13 @@ fn format_of(history: bool, is_incremental: bool) -> u32 {
     }
 }
 
-/// A table before its rows were written.
+/// The manifest entry of a table whose rows are not written yet.
 fn without_files(definition: &TableDef) -> TableBackup {
     let definition = definition.clone();
     TableBackup { definition, splits: Vec::new(), apart: Vec::new(), files: Vec::new() }
 }
 
-/// The places where a table was cut by hand.
+/// The keys at which a table was split manually.
 fn kept_apart(definition: &TableDef, splits: &[String], merges: &[Bytes]) -> Vec<String> {
     let prefix = definition.prefix();
     let merges = merges.iter().filter_map(|start| start.strip_prefix(&prefix[..]));

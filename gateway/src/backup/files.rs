@@ -1,6 +1,6 @@
-//! Files of rows: each row as the length of its key, the length of its value (4 bytes each, big
-//! end first), key and value; all of it compressed with Zstandard. Keys are without the prefix that
-//! all of a file share.
+//! The row files of a backup. Each row is the key length and the value length (4 bytes each,
+//! big-endian), the key and the value; the whole file is compressed with Zstandard. Keys omit the
+//! prefix that all keys of the file share.
 
 use bytes::Bytes;
 use quorate_planner::error::{SqlError, SqlState};
@@ -8,32 +8,32 @@ use quorate_proto::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Bytes of rows after which a file ends, before they are compressed; a page more may be in it.
+/// The uncompressed size at which a file ends; it may be exceeded by one page.
 pub const FILE_BYTES: usize = 16 << 20;
 /// Higher levels cost a backup more time than they save.
 const COMPRESSION_LEVEL: i32 = 1;
 
-/// A file, as the manifest names it.
+/// The manifest entry of a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileInfo {
-    /// Its name in the folder of the backup.
+    /// The file name within the backup's folder.
     pub name: String,
-    /// Rows in it.
+    /// The number of rows.
     pub rows: u64,
-    /// Its size.
+    /// The file size.
     pub bytes: u64,
-    /// SHA-256 of its bytes, in hexadecimal.
+    /// The SHA-256 of the file, in hexadecimal.
     pub sha256: String,
-    /// The keys it speaks for, from the first to before the second, in hexadecimal; the last has no
-    /// end. Backups of older releases do not say it.
+    /// The covered keys in hexadecimal, start inclusive and end exclusive; the last file has no
+    /// end. Backups of older releases omit this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub span: Option<(String, String)>,
-    /// Each value begins with [`PRESENT`] or is [`GONE`]: what it does not name is as the backup
-    /// before had it.
+    /// Each value begins with [`PRESENT`] or is [`GONE`]. Keys that the file omits are unchanged
+    /// since the previous backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changes: bool,
-    /// It has several rows of a key, by the moment since which the key was so. Each value begins
-    /// with that moment (8 bytes, big end first; zero: long ago) and then as in a file of changes.
+    /// The file has several versions of a key, ordered by timestamp. Each value is that timestamp
+    /// (8 bytes, big-endian; zero if unknown), followed by a value as in a file of changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub history: bool,
 }
@@ -46,10 +46,10 @@ pub const GONE: &[u8] = &[0];
 pub type State = (Bytes, Option<Bytes>);
 
 impl FileInfo {
-    /// The keys it speaks for, if it says.
+    /// The span that the file covers, if the manifest records it.
     ///
     /// # Errors
-    /// `XX001` if they cannot be read.
+    /// `XX001` if the span cannot be decoded.
     pub fn keys(&self) -> Result<Option<(Bytes, Bytes)>, SqlError> {
         let Some((start, end)) = &self.span else { return Ok(None) };
         let key = |text| hex::decode(text).map(Bytes::from).map_err(|_| damaged(&self.name));
@@ -72,10 +72,10 @@ fn put_length(out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), SqlError> {
 }
 
 impl Rows {
-    /// One more.
+    /// Appends a row.
     ///
     /// # Errors
-    /// It is larger than any row can be.
+    /// The key or value is larger than any valid row.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), SqlError> {
         put_length(&mut self.raw, key)?;
         put_length(&mut self.raw, value)?;
@@ -85,15 +85,15 @@ impl Rows {
         Ok(())
     }
 
-    /// How many bytes they have.
+    /// The uncompressed size so far.
     pub fn bytes(&self) -> usize {
         self.raw.len()
     }
 
-    /// The file, and what the manifest says of it.
+    /// Returns the file's manifest entry and its content.
     ///
     /// # Errors
-    /// They cannot be compressed.
+    /// Compression fails.
     pub fn into_file(self, name: String) -> Result<(FileInfo, Bytes), SqlError> {
         let bytes = zstd::bulk::compress(&self.raw, COMPRESSION_LEVEL)
             .map_err(|error| SqlError::internal(format!("compression failed: {error}")))?;
@@ -104,10 +104,10 @@ impl Rows {
     }
 }
 
-/// The rows of a file.
+/// Decodes the rows of a file.
 ///
 /// # Errors
-/// `XX001` if it is not the file the manifest speaks of.
+/// `XX001` if the file does not match its manifest entry.
 pub fn rows(info: &FileInfo, bytes: &[u8]) -> Result<Vec<(Bytes, Bytes)>, SqlError> {
     let broken = || damaged(&info.name);
     if checksum(bytes) != info.sha256 {
@@ -129,11 +129,11 @@ pub fn rows(info: &FileInfo, bytes: &[u8]) -> Result<Vec<(Bytes, Bytes)>, SqlErr
     }
 }
 
-/// What the rows of a file say of its keys at a moment. Where it holds changes, keys that it does
-/// not name are as the backup before had them.
+/// The state of each key in a file at a timestamp. In a file of changes, omitted keys are unchanged
+/// since the previous backup.
 ///
 /// # Errors
-/// `XX001` if they are not what the manifest says.
+/// `XX001` if the rows do not match the manifest.
 pub fn states(
     info: &FileInfo,
     rows: Vec<(Bytes, Bytes)>,
@@ -178,7 +178,7 @@ pub fn checksum(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// `XX001`: a file is not what was written.
+/// The `XX001` error for a damaged file.
 pub fn damaged(name: &str) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, format!("file \"{name}\" of the backup is damaged"))
 }
@@ -227,7 +227,7 @@ mod tests {
         }
     }
 
-    /// What is stored: later releases read these bytes.
+    /// This is a stored format: later releases must read these bytes.
     #[test]
     fn golden_rows_of_format_1() {
         let mut out = Rows::default();

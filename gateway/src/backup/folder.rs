@@ -58,7 +58,7 @@ impl Disk for SystemDisk {
     }
 }
 
-/// A folder.
+/// A backup destination in the file system.
 pub struct Folder {
     path: PathBuf,
     disk: Arc<dyn Disk>,
@@ -67,12 +67,12 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// A folder of the node.
+    /// A destination on the node's file system.
     pub fn new(path: PathBuf) -> Self {
         Self::on(Arc::new(SystemDisk), path)
     }
 
-    /// A folder that is written through this disk.
+    /// A destination that is written through `disk`.
     pub fn on(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
         Self { path, disk, puts: AtomicU64::new(0) }
     }
@@ -96,8 +96,8 @@ impl Folder {
 
 #[async_trait]
 impl Store for Folder {
-    /// The folder itself is made, too, if it is the last of its path that is missing: a path that
-    /// was mistyped, or a disk that is not mounted, is an error.
+    /// Also creates the destination, but only if its parent exists: a mistyped path or an unmounted
+    /// disk is an error.
     async fn create(&self, folder: &str) -> Result<(), SqlError> {
         match self.make(&self.path).await {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
@@ -169,7 +169,7 @@ async fn names(folder: &Path) -> Result<Vec<String>, SqlError> {
     list.await.map_err(|error| failed("read", folder, &error))
 }
 
-/// As PostgreSQL says it of its own files.
+/// Converts an I/O error as PostgreSQL does for its own files.
 fn failed(what: &str, path: &Path, error: &io::Error) -> SqlError {
     let state = match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => SqlState::UNDEFINED_FILE,

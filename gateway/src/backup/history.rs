@@ -1,4 +1,4 @@
-//! Backups `WITH revision_history`: what was between the backup before and their own moment.
+//! Backups `WITH revision_history`: the row versions between the previous backup and this one.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,8 @@ use super::files::{GONE, PRESENT, Rows};
 use crate::kvclient::Txn;
 use crate::kvclient::changes::{Changes, Event, Past};
 
-/// Adds all states that a page tells of its keys, in the order of keys and time. Of what was before
-/// `after` the backup before has the last state.
+/// Adds all versions in a page, ordered by key and timestamp. The previous backup has the last
+/// version before `after`.
 pub(super) fn add_history(
     out: &mut Rows,
     page: &Changes,
@@ -42,7 +42,7 @@ pub(super) fn add_history(
     Ok(())
 }
 
-/// Since when the catalog has been as a transaction reads it, temporary objects aside; not before
+/// The timestamp of the last catalog change that `txn` sees, ignoring temporary objects; at least
 /// `after`.
 pub(super) async fn unchanged_since(txn: &Txn, after: Timestamp) -> Result<Timestamp, SqlError> {
     let past = Past { changes_after: after, history_after: after };
@@ -68,7 +68,7 @@ pub(super) async fn unchanged_since(txn: &Txn, after: Timestamp) -> Result<Times
     Ok(events.iter().filter(stays).map(|event| event.ts).fold(since, Timestamp::max))
 }
 
-/// Whether a write defines something that ends with its session.
+/// Whether a write defines a temporary object.
 fn is_of_session(write: WriteOp) -> Result<bool, SqlError> {
     Ok(match codec::definition_in(&write)? {
         Some(Definition::Table(def)) => is_temporary(parts(&def.name).0),

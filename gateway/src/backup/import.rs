@@ -27,22 +27,22 @@ use crate::runtime;
 use crate::schema::catalog::CatalogStore;
 use crate::schema::changer::SchemaChanger;
 
-/// Bytes of rows that one transaction writes at most, unless it is one row,
+/// The most bytes that one transaction writes, unless a single row is larger.
 const TXN_BYTES: usize = 1 << 20;
-/// and how many.
+/// The most rows that one transaction writes.
 const TXN_ROWS: usize = 2_000;
-/// How often a transaction is tried that fails for others.
+/// How often a transaction is attempted when it conflicts with others.
 const ATTEMPTS_MAX: usize = 20;
 
-/// What the parts of a restore share.
+/// The state that the parts of a restore share.
 pub(super) struct Import {
     pub(super) restores: Arc<Restores>,
     store: Arc<dyn Store>,
     folder: String,
-    /// What was later is left out.
+    /// Versions after this timestamp are skipped.
     pub(super) moment: Timestamp,
     pub(super) marker: RestoreMarker,
-    /// Rows of tables that were written.
+    /// The number of table rows written.
     written: AtomicU64,
 }
 
@@ -78,12 +78,13 @@ impl Restores {
         })
     }
 
-    /// Restores tables, or all, as they were at a moment if a backup at a url knows that, else from
-    /// the newest before it. The second value is warnings for the client.
+    /// Restores the named tables, or all, as of `upto` if a backup at the URL covers that
+    /// timestamp, and otherwise from the newest backup before it. Also returns warnings for the
+    /// client.
     ///
     /// # Errors
-    /// `58P01` if there is no backup, `42P01` for a table that is not in it, `42P07` for a name
-    /// that is taken, `XX001` if a file is damaged; nothing of it is visible then.
+    /// `58P01` if there is no backup, `42P01` for a table that the backup lacks, `42P07` for a name
+    /// that is taken, `XX001` if a file is damaged. After an error nothing restored is visible.
     pub async fn restore(
         self: &Arc<Self>,
         names: &[String],
@@ -93,7 +94,7 @@ impl Restores {
         self.restore_from(store::open(url)?, names, url, upto).await
     }
 
-    /// The same for a place that is open.
+    /// Like [`Self::restore`], for a store that is already open.
     pub(super) async fn restore_from(
         self: &Arc<Self>,
         store: Arc<dyn Store>,
@@ -144,19 +145,20 @@ impl Restores {
         summary.rows = import.written.load(Ordering::Relaxed);
         summary.bytes = chain.bytes();
         import.unsplit(&tables, &definitions).await?;
-        // Before the tables are there: a payment that is repeated by its token finds either no
-        // table or its token.
+        // Tokens are restored first, so that a client that repeats a transaction by its token finds
+        // either no table or the token.
         for file in tokens {
             import.write_tokens(&file).await?;
         }
         let restores = self.clone();
-        // It is ended also if the client goes: others are to be told of what is committed.
+        // This step finishes even if the client disconnects: other gateways must learn of the
+        // commit.
         let revealed = runtime::spawn(async move {
             let _restoring = restoring;
             restores.reveal(marker, definitions, others).await
         });
         warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
-        // The tables are there, whatever becomes of schedules.
+        // The tables are restored even if a schedule fails.
         for schedule in schedules {
             warnings.extend(self.schedules.restore(schedule).await.err());
         }
@@ -164,10 +166,10 @@ impl Restores {
     }
 }
 
-/// Foreign keys and partitions refer to the restored tables, whose ids begin with `first`.
+/// Points foreign keys and partitions at the restored tables, whose ids begin with `first`.
 fn refer_to_new(definitions: &mut [TableDef], before: &[TableId], first: u64) {
     for table in definitions {
-        // What is not restored is not referred to any more.
+        // Drop references to tables that are not restored.
         table.foreign_keys.retain(|key| before.contains(&key.parent));
         for key in &mut table.foreign_keys {
             let at = before.iter().position(|id| *id == key.parent).unwrap_or(0);
@@ -181,7 +183,7 @@ fn refer_to_new(definitions: &mut [TableDef], before: &[TableId], first: u64) {
     }
 }
 
-/// Leaves only the tables with these names, if there are any.
+/// Keeps only the named tables, unless `names` is empty.
 fn choose(manifest: &mut Manifest, names: &[String]) -> Result<(), SqlError> {
     if names.is_empty() {
         return Ok(());
@@ -202,7 +204,7 @@ fn choose(manifest: &mut Manifest, names: &[String]) -> Result<(), SqlError> {
 }
 
 impl Import {
-    /// Ranges begin where they did. One that cannot be split now is split later by its size.
+    /// Recreates the range boundaries. A range that cannot be split now is split later by size.
     async fn split(
         &self,
         tables: &[TableBackup],
@@ -217,7 +219,7 @@ impl Import {
         Ok(())
     }
 
-    /// Ranges that were cut by themselves may be merged again, now that they have their rows.
+    /// Lets automatically split ranges merge again, now that they hold their rows.
     async fn unsplit(
         &self,
         tables: &[TableBackup],
@@ -233,7 +235,7 @@ impl Import {
         Ok(())
     }
 
-    /// Places in a table of the backup, in the table that is restored.
+    /// Converts the backup's split points of a table to keys of the restored table.
     fn keys<'a>(
         &self,
         definition: &TableDef,
@@ -321,8 +323,8 @@ impl Import {
         read.map_err(|e| SqlError::internal(e.to_string()))?
     }
 
-    /// Commits writes to keys that nobody else writes: what an attempt has left in the dark is
-    /// written over by the next.
+    /// Commits writes to keys that no other transaction writes, so a retry simply overwrites an
+    /// attempt with an unknown outcome.
     async fn commit(&self, writes: Vec<WriteOp>) -> Result<(), SqlError> {
         let mut attempt = 1;
         loop {
@@ -337,8 +339,8 @@ impl Import {
         }
     }
 
-    /// Commit tokens are written where there is none: a payment that is repeated by its token is
-    /// made once.
+    /// Writes the commit tokens that do not exist yet, so that a transaction repeated by its token
+    /// still commits only once.
     async fn write_tokens(&self, file: &FileInfo) -> Result<(), SqlError> {
         let prefix = tokens::all().start;
         let now = self.restores.kv.clock().now();

@@ -1,4 +1,4 @@
-//! The backups at a place: which can be listed, and which one a restore takes.
+//! Lists the backups at a destination, and selects the one to restore.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use super::manifest::{Manifest, skipped, warning};
 use super::sealed::ENCRYPTED_ONLY;
 use super::store::{self, Store};
 
-/// The backups at a place, the oldest first, and a warning for each that cannot be read.
+/// Lists the backups in a store, the oldest first, with a warning for each unreadable one.
 ///
 /// # Errors
-/// The place cannot be read, or it has backups and the node may read none of them.
+/// The store cannot be read, or it has backups and the node may read none of them.
 pub async fn list(store: &dyn Store) -> Result<(Vec<Summary>, Vec<SqlError>), SqlError> {
     let (mut found, mut warnings, mut refusal) = (Vec::new(), Vec::new(), None);
     for name in store::backups(store).await? {
@@ -35,11 +35,11 @@ pub async fn list(store: &dyn Store) -> Result<(Vec<Summary>, Vec<SqlError>), Sq
     }
 }
 
-/// The backup for a moment, and the moment it is restored to: the first backup after the moment, if
-/// its history reaches back to it, or else the newest complete one before.
+/// Selects the backup for a timestamp, and returns the timestamp that it restores: the first later
+/// backup if its history reaches back far enough, or else the newest complete earlier one.
 ///
 /// # Errors
-/// `58P01` if there is none, `XX001` if the newest one before the moment is damaged.
+/// `58P01` if there is none, `XX001` if the newest backup before the timestamp is damaged.
 pub async fn find(
     store: &dyn Store,
     url: &str,
@@ -90,8 +90,8 @@ pub async fn find(
     })
 }
 
-/// A warning if the restored moment is before the requested one. SQL names moments to the
-/// microsecond.
+/// A warning if the restored timestamp is before the requested one. SQL timestamps have microsecond
+/// precision.
 fn fell_back(restored: Timestamp, requested: Timestamp) -> Option<SqlError> {
     let gap = requested.to_duration().saturating_sub(restored.to_duration());
     (gap >= Duration::from_micros(1)).then(|| {
@@ -104,8 +104,8 @@ fn fell_back(restored: Timestamp, requested: Timestamp) -> Option<SqlError> {
     })
 }
 
-/// A warning if the node has a key and a backup of the chain is not encrypted: anybody who can
-/// write to the place could have made it.
+/// A warning if the node has a key and a backup of the chain is not encrypted: anybody with write
+/// access to the destination could have made it.
 ///
 /// # Errors
 /// `42501` if the node refuses such backups.

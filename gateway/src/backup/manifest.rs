@@ -1,5 +1,5 @@
-//! What a backup consists of. The manifest is the last file of a backup, a line of JSON and a line
-//! with its checksum, and the first that is read.
+//! The manifest of a backup: a line of JSON and a line with its checksum. It is the last file
+//! written and the first one read.
 
 use bytes::Bytes;
 use quorate_planner::catalog::TableDef;
@@ -14,28 +14,28 @@ use super::{Schedule, Summary};
 
 /// The file's name.
 const FILE: &str = "MANIFEST";
-/// What is written of a backup while it is made, so that another one can go on from there.
+/// The partial manifest of a running backup, from which a later backup can continue.
 const PARTIAL_FILE: &str = "PARTIAL";
-/// The format of backups that this release writes. It reads this one and all before it; fields that
-/// are added get a default, and a release that must not miss them is kept away by a higher number.
+/// The backup format that this release writes. The release reads this format and all earlier ones.
+/// New fields get a default; a higher number keeps out releases that must not ignore them.
 pub const FORMAT: u32 = 1;
-/// The format of those that need others.
+/// The format of incremental backups.
 pub const CHANGES_FORMAT: u32 = 2;
-/// The format of those that have what was before their moment.
+/// The format of backups with revision history.
 pub const HISTORY_FORMAT: u32 = 3;
 
-/// Whether a backup needs others.
+/// Whether a backup depends on others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// None.
+    /// A self-contained backup.
     Full,
-    /// Those down to the last full one.
+    /// A backup that needs its predecessors back to the last full one.
     Incremental,
 }
 
 impl Kind {
-    /// As `SHOW BACKUPS` has it.
+    /// The name in `SHOW BACKUPS`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Full => "full",
@@ -44,37 +44,38 @@ impl Kind {
     }
 }
 
-/// What a backup consists of.
+/// The contents of a backup.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Manifest {
     /// The format of the backup.
     pub format: u32,
-    /// The format of the cluster that wrote it (rule N3): its rows are of that or an older one.
+    /// The format of the cluster that wrote the backup (rule N3). The rows have this format or an
+    /// older one.
     pub cluster_format: u32,
-    /// Whether it needs others.
+    /// Whether the backup is full or incremental.
     pub kind: Kind,
-    /// The moment.
+    /// The timestamp of the snapshot.
     pub timestamp: Timestamp,
     /// The tables.
     pub tables: Vec<TableBackup>,
-    /// Commit tokens that were remembered, if it is a backup of everything.
+    /// The commit tokens, if the backup covers the whole cluster.
     pub tokens: Vec<FileInfo>,
     /// Types and sequences, from format 6 of the cluster on.
     #[serde(default, skip_serializing_if = "Definitions::is_empty")]
     pub definitions: Definitions,
-    /// The cluster, in hexadecimal: ids of tables and moments are its own.
+    /// The cluster id in hexadecimal. Table ids and timestamps are only meaningful in that cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster: String,
-    /// The folder of the backup it goes on from, and how many there are down to the full one.
+    /// The folder of the base backup, and the length of the chain back to the full one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<(String, usize)>,
-    /// Schedules of backups, if it is a backup of everything.
+    /// The backup schedules, if the backup covers the whole cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<Schedule>,
-    /// Any moment from this one on can be restored.
+    /// The earliest timestamp that can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// It was read without encryption by a node that has a key, so its origin is not proven. An
+    /// The manifest was unencrypted although the node has a key, so its origin is not proven. An
     /// encrypted manifest also authenticates its files, by their checksums.
     #[serde(skip)]
     pub unauthenticated: bool,
@@ -83,14 +84,14 @@ pub struct Manifest {
 /// A table in a backup.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TableBackup {
-    /// Its definition, as the catalog had it.
+    /// The definition from the catalog.
     pub definition: TableDef,
-    /// Where its ranges began, without the table's own prefix, in hexadecimal.
+    /// The start keys of the table's ranges, without the table's prefix, in hexadecimal.
     pub splits: Vec<String>,
-    /// Those of them that somebody had asked for, from format 3 of the cluster on.
+    /// The manual splits among them, from cluster format 3 on.
     #[serde(default)]
     pub apart: Vec<String>,
-    /// Its rows.
+    /// The files with the table's rows.
     pub files: Vec<FileInfo>,
 }
 
@@ -112,14 +113,14 @@ pub fn skipped(folder: &str, error: &SqlError) -> SqlError {
     warning(format!("backup \"{folder}\" is skipped: {}", reason(error)))
 }
 
-/// What tells a newer format before anything else is looked at.
+/// The part of a manifest that is decoded first, to detect a newer format.
 #[derive(Deserialize)]
 struct Version {
     format: u32,
 }
 
 impl Manifest {
-    /// What it says in short.
+    /// Summarizes the backup.
     pub fn summary(&self) -> Summary {
         let files = || self.tables.iter().flat_map(|table| &table.files);
         let tokens: u64 = self.tokens.iter().map(|file| file.bytes).sum();
@@ -133,31 +134,31 @@ impl Manifest {
         }
     }
 
-    /// Writes it: from then on the folder is a backup.
+    /// Writes the manifest, which makes the folder a backup.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The manifest cannot be written.
     pub async fn write(&self, store: &dyn Store, folder: &str) -> Result<(), SqlError> {
         store.put(folder, FILE, self.encode()?).await
     }
 
-    /// Writes what is there so far of one that is being made.
+    /// Writes the partial manifest of a running backup.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The manifest cannot be written.
     pub async fn write_partial(&self, store: &dyn Store, folder: &str) -> Result<(), SqlError> {
         store.put(folder, PARTIAL_FILE, self.encode()?).await
     }
 
-    /// Reads that of a folder; `None` if it has none: its backup was cut off.
+    /// Reads the manifest of a folder; `None` if the backup was interrupted and has none.
     ///
     /// # Errors
-    /// It cannot be read, is damaged, or of a newer release.
+    /// The manifest is unreadable, damaged, or from a newer release.
     pub async fn read(store: &dyn Store, folder: &str) -> Result<Option<Self>, SqlError> {
         Self::read_file(store, folder, FILE).await
     }
 
-    /// The same for one that may have been cut off, and whether it was.
+    /// Like [`Manifest::read`], but falls back to the partial manifest and reports whether it did.
     ///
     /// # Errors
     /// As [`Manifest::read`].
@@ -171,12 +172,12 @@ impl Manifest {
         Ok(Self::read_file(store, folder, PARTIAL_FILE).await?.map(|partial| (partial, true)))
     }
 
-    /// Whether a folder's manifest has no bytes. Release fe8622e left those on a full disk.
+    /// Whether a folder's manifest is empty. Release fe8622e left such files on a full disk.
     pub async fn is_empty(store: &dyn Store, folder: &str) -> bool {
         store.get(folder, FILE).await.is_ok_and(|bytes| bytes.is_empty())
     }
 
-    /// All files that it names.
+    /// All files of the backup.
     pub fn files(&self) -> impl Iterator<Item = &FileInfo> {
         self.tables.iter().flat_map(|table| &table.files).chain(&self.tokens)
     }
@@ -220,10 +221,10 @@ impl Manifest {
             .map_err(|error| damaged(name).with_detail(format!("It does not parse: {error}.")))
     }
 
-    /// Whether a cluster of this format can take its rows (rule N3).
+    /// Checks that a cluster of this format can store the backup's rows (rule N3).
     ///
     /// # Errors
-    /// `55000` if its format is older.
+    /// `55000` if the cluster's format is older.
     pub fn check_cluster(&self, format: u32) -> Result<(), SqlError> {
         let format = format.max(OLDEST_FORMAT);
         if self.cluster_format <= format {
@@ -277,7 +278,7 @@ mod tests {
         }
     }
 
-    /// What is stored: later releases read this text.
+    /// This is a stored format: later releases must read this text.
     #[test]
     fn golden_manifest_of_format_1() {
         let json = concat!(

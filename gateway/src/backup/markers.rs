@@ -1,18 +1,18 @@
-//! Tables that are being restored: no catalog names them yet. A row of the system keyspace does, so
-//! that what a dead restore has written is found and deleted.
+//! Restore markers. Tables that are being restored are not in the catalog yet. A row of the system
+//! keyspace records their ids, so that the data of a dead restore can be found and deleted.
 //!
-//! It is no row of the catalog: nodes of older releases read that, and would show the tables.
+//! The marker is not a catalog row, because nodes of older releases would then show the tables.
 //!
 //! Releases up to fe8622e keep the row among the keys of advisory locks. A gateway reads both
 //! classes, and updates each row in the class where it found it, which is where the row's restore
 //! looks. Older gateways do not read the new class, and leave those rows to newer ones.
 //!
 //! # Invariants
-//! * The row is there before the first row of the tables is.
-//! * Whoever makes the tables visible takes it away in the same transaction, and does not if it is
-//!   marked or gone.
-//! * It is taken away otherwise only when nothing is left under the ids, and no commit from before
-//!   the mark can be admitted any more (rule P6).
+//! * The marker is written before the first row of the tables.
+//! * The transaction that makes the tables visible also deletes the marker, and fails if the marker
+//!   is flagged as given up or is missing.
+//! * Otherwise the marker is deleted only when no data is left under its ids, and no commit from
+//!   before the flag can still be admitted (rule P6).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,21 +31,21 @@ use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 use crate::schema::builds::{BuildGuard, Builds};
 
-/// Ids of tables that nobody sees.
+/// The ids of tables that are being restored and are not visible yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RestoreMarker {
-    /// The first id, of table and storage.
+    /// The first id, used for both table and storage.
     pub first: u64,
-    /// How many there are.
+    /// The number of ids.
     pub count: u64,
-    /// It was given up; raised when something was written after that.
+    /// Nonzero once the restore was given up; incremented if the restore wrote more after that.
     given_up: u32,
     /// An older release wrote the row, in the class of advisory locks.
     #[serde(skip)]
     legacy: bool,
 }
 
-/// Since when each row was seen without anybody who works on it.
+/// Since when each marker has been seen without a gateway that runs its restore.
 pub type DeadRestores = BTreeMap<RestoreMarker, Duration>;
 
 fn class(legacy: bool) -> SystemClass {
@@ -53,7 +53,7 @@ fn class(legacy: bool) -> SystemClass {
 }
 
 impl RestoreMarker {
-    /// These ids.
+    /// A marker for `count` ids from `first` on.
     pub fn new(first: u64, count: u64) -> Self {
         Self { first, count, given_up: 0, legacy: false }
     }
@@ -67,7 +67,7 @@ impl RestoreMarker {
         Ok(WriteOp::put(self.key(), value))
     }
 
-    /// Takes the row away in this transaction, which makes the tables visible.
+    /// Deletes the marker in the transaction that makes the tables visible.
     ///
     /// # Errors
     /// `55000` if the restore was given up.
@@ -107,7 +107,7 @@ impl RestoreMarkers {
         Arc::new(Self { kv: kv.clone(), builds: builds.clone() })
     }
 
-    /// Writes down that these ids are being restored; they are for as long as the value lives.
+    /// Stores the marker. The restore counts as running until the guard is dropped.
     pub(super) async fn create(&self, marker: &RestoreMarker) -> Result<BuildGuard, SqlError> {
         let building = self.builds.begin(TableId(marker.first));
         self.store_marker(marker).await?;
@@ -120,7 +120,8 @@ impl RestoreMarkers {
         txn.commit_writes().await
     }
 
-    /// Makes sure that nobody has given the restore up. What was written since is deleted, too.
+    /// Checks that the restore has not been given up. If it has, updates the marker so that the
+    /// later writes are deleted too.
     pub(super) async fn check(&self, marker: &RestoreMarker) -> Result<(), SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
         match marker.stored(&txn).await? {
@@ -133,9 +134,9 @@ impl RestoreMarkers {
         }
     }
 
-    /// One look for restores that nobody carries out any more. They are given up in the background:
-    /// first each is marked and what it has written is deleted; when nothing can come any more, it
-    /// is deleted once more, and the row too.
+    /// Checks once for dead restores, and gives them up in the background: first the marker is
+    /// flagged and the data deleted; once no late commit can arrive, the data is deleted again, and
+    /// then the marker.
     pub async fn check_dead_restores(self: &Arc<Self>, dead: &mut DeadRestores) {
         let Ok(restores) = self.list().await else { return };
         dead.retain(|marker, _| restores.contains(marker));
@@ -147,7 +148,7 @@ impl RestoreMarkers {
                 continue;
             }
             let markers = self.clone();
-            // From now on somebody says so.
+            // Other gateways now see that the clean-up is in progress.
             let building = self.builds.begin(TableId(marker.first));
             runtime::spawn(async move {
                 let _building = building;
@@ -158,7 +159,7 @@ impl RestoreMarkers {
         }
     }
 
-    /// All restores that are under way, or were when they died.
+    /// The markers of all running and dead restores.
     pub(super) async fn list(&self) -> Result<Vec<RestoreMarker>, SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
         let mut found = Vec::new();
@@ -176,11 +177,11 @@ impl RestoreMarkers {
         Ok(found)
     }
 
-    /// The next step of giving a restore up.
+    /// Takes the next step in giving up a restore.
     pub(super) async fn give_up(&self, marker: RestoreMarker) -> Result<(), SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
         if marker.stored(&txn).await? != Some(marker) {
-            // Another gateway was first, or its tables are visible.
+            // Another gateway took the step first, or the tables have become visible.
             return Ok(());
         }
         if marker.given_up == 0 {

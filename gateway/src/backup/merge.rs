@@ -1,5 +1,5 @@
-//! Tables from several backups that build on one another. The rows of all are read side by side in
-//! the order of their keys; the newest that speaks of a key says what it is.
+//! Restores tables from a chain of backups. The rows of all backups are merged in key order, and
+//! the newest backup that covers a key determines its value.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,22 +16,22 @@ use super::files::{FileInfo, State, states};
 use super::import::Import;
 use super::manifest::TableBackup;
 
-/// Files that are in memory at the same time, about: each merge has one of every backup.
+/// The approximate limit on files in memory: each merge holds one file of every backup.
 const FILES_MAX: usize = 32;
-/// Parts of a table that are merged by themselves, at most.
+/// The most parts of a table that are merged independently.
 const PARTS_MAX: usize = 16;
-/// Rows that are gathered before they are written.
+/// The number of rows that are collected before they are written.
 const ROWS: usize = 4_000;
 
-/// The files of one backup, as far as they are read.
+/// The read position in the files of one backup.
 struct Cursor {
     layer: Layer,
     files: VecDeque<(Bytes, Bytes, FileInfo)>,
-    /// What comes next: the key, and its value if it has one.
+    /// The next keys, each with its value unless it was deleted.
     rows: VecDeque<State>,
 }
 
-/// The next key of several backups, the oldest first, and its value if it has one.
+/// The next key across the cursors, which are ordered oldest first, with its value if it has one.
 fn next(cursors: &mut [Cursor]) -> Option<State> {
     let key = cursors.iter().filter_map(|cursor| cursor.rows.front()).map(|(key, _)| key).min()?;
     let key = key.clone();
@@ -138,7 +138,7 @@ mod tests {
 
     type Rows = BTreeMap<u8, Option<u8>>;
 
-    /// A backup whose one file speaks for these keys.
+    /// A backup whose only file covers these keys.
     fn cursor(start: u8, end: u8, changes: bool, rows: &Rows) -> Cursor {
         let key = |n: u8| Bytes::from(vec![n]);
         let info = FileInfo { changes, ..FileInfo::default() };

@@ -1,8 +1,8 @@
 //! Backups in a bucket of an S3-like store.
 //!
-//! A statement names the bucket; who may use it, and where it is, stands in the environment of the
-//! node. So no secret passes through SQL, where it would be logged, and nobody who can write SQL
-//! can send a node to an address of his choice.
+//! A statement names only the bucket; the credentials and the endpoint come from the node's
+//! environment. So no secret passes through SQL, where it would be logged, and SQL users cannot
+//! direct a node to an address of their choice.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -19,14 +19,14 @@ use url::Url;
 use super::store::Store;
 use crate::config::{OBJECT_REQUEST_TIMEOUT, OBJECT_RETRY_TIMEOUT};
 
-/// A request that fails for a moment is repeated so often, with pauses that double from 0.1 s,
+/// How often a request is repeated after a transient failure, with pauses that double from 0.1 s.
 const RETRIES: usize = 6;
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 const TOKEN: &str = "AWS_SESSION_TOKEN";
 
-/// A bucket, or what lies below a prefix in it.
+/// A bucket, or a prefix within one.
 #[derive(Debug)]
 pub struct Objects {
     bucket: AmazonS3,
@@ -34,11 +34,11 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// The place a url of `s3:` names.
+    /// Opens the destination of an `s3:` URL.
     ///
     /// # Errors
-    /// `22023` if it names none, or a variable of the node is invalid; `42501` if the node has no
-    /// key for it.
+    /// `22023` if the URL names no bucket or an environment variable is invalid; `42501` if the
+    /// node has no credentials.
     pub fn open(url: &Url) -> Result<Self, SqlError> {
         Self::with_settings(url, |name| env::var(name).ok().filter(|value| !value.is_empty()))
     }
@@ -66,7 +66,7 @@ impl Objects {
         }
         let prefix =
             Path::from_url_path(url.path()).map_err(|error| invalid(&error.to_string()))?;
-        // Without a key the library would ask the address where clouds hand them out to machines.
+        // Without credentials the library would query the cloud's instance metadata address.
         let (Some(id), Some(secret)) = (setting(KEY_ID), setting(SECRET_KEY)) else {
             let message = format!("this node has no key for \"{url}\"");
             let hint = format!("Start it with {KEY_ID} and {SECRET_KEY} in its environment.");
@@ -155,7 +155,7 @@ fn endpoint(name: &str, text: &str) -> Result<String, SqlError> {
 
 #[async_trait]
 impl Store for Objects {
-    /// A bucket has no folders to be made, only names that begin alike.
+    /// A bucket has no folders to create, only common prefixes.
     async fn create(&self, folder: &str) -> Result<(), SqlError> {
         let path = self.prefix.clone().join(folder);
         let found = self.bucket.list(Some(&path)).try_next().await;

@@ -14,7 +14,7 @@ use crate::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
 use crate::kvclient::Txn;
 use crate::schema::catalog::read;
 
-/// Refuses tables whose names, or those of their indexes, others have.
+/// Fails if the name of a table or of one of its indexes is taken.
 ///
 /// # Errors
 /// `42P07`
@@ -34,7 +34,7 @@ pub fn check_names(catalog: &CatalogSnapshot, tables: &[TableDef]) -> Result<(),
 }
 
 impl Restores {
-    /// Makes restored tables visible to everybody; a warning if some nodes do not know of them yet.
+    /// Makes the restored tables visible. Returns a warning if some nodes do not know them yet.
     ///
     /// # Errors
     /// `42P07` if a name was taken meanwhile, `55000` if the restore was given up.
@@ -76,7 +76,7 @@ impl Restores {
         check_names(&catalog, tables)?;
         others.check_names(&catalog)?;
         marker.reveal(&txn).await?;
-        // They have their storage from this commit on.
+        // The tables' storage exists from this commit on.
         let storage_since = self.kv.clock().now();
         for table in tables {
             txn.write(codec::put_table(&TableDef { storage_since, ..table.clone() })?)?;

@@ -48,7 +48,7 @@ impl Scheduler {
         }
     }
 
-    /// One look: what is due is begun in the background.
+    /// Checks the schedules once, and starts due backups in the background.
     pub async fn check(&mut self) {
         let Ok(schedules) = self.schedules.list().await else { return };
         let ids: BTreeSet<u64> = schedules.iter().map(|schedule| schedule.id).collect();
@@ -74,7 +74,7 @@ impl Scheduler {
         }
     }
 
-    /// Keeps what happened since the last backup.
+    /// Retains the row versions written since the last backup.
     fn hold_history(&mut self, schedule: &Schedule) {
         let wanted = schedule.last.filter(|_| schedule.history && !schedule.paused);
         let held = self.held.get(&schedule.id).map(|(moment, _)| *moment);
@@ -87,7 +87,7 @@ impl Scheduler {
         }
     }
 
-    /// Makes a backup and writes down how it ended.
+    /// Runs a backup in the background and records its outcome.
     fn make_scheduled(&self, schedule: Schedule, wanted: Wanted) {
         let building = self.builds.begin(TableId(schedule.id));
         let (backups, schedules) = (self.backups.clone(), self.schedules.clone());

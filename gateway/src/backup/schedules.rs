@@ -1,13 +1,13 @@
-//! Backups that the cluster makes by itself at fixed times. Each schedule is a row of the system
-//! keyspace; all gateways look at them, and the first one that finds a backup due makes it.
+//! Backup schedules. Each schedule is a row of the system keyspace. All gateways check them, and
+//! the first one that finds a backup due runs it.
 //!
 //! # Invariants
-//! * *One backup of a schedule at a time.* Who begins one writes that into the row, in a
+//! * *A schedule runs one backup at a time.* A gateway records the start in the row, in a
 //!   transaction that fails if another gateway was first.
-//! * *What a dead gateway began is begun again.* The row then says that a backup is made, and
-//!   nobody answers that it makes it ([`crate::schema::abandoned`]).
-//! * *With history nothing is missing between two backups.* All gateways read the moment of the
-//!   last one until the next one is there, so that nothing after it is forgotten.
+//! * *The backup of a dead gateway is restarted.* The row then shows a running backup that no
+//!   gateway reports as in progress ([`crate::schema::abandoned`]).
+//! * *History has no gap between two backups.* All gateways hold a reader at the timestamp of the
+//!   last backup until the next one exists, so no later version is garbage-collected.
 
 use std::sync::Arc;
 
@@ -24,37 +24,38 @@ use super::{Wanted, is_retryable, store};
 use crate::cluster::Cluster;
 use crate::kvclient::{KvClient, Txn};
 
-/// How often a row is written that others write at the same time.
+/// How often an update of a schedule is attempted when it conflicts with others.
 const ATTEMPTS_MAX: usize = 20;
 
 /// A schedule, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// Its name.
+    /// The name of the schedule.
     pub name: String,
-    /// What a gateway says that it works on.
+    /// The id under which a gateway reports the backup as in progress.
     pub id: u64,
-    /// The tables; without any, all.
+    /// The tables to back up; all if empty.
     pub tables: Vec<String>,
-    /// Where to.
+    /// The destination.
     pub url: String,
-    /// Each is a full one.
+    /// Every backup is a full one.
     pub always_full: bool,
-    /// With what was before its moment.
+    /// Backups include the revision history.
     pub history: bool,
-    /// When, as in a crontab, in UTC.
+    /// The times of backups, as a crontab line in UTC.
     pub recurring: String,
-    /// When it is to be a full one.
+    /// The times of full backups.
     pub full: Option<String>,
-    /// It rests.
+    /// The schedule is paused.
     pub paused: bool,
-    /// Since when it counts: it was made, resumed, or its last backup ended.
+    /// The time from which the next run is computed: creation, resumption, or the end of the last
+    /// backup.
     pub since: Timestamp,
-    /// Since when the next full one counts.
+    /// The time from which the next full backup is computed.
     pub full_since: Timestamp,
-    /// A backup is being made since then.
+    /// The start of the running backup.
     pub running: Option<Timestamp>,
-    /// The moment of the last backup.
+    /// The timestamp of the last backup.
     pub last: Option<Timestamp>,
     /// Why the last attempt failed.
     pub error: Option<String>,
@@ -76,7 +77,7 @@ pub fn missing(name: &str) -> SqlError {
 }
 
 impl Schedule {
-    /// The statement it carries out.
+    /// The `BACKUP` statement that the schedule runs.
     pub fn statement(&self) -> String {
         let tables: Vec<String> = self.tables.iter().map(|name| sql(name)).collect();
         let tables = match &tables[..] {
@@ -88,7 +89,7 @@ impl Schedule {
         format!("BACKUP {tables}INTO {latest}'{}'{history}", self.url.replace('\'', "''"))
     }
 
-    /// When the next backup is due; `None` if it rests.
+    /// The time of the next backup; `None` while the schedule is paused.
     pub fn next(&self) -> Option<Timestamp> {
         if self.paused {
             return None;
@@ -96,7 +97,7 @@ impl Schedule {
         next_time(&self.recurring, self.since).ok().flatten()
     }
 
-    /// What is to be made now, if anything.
+    /// The backup that is due now, if any.
     pub(super) fn due(&self, now: Timestamp) -> Option<Wanted> {
         if self.next().is_none_or(|next| next > now) {
             return None;
@@ -126,7 +127,7 @@ impl Schedules {
     /// All schedules, by name.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The schedules cannot be read.
     pub async fn list(&self) -> Result<Vec<Schedule>, SqlError> {
         let first = keys::system_prefix(SystemClass::Schedules);
         let txn = Txn::begin(self.kv.clone(), true);
@@ -142,10 +143,10 @@ impl Schedules {
         Ok(found)
     }
 
-    /// Makes a schedule. Returns whether there was none of its name, and warnings for the client.
+    /// Creates a schedule. Returns whether the name was free, and warnings for the client.
     ///
     /// # Errors
-    /// `22023` if its times are none, those of its url.
+    /// `22023` for an invalid crontab line, and any error from opening the URL.
     pub async fn create(&self, mut schedule: Schedule) -> Result<(bool, Vec<String>), SqlError> {
         let (now, mut warnings) = (self.kv.clock().now(), Vec::new());
         for line in std::iter::once(&mut schedule.recurring).chain(&mut schedule.full) {
@@ -170,20 +171,20 @@ impl Schedules {
         Ok(made)
     }
 
-    /// Brings a schedule back from a backup, unless there is one of its name. It rests: the cluster
-    /// it comes from may still write to the same place.
+    /// Restores a schedule from a backup, unless its name is taken. The schedule is paused, because
+    /// the source cluster may still write to the same destination.
     ///
     /// # Errors
-    /// It cannot be stored.
+    /// The change cannot be stored.
     pub(super) async fn restore(&self, schedule: Schedule) -> Result<(), SqlError> {
         let paused = Schedule { paused: true, running: None, last: None, error: None, ..schedule };
         self.store_schedule(paused).await.map(drop)
     }
 
-    /// Ends a schedule; a backup that is being made is made to its end. Whether there was one.
+    /// Drops a schedule, and returns whether it existed. A running backup continues to its end.
     ///
     /// # Errors
-    /// It cannot be stored.
+    /// The change cannot be stored.
     pub async fn remove(&self, name: &str) -> Result<bool, SqlError> {
         let mut found = false;
         self.change_schedule(name, |stored| {
@@ -194,7 +195,7 @@ impl Schedules {
         Ok(found)
     }
 
-    /// Lets a schedule rest, or go on with the next time after now.
+    /// Pauses a schedule, or resumes it with its next time after now.
     ///
     /// # Errors
     /// `42704` if there is none of that name.
@@ -208,7 +209,7 @@ impl Schedules {
         .await
     }
 
-    /// Writes what a row becomes, as often as others are first.
+    /// Updates the row of a schedule, with retries on conflicts.
     async fn change_schedule(
         &self,
         name: &str,
@@ -231,7 +232,7 @@ impl Schedules {
         }
     }
 
-    /// Writes down that a backup is being made; whether no other gateway was first.
+    /// Records the start of a backup. Returns `false` if another gateway was first.
     pub(super) async fn begin_scheduled(
         &self,
         seen: &Schedule,

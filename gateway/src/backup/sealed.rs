@@ -1,4 +1,4 @@
-//! Encryption of backups. The key stands in the environment of the node, as those of buckets do.
+//! Encryption of backups. The key comes from the node's environment, like bucket credentials.
 //!
 //! A sealed file is [`MAGIC`], a random nonce, and the file encrypted by AES-256 in GCM. Its folder
 //! and name are authenticated with it, so that no file can stand for another.
@@ -16,14 +16,14 @@ use ring::rand::{SecureRandom, SystemRandom};
 use super::files::damaged;
 use super::store::Store;
 
-/// What a sealed file begins with; none of the others does.
+/// The first bytes of a sealed file, and of no other backup file.
 const MAGIC: &[u8] = b"quorate sealed 1\n";
 /// The variable with the key: 32 bytes in hexadecimal.
 const VARIABLE: &str = "QUORATE_BACKUP_KEY";
 /// With this variable set to `true`, a node restores only backups that its key authenticates.
 pub const ENCRYPTED_ONLY: &str = "QUORATE_BACKUP_ENCRYPTED_ONLY";
 
-/// A place whose files are encrypted if there is a key.
+/// A store that encrypts its files if there is a key.
 pub struct Sealed {
     place: Arc<dyn Store>,
     key: Option<LessSafeKey>,
@@ -41,7 +41,7 @@ fn key(text: &str) -> Result<LessSafeKey, SqlError> {
 }
 
 impl Sealed {
-    /// A place, with the key in the node's environment.
+    /// Wraps a store, with the key from the node's environment.
     ///
     /// # Errors
     /// `22023` if a variable has an invalid value.
@@ -50,7 +50,7 @@ impl Sealed {
         Self::new(place, &variable(VARIABLE), &variable(ENCRYPTED_ONLY))
     }
 
-    /// A place, with these values of the two variables; an empty one is not set.
+    /// Wraps a store, with these values of the two variables; an empty value means unset.
     ///
     /// # Errors
     /// `22023` if a value is invalid.

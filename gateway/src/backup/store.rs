@@ -1,5 +1,5 @@
-//! Where backups are kept: folders of files outside of the cluster, named by a url. A `Folder` is
-//! one of the node, `Objects` lie in a bucket.
+//! Backup destinations: folders of files outside the cluster, named by a URL. A `Folder` is on the
+//! node's file system, `Objects` are in a bucket.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,31 +15,31 @@ use super::folder::Folder;
 use super::objects::Objects;
 use super::sealed::Sealed;
 
-/// How the folder of a backup is called: these sort as their moments do.
+/// The format of a backup's folder name. Names sort in timestamp order.
 const NAME_FORMAT: &str = "%Y%m%dT%H%M%S.%9fZ";
 
-/// A place for backups.
+/// A backup destination.
 #[async_trait]
 pub trait Store: Send + Sync {
-    /// Makes the folder of a new backup.
+    /// Creates the folder of a new backup.
     ///
     /// # Errors
-    /// `58P02` if it is there; it cannot be made.
+    /// `58P02` if the folder exists, or an I/O error.
     async fn create(&self, folder: &str) -> Result<(), SqlError>;
 
-    /// Writes a whole file; it is there to stay when this returns.
+    /// Writes a whole file, which is durable when this returns.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The file cannot be written.
     async fn put(&self, folder: &str, file: &str, bytes: Bytes) -> Result<(), SqlError>;
 
     /// Reads a whole file.
     ///
     /// # Errors
-    /// `58P01` if there is none; it cannot be read.
+    /// `58P01` if the file does not exist, or an I/O error.
     async fn get(&self, folder: &str, file: &str) -> Result<Bytes, SqlError>;
 
-    /// Reads a whole file, and says whether it was not encrypted although the node has a key.
+    /// Reads a whole file, and reports whether it was unencrypted although the node has a key.
     ///
     /// # Errors
     /// As [`Store::get`].
@@ -55,20 +55,20 @@ pub trait Store: Send + Sync {
     /// The files of a folder, each with the number of bytes that [`Store::put`] was given.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The folder cannot be read.
     async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, SqlError>;
 
     /// The names of all folders.
     ///
     /// # Errors
-    /// `58P01` if the place does not exist; it cannot be read.
+    /// `58P01` if the destination does not exist, or an I/O error.
     async fn folders(&self) -> Result<Vec<String>, SqlError>;
 }
 
-/// The place a url names.
+/// Opens the destination that a URL names.
 ///
 /// # Errors
-/// `22023` if it is none, `0A000` for one of another kind.
+/// `22023` for an invalid URL, `0A000` for an unsupported scheme.
 pub fn open(url: &str) -> Result<Arc<dyn Store>, SqlError> {
     let invalid = |why: String| {
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid url \"{url}\": {why}"))
@@ -90,10 +90,10 @@ pub fn open(url: &str) -> Result<Arc<dyn Store>, SqlError> {
     Ok(Arc::new(Sealed::of_node(place)?))
 }
 
-/// The folders of backups, the oldest first. Some may have been cut off.
+/// The folders of all backups, the oldest first, including interrupted ones.
 ///
 /// # Errors
-/// The place cannot be read.
+/// The destination cannot be read.
 pub async fn backups(store: &dyn Store) -> Result<Vec<String>, SqlError> {
     let mut names = store.folders().await?;
     names.retain(|name| is_name(name));
@@ -101,12 +101,12 @@ pub async fn backups(store: &dyn Store) -> Result<Vec<String>, SqlError> {
     Ok(names)
 }
 
-/// The folder of a backup of this moment.
+/// The folder name of a backup with this timestamp.
 pub fn name(moment: Timestamp) -> String {
     formatted(moment, NAME_FORMAT)
 }
 
-/// A moment in UTC, as `AS OF SYSTEM TIME` takes it.
+/// Formats a timestamp in UTC, in a form that `AS OF SYSTEM TIME` accepts.
 pub fn shown(moment: Timestamp) -> String {
     formatted(moment, "%Y-%m-%d %H:%M:%S%.6f+00")
 }

@@ -46,12 +46,12 @@ fn cluster() -> Cluster {
 }
 
 impl Cluster {
-    /// Runs a text; the rows of its last statement, their values between bars.
+    /// Runs SQL and returns the rows of the last statement, with values separated by bars.
     async fn run(&self, text: &str) -> Result<Vec<String>, SqlError> {
         self.run_in(self.gateway.database(), text).await
     }
 
-    /// The same in a database.
+    /// Like `run`, in the given database.
     async fn run_in(&self, database: &str, text: &str) -> Result<Vec<String>, SqlError> {
         let (user, database) = (String::from("t"), database.to_owned());
         let hello = Hello { user, database, settings: Vec::new() };
@@ -110,17 +110,17 @@ impl Cluster {
     }
 }
 
-/// The first id that a cluster in memory gives.
+/// The first id that an in-memory cluster allocates.
 const FIRST_ID: u64 = 100;
 
-/// A place for backups, and how it is written in SQL.
+/// A backup destination, and its SQL literal.
 fn place() -> (TempDir, String) {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("'file://{}'", folder.path().display());
     (folder, url)
 }
 
-/// The only file of the only backup whose name ends so.
+/// The only file with this suffix in the only backup.
 fn file(folder: &Path, end: &str) -> std::path::PathBuf {
     let backup = std::fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
     let files = std::fs::read_dir(backup).unwrap().map(|file| file.unwrap().path());
@@ -149,7 +149,7 @@ async fn tables_come_back_in_another_cluster_with_all_they_had() {
     from.node.split(&[&split[..], b"\0\0\0\x01\x81"].concat());
     let done = from.ok(&format!("BACKUP INTO {url}")).await;
     assert!(done.len() == 1 && done[0].starts_with("3|7|"), "{done:?}");
-    // Other ids there, and a table to stay.
+    // The target uses other ids, and has a table that must survive.
     to.ok("CREATE TABLE other (a int); CREATE TABLE more (a int); DROP TABLE more").await;
     let asked: Arc<Mutex<Vec<Bytes>>> = Arc::default();
     let splits = asked.clone();
@@ -178,7 +178,7 @@ async fn tables_come_back_in_another_cluster_with_all_they_had() {
     assert!(to.gateway.markers.list().await.unwrap().is_empty());
 }
 
-/// Rule Z1: whatever happens to a table while it is written out, the backup has it as it was.
+/// Rule Z1: a backup has a table as of its timestamp, whatever happens during the export.
 #[tokio::test]
 async fn a_backup_is_of_one_moment_whatever_comes_after_it() {
     let (from, to, (folder, url)) = (cluster(), cluster(), place());
@@ -203,7 +203,7 @@ async fn a_backup_is_of_one_moment_whatever_comes_after_it() {
     assert_eq!(to.ok(all).await, ["1|0", "2|0", "3|4"]);
 }
 
-/// Rule Z2: each backup of changes is of its moment, also where deletes are forgotten.
+/// Rule Z2: each incremental backup is a snapshot, even where deletions were garbage-collected.
 #[tokio::test]
 async fn changes_on_top_of_a_backup_make_the_later_moments() {
     let (from, (_folder, url)) = (cluster(), place());
@@ -212,7 +212,7 @@ async fn changes_on_top_of_a_backup_make_the_later_moments() {
     from.ok("CREATE TABLE gone (a int); INSERT INTO gone VALUES (1); CREATE TABLE u (a int)").await;
     from.ok("INSERT INTO u VALUES (1)").await;
     let latest = format!("BACKUP INTO LATEST IN {url}");
-    // There is none yet.
+    // There is no base yet.
     let mut moments = from.ok(&latest).await;
     let mut states = Vec::new();
     let ask = "SELECT * FROM t ORDER BY a";
@@ -251,12 +251,12 @@ async fn changes_on_top_of_a_backup_make_the_later_moments() {
     let last = "SELECT a FROM late UNION ALL SELECT a FROM u ORDER BY 1";
     assert_eq!(to.ok(last).await, ["2", "7"]);
     assert_eq!(to.refused("SELECT * FROM gone").await.sqlstate, SqlState::UNDEFINED_TABLE);
-    // Another cluster's ids and moments say nothing here.
+    // Another cluster's ids and timestamps are meaningless here.
     let own = to.ok(&latest).await;
     assert!(own[0].starts_with("3|"), "{own:?}");
 }
 
-/// Rule Z2: with history, all moments come back that lie after the last change of the schema.
+/// Rule Z2: with history, every timestamp after the last schema change can be restored.
 #[tokio::test]
 async fn moments_between_backups_are_restored() {
     let (from, (_folder, url)) = (cluster(), place());
@@ -297,12 +297,12 @@ async fn moments_between_backups_are_restored() {
         let done = to.ok(&restore).await;
         assert!(done[0].ends_with(moment), "{done:?} {moment}");
         assert_eq!(to.ok(ask).await, *rows, "{moment}");
-        // A payment that is not there may be made again.
+        // A transaction that was not restored may be repeated.
         let status = |round: usize| format!("SELECT txn_status('r{round}')");
         assert_eq!(to.ok(&status(*round)).await, ["committed"], "{moment}");
         assert_eq!(to.ok(&status(round + 1)).await, ["aborted"], "{moment}");
     }
-    // After the table was altered, what it was before is known of the backup before alone.
+    // After the table is altered, only the previous backup has its earlier state.
     from.ok("INSERT INTO t VALUES (7, 7)").await;
     let lost = now().await;
     from.ok("ALTER TABLE t ADD COLUMN c int").await;
@@ -319,7 +319,7 @@ async fn moments_between_backups_are_restored() {
     assert_eq!(shown.len(), 4);
 }
 
-/// One gateway makes a backup that is due, and keeps what happens until the next one.
+/// One gateway runs a due backup, and history is retained until the next one.
 #[tokio::test]
 async fn scheduled_backups_are_made_in_time_and_tell_all_moments() {
     let (from, (_folder, url)) = (cluster(), place());
@@ -361,7 +361,7 @@ async fn scheduled_backups_are_made_in_time_and_tell_all_moments() {
     look(&mut one, &mut two, 1).await;
     from.physical.advance(Duration::from_secs(3600));
     look(&mut one, &mut two, 2).await;
-    // Elsewhere it rests until somebody says that it may write there, too.
+    // In another cluster the schedule stays paused until an operator resumes it.
     let to = cluster();
     to.physical.advance(Duration::from_secs(3 * 3600));
     to.ok(&format!("RESTORE FROM {url}")).await;
@@ -373,7 +373,7 @@ async fn scheduled_backups_are_made_in_time_and_tell_all_moments() {
     assert_eq!(from.refused(&wrong).await.sqlstate, SqlState::INVALID_PARAMETER_VALUE);
 }
 
-/// Safe points reach the present: what was deleted is not known any more.
+/// Advances the safe points to the present, so that deletions are garbage-collected.
 async fn forget_deletes(cluster: &Cluster) {
     let catalog = cluster.gateway.catalog().refresh().await.unwrap();
     let rows = catalog.table("t").unwrap().prefix();
@@ -384,14 +384,14 @@ async fn forget_deletes(cluster: &Cluster) {
     cluster.gateway.kv().sender().settle(request, ATTEMPT_TIMEOUT).await.unwrap();
 }
 
-/// A full backup that was cut off is gone on with.
+/// An interrupted full backup is continued.
 #[tokio::test]
 async fn a_backup_that_was_cut_off_is_gone_on_with() {
     let (from, to, (folder, url)) = (cluster(), cluster(), place());
     from.ok("CREATE TABLE t (a int PRIMARY KEY, b int)").await;
     from.ok("INSERT INTO t SELECT i, i FROM generate_series(1, 40) i").await;
     from.ok(&format!("BACKUP INTO {url}")).await;
-    // As if it had been cut off before its end.
+    // Simulate an interruption before the end.
     let manifest = file(folder.path(), "MANIFEST");
     let text = std::fs::read_to_string(&manifest).unwrap();
     assert!(text.contains("\"span\":["));
@@ -404,7 +404,7 @@ async fn a_backup_that_was_cut_off_is_gone_on_with() {
     assert_eq!(to.ok(ask).await, from.ok(ask).await);
 }
 
-/// Rules Z1 and R4: a backup that cannot read its moment any more is none.
+/// Rules Z1 and R4: a backup fails if its snapshot is no longer readable.
 #[tokio::test]
 async fn a_backup_whose_versions_are_gone_fails() {
     let (from, (folder, url)) = (cluster(), place());
@@ -438,7 +438,7 @@ async fn the_newest_backup_is_taken_that_is_not_after_a_moment() {
     from.ok(&format!("BACKUP INTO {url}")).await;
     from.ok("INSERT INTO t VALUES (3)").await;
     from.ok(&format!("BACKUP INTO {url}")).await;
-    // One that was cut off is none.
+    // An interrupted backup is skipped.
     let last = std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path()).max();
     std::fs::remove_file(last.unwrap().join("MANIFEST")).unwrap();
     let backups = from.ok(&shown).await;
@@ -520,14 +520,14 @@ async fn a_damaged_file_is_named_and_nothing_of_the_restore_is_seen() {
     assert!(to.tables().await.is_empty());
 }
 
-/// Rule Z3: what a dead restore has written is deleted, and one that lives after all is told.
+/// Rule Z3: the data of a dead restore is deleted, and a restore that was alive after all fails.
 #[tokio::test]
 async fn a_restore_that_died_is_given_up() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     from.ok("CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2)").await;
     from.ok("CREATE TABLE u (a int PRIMARY KEY); INSERT INTO u VALUES (3)").await;
     from.ok(&format!("BACKUP INTO {url}")).await;
-    // It dies before it has written the second table.
+    // The restore dies before it has written the second table.
     to.node.set_fault(Some(Box::new(move |body| match body {
         Body::Commit(commit) => {
             let second = keys::table_prefix(FIRST_ID + 1);
@@ -579,11 +579,11 @@ async fn a_restore_that_was_given_up_and_lives_makes_nothing_visible() {
         .await
         .unwrap_err();
     assert_eq!(error.sqlstate, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
-    // What it wrote since is looked for again.
+    // The marker is back, so the later writes are cleaned up too.
     assert_eq!(to.gateway.markers.list().await.unwrap().len(), 1);
 }
 
-/// Rule Z3: a payment that is repeated by its token after a restore is not made twice.
+/// Rule Z3: a transaction repeated by its token after a restore does not commit twice.
 #[tokio::test]
 async fn commit_tokens_come_back_where_there_is_none() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());

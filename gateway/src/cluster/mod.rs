@@ -29,7 +29,7 @@ impl Cluster {
         self.kv.sender().connector()
     }
 
-    /// Asks this node, or another one if it cannot answer.
+    /// Sends a request to this node, or to another one if it cannot answer.
     pub(crate) async fn ask_any_node(
         &self,
         body: node_request::Body,
@@ -39,7 +39,7 @@ impl Cluster {
             let sender = self.kv.sender();
             match sender.call(node, Vec::new(), Some(body.clone()), ADMIN_REQUEST_TIMEOUT).await {
                 Ok(reply) => match (reply.node.and_then(|n| n.body), reply.error) {
-                    // The same from whomever is asked.
+                    // Every node would give the same answer.
                     (Some(node_response::Body::Error(e)), _)
                         if matches!(e.kind, Some(Kind::Invalid(_))) =>
                     {
@@ -57,7 +57,7 @@ impl Cluster {
             .with_detail(why))
     }
 
-    /// Ids nobody else gets.
+    /// Allocates `count` cluster-wide unique ids, and returns the first.
     pub(crate) async fn allocate_ids(&self, count: u64) -> Result<u64, SqlError> {
         let body = node_request::Body::Allocate(pb::AllocateRequest { count });
         match self.ask_any_node(body).await? {
@@ -66,7 +66,7 @@ impl Cluster {
         }
     }
 
-    /// What the meta range knows of the cluster.
+    /// The meta range's report on the cluster.
     pub(crate) async fn report(&self) -> Result<pb::ReportResponse, SqlError> {
         let body = node_request::Body::Report(pb::ReportRequest::default());
         match self.ask_any_node(body).await? {
@@ -75,7 +75,7 @@ impl Cluster {
         }
     }
 
-    /// Every node there is. The address book alone may not know yet of one that has just joined.
+    /// All member nodes. The local address book may lack one that has just joined.
     pub(crate) async fn members(&self) -> Result<BTreeSet<NodeId>, SqlError> {
         Ok(self.adopt_members(&self.report().await?))
     }
@@ -88,12 +88,12 @@ impl Cluster {
         nodes
     }
 
-    /// Whether all nodes know what a format brings (rule N3).
+    /// Whether all nodes support a format (rule N3).
     pub(crate) async fn has_format(&self, format: u32) -> Result<bool, SqlError> {
         Ok(self.report().await?.format >= format)
     }
 
-    /// Waits a little for a format: a new cluster takes the newest within its first seconds.
+    /// Waits briefly for a format: a new cluster adopts the newest one within its first seconds.
     ///
     /// # Errors
     /// `55000` if a node runs an older release.
@@ -109,7 +109,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What a node's gateway says; `None` if it does not answer.
+    /// Sends a barrier request to a node's gateway; `None` if it does not answer.
     pub(crate) async fn ask_barrier(
         &self,
         node: NodeId,
@@ -128,7 +128,7 @@ impl Cluster {
     }
 }
 
-/// Who has left the cluster.
+/// The nodes that have left the cluster.
 pub(crate) fn removed_nodes(report: &pb::ReportResponse) -> BTreeSet<NodeId> {
     let left = report.nodes.iter().filter(|node| node.standing() == pb::NodeStanding::Removed);
     left.map(|node| NodeId(node.node_id)).collect()

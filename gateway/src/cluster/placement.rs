@@ -1,4 +1,4 @@
-//! What a gateway asks the cluster about nodes and ranges, and has it change.
+//! Lists ranges, and changes the placement of replicas and the standing of nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,21 +13,21 @@ use super::Cluster;
 use crate::config::{RANGE_STATUS_TIMEOUT, RELOCATE_TIMEOUT};
 use crate::kvclient::sender::Outgoing;
 
-/// Ranges asked for at a time.
+/// The number of ranges per lookup.
 const LOCATED_MAX: u32 = 1_000;
 
-/// A range, as its leader tells it.
+/// A range as its leader reports it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct PlacedRange {
     /// Bounds and replicas.
     pub descriptor: pb::RangeDescriptor,
-    /// Who leads it; 0 if nobody is known to.
+    /// The leader's node; 0 if unknown.
     pub leader: u64,
-    /// Bytes of its rows.
+    /// The size of the range's rows.
     pub bytes: u64,
-    /// Requests of clients in a second.
+    /// Client requests per second.
     pub requests: u64,
-    /// Somebody has cut it off from the one before.
+    /// The range was split from its predecessor manually.
     pub apart: bool,
 }
 
@@ -45,7 +45,7 @@ fn locality(node: &pb::NodeInfo) -> Locality {
     node.locality.parse().unwrap_or_default()
 }
 
-/// What a range loses if its replicas move to these nodes.
+/// A warning if moving a range's replicas to these nodes reduces its fault tolerance.
 fn relocation_warning(
     report: &pb::ReportResponse,
     range: &pb::RangeDescriptor,
@@ -144,7 +144,7 @@ impl Cluster {
             let full = located.routes.len() >= LOCATED_MAX as usize;
             found.extend(located.routes.into_iter().filter_map(|route| {
                 let descriptor = route.descriptor?;
-                // One without a leader, as just after it was cut, says nothing.
+                // A range without a leader, for example just after a split, has no status.
                 let (leader, apart) = (route.leader_node_id, true);
                 let mut placed = PlacedRange { leader, apart, ..PlacedRange::default() };
                 if let Some(status) = known.get(&descriptor.range_id) {
@@ -161,7 +161,7 @@ impl Cluster {
         }
     }
 
-    /// What the leaders say of their ranges.
+    /// The status of each range, from its leader.
     async fn range_status(&self) -> Result<BTreeMap<u64, pb::RangeStatus>, SqlError> {
         let sender = self.kv.sender();
         let ask = async |node| {
@@ -179,7 +179,7 @@ impl Cluster {
         Ok(led.map(|range| (id(&range), range)).collect())
     }
 
-    /// Replicas on their way, and those that arrived.
+    /// Lists or controls the running and finished moves of replicas.
     ///
     /// # Errors
     /// The leader of the meta range does not answer.
@@ -193,10 +193,10 @@ impl Cluster {
         }
     }
 
-    /// Says what a node is to be; returns the moves for it, and warnings.
+    /// Changes the standing of a node. Returns the resulting moves, and warnings.
     ///
     /// # Errors
-    /// `55000` if something is in the way.
+    /// `55000` if the cluster cannot do without the node.
     pub(crate) async fn change_standing(
         &self,
         node_id: u64,
@@ -211,11 +211,11 @@ impl Cluster {
         }
     }
 
-    /// Has the leader of a range change its replicas or its lead. Returns a warning if the range
-    /// survives fewer failures afterwards.
+    /// Asks the leader of a range to change its replicas or transfer leadership. Returns a warning
+    /// if the range survives fewer failures afterwards.
     ///
     /// # Errors
-    /// `42704` for a range or node that is not there, `55000` for what its leader refuses.
+    /// `42704` for an unknown range or node, `55000` if the leader refuses.
     pub(crate) async fn change_range(
         &self,
         range: u64,

@@ -1,4 +1,4 @@
-//! Where ranges are cut because somebody asked for it, and where they may be merged again.
+//! Manual splits of ranges, and their removal.
 
 use bytes::Bytes;
 use quorate_planner::error::{SqlError, SqlState};
@@ -13,10 +13,10 @@ fn refused(what: &str, why: impl Into<String>) -> SqlError {
 }
 
 impl Cluster {
-    /// Cuts ranges at these keys, where they are not cut already. They stay cut there.
+    /// Splits ranges at these keys unless they are split already, and prevents merges there.
     ///
     /// # Errors
-    /// What a range says.
+    /// `55000` if a range refuses.
     pub async fn split_at(&self, keys: Vec<Bytes>) -> Result<(), SqlError> {
         for key in keys {
             let split = pb::SplitRequest { key: key.clone(), by_itself: false };
@@ -52,13 +52,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// The same wherever they were cut within a span: its keys are nobody's any more.
+    /// Removes all manual splits within a span, for example one whose table was dropped.
     pub(crate) async fn unsplit_all(&self, start: &Bytes, end: &Bytes) -> Result<(), SqlError> {
         let inside = self.kept_apart(start, end).await?;
         self.unsplit_at(inside).await
     }
 
-    /// Where ranges of a span were cut because somebody asked for it.
+    /// The manual split points within a span.
     ///
     /// # Errors
     /// The meta range cannot be read.

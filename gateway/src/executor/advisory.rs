@@ -1,16 +1,16 @@
-//! The advisory locks of a session: row locks of keys under which nothing is stored, held by an
-//! owner of the session's own, beside its transactions.
+//! The advisory locks of a session. They are row locks on keys without data, held by a lock owner
+//! that belongs to the session rather than to a transaction.
 //!
-//! A query that must wait for one stops, the session waits where it can be cancelled, and the query
-//! is run again: what it did before is answered from memory. One that writes, or has given rows
-//! out, waits where it is.
+//! A query that must wait for a lock stops, the session waits in a cancellable way, and the query
+//! runs again, with its earlier calls answered from memory. A statement that writes or has returned
+//! rows blocks in place instead.
 //!
 //! # Invariants
-//! * *At most one session holds a lock for itself.* Leaders keep them in memory. One that knows
-//!   nothing of the leader before gives them only to those who had them, for as long as a gateway
-//!   may be silent; meanwhile every gateway asks again for what its sessions hold.
-//! * A session that has lost a lock all the same, because its gateway was cut off for longer, is
-//!   ended before its next statement.
+//! * *At most one session holds an exclusive lock.* Leaders keep locks in memory. A leader that
+//!   lacks its predecessor's state grants locks only to their previous holders, for as long as a
+//!   gateway may be silent; meanwhile every gateway reacquires what its sessions hold.
+//! * A session that has lost a lock anyway, because its gateway was cut off for longer, is
+//!   terminated before its next statement.
 //! * A key is held at its leader as long as it is counted here.
 
 use std::collections::BTreeMap;
@@ -33,12 +33,12 @@ use crate::kvclient::locks::{Locks, Wanted};
 use crate::kvclient::statement_info::StatementInfo;
 use crate::runtime;
 
-/// How a session has a lock.
+/// The ways in which a session holds a lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Count {
     exclusive: u32,
     shared: u32,
-    /// Until its transaction ends.
+    /// The lock is held until the transaction ends.
     in_txn: bool,
 }
 
@@ -55,7 +55,7 @@ enum Call {
     Sleep(i64),
 }
 
-/// What a statement has stopped for.
+/// The event that a stopped statement waits for.
 #[derive(Debug)]
 enum Awaited {
     Lock(Bytes, LockStrength),
@@ -66,19 +66,19 @@ enum Awaited {
 struct State {
     counts: BTreeMap<Bytes, Count>,
     terms: StatementInfo,
-    /// What the running statement has done, with the answers.
+    /// The calls that the running statement has made, with their results.
     done: Vec<(Call, bool)>,
-    /// How many of these it has done again.
+    /// The number of those calls replayed in the current attempt.
     repeated: usize,
-    /// It can be run again if it has to wait.
+    /// The statement can be rerun if it has to wait.
     can_stop: bool,
-    /// What it has stopped for.
+    /// The event that the stopped statement waits for.
     waits_for: Option<Awaited>,
-    /// It has changed what the session holds.
+    /// The statement has changed the session's locks.
     changed: bool,
-    /// Somebody asks again for what is held.
+    /// A task is reconfirming the held locks.
     watched: bool,
-    /// What somebody else has got.
+    /// A lock that was lost to another session.
     lost: Option<Bytes>,
 }
 
@@ -97,9 +97,9 @@ impl fmt::Debug for Advisory {
     }
 }
 
-/// Begins the key of two numbers,
+/// The first key byte of a lock identified by two numbers.
 const TWO: u8 = 0;
-/// and that of a table.
+/// The first key byte of a table lock.
 const TABLE: u8 = 1;
 
 /// The key of a lock.
@@ -113,7 +113,7 @@ fn row_of(key: AdvisoryKey) -> Bytes {
     }
 }
 
-/// A lock as people write it.
+/// Formats a lock for messages.
 pub fn described(lock: &[u8]) -> String {
     let number = |bytes: &[u8]| bytes.try_into().map(i32::from_be_bytes).unwrap_or_default();
     match lock {
@@ -131,7 +131,7 @@ pub fn described(lock: &[u8]) -> String {
 }
 
 impl Advisory {
-    /// None yet.
+    /// Creates the state of a session that holds no locks.
     pub fn new(kv: &Arc<KvClient>) -> Arc<Self> {
         Arc::new_cyclic(|own| Self {
             kv: kv.clone(),
@@ -142,12 +142,12 @@ impl Advisory {
         })
     }
 
-    /// By which others know the session.
+    /// The id by which lock listings identify the session.
     pub fn session(&self) -> u64 {
         self.session
     }
 
-    /// A statement that asks for locks begins, or is run `again` as a whole.
+    /// Starts a statement that requests locks, or restarts it as a whole if `again` is set.
     pub fn begins(&self, terms: StatementInfo, can_stop: bool, again: bool) {
         let mut state = self.state.lock();
         (state.terms, state.can_stop, state.repeated) = (terms, can_stop, 0);
@@ -157,7 +157,7 @@ impl Advisory {
         }
     }
 
-    /// What runs now cannot be run again: it waits where it is.
+    /// Marks the running statement as not rerunnable, so that it blocks in place.
     pub fn cannot_stop(&self) {
         self.state.lock().can_stop = false;
     }
@@ -167,10 +167,10 @@ impl Advisory {
         self.state.lock().waits_for.is_some()
     }
 
-    /// Waits for what a statement has stopped for.
+    /// Waits for the lock or the time that a stopped statement needs.
     ///
     /// # Errors
-    /// `55P03` after `lock_timeout`, `40P01` for a deadlock, and what a read may end with.
+    /// `55P03` after `lock_timeout`, `40P01` for a deadlock, and any error of a read.
     pub async fn wait(&self) -> Result<(), SqlError> {
         let waits_for = self.state.lock().waits_for.take();
         match waits_for {
@@ -187,7 +187,7 @@ impl Advisory {
         Ok(())
     }
 
-    /// Locks a table against others that do the same, until the transaction ends.
+    /// Locks a table against other `LOCK TABLE` statements until the transaction ends.
     ///
     /// # Errors
     /// As for any lock.
@@ -206,7 +206,7 @@ impl Advisory {
         Ok(())
     }
 
-    /// What a session must hear before it goes on.
+    /// Checks that the session still holds its locks.
     ///
     /// # Errors
     /// `57P01` if a lock is lost.
@@ -223,12 +223,12 @@ impl Advisory {
         })
     }
 
-    /// Whether what the session holds was changed since the last call.
+    /// Whether the session's locks have changed since the last call.
     pub fn take_changed(&self) -> bool {
         std::mem::take(&mut self.state.lock().changed)
     }
 
-    /// The transaction is over.
+    /// Releases the transaction-level locks.
     pub fn transaction_ends(&self) {
         let mut state = self.state.lock();
         if state.counts.is_empty() && self.locks.owner().is_none() {
@@ -251,10 +251,10 @@ impl Advisory {
         self.locks.let_go(&held);
     }
 
-    /// Comes back when the next to try for them, at whatever node, finds them free, or soon.
+    /// Releases locks, and waits briefly until they are free for sessions on any node.
     fn let_go(&self, rows: &[Bytes]) {
         self.locks.let_go(rows);
-        // Where nobody can wait they go all the same.
+        // If this thread cannot wait, the locks are still released.
         let _ = waited(runtime::within(LOCK_KEEP_INTERVAL, self.kv.releases.done()));
     }
 
@@ -276,7 +276,7 @@ impl Advisory {
         self.locks.lock(&[row], &wanted).await.map(drop)
     }
 
-    /// Asks for what is held again and again, as long as there is anything.
+    /// Reconfirms the held locks periodically, for as long as there are any.
     fn watch(&self) {
         if std::mem::replace(&mut self.state.lock().watched, true) {
             return;
@@ -297,7 +297,7 @@ impl Advisory {
                 };
                 let who = own.kv.who(own.kv.clock().physical(), &terms);
                 let missing = own.locks.confirm(&who).await;
-                // Once may have been while it was given up and got again.
+                // A single miss may be a lock that was released and reacquired.
                 if missing.is_some() && missing == missed {
                     own.state.lock().lost = missing;
                     return;
@@ -307,7 +307,7 @@ impl Advisory {
         });
     }
 
-    /// The answer of a call that was made before the statement stopped.
+    /// The recorded result of a call made before the statement stopped.
     fn repeated(&self, call: Call) -> Option<bool> {
         let mut state = self.state.lock();
         let (before, answer) = *state.done.get(state.repeated)?;
@@ -335,10 +335,10 @@ impl Advisory {
     }
 }
 
-/// Calls of one statement that are remembered.
+/// The most calls recorded for one statement.
 const CALLS_MAX: usize = 10_000;
 
-/// Waits on the thread of the caller, which computes a row.
+/// Blocks the calling thread, which is evaluating a row.
 fn waited<T>(work: impl Future<Output = T>) -> Result<T, SqlError> {
     runtime::wait(work).ok_or_else(|| SqlError::unsupported("an advisory lock here"))
 }
@@ -439,7 +439,7 @@ async fn slept(micros: i64) {
     runtime::pause(Duration::from_micros(u64::try_from(micros).unwrap_or(0))).await;
 }
 
-/// Ends the locks of a transaction with it.
+/// Releases the transaction-level locks when dropped.
 pub struct OfTransaction(pub Arc<Advisory>);
 
 impl Drop for OfTransaction {

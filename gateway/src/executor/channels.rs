@@ -20,7 +20,8 @@ impl Channels {
         Self { hub, listener: None }
     }
 
-    /// What a transaction says goes with it, and its session hears that if it listens from now on.
+    /// Adds the notifications to the transaction, and applies its `LISTEN` statements so that the
+    /// session receives its own notifications.
     pub(super) async fn before_commit(
         &mut self,
         client: &Client,
@@ -34,13 +35,13 @@ impl Channels {
             self.hub.add_listener(&listener).await?;
         }
         if let Some(listener) = &self.listener {
-            // Should the commit fail, it hears too much rather than too little.
+            // If the commit fails, the session receives too much rather than too little.
             listener.change(changes.iter().filter(|(_, listens)| *listens));
         }
         notifications.write(txn, &client.home, client.backend_pid)
     }
 
-    /// The commit has gone well: everybody hears what was said.
+    /// Applies all channel changes after a successful commit, and broadcasts the notifications.
     pub(super) async fn after_commit(&self, notifications: &PendingNotifications) {
         if let Some(listener) = &self.listener {
             listener.change(notifications.channels().iter());
@@ -50,17 +51,17 @@ impl Channels {
         }
     }
 
-    /// It listens to nothing any more.
+    /// Stops listening on all channels.
     pub(super) fn unlisten(&mut self) {
         self.listener = None;
     }
 
-    /// What others have said since the last call.
+    /// The notifications received since the last call.
     pub fn take_notifications(&self) -> Vec<Notification> {
         self.listener.as_ref().map_or_else(Vec::new, |listener| listener.take())
     }
 
-    /// What tells that others have said something.
+    /// The listener to wait on for notifications.
     pub fn listener(&self) -> Option<Arc<Listener>> {
         self.listener.clone()
     }

@@ -19,11 +19,11 @@ use crate::monitor::activity::Activity;
 use crate::monitor::audit::Event;
 use crate::pg::cancel::Registration;
 
-/// What the client said of itself.
+/// The startup parameters of a client.
 pub struct Hello {
-    /// Who it says it is.
+    /// The user name.
     pub user: String,
-    /// The database asked for; the user's name by default, as in Postgres.
+    /// The requested database; the user name by default, as in Postgres.
     pub database: String,
     /// Settings from the packet and its `options`.
     pub settings: Vec<(String, String)>,
@@ -94,8 +94,8 @@ impl Client {
         event.record(self.clock.physical());
     }
 
-    /// The same if it is about definitions, rights or the cluster. Denials of any statement are
-    /// written when the client is told.
+    /// Audits a statement that changes definitions, rights or the cluster. Denials of any statement
+    /// are audited when the error is sent.
     pub(super) fn audit_command(
         &self,
         settings: &SessionSettings,
@@ -126,7 +126,7 @@ impl Client {
         watched(Some(&interrupt), work).flatten()
     }
 
-    /// It waits for its client.
+    /// Shows the session as waiting for its client.
     pub fn set_idle(&self, status: Status) {
         let state = match status {
             Status::Idle => "idle",
@@ -136,7 +136,7 @@ impl Client {
         self.activity.set_idle(state, micros(self.clock.physical()));
     }
 
-    /// Names of tables as the whole catalog has them.
+    /// Qualifies table names with the session's database, as the cluster-wide catalog stores them.
     pub(super) fn qualify(&self, names: &[String]) -> Vec<String> {
         let name = |name: &String| match &self.home {
             Some(database) => in_database(database, name),

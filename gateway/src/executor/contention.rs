@@ -1,6 +1,6 @@
-//! Tables whose rows are fought for. A statement that is a transaction of its own takes no row
-//! locks: its commit follows at once. If it loses a race it is run again with locks, so that it
-//! waits for its turn; and for a moment so are others on that table, which would lose as well.
+//! Tables with write contention. An autocommit statement takes no row locks, because its commit
+//! follows at once. After a conflict it is retried with locks, so that it queues for the rows. For
+//! a short time other statements on that table lock too, since they would also conflict.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,13 +19,13 @@ pub struct Contention {
 }
 
 impl Contention {
-    /// A race was lost on this table.
+    /// Records a conflict on a table.
     pub fn note(&self, table: TableId, now: Duration) {
         self.until.lock().insert(table, now + CONTENTION_TTL);
         self.any.store(true, Ordering::Relaxed);
     }
 
-    /// Whether one was lost a moment ago.
+    /// Whether the table had a conflict recently.
     pub fn is(&self, table: TableId, now: Duration) -> bool {
         if !self.any.load(Ordering::Relaxed) {
             return false;

@@ -1,7 +1,7 @@
 //! Cursors: queries whose rows are fetched by statements.
 //!
-//! A cursor reads at the moment it was declared, a batch at a time. One that scrolls keeps the rows
-//! it has read. One that is held lives on after its transaction, and reads the same moment on.
+//! A cursor reads the snapshot of its declaration, a batch at a time. A scrollable cursor keeps the
+//! rows it has read. A `WITH HOLD` cursor outlives its transaction and keeps reading that snapshot.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,34 +19,34 @@ use quorate_planner::parse::{Direction, Fetch};
 use super::OutColumn;
 use super::rows::{Params, RowSource};
 
-/// Bytes of rows that a cursor which scrolls keeps.
+/// The most bytes of rows that a scrollable cursor keeps.
 const KEPT_BYTES_MAX: usize = 256 << 20;
 
 /// A declared cursor.
 struct Cursor {
     rows: RowSource,
     columns: Arc<[OutColumn]>,
-    /// The rows read so far, one each, if it scrolls.
+    /// The rows read so far, one per batch, if the cursor is scrollable.
     kept: Option<Vec<RecordBatch>>,
     kept_bytes: usize,
     /// The table whose primary key follows the columns.
     keyed_by: Option<TableId>,
-    /// The row it stands on, if it does not scroll.
+    /// The current row, if the cursor is not scrollable.
     last: Option<RecordBatch>,
-    /// The number of the row it stands on: 0 is before the first.
+    /// The number of the current row; 0 is before the first.
     at: usize,
-    /// How many rows there are, once that is known.
+    /// The total number of rows, once known.
     count: Option<usize>,
     holds: bool,
-    /// Its transaction has committed.
+    /// The cursor has outlived its committed transaction.
     is_held: bool,
-    /// How many savepoints its session had set.
+    /// The number of savepoints that the session had set at the declaration.
     savepoints: u64,
-    /// What `pg_cursors` tells.
+    /// The row of `pg_cursors`.
     shown: CursorRow,
 }
 
-/// The cursors of a session. Their rows are for one task at a time: the lock is never waited for.
+/// The cursors of a session. Only one task uses them at a time, so the lock is never contended.
 #[derive(Default)]
 pub(crate) struct Cursors(Mutex<HashMap<String, Cursor>>);
 
@@ -114,15 +114,15 @@ impl Cursors {
         Ok("CLOSE CURSOR")
     }
 
-    /// What a `FETCH` gives.
+    /// The result columns of a `FETCH` from this cursor.
     pub(crate) fn columns(&self, name: &str) -> Option<Arc<[OutColumn]>> {
         self.0.lock().get(name).map(|cursor| cursor.columns.clone())
     }
 
-    /// The primary key of the row that a cursor stands on.
+    /// The primary key of a cursor's current row.
     ///
     /// # Errors
-    /// `34000` if there is no such cursor, `24000` if it stands on no row of that table.
+    /// `34000` if there is no such cursor, `24000` if it is not positioned on a row of that table.
     pub(super) fn current(&self, name: &str, table: &TableDef) -> Result<Params, SqlError> {
         let cursors = self.0.lock();
         let cursor = cursors.get(name).ok_or_else(|| no_cursor(name))?;
@@ -152,7 +152,7 @@ impl Cursors {
         rows
     }
 
-    /// A transaction has ended; `true`: by a commit. Those that are held stay.
+    /// Closes cursors at the end of a transaction. `WITH HOLD` cursors survive a commit.
     pub(super) fn end(&mut self, committed: bool) {
         self.0.get_mut().retain(|_, cursor| {
             cursor.is_held |= committed && cursor.holds;
@@ -160,15 +160,15 @@ impl Cursors {
         });
     }
 
-    /// Those declared after a savepoint go with what is undone.
+    /// Closes the cursors declared after a savepoint.
     pub(super) fn end_since(&mut self, savepoint: u64) {
         self.0.get_mut().retain(|_, cursor| cursor.is_held || cursor.savepoints < savepoint);
     }
 
-    /// Those that are to be held have read a batch: from then on their moment is theirs.
+    /// Makes each `WITH HOLD` cursor read a batch, which fixes its snapshot.
     ///
     /// # Errors
-    /// What reading says.
+    /// Any error of a read.
     pub(super) async fn before_commit(&mut self) -> Result<(), SqlError> {
         for cursor in self.0.get_mut().values_mut().filter(|cursor| cursor.holds && !cursor.is_held)
         {
@@ -179,7 +179,7 @@ impl Cursors {
 }
 
 impl Cursor {
-    /// Reads on until there are so many rows; fewer if it ends before.
+    /// Reads until `number` rows are kept or the result ends.
     async fn read_to(&mut self, number: usize) -> Result<(), SqlError> {
         let Some(kept) = &mut self.kept else { return Err(forward_only()) };
         while self.count.is_none() && kept.len() < number {
@@ -200,7 +200,7 @@ impl Cursor {
         Ok(())
     }
 
-    /// Stands on a row and gives it, if there is one.
+    /// Moves to a row and returns it, if it exists.
     async fn go_to(&mut self, number: i64) -> Result<Vec<RecordBatch>, SqlError> {
         let Ok(number) = usize::try_from(number) else {
             self.at = 0;
@@ -251,7 +251,7 @@ impl Cursor {
                 let rows = self.ahead(count).await?;
                 let all: usize = rows.iter().map(RecordBatch::num_rows).sum();
                 match direction {
-                    // Only the last of them is wanted.
+                    // A relative fetch returns only the last row.
                     Direction::Relative(_) if all < count => Ok(Vec::new()),
                     Direction::Relative(_) => Ok(last_of(&rows)),
                     _ => Ok(rows),

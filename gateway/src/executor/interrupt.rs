@@ -1,6 +1,6 @@
 //! The reasons for which a session stops its statement: a cancel request, `statement_timeout`,
-//! `pg_terminate_backend` and the shutdown of the node. A statement that waits is woken by the
-//! session. One that computes asks here, through the planner's watchdog.
+//! `pg_terminate_backend` and the shutdown of the node. The session wakes a statement that waits. A
+//! statement that computes polls here, through the planner's watchdog.
 
 use std::fmt;
 use std::sync::Arc;
@@ -27,9 +27,9 @@ pub struct Interrupts {
 /// Monotonic times of the running statement.
 #[derive(Default)]
 struct Times {
-    /// When it times out.
+    /// The time at which the statement times out.
     deadline: Option<Duration>,
-    /// Since when it has held its worker thread without waiting.
+    /// Since when the statement has held its worker thread without waiting.
     computes_since: Option<Duration>,
 }
 
@@ -40,12 +40,12 @@ impl fmt::Debug for Interrupts {
 }
 
 impl Interrupts {
-    /// For the session that has this activity.
+    /// Creates the interrupts of the session with this activity.
     pub fn new(kv: Arc<KvClient>, stopping: Stopping, activity: Arc<Activity>) -> Arc<Self> {
         Arc::new(Self { kv, stopping, activity, times: Mutex::default() })
     }
 
-    /// Gives the running statement so much time from now on; `None`: no limit.
+    /// Sets the statement's deadline to `limit` from now; `None` removes it.
     pub fn set_timeout(&self, limit: Option<Duration>) {
         self.times.lock().deadline = limit.map(|limit| self.kv.clock().monotonic() + limit);
     }
@@ -90,7 +90,7 @@ pub fn timed_out() -> SqlError {
     SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
 }
 
-/// The error of a session that another one has ended.
+/// The error of a session that another session has terminated.
 pub fn ended_by_another() -> SqlError {
     let message = "terminating connection due to administrator command";
     SqlError::new(SqlState::ADMIN_SHUTDOWN, message)

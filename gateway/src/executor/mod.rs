@@ -2,12 +2,12 @@
 //!
 //! # The life of a statement
 //! 1. [`Executor::split`]: the text becomes statements with their fingerprints.
-//! 2. [`Executor::prepare`]: a cached plan is found, or made against the catalog of this moment.
+//! 2. [`Executor::prepare`]: a cached plan is found, or one is built against the current catalog.
 //! 3. [`Executor::run`]: an implicit transaction begins if none is open; the plan is executed with
-//!    its parameters, or the command (DDL, `BEGIN`, `SET`, …) is carried out.
+//!    its parameters, or the command (DDL, `BEGIN`, `SET`, …) is run.
 //! 4. [`RowSource`]: rows are pulled as the client takes them.
-//! 5. [`Executor::finish_implicit`]: the implicit transaction commits
-//!    ([`crate::kvclient::commit`]), before the client is told of success.
+//! 5. [`Executor::finish_implicit`]: the implicit transaction commits ([`crate::kvclient::commit`])
+//!    before success is reported to the client.
 
 mod admin;
 pub(crate) mod advisory;
@@ -68,21 +68,21 @@ pub use settings::SessionSettings;
 pub use statement::prepared::PreparedStatement;
 pub use transaction::Status;
 
-/// What the session knows of a statement that the executor runs.
+/// The circumstances in which the session runs a statement.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Situation {
-    /// It is one of several statements of a text: together they are a transaction.
+    /// The statement is one of several in a query text, which together form a transaction.
     pub in_list: bool,
-    /// It is a transaction of its own, and is run again if it loses a race.
+    /// The statement is an autocommit statement that is retried after a conflict.
     pub can_repeat: bool,
-    /// It has lost one, and waits for its turn this time: it locks the rows it changes.
+    /// The statement is being retried after a conflict, and this time locks the rows it changes.
     pub lost_a_race: bool,
-    /// A block whose `COMMIT` ends with `40001` stays open, to be run again or
+    /// A block whose `COMMIT` fails with `40001` stays open, to be retried or
     /// [abandoned](Executor::abandon_block).
     pub keeps_block: bool,
-    /// Its rows are asked for in portions: others may run between them.
+    /// The rows are fetched in portions, and other statements may run in between.
     pub in_portions: bool,
-    /// It is the only statement of its text: outside a block its transaction ends with it.
+    /// The statement is the only one in its text, so outside a block it ends its transaction.
     pub is_last: bool,
 }
 
@@ -122,7 +122,7 @@ impl Executor {
     /// Opens a session for a client.
     ///
     /// # Errors
-    /// `3D000` for a database that does not exist, `22023` and others for its settings.
+    /// `3D000` for a database that does not exist, `22023` and others for invalid settings.
     pub fn open(gateway: Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
         let home: Home = match hello.database.as_str() {
             name if name == gateway.database() || name == "postgres" => None,
@@ -172,14 +172,14 @@ impl Executor {
         self.client.update_application(&self.settings);
     }
 
-    /// How rows of these columns are written.
+    /// The text format for rows with these columns.
     pub fn text_format(&self, columns: &[OutColumn]) -> TextFormat {
         let named = columns.iter().any(|column| column.ty == PgType::RegClass);
         let names = named.then(|| names_of(&self.txn.catalog(), &self.planner_settings.path));
         TextFormat { style: self.settings.style(), names }
     }
 
-    /// Longest the session may wait for its client now.
+    /// How long the session may currently wait for its client.
     pub fn idle_timeout(&self) -> Option<Duration> {
         let cached = self.settings.cached();
         if self.txn.in_block() { cached.idle_in_block } else { cached.idle }

@@ -4,14 +4,14 @@ use quorate_planner::error::{SqlError, SqlState};
 
 use super::settings::SessionSettings;
 
-/// Something the client is told beside the result.
+/// A notice or warning for the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notice {
     /// `NOTICE` or `WARNING`
     pub severity: &'static str,
-    /// Its sort.
+    /// The SQLSTATE.
     pub sqlstate: SqlState,
-    /// One line.
+    /// The message, in one line.
     pub message: String,
 }
 

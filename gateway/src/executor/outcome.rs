@@ -3,7 +3,7 @@
 use super::copy::Copying;
 use super::rows::RowSource;
 
-/// What a statement gave.
+/// The result of a statement.
 pub enum Outcome {
     /// There was no statement.
     Empty,
@@ -16,11 +16,11 @@ pub enum Outcome {
         /// `RETURNING`, `SHOW`, `EXPLAIN`
         rows: Option<RowSource>,
     },
-    /// A file that goes to the client or comes from it.
+    /// A `COPY` to or from the client.
     Copy(Copying),
 }
 
-/// A command that is done.
+/// The outcome of a command without rows.
 pub(super) fn tag(tag: impl Into<String>) -> Outcome {
     Outcome::Command { tag: tag.into(), rows: None }
 }

@@ -1,7 +1,7 @@
-//! What the session may do. It acts as a role: the one it has logged in as, or another that it is a
-//! member of (`SET ROLE`). Every plan, command and schema change is looked at here before it runs.
+//! Privilege checks. A session acts as the role it logged in as, or as another that it is a member
+//! of (`SET ROLE`). Every plan, command and schema change is checked here before it runs.
 //!
-//! In an open cluster everybody is let in, and who gives no role's name acts as the first one.
+//! An open cluster admits every client, and a user name that is not a role acts as the first role.
 
 use std::sync::Arc;
 
@@ -22,10 +22,10 @@ use super::settings::defs::{NO_ROLE, ROLE};
 use super::transaction::Transaction;
 use crate::Gateway;
 
-/// It has no rights at all.
+/// A role id without any rights.
 const NOBODY: TableId = TableId(u64::MAX);
 
-/// The role of a name; in an open cluster the first one, if there is none.
+/// The role with this name. In an open cluster an unknown name maps to the first role.
 pub(crate) fn role_id(catalog: &CatalogSnapshot, name: &str, is_open: bool) -> TableId {
     match catalog.access().role_named(name) {
         Some(role) => role.id,
@@ -34,12 +34,12 @@ pub(crate) fn role_id(catalog: &CatalogSnapshot, name: &str, is_open: bool) -> T
     }
 }
 
-/// A session begins with the settings of the cluster, then of its role, then its client's. Stored
-/// ones that do not hold are left out, and returned.
+/// Applies the initial settings of a session: the cluster's, then the role's, then the client's.
+/// Invalid stored settings are skipped and returned as warnings.
 ///
 /// # Errors
-/// `42501` for a database that is not for the role, or a role that it may not become; `53300` if it
-/// has as many sessions as it may.
+/// `42501` if the role may not connect to the database or assume the requested role; `53300` if the
+/// role has reached its session limit.
 pub(super) fn begin_session(
     gateway: &Gateway,
     catalog: &Arc<CatalogSnapshot>,
@@ -120,10 +120,10 @@ impl Privileges {
         self.catalog.access().is_superuser(self.role)
     }
 
-    /// Whether a value of a setting is for this session.
+    /// Checks that the session may give a setting this value, which matters for `role`.
     ///
     /// # Errors
-    /// `22023` for a role that is not there, `42501`.
+    /// `22023` for an unknown role, `42501` for one that the session may not assume.
     pub(super) fn check_setting(&self, setting: &str, value: &str) -> Result<(), SqlError> {
         if !setting.eq_ignore_ascii_case(ROLE) || value == NO_ROLE {
             return Ok(());
@@ -159,8 +159,7 @@ impl Privileges {
         self.check(|catalog, role| check_needs(catalog, role, &plan.needs))
     }
 
-    /// An error as the client is told it: without values of rows that its role may not read. A
-    /// denial goes into the audit log.
+    /// Returns an error without the row values that the role may not read.
     pub fn redact(&self, error: &SqlError) -> SqlError {
         let (catalog, role, mut redacted) = (&self.catalog, self.role, error.clone());
         let access = catalog.access();
@@ -185,7 +184,7 @@ impl Privileges {
         redacted
     }
 
-    /// Whether the owner of a materialized view may read what its query does.
+    /// Checks that the owner of a materialized view may read everything that its query reads.
     ///
     /// # Errors
     /// `42501`
@@ -215,7 +214,7 @@ impl Privileges {
         self.check(|catalog, role| check_needs(catalog, role, &needs))
     }
 
-    /// Whether the role may lock a table: as a reader, or so that others wait.
+    /// Checks that the role may lock a table, in a shared or an exclusive mode.
     ///
     /// # Errors
     /// `42501`
@@ -234,8 +233,8 @@ impl Privileges {
         })
     }
 
-    /// A change of the schema as this session says it: with the role that does it, and with what
-    /// proves a password in the place of the password.
+    /// Completes a schema change for this session: records the issuing role, and replaces a
+    /// password by its verifier.
     ///
     /// # Errors
     /// `42501`; `0A000` for a password that is hashed by MD5.
@@ -262,7 +261,7 @@ impl Privileges {
             }
             _ => {}
         }
-        // Dumps of other clusters name their roles.
+        // Dumps from other clusters name roles that do not exist here.
         if self.is_open
             && let Some(owner) = op.owner()
             && owner.as_ref().is_some_and(|name| catalog.access().role_named(name).is_none())

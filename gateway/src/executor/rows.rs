@@ -1,4 +1,4 @@
-//! Rows on their way to a client, a batch at a time.
+//! Result rows, streamed a batch at a time.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use quorate_proto::Timestamp;
 
 use super::OutColumn;
 
-/// Bytes of rows that are taken before the first is given out.
+/// The most bytes of rows that are fetched before the first is returned.
 const TAKEN_BYTES_MAX: usize = 64 << 20;
 
 /// A result that is fetched as the client takes it.
 pub struct RowSource {
-    /// What the columns are.
+    /// The result columns.
     pub columns: Arc<[OutColumn]>,
     stream: SendableRecordBatchStream,
     batch: Option<RecordBatch>,
@@ -32,12 +32,12 @@ pub struct RowSource {
 }
 
 impl RowSource {
-    /// Rows of this stream.
+    /// Wraps a stream.
     pub fn new(columns: Arc<[OutColumn]>, stream: SendableRecordBatchStream) -> Self {
         Self { columns, stream, batch: None, next_row: 0 }
     }
 
-    /// Rows of this stream, all taken now. What does not fit into memory is left to come later.
+    /// Fetches the rows of a stream eagerly, up to a memory limit; the rest is fetched on demand.
     pub async fn taken(
         columns: Arc<[OutColumn]>,
         mut stream: SendableRecordBatchStream,
@@ -53,7 +53,7 @@ impl RowSource {
         Ok(Self::new(columns, Box::pin(RecordBatchStreamAdapter::new(schema, rest))))
     }
 
-    /// Rows of text, one column a name.
+    /// A result of text values, with one column for each name.
     pub fn of_texts(names: &[&str], rows: Vec<Vec<String>>) -> Result<Self, SqlError> {
         let fields: Vec<_> = names.iter().map(|n| PgType::Text.field(*n, false)).collect();
         let schema = Arc::new(Schema::new(fields));
@@ -65,7 +65,7 @@ impl RowSource {
         Ok(Self::new(text_columns(names), Box::pin(stream)))
     }
 
-    /// Rows of values of these types.
+    /// A result of typed values.
     pub fn of_values(
         columns: &[(&str, PgType)],
         rows: &[Vec<ScalarValue>],
@@ -82,7 +82,7 @@ impl RowSource {
         Ok(Self::new(typed_columns(columns), Box::pin(stream)))
     }
 
-    /// One number, or NULL.
+    /// A result of one number, or NULL.
     pub fn of_number(name: &str, number: Option<i64>) -> Result<Self, SqlError> {
         let schema = Arc::new(Schema::new(vec![PgType::Int8.field(name, true)]));
         let column: ArrayRef = Arc::new(Int64Array::from(vec![number]));
@@ -91,7 +91,7 @@ impl RowSource {
         Ok(Self::new(columns_of(&[name], PgType::Int8), Box::pin(stream)))
     }
 
-    /// These rows.
+    /// A result of existing batches.
     pub fn of_batches(
         columns: Arc<[OutColumn]>,
         batches: Vec<RecordBatch>,
@@ -101,12 +101,12 @@ impl RowSource {
         Self::new(columns, Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
     }
 
-    /// How the rows lie.
+    /// The Arrow schema of the rows.
     pub fn schema(&self) -> SchemaRef {
         self.stream.schema()
     }
 
-    /// Up to so many rows.
+    /// Takes up to `limit` rows.
     pub async fn take(&mut self, limit: usize) -> Result<Vec<RecordBatch>, SqlError> {
         let (mut taken, mut left, mut kept) = (Vec::new(), limit, KeptRows::default());
         while left > 0 && self.fill().await? {
@@ -124,7 +124,7 @@ impl RowSource {
         Ok(taken)
     }
 
-    /// The next rows, of which none was taken.
+    /// The next batch from the stream, ignoring any partly consumed one.
     pub async fn next_batch(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         Ok(self.stream.next().await.transpose().or_sql()?)
     }
@@ -142,7 +142,7 @@ impl RowSource {
                 }
                 None => {
                     self.batch = None;
-                    // What the rows came from is not kept for as long as a portal lives.
+                    // Drop the source, so that a long-lived portal does not keep it alive.
                     let schema = self.stream.schema();
                     self.stream = Box::pin(EmptyRecordBatchStream::new(schema));
                     return Ok(false);
@@ -151,7 +151,7 @@ impl RowSource {
         }
     }
 
-    /// The next row, as its batch and place in it.
+    /// The next row, as a batch and an index into it.
     pub async fn next(&mut self) -> Result<Option<(&RecordBatch, usize)>, SqlError> {
         if !self.fill().await? {
             return Ok(None);
@@ -177,12 +177,12 @@ pub fn columns_of(names: &[&str], ty: PgType) -> Arc<[OutColumn]> {
     typed_columns(&names.iter().map(|name| (*name, ty)).collect::<Vec<_>>())
 }
 
-/// A count as a value of SQL.
+/// Converts a count to a `bigint`.
 pub fn int8(n: u64) -> ScalarValue {
     ScalarValue::Int64(Some(i64::try_from(n).unwrap_or(i64::MAX)))
 }
 
-/// A moment as a value of SQL.
+/// Converts a timestamp to a `timestamptz`.
 pub fn timestamptz(at: Option<Timestamp>) -> ScalarValue {
     ScalarValue::TimestampMicrosecond(at.map(micros), Some(Arc::from("+00:00")))
 }
@@ -198,15 +198,15 @@ pub fn typed_columns(columns: &[(&str, PgType)]) -> Arc<[OutColumn]> {
     columns.iter().map(column).collect()
 }
 
-/// How values are written as text.
+/// The settings for formatting values as text.
 pub struct TextFormat {
     pub(super) style: Style,
-    /// What relations are called, if there are any.
+    /// The names of relations, if a column needs them.
     pub(super) names: Option<Names>,
 }
 
 impl TextFormat {
-    /// Writes something so.
+    /// Calls `write` with this format in effect.
     pub fn with<T>(&self, write: impl FnOnce() -> T) -> T {
         match &self.names {
             None => style::with(self.style, write),

@@ -1,5 +1,5 @@
-//! Temporary objects: they are in a schema of their session, which goes with it. Of a session whose
-//! node died, others drop it ([`crate::schema::abandoned`]).
+//! Temporary objects live in a schema that is dropped with its session. If the session's node dies,
+//! another gateway drops the schema ([`crate::schema::abandoned`]).
 
 use std::sync::Arc;
 
@@ -21,18 +21,18 @@ pub(crate) struct Temporary {
     builds: Arc<Builds>,
     /// The database of the session.
     home: Home,
-    /// The name of their schema.
+    /// The name of the temporary schema.
     pub(super) schema: String,
-    /// The statement under way makes one.
+    /// The running statement creates a temporary object.
     making: bool,
-    /// Others hear that the schema is in use for as long as this lives.
+    /// Shows other gateways that the schema is in use.
     pub(super) in_use: Option<BuildGuard>,
-    /// What happens at each commit.
+    /// The `ON COMMIT` action of each table.
     pub(super) on_commit: Vec<(String, OnCommit)>,
 }
 
 impl Temporary {
-    /// None yet. `session`: a number that no other session has.
+    /// Creates the state without objects. `session` is a number unique to the session.
     pub(super) fn new(gateway: &Gateway, session: u64, home: Home) -> Self {
         let schema = format!("pg_temp_{session:x}");
         Self {
@@ -46,7 +46,7 @@ impl Temporary {
         }
     }
 
-    /// The path with the schema in front, if the session has one or is about to make it.
+    /// Prepends the temporary schema to the path, if the session has one or is about to create it.
     pub(super) fn before(&self, path: Path, catalog: &CatalogSnapshot) -> Path {
         if !self.making && (self.in_use.is_none() || catalog.schema(&self.schema).is_none()) {
             return path;
@@ -54,12 +54,12 @@ impl Temporary {
         std::iter::once(&self.schema).chain(path.iter()).cloned().collect()
     }
 
-    /// What a statement makes.
+    /// Records whether a statement creates a temporary object.
     pub(super) fn settle(&mut self, statement: &Statement) {
         self.making = matches!(&statement.kind, StatementKind::Ddl(op) if op.temporary().is_some());
     }
 
-    /// An object was made.
+    /// Records a created object.
     pub(super) fn made(&mut self, op: &DdlOp, catalog: &CatalogSnapshot) {
         let Some((name, on_commit)) = op.temporary() else { return };
         if let Some(schema) = catalog.schema(&self.schema) {
@@ -79,7 +79,7 @@ impl Drop for Temporary {
         let home = self.home.clone();
         spawn_if_running(async move {
             if let Err(error) = changer.change_as(op, Some(&home), FIRST).await {
-                // Others find it abandoned.
+                // Another gateway will find the schema abandoned.
                 tracing::debug!(%error, "the temporary objects of a session stay for a while");
             }
         });

@@ -7,12 +7,12 @@ use std::time::Duration;
 use crate::kvclient::commit::Committed;
 use crate::kvclient::costs::Costs;
 
-/// Events remembered of a transaction; later ones are only counted.
+/// The most events kept for a transaction; later ones are only counted.
 const EVENTS_MAX: usize = 1_000;
-/// Bytes of a statement's text up to which it is kept as it is.
+/// The longest statement text that is kept unshortened, in bytes.
 const TEXT_SHARED_MAX: usize = 1_000;
 
-/// The columns it is shown in.
+/// The columns of `SHOW LAST TRANSACTION`.
 pub const COLUMNS: &[&str] = &[
     "at_ms",
     "took_ms",
@@ -42,7 +42,7 @@ struct Event {
     at: Duration,
     took: Option<Duration>,
     what: What,
-    /// What the transaction had cost before, and after.
+    /// The transaction's costs before and after the event.
     before: Costs,
     after: Costs,
 }
@@ -52,12 +52,12 @@ struct Event {
 pub struct Timeline {
     began: Duration,
     events: Vec<Event>,
-    /// A statement is under way.
+    /// A statement is running.
     running: bool,
 }
 
 impl Timeline {
-    /// Of a transaction that begins now.
+    /// Starts the timeline of a transaction.
     pub fn begin(now: Duration) -> Self {
         Self { began: now, ..Self::default() }
     }
@@ -79,9 +79,9 @@ impl Timeline {
         }
     }
 
-    /// A statement begins.
+    /// Records the start of a statement.
     pub fn statement(&mut self, now: Duration, text: &Arc<str>, costs: Costs) {
-        // Only its beginning is shown, and a transaction may have many.
+        // Only the start of the text is shown, and a transaction may have many statements.
         let text = match text.len() > TEXT_SHARED_MAX {
             true => Arc::from(crate::kvclient::errors::shortened(text)),
             false => text.clone(),
@@ -90,12 +90,13 @@ impl Timeline {
         self.running = true;
     }
 
-    /// A statement goes on: mostly the last.
+    /// Records that a statement, usually the last one, continues.
     pub fn resumed(&mut self) {
         self.running = true;
     }
 
-    /// The last statement has ended: its rows were taken. How long it took, the first time.
+    /// Records that the last statement has returned all its rows. The first call returns its
+    /// duration.
     pub fn ended(&mut self, now: Duration, costs: Costs) -> Option<Duration> {
         let ended = std::mem::take(&mut self.running);
         let last = self.events.last_mut().filter(|l| matches!(l.what, What::Statement(_)))?;
@@ -104,7 +105,7 @@ impl Timeline {
         last.took.filter(|_| ended)
     }
 
-    /// A commit that began when `before` was what the transaction had cost: how it ended, now.
+    /// Records a commit, with the time and the costs at its start and at its end.
     pub fn commit(
         &mut self,
         (since, before): (Duration, Costs),
@@ -118,12 +119,12 @@ impl Timeline {
         }
     }
 
-    /// It was rolled back.
+    /// Records a rollback.
     pub fn rolled_back(&mut self, now: Duration) {
         self.push(now, What::RolledBack, Costs::default());
     }
 
-    /// The statement under way has met an error: one that was told already is under way no more.
+    /// Records an error of the running statement. A repeated report is ignored.
     pub fn failed(&mut self, now: Duration, error: String, costs: Costs) {
         if self.running {
             self.ended(now, costs);
@@ -131,12 +132,12 @@ impl Timeline {
         }
     }
 
-    /// What came before is run again.
+    /// Records a retry.
     pub fn run_again(&mut self, now: Duration, why: &'static str) {
         self.push(now, What::RunAgain(why), Costs::default());
     }
 
-    /// The rows it is shown as.
+    /// The rows of `SHOW LAST TRANSACTION`.
     pub fn rows(&self) -> Vec<Vec<String>> {
         self.events.iter().map(|event| self.row(event)).collect()
     }
@@ -169,7 +170,7 @@ impl Timeline {
     }
 }
 
-/// With three digits of a millisecond.
+/// Formats milliseconds with three decimals.
 fn millis(span: Duration) -> String {
     format!("{}.{:03}", span.as_millis(), span.as_micros() % 1_000)
 }

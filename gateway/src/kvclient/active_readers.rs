@@ -1,4 +1,4 @@
-//! Which moments running transactions read: versions that one of them may see are kept (rule S1).
+//! The read timestamps of running transactions. Versions that they may see are kept (rule S1).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_proto::Timestamp;
 
-/// The moments that running transactions of this gateway read, with how many read each.
+/// The read timestamps of this gateway's running transactions, with a count for each.
 #[derive(Debug, Default)]
 pub struct Running(Mutex<BTreeMap<Timestamp, usize>>);
 
-/// A transaction that runs, until it is dropped.
+/// Registers a running transaction until dropped.
 #[derive(Debug)]
 pub struct Reader {
     all: Arc<Running>,
@@ -18,13 +18,13 @@ pub struct Reader {
 }
 
 impl Running {
-    /// A transaction reads this moment from now on.
+    /// Registers a reader at this timestamp.
     pub fn enter(self: &Arc<Self>, moment: Timestamp) -> Reader {
         *self.0.lock().entry(moment).or_default() += 1;
         Reader { all: self.clone(), moment }
     }
 
-    /// The oldest moment that is read.
+    /// The oldest registered timestamp.
     pub fn oldest(&self) -> Option<Timestamp> {
         self.0.lock().first_key_value().map(|(moment, _)| *moment)
     }

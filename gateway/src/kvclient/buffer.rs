@@ -9,23 +9,23 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{Span, WriteOp};
 use quorate_proto::{Timestamp, pb};
 
-/// Bytes a transaction may buffer. Over it, `54000`: all of them may belong to one range, and then
-/// its commit is one message and one entry of a log.
+/// The most bytes that a transaction may buffer before `54000`. All writes may belong to one range,
+/// and the commit is then a single message and a single log entry.
 pub const BUFFER_BYTES_MAX: usize = 48 << 20;
 const _: () = assert!(
     BUFFER_BYTES_MAX <= quorate_proto::client::MESSAGE_BYTES_MAX / 4 * 3,
     "what can be buffered can be committed"
 );
-/// Bytes of a transaction's buffer as it was at several moments. What these have in common counts
-/// for each.
+/// The most bytes in all retained snapshots of a transaction's buffer. Shared data counts once for
+/// each snapshot.
 const KEPT_BYTES_MAX: usize = 256 << 20;
-/// What an entry costs beside its key and value.
+/// The memory that an entry takes besides its key and value.
 pub(super) const ENTRY_OVERHEAD: usize = 64;
 
-/// Whether so many bytes can be committed.
+/// Checks that a transaction of this size can be committed.
 ///
 /// # Errors
-/// `54000` if they are too many.
+/// `54000` if it is too large.
 pub fn check_size(bytes: usize) -> Result<(), SqlError> {
     if bytes <= BUFFER_BYTES_MAX {
         return Ok(());
@@ -36,7 +36,7 @@ pub fn check_size(bytes: usize) -> Result<(), SqlError> {
         .with_hint("Split it into several transactions."))
 }
 
-/// One buffered write: the last of what the transaction did to the key, tested against the first.
+/// A buffered write: the value of the last write to a key, with the precondition of the first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Buffered {
     /// `None`: deleted.
@@ -54,15 +54,15 @@ pub struct Written(BTreeMap<Bytes, Buffered>);
 /// The writes of a transaction.
 ///
 /// # Invariants
-/// * The anchor is the first key that was written and not taken back. (Nothing was sent yet: P12
-///   speaks of what a commit sends.)
-/// * What a key expects of the committed state is fixed by its first write.
+/// * The anchor is the first key that was written and not rolled back. (Nothing has been sent yet;
+///   P12 concerns what a commit sends.)
+/// * A key's precondition on the committed state is fixed by its first write.
 /// * While there is a mark, `undone` holds what every write since the first mark replaced.
 #[derive(Debug, Default)]
 pub struct WriteBuffer {
-    /// Shared with those who see it as it was at some moment: the next write makes a copy then.
+    /// Shared with snapshots of the buffer; the next write then copies it.
     writes: Arc<Written>,
-    /// What [`Self::kept`] gave out, as long as somebody sees it, and its bytes.
+    /// The live snapshots returned by [`Self::kept`], with their sizes.
     earlier: Vec<(Weak<Written>, usize)>,
     anchor: Option<Bytes>,
     bytes: usize,
@@ -70,7 +70,7 @@ pub struct WriteBuffer {
     undone: Vec<(Bytes, Option<Buffered>)>,
 }
 
-/// A moment of a buffer that it can go back to.
+/// A state of the buffer to roll back to.
 #[derive(Debug, Clone)]
 pub struct Mark {
     undone: usize,
@@ -110,7 +110,7 @@ impl WriteBuffer {
         }
     }
 
-    /// Takes the writes in a span out, of a buffer without marks.
+    /// Removes and returns the writes in a span. The buffer must have no marks.
     pub fn take(&mut self, span: &Span) -> Vec<WriteOp> {
         let writes = &mut Arc::make_mut(&mut self.writes).0;
         let mut taken = writes.split_off(&span.start);
@@ -126,7 +126,7 @@ impl WriteBuffer {
         taken.into_iter().map(op).collect()
     }
 
-    /// Writes in a span are tested against what was committed since another moment.
+    /// Sets the timestamp after which commits conflict with the writes in a span.
     pub fn renew(&mut self, span: &Span, read_at: Timestamp) {
         let writes = &mut Arc::make_mut(&mut self.writes).0;
         let own = writes.range_mut(span.start.clone()..span.end.clone());
@@ -137,13 +137,13 @@ impl WriteBuffer {
         }
     }
 
-    /// A mark to go back to.
+    /// Sets a mark to roll back to.
     pub fn mark(&mut self) -> Mark {
         self.marked = true;
         Mark { undone: self.undone.len(), anchor: self.anchor.clone() }
     }
 
-    /// Takes back every write since a mark, which stays.
+    /// Undoes every write since a mark. The mark stays valid.
     pub fn back_to(&mut self, mark: &Mark) {
         if self.undone.len() == mark.undone {
             self.anchor.clone_from(&mark.anchor);
@@ -165,7 +165,7 @@ impl WriteBuffer {
         self.anchor.clone_from(&mark.anchor);
     }
 
-    /// There is no mark any more.
+    /// Discards all marks.
     pub fn forget_marks(&mut self) {
         self.marked = false;
         for (key, before) in std::mem::take(&mut self.undone) {
@@ -178,7 +178,7 @@ impl WriteBuffer {
         &self.writes
     }
 
-    /// The writes so far, to be seen as they are now whatever comes. `None`: too much is kept so.
+    /// A snapshot of the writes so far; `None` if the snapshots would exceed their memory limit.
     pub fn kept(&mut self) -> Option<Arc<Written>> {
         self.earlier.retain(|(earlier, _)| earlier.strong_count() > 0);
         let present = Arc::downgrade(&self.writes);
@@ -192,12 +192,12 @@ impl WriteBuffer {
         Some(Arc::clone(&self.writes))
     }
 
-    /// Whether the transaction has made the row.
+    /// Whether the transaction has inserted the row.
     pub fn is_new(&self, key: &[u8]) -> bool {
         self.writes.0.get(key).is_some_and(|buffered| buffered.must_be_absent)
     }
 
-    /// The keys of what was there before and changes.
+    /// The keys of existing rows that the transaction changes.
     pub fn changed_keys(&self) -> Vec<Bytes> {
         let changed = self.writes.0.iter().filter(|(_, buffered)| !buffered.must_be_absent);
         changed.map(|(key, _)| key.clone()).collect()
@@ -208,12 +208,12 @@ impl WriteBuffer {
         self.anchor.as_ref()
     }
 
-    /// About how much memory the writes hold.
+    /// The approximate memory of the writes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// How many keys were written.
+    /// The number of written keys.
     pub fn len(&self) -> usize {
         self.writes.0.len()
     }
@@ -223,7 +223,7 @@ impl WriteBuffer {
         self.writes.0.is_empty()
     }
 
-    /// Every key as the commit sends it.
+    /// All writes in the form that the commit sends.
     pub fn to_writes(&self) -> Vec<pb::Write> {
         let write = |(key, buffered): (&Bytes, &Buffered)| pb::Write {
             key: key.clone(),
@@ -237,7 +237,7 @@ impl WriteBuffer {
 }
 
 impl Written {
-    /// What the transaction wrote to this key: `Some(None)` is its own delete.
+    /// The transaction's write to this key; `Some(None)` is a delete.
     pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         self.0.get(key).map(|buffered| buffered.value.clone())
     }
@@ -254,8 +254,8 @@ impl Written {
         self.0.range::<[u8], _>(bounds)
     }
 
-    /// Lays own writes over rows read from storage. `covered` is what `rows` speak for, in the
-    /// order of the scan.
+    /// Overlays the transaction's writes on rows read from storage. `covered` is the span that
+    /// `rows` cover, and `rows` are in scan order.
     pub fn overlay(
         &self,
         rows: Vec<(Bytes, Bytes)>,
@@ -343,7 +343,7 @@ mod tests {
         }
         let mut kept = Vec::new();
         while let Some(now) = buffer.kept().filter(|_| kept.len() < 100) {
-            // The present is kept once, however many see it.
+            // Snapshots of the same state are counted once.
             kept.extend([now, buffer.kept().expect("it is kept already")]);
             buffer.add(WriteOp::put("k", ""), ts(1));
         }

@@ -1,4 +1,4 @@
-//! What was changed between two moments of the past: incremental backups (rule Z2).
+//! The changes between two historical timestamps, for incremental backups (rule Z2).
 
 use bytes::Bytes;
 use quorate_planner::error::SqlError;
@@ -12,31 +12,31 @@ use super::pages::progress;
 /// A page of changes.
 #[derive(Debug, Clone)]
 pub struct Changes {
-    /// The keys it speaks for.
+    /// The keys that the page covers.
     pub covered: Span,
-    /// Rows that were changed, or all there are.
+    /// The changed rows, or all rows.
     pub rows: Vec<(Bytes, Bytes)>,
-    /// Keys that are gone.
+    /// The deleted keys.
     pub deleted: Vec<Bytes>,
-    /// `rows` are all rows: what was deleted is not remembered.
+    /// `rows` holds all rows, because deletions have been garbage-collected.
     pub whole: bool,
-    /// What happened to the keys before the moment that is read, by key and time. Keys that are
-    /// not in it were as they are ever since `history_since`.
+    /// The versions before the read timestamp, ordered by key and time. Keys without events are
+    /// unchanged since `history_since`.
     pub events: Vec<Event>,
-    /// From when on the events are known.
+    /// The timestamp from which the events are complete.
     pub history_since: Timestamp,
-    /// What is left.
+    /// The rest of the span.
     pub resume: Option<Span>,
 }
 
-/// What a key was from a moment on.
+/// A version of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     /// The key.
     pub key: Bytes,
-    /// The moment; zero: since longer than is known.
+    /// The timestamp of the version; zero if it is older than the known history.
     pub ts: Timestamp,
-    /// Its value, if it had one.
+    /// The value; `None` for a deletion.
     pub value: Option<Bytes>,
 }
 
@@ -48,11 +48,11 @@ impl From<pb::RowEvent> for Event {
 }
 
 impl Txn {
-    /// A page of what differs between a moment and that which this transaction reads, or of all
-    /// rows.
+    /// Reads a page of the changes between a timestamp and this transaction's snapshot, or a page
+    /// of all rows.
     ///
     /// # Errors
-    /// Those of [`quorate_planner::kv::KvTxn::scan`].
+    /// As for [`quorate_planner::kv::KvTxn::scan`].
     pub async fn changes(&self, span: Span, past: Past) -> Result<Changes, SqlError> {
         let req = ScanRequest::all(span);
         let started = self.kv().clock().monotonic();
@@ -65,7 +65,7 @@ impl Txn {
                 let (deleted, whole) = (page.deleted, !page.only_changes);
                 let events = page.events.into_iter().map(Event::from).collect();
                 let history_since = match page.history_since {
-                    // It was not asked for, or the node is of an older release.
+                    // History was not requested, or the node runs an older release.
                     0 => read_ts,
                     since => Timestamp(since),
                 };

@@ -1,14 +1,15 @@
 //! Commits and recoveries: the driver of `quorate-txn`'s step machines.
 //!
-//! The machines decide; here their [`Action`]s are carried out and what comes of them is reported
-//! as [`Input`]s. A machine is driven in place until it has its answer; what is left after that
-//! (verdict, resolving of locks) goes on in a task of its own, because nobody waits for it.
+//! The machines decide; this module executes their [`Action`]s and reports the results as
+//! [`Input`]s. The caller drives a machine until it has an outcome. The remaining steps (the
+//! verdict and the resolving of locks) continue in a background task, because no client waits for
+//! them.
 //!
 //! # Invariants
-//! * Actions are carried out in order, requests of one step to one node in one call.
-//! * A commit that was begun is driven to its end even if the client has gone; a node that stops
+//! * Actions are executed in order, and the requests of one step to one node share a call.
+//! * A started commit is driven to its end even if the client disconnects; a node that shuts down
 //!   waits for it (`Gateway::end_sessions`).
-//! * What a commit holds is held until no copy of it can be admitted any more (rule P6).
+//! * A commit keeps its hold until no copy of the commit can be admitted any more (rule P6).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,27 +36,27 @@ use super::{KvClient, errors};
 use crate::config::{DECIDING_GRACE, DECIDING_POLL_INTERVAL, READ_TIMEOUT};
 use crate::runtime;
 
-/// Leftovers of dead coordinators that are finished at the same time.
+/// The most transactions of dead coordinators that are recovered concurrently.
 const CLEAN_UPS_MAX: usize = 16;
 
 /// Counters of commits.
 #[derive(Debug, Default)]
 pub struct CommitMetrics {
-    /// Transactions told committed.
+    /// Transactions reported as committed.
     pub committed: AtomicU64,
-    /// Transactions told aborted.
+    /// Transactions reported as aborted.
     pub aborted: AtomicU64,
-    /// Transactions told unknown.
+    /// Transactions reported with an unknown outcome.
     pub unknown: AtomicU64,
     /// Commits that waited for the physical clock (rule T4).
     pub clock_waits: AtomicU64,
     /// Consensus rounds that clients waited for: rounds of proposing requests before the answer.
     pub consensus_rounds: AtomicU64,
-    /// Statements outside a block that were run again after `40001`.
+    /// Autocommit statements retried after `40001`.
     pub repeated: AtomicU64,
-    /// Times that blocks were run again after `40001`.
+    /// Retries of blocks after `40001`.
     pub replayed: AtomicU64,
-    /// Transactions of others that were finished here.
+    /// Transactions of other coordinators that this gateway recovered.
     pub recoveries: AtomicU64,
 }
 
@@ -64,9 +65,9 @@ pub struct CommitMetrics {
 pub enum Committed {
     /// Nothing was written.
     Nothing,
-    /// One command at one range did it all.
+    /// A single command at one range committed everything.
     InOneRange,
-    /// Otherwise.
+    /// The commit took several commands.
     InRanges,
 }
 
@@ -87,29 +88,29 @@ impl Machine for Recovery {
     }
 }
 
-/// What a machine was driven to.
+/// The point at which driving a machine stopped.
 enum Reached {
     Answer(Outcome),
     Recovered(Option<Verdict>),
     Done,
 }
 
-/// A machine with what it waits for.
+/// A machine with its pending calls and timers.
 struct Driver<M> {
     kv: Arc<KvClient>,
     machine: M,
     pending: FuturesUnordered<BoxFuture<'static, Vec<Input>>>,
     timers: BTreeMap<TimerId, Duration>,
     todo: Vec<Action>,
-    /// Rounds of requests that somebody waits for, so far.
+    /// The rounds of requests that the caller has waited for.
     calls: u64,
-    /// Ranges that were asked, each counted once a round.
+    /// The ranges contacted, each counted once per round.
     ranges: u64,
-    /// Those with requests that must be replicated.
+    /// The rounds with requests that must be replicated.
     rounds: u64,
-    /// How often the node's clock had been off when what is committed was begun.
+    /// How often the node's clock had been off when the transaction began.
     times_off: Option<u64>,
-    /// When it began.
+    /// The time at which the driver started.
     began: Duration,
 }
 
@@ -122,7 +123,7 @@ impl<M: Machine> Driver<M> {
         Self { kv, machine, pending, timers, todo, calls, ranges, rounds, times_off, began }
     }
 
-    /// Drives until there is something to tell.
+    /// Drives the machine until it has a result to report.
     async fn run(&mut self) -> Reached {
         loop {
             if let Some(reached) = self.carry_out() {
@@ -136,7 +137,7 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Carries out what is to be done, up to the first action that tells somebody something.
+    /// Executes pending actions, up to the first one that reports a result.
     fn carry_out(&mut self) -> Option<Reached> {
         let mut sends = Vec::new();
         let mut reached = None;
@@ -173,7 +174,8 @@ impl<M: Machine> Driver<M> {
         reached
     }
 
-    /// Requests of one step: those for one node travel together, each node answers by itself.
+    /// Sends the requests of one step, in one call per node. Each node's answer is handled
+    /// separately.
     fn send(&mut self, sends: Vec<(CallId, Outgoing)>) {
         if sends.is_empty() {
             return;
@@ -205,15 +207,15 @@ impl<M: Machine> Driver<M> {
                 });
             }
             if is_hopeless {
-                // The client is told sooner; what is left goes on by itself.
+                // Answer the client early; the rest continues in the background.
                 inputs.push(Input::Timer(TimerId::Deadline));
             }
             inputs
         }));
     }
 
-    /// Rule P10: hints to nodes that are called anyway go with the rest. The others are sent by
-    /// themselves, for nothing waits for them, and only where the way is known.
+    /// Rule P10: hints for nodes that are called anyway join those calls. The others are sent
+    /// separately without waiting, and only if the route is cached.
     fn hint_in_passing(&mut self, sends: Vec<(CallId, Outgoing)>) -> Vec<(CallId, Outgoing)> {
         if sends.iter().all(|(call, _)| *call != CallId::NOBODYS) {
             return sends;
@@ -233,18 +235,19 @@ impl<M: Machine> Driver<M> {
         if !alone.is_empty() {
             let kv = self.kv.clone();
             self.pending.push(Box::pin(async move {
-                // Whether they arrive is nobody's business.
+                // Hints are best effort.
                 let _ = kv.sender().round(alone, ATTEMPT_TIMEOUT).await;
                 Vec::new()
             }));
         }
-        // Before what takes a round of consensus.
+        // Hints go before the requests that need a round of consensus.
         together.extend(sends);
         together
     }
 
-    /// Rule T3: what goes by a time that the node's clock had while it was off is sent no more;
-    /// the coordinator hears so and finds out what became of what was sent before (rule P8).
+    /// Rule T3: requests with a timestamp from a period when the node's clock was off are no longer
+    /// sent. The coordinator gets a refusal and determines the outcome of the earlier requests
+    /// (rule P8).
     fn refuse_if_outlived(&mut self, sends: Vec<(CallId, Outgoing)>) -> Vec<(CallId, Outgoing)> {
         use pb::range_request::Body;
         let Some(begun) = self.times_off else { return sends };
@@ -288,8 +291,8 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Nobody waits any more: what is left goes on in a task of its own. Mostly nothing is, and a
-    /// task would only wake another thread.
+    /// Continues the remaining steps in a background task. Usually there are none, and a task would
+    /// only wake another thread.
     fn leave(self) {
         if !self.has_ended() {
             let left_over = self.kv.left_over.clone();
@@ -301,8 +304,7 @@ impl<M: Machine> Driver<M> {
         matches!(self.todo.first(), Some(Action::Done))
     }
 
-    /// Drives what is left, for nobody in particular. Answers whether the transaction turned out to
-    /// be alive.
+    /// Drives the remaining steps. Returns whether the transaction turned out to be alive.
     async fn finish(mut self) -> bool {
         let mut is_alive = false;
         loop {
@@ -315,7 +317,7 @@ impl<M: Machine> Driver<M> {
     }
 }
 
-/// A commit on its way. Dropped, it goes on by itself: nobody may be waiting any more.
+/// A running commit. If dropped, it continues in the background without a waiting client.
 struct Begun {
     driver: Option<Driver<Coordinator>>,
     hold: Option<Hold>,
@@ -349,7 +351,7 @@ fn replicates(body: &pb::range_request::Body) -> bool {
 }
 
 impl KvClient {
-    /// Commits; returns when the client may be told.
+    /// Commits, and returns when the outcome may be reported to the client.
     ///
     /// # Errors
     /// `40001`, `23505`, `53100`, … when nothing was committed; `40003` when that is not known.
@@ -370,7 +372,8 @@ impl KvClient {
         let driver = begun.driver.as_mut().expect("it was just begun");
         let outcome = match driver.run().await {
             Reached::Answer(outcome) => outcome,
-            // A coordinator answers before it is done; without an answer nothing is known.
+            // A coordinator reports an outcome before it is done; without one, the outcome is
+            // unknown.
             Reached::Recovered(_) | Reached::Done => Outcome::Unknown,
         };
         self.commits.consensus_rounds.fetch_add(driver.rounds, Ordering::Relaxed);
@@ -379,7 +382,7 @@ impl KvClient {
         counters.ranges.fetch_add(driver.ranges, Ordering::Relaxed);
         let one_range = driver.machine.in_one_range();
         if outcome != Outcome::Unknown {
-            // Its verdict is final: whatever copy comes later meets it.
+            // The verdict is final, and any later copy of the commit runs into it.
             begun.hold = None;
         }
         drop(begun);
@@ -387,7 +390,7 @@ impl KvClient {
         Ok(if one_range { Committed::InOneRange } else { Committed::InRanges })
     }
 
-    /// How long was waited for the clock.
+    /// Converts an outcome for the client. Returns the time spent in commit wait.
     async fn told(&self, outcome: Outcome) -> Result<Duration, SqlError> {
         match outcome {
             Outcome::Committed(ts) => {
@@ -405,8 +408,8 @@ impl KvClient {
         }
     }
 
-    /// Rule T4: nobody is told of a commit, or of a read that moved, before its timestamp has
-    /// passed here. Answers how long that took.
+    /// Rule T4: a commit, or a read whose timestamp moved, is not reported before that timestamp
+    /// has passed on this node. Returns the time waited.
     pub(super) async fn commit_wait(&self, ts: Timestamp) -> Duration {
         let wait = self.clock().wait_until_passed(ts);
         if !wait.is_zero() && !Bug::CommitWaitSkipped.is_injected() {
@@ -425,7 +428,7 @@ impl KvClient {
                 }
             }
             AbortReason::Error(error) if matches!(error.kind, Some(Kind::TooOld(_))) => {
-                // Nothing was committed; running it again gets a newer start.
+                // Nothing was committed, and a retry gets a newer start.
                 SqlError::new(
                     SqlState::SERIALIZATION_FAILURE,
                     "the transaction is too old to commit",
@@ -447,7 +450,7 @@ impl KvClient {
         }
     }
 
-    /// Keys and checks by range, for a machine; empty if the routes cannot be found now.
+    /// Groups keys and checks by range for a machine; empty if the routes cannot be found now.
     async fn groups(&self, keys: Vec<bytes::Bytes>, checks: Vec<pb::ReadCheck>) -> Vec<Group> {
         let mut groups: BTreeMap<bytes::Bytes, Group> = BTreeMap::new();
         for key in keys {
@@ -470,7 +473,7 @@ impl KvClient {
         groups.into_values().collect()
     }
 
-    /// The verdict of a lock in the way, with the lock resolved; `None` while it is undecided.
+    /// Resolves a blocking lock and returns its verdict; `None` while it is undecided.
     async fn verdict_of(self: &Arc<Self>, lock: &pb::Locked, wait: bool) -> Option<Verdict> {
         let txn = TxnMeta::from_pb(lock.txn.as_ref()?)?;
         let machine = Recovery::new(txn, lock.key.clone(), wait);
@@ -486,15 +489,17 @@ impl KvClient {
         verdict
     }
 
-    /// Finishes what dead coordinators left in a range that is led here, some at a time.
+    /// Recovers the transactions that dead coordinators left in a range led here, several at a
+    /// time.
     pub async fn clean_up(self: &Arc<Self>, leftovers: Vec<AbandonedTxn>) {
         let finish = |leftover: AbandonedTxn| async {
             let id = leftover.id();
             let is_alive = Driver::new(self.clone(), leftover.recovery()).finish().await;
             is_alive.then_some(id)
         };
-        // One lock of each transaction asks whether it is alive. A large one that is has thousands
-        // of old locks, and each question costs its leader as much as the record is long.
+        // Check whether a transaction is alive through only one of its locks. A large live
+        // transaction has thousands of old locks, and each check costs its leader time proportional
+        // to the record.
         let mut asked = BTreeSet::new();
         let (first, others): (Vec<_>, Vec<_>) =
             leftovers.into_iter().partition(|leftover| asked.insert(leftover.id()));
@@ -505,9 +510,9 @@ impl KvClient {
         others.for_each(async |_| ()).await;
     }
 
-    /// The same for a committer. One that may not wait (rule P13) still gives the other a moment:
-    /// most locks it meets belong to a transaction whose client was told already and whose verdict
-    /// is on its way. The moment is bounded, so a cycle ends by refusal all the same.
+    /// Clears a lock for a committer. A committer that may not wait (rule P13) still polls briefly,
+    /// because most such locks belong to an acknowledged transaction whose verdict is in flight.
+    /// The wait is bounded, so a cycle still ends in a refusal.
     async fn clear_for_commit(self: &Arc<Self>, lock: &pb::Locked, wait: bool) -> Option<Verdict> {
         let started = self.clock().monotonic();
         loop {
@@ -524,7 +529,7 @@ impl KvClient {
     pub(super) async fn clear_lock(self: &Arc<Self>, lock: &pb::Locked) -> Result<(), SqlError> {
         let started = self.clock().monotonic();
         while Box::pin(self.verdict_of(lock, true)).await.is_none() {
-            // Nobody is asked then, and no time passes by itself.
+            // With a bad clock no request is sent, so the caller would retry without a pause.
             errors::check_own_clock(self.clock())?;
             runtime::pause(DECIDING_POLL_INTERVAL).await;
             if self.clock().monotonic() - started > READ_TIMEOUT {

@@ -1,4 +1,4 @@
-//! What a transaction costs, counted as it goes.
+//! The running costs of a transaction.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -6,32 +6,32 @@ use std::time::Duration;
 /// Counters of a transaction.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Ranges that were asked, each counted once a round.
+    /// The ranges contacted, each counted once per round.
     pub ranges: AtomicU64,
     /// Rounds of RPCs.
     pub rpc_rounds: AtomicU64,
     /// Rounds of consensus before a commit was answered.
     pub consensus_rounds: AtomicU64,
-    /// Reads that this node's replica answered, or another one that did not lead.
+    /// Reads answered by this node's replica or another follower.
     pub follower_reads: AtomicU64,
     /// Rows read from storage.
     pub rows_read: AtomicU64,
-    /// Microseconds until row locks were got.
+    /// Microseconds spent acquiring row locks.
     pub locking_us: AtomicU64,
     /// Microseconds waited for the physical clock.
     pub clock_wait_us: AtomicU64,
     /// Moves of the read timestamp.
     pub moves: AtomicU64,
-    /// Statements begun once more.
+    /// Statement restarts.
     pub begun_again: AtomicU64,
 }
 
-/// What a transaction has cost so far.
+/// The costs of a transaction so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Costs {
-    /// Ranges that were asked, each counted once a round.
+    /// The ranges contacted, each counted once per round.
     pub ranges: u64,
-    /// Rounds of RPCs that followed one another.
+    /// Sequential rounds of RPCs.
     pub rpc_rounds: u64,
     /// Rounds of consensus that were waited for.
     pub consensus_rounds: u64,
@@ -39,18 +39,18 @@ pub struct Costs {
     pub follower_reads: u64,
     /// Rows read from storage.
     pub rows_read: u64,
-    /// Time until row locks were got.
+    /// Time spent acquiring row locks.
     pub locking: Duration,
     /// Time waited for the physical clock (rule T4).
     pub clock_wait: Duration,
     /// Moves of the read timestamp.
     pub moves: u64,
-    /// Statements begun once more, because a row they locked had changed.
+    /// Statements restarted because a row they locked had changed.
     pub begun_again: u64,
 }
 
 impl Costs {
-    /// What was added since.
+    /// The costs added since `earlier`.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
@@ -68,7 +68,7 @@ impl Costs {
 }
 
 impl Counters {
-    /// What they say now.
+    /// The current values.
     pub fn costs(&self) -> Costs {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Costs {

@@ -1,12 +1,11 @@
-//! The owners of row locks at this gateway: the leaders hear that they live, and circles of those
-//! who wait for each other are found.
+//! The owners of row locks at this gateway: their keep-alives to leaders, and deadlock detection.
 //!
-//! A gateway with somebody who waits for more than a moment asks all nodes who waits for whom
-//! there, and looks for a circle through its own. As long as a circle stands, everybody who comes
-//! for one of its rows queues behind it, so it is looked for early. In each circle the youngest is
-//! the victim: every gateway comes to the same one, and only its own ends its wait. What was seen
-//! may be over a moment later; then somebody is refused who need not have been, which is safe.
-//! Whoever has sent a prepare waits for no row lock, so it is never the victim (P13).
+//! When a transaction has waited for more than a short time, its gateway collects the waits from
+//! all nodes and searches for a cycle through its own transactions. Every request for a row in a
+//! cycle queues behind it, so detection starts early. The youngest transaction of a cycle is the
+//! victim: all gateways pick the same one, and only the victim's gateway ends its wait. The
+//! collected waits may be stale; a transaction is then aborted needlessly, which is safe. A
+//! transaction that has sent a prepare waits for no row lock, so it is never the victim (P13).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,8 +26,8 @@ use crate::config::{
 };
 use crate::runtime;
 
-/// For so many times the time that a look took there is no other, so that many who wait are not
-/// listed all the time.
+/// The pause after a deadlock check, as a multiple of its duration, so that a large number of
+/// waiters is not listed continuously.
 const REST: u32 = 9;
 /// The owners of row locks at this gateway.
 #[derive(Debug, Default)]
@@ -36,9 +35,9 @@ pub struct LockOwners {
     owners: Mutex<Owners>,
     /// Waits ended because of a deadlock.
     pub deadlocks: AtomicU64,
-    /// Circles are being looked for.
+    /// A deadlock check is running.
     looking: AtomicBool,
-    /// Nodes that a look does not wait long for.
+    /// Nodes for which a check uses the short timeout.
     pub(super) silent: Silent,
 }
 
@@ -49,7 +48,7 @@ struct Owners {
 }
 
 impl LockOwners {
-    /// It has nothing any more.
+    /// Removes an owner that holds no more locks.
     pub fn remove(&self, id: TxnId) {
         self.owners.lock().by_id.remove(&id);
     }
@@ -59,7 +58,7 @@ impl LockOwners {
     }
 }
 
-/// One look at a time; given back however it ends.
+/// The permit for the single running deadlock check, released on drop.
 struct Looking(Arc<KvClient>);
 
 impl Looking {
@@ -76,7 +75,7 @@ impl Drop for Looking {
 }
 
 impl KvClient {
-    /// From now on an owner is looked after.
+    /// Registers an owner for keep-alives and deadlock checks.
     pub(super) fn watch_locks(self: &Arc<Self>, owner: &Arc<Owner>) {
         let mut owners = self.lock_owners.owners.lock();
         owners.by_id.entry(owner.id).or_insert_with(|| owner.clone());
@@ -87,7 +86,7 @@ impl KvClient {
         }
     }
 
-    /// As long as there are any.
+    /// Runs keep-alives and deadlock checks for as long as there are owners.
     async fn look_after_owners(self: Arc<Self>) {
         let mut told = self.clock().monotonic();
         loop {
@@ -104,8 +103,8 @@ impl KvClient {
                 told = now;
                 self.keep_owners();
             }
-            // In a task of its own: a node that does not answer must not keep the others from
-            // hearing who lives.
+            // Check in a separate task, so that an unresponsive node does not delay the keep-alives
+            // to the others.
             if let Some(looking) = Looking::begin(&self) {
                 runtime::spawn_if_running(async move {
                     let kv = &looking.0;
@@ -119,8 +118,8 @@ impl KvClient {
         }
     }
 
-    /// Tells every node who lives. Nobody waits for it: a node that does not answer must not keep
-    /// the others from hearing.
+    /// Sends the live owners to every node without waiting, so that an unresponsive node does not
+    /// delay the others.
     fn keep_owners(self: &Arc<Self>) {
         let owner_ids: Vec<Bytes> =
             self.lock_owners.all().iter().map(|owner| owner.id.to_bytes()).collect();
@@ -129,13 +128,13 @@ impl KvClient {
             let request = node_request::Body::KeepLocks(pb::KeepLocksRequest { owner_ids });
             runtime::spawn_if_running(async move {
                 let call = kv.sender().call(node, Vec::new(), Some(request), LOCK_LIST_TIMEOUT);
-                // The next one follows soon.
+                // The next keep-alive follows soon.
                 let _ = runtime::within(LOCK_LIST_TIMEOUT, call).await;
             });
         }
     }
 
-    /// Whether there was anybody to look for.
+    /// Checks for deadlocks. Returns whether any owner had waited long enough to be checked.
     async fn find_deadlocks(self: &Arc<Self>, now: Duration) -> bool {
         let waits = |owner: Arc<Owner>| {
             let since = owner.waits_since()?;
@@ -166,23 +165,23 @@ pub fn id_of(owner: &pb::LockOwner) -> TxnId {
     TxnId::from_bytes(&owner.id).unwrap_or_default()
 }
 
-/// Who waits: a session, if it is known; its transaction and its advisory locks have ids of their
-/// own.
+/// The waiting party: the session if it is known, because its transaction and its advisory locks
+/// have separate owner ids.
 fn party_of(owner: &pb::LockOwner) -> TxnId {
     if owner.session == 0 { id_of(owner) } else { TxnId(u128::from(owner.session)) }
 }
 
-/// The youngest of those in a circle.
+/// The youngest transaction in a cycle.
 fn victim_of(circle: &[pb::RowLock]) -> Option<TxnId> {
     let owners = circle.iter().filter_map(|lock| lock.owner.as_ref());
     owners.map(|who| (Timestamp(who.began), id_of(who))).max().map(|(_, id)| id)
 }
 
-/// Who waits for whom.
+/// The wait-for graph.
 struct Graph {
-    /// By party: for what it waits, and who is in the way.
+    /// For each party, the locks it waits for and the parties that block it.
     waits: BTreeMap<TxnId, Vec<(pb::RowLock, Vec<TxnId>)>>,
-    /// The party of each owner who waits.
+    /// The party of each waiting owner.
     parties: BTreeMap<TxnId, TxnId>,
 }
 
@@ -200,16 +199,17 @@ impl Graph {
         Self { waits, parties }
     }
 
-    /// What an owner waits for.
+    /// The lock that an owner waits for.
     fn wait_of(&self, owner: TxnId) -> Option<&pb::RowLock> {
         let mut all = self.waits.get(self.parties.get(&owner)?)?.iter().map(|(lock, _)| lock);
         all.find(|lock| lock.owner.as_ref().map(id_of) == Some(owner))
     }
 
-    /// The waits of a shortest circle through an owner, its own first.
+    /// The waits of a shortest cycle through an owner, starting with the owner's.
     fn circle_through(&self, owner: TxnId) -> Option<Vec<pb::RowLock>> {
         let start = *self.parties.get(&owner)?;
-        // Breadth first: by whom each was reached, and by which wait.
+        // Breadth-first search: records the predecessor and the wait by which each party was
+        // reached.
         let mut reached: BTreeMap<TxnId, (TxnId, &pb::RowLock)> = BTreeMap::new();
         let mut seen = BTreeSet::from([start]);
         let mut front = vec![start];

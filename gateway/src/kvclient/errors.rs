@@ -1,5 +1,5 @@
-//! What clients are told of errors between gateway and ranges. One table: every kind of
-//! [`pb::RangeError`] to its SQLSTATE.
+//! Converts errors between the gateway and ranges into errors for clients. One table maps every
+//! kind of [`pb::RangeError`] to its SQLSTATE.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::KvClient;
 use super::locks::CutOff;
 use super::sender::Failure;
 
-/// A row that somebody changed, and who, where that is known.
+/// A changed row, and its writer if known.
 #[derive(Debug, Clone)]
 pub struct Change {
     /// The row.
@@ -22,16 +22,16 @@ pub struct Change {
     pub writer: Option<pb::LockOwner>,
 }
 
-/// Why a transaction cannot read at a later time.
+/// The reason why a transaction cannot advance its read timestamp.
 #[derive(Debug, Clone)]
 pub enum Stuck {
-    /// What it has read before was changed.
+    /// A row that the transaction has read has changed.
     Changed(Change),
-    /// It had to do so too often.
+    /// The timestamp has been advanced too often.
     TooOften,
 }
 
-/// For people.
+/// Describes the reason for an error's detail.
 fn told(kv: &KvClient, change: &Change) -> String {
     let row = kv.name(&change.key);
     match &change.writer {
@@ -52,7 +52,7 @@ fn stuck_because(kv: &KvClient, stuck: &Stuck) -> String {
     }
 }
 
-/// `40001` because an event may have been before the transaction and its reads cannot move.
+/// `40001` for an event that may precede the transaction, when the read timestamp cannot advance.
 pub fn uncertain(kv: &KvClient, event: &Change, stuck: &Stuck) -> SqlError {
     let message = "could not serialize access: a row changed within the clock uncertainty window";
     let (event, why) = (told(kv, event), stuck_because(kv, stuck));
@@ -61,17 +61,17 @@ pub fn uncertain(kv: &KvClient, event: &Change, stuck: &Stuck) -> SqlError {
         .with_hint("The transaction might succeed if retried.")
 }
 
-/// A clock that is out of bounds (rule T3).
+/// The error for a clock that is out of bounds (rule T3).
 pub fn clock(error: &ClockError) -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the clocks of the cluster disagree")
         .with_detail(error.to_string())
         .with_hint("Check time synchronisation on every node.")
 }
 
-/// `57P03` for whatever is asked of a node whose own clock is off (rule T3).
+/// Checks that the node's own clock is not off (rule T3).
 ///
 /// # Errors
-/// That.
+/// `57P03` if the clock is off.
 pub fn check_own_clock(clock: &NodeClock) -> Result<(), SqlError> {
     let standing = clock.standing();
     if !matches!(standing, Standing::Off { .. }) {
@@ -87,7 +87,7 @@ pub fn check_own_clock(clock: &NodeClock) -> Result<(), SqlError> {
         .with_hint("Connect to another node, and check time synchronisation on this one."))
 }
 
-/// `40001` for a transaction that goes by a time its node's clock had while it was off.
+/// `40001` for a transaction with a timestamp from a period when its node's clock was off.
 pub fn clock_was_off() -> SqlError {
     let message = "could not serialize access: this node's clock was off meanwhile";
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
@@ -107,10 +107,10 @@ pub fn conflict(kv: &KvClient, key: &[u8]) -> SqlError {
     }
 }
 
-/// Characters of a statement's text that others are shown.
+/// The most characters of a statement that other sessions see.
 const STATEMENT_SHOWN: usize = 160;
 
-/// The beginning of a text, for people.
+/// Shortens a text for display.
 pub fn shortened(text: &str) -> String {
     let some = &text[..text.floor_char_boundary(4 * STATEMENT_SHOWN)];
     let mut line = String::with_capacity(some.len());
@@ -135,9 +135,9 @@ fn session(who: &pb::LockOwner) -> String {
     }
 }
 
-/// Who holds a lock or waits for one, for people.
+/// Describes the holder of a lock, or a waiter.
 fn person(who: &pb::LockOwner) -> String {
-    // Where roles count, the values of another session are not for whoever meets it.
+    // Where roles are enforced, the values in another session's statement must stay hidden.
     let statement = match quorate_proto::tls::own() {
         Some(_) => quorate_planner::syntax::fingerprint::without_values(&who.statement),
         None => who.statement.clone(),
@@ -153,7 +153,7 @@ fn people(who: &[pb::LockOwner]) -> String {
     }
 }
 
-/// `55P03` for a row that others hold; after a wait, if it may wait.
+/// `55P03` for a row locked by others, with the time waited if the statement may wait.
 pub fn not_available(kv: &KvClient, busy: &pb::Busy, waited: Option<Duration>) -> SqlError {
     let names = kv.describe(&busy.key);
     let message = match (waited, &names) {
@@ -176,7 +176,7 @@ pub fn not_available(kv: &KvClient, busy: &pb::Busy, waited: Option<Duration>) -
     }
 }
 
-/// What was waited for when a statement was interrupted.
+/// Adds to the error of an interrupted statement the lock it was waiting for.
 pub fn waited_for(kv: &KvClient, error: SqlError, wait: &CutOff) -> SqlError {
     let (row, ms) = (kv.name(&wait.key), wait.waited.as_millis());
     let error = match wait.blockers.as_slice() {
@@ -199,7 +199,7 @@ pub fn too_many_locks() -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
-/// `40P01`; the circle's first wait is the victim's.
+/// `40P01`; the first wait of the cycle is the victim's.
 pub fn deadlock(kv: &KvClient, circle: &[pb::RowLock]) -> SqlError {
     let line = |lock: &pb::RowLock| {
         let waiter = lock.owner.as_ref().map(person).unwrap_or_default();
@@ -212,7 +212,7 @@ pub fn deadlock(kv: &KvClient, circle: &[pb::RowLock]) -> SqlError {
         .with_hint("Each waits for the next, the last for the first. Run the transaction again.")
 }
 
-/// `40001` for a row that was changed while its lock was waited for.
+/// `40001` for a row that changed while the transaction waited for its lock.
 pub fn overtaken(kv: &KvClient, row: &Change, waited: Duration, stuck: Option<&Stuck>) -> SqlError {
     let why = stuck.map_or(String::new(), |stuck| {
         let why = stuck_because(kv, stuck);
@@ -233,7 +233,7 @@ pub fn already_exists(kv: &KvClient, key: &[u8]) -> SqlError {
     }
 }
 
-/// `40003`: neither committed nor aborted can be said.
+/// `40003`: the outcome of the commit is unknown.
 pub fn unknown(why: &str) -> SqlError {
     SqlError::new(
         SqlState::STATEMENT_COMPLETION_UNKNOWN,
@@ -243,7 +243,7 @@ pub fn unknown(why: &str) -> SqlError {
     .with_hint("Check for its effects before running it again.")
 }
 
-/// Whatever a range said, for a statement that has not begun to commit.
+/// Converts a range's error for a statement that has not begun to commit.
 pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
     let text = error.message.clone();
     match &error.kind {
@@ -304,7 +304,7 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
     }
 }
 
-/// `72000` for a moment of which nothing is known any more.
+/// `72000` for a timestamp whose versions have been garbage-collected.
 pub fn too_old() -> SqlError {
     let state = SqlState::parse("72000").expect("five digits are a SQLSTATE");
     SqlError::new(state, "snapshot too old")
@@ -317,7 +317,7 @@ pub fn no_majority(silent: &str, doing: &str) -> SqlError {
         .with_hint("It serves again when most of its replicas are back.")
 }
 
-/// Why a read failed for good.
+/// Converts the final failure of a read.
 pub fn of_read(kv: &KvClient, failure: &Failure) -> SqlError {
     match failure {
         Failure::Range(error) => of_range(kv, error),

@@ -1,6 +1,5 @@
-//! Reads of a past that is over for a while, at the replica of this node (rule R6): what the leader
-//! has closed needs no lease, so the rows come from here. Whatever goes wrong, the leader is asked
-//! as for any other read.
+//! Follower reads (rule R6). A timestamp that the leader has closed needs no lease, so this node's
+//! replica can serve sufficiently old reads. On any failure the read goes to the leader as usual.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,18 +20,19 @@ use super::sender::{Failure, Outgoing, addressed};
 use super::txn::Txn;
 use crate::config::{FOLLOWER_TIMEOUT, SLOW_FOLLOWER_TTL};
 
-/// Ranges of which something is remembered at most.
+/// The most ranges for which state is kept.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// What this gateway knows of reads at followers.
+/// This gateway's state for follower reads.
 #[derive(Debug)]
 pub struct Followers {
-    /// What leaders have said they closed, by range. It stays true, whoever leads.
+    /// The closed timestamp of each range, as reported by a leader. It stays valid across leader
+    /// changes.
     closed: Mutex<BTreeMap<u64, pb::Closed>>,
-    /// Until when a node is left alone about a range: as a follower it lags behind, or as a leader
-    /// it cannot close a moment.
+    /// Until when a node is avoided for a range, because it lags as a follower or cannot close a
+    /// timestamp as the leader.
     slow_until: Mutex<BTreeMap<(u64, NodeId), Duration>>,
-    /// Followers are asked for moments that are over for so long, in milliseconds.
+    /// The minimum age of a timestamp for a follower read, in milliseconds.
     age_ms: AtomicU64,
 }
 
@@ -49,8 +49,8 @@ impl Default for Followers {
 }
 
 impl Followers {
-    /// From now on they are asked for moments that are over for so long. What is right does not
-    /// depend on it: the leader is asked first what it has closed.
+    /// Sets the minimum age for follower reads. Correctness does not depend on it, because the
+    /// closed timestamp is always obtained from the leader first.
     pub fn ask_for(&self, age: Duration) {
         let ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         self.age_ms.store(ms, Ordering::Relaxed);
@@ -74,7 +74,7 @@ impl Followers {
         }
     }
 
-    /// It could not answer in time.
+    /// Avoids a node that did not answer in time.
     fn leave_alone(&self, range: u64, node: NodeId, until: Duration) {
         let mut slow = self.slow_until.lock();
         if slow.len() >= REMEMBERED_MAX {
@@ -87,7 +87,7 @@ impl Followers {
         self.closed.lock().get(&range).copied().filter(|closed| ts.0 <= closed.ts)
     }
 
-    /// Of two the later moment serves more.
+    /// Records a closed timestamp, keeping the later of two.
     fn note(&self, range: u64, closed: pb::Closed) {
         let mut known = self.closed.lock();
         if known.len() >= REMEMBERED_MAX {
@@ -101,8 +101,8 @@ impl Followers {
 }
 
 impl KvClient {
-    /// The node to ask if it need not lead: this one if it has a replica, else one that answers
-    /// while the leader does not.
+    /// Picks the node for a follower read: this one if it has a replica, or else a responsive one
+    /// while the leader is unresponsive.
     fn follower(&self, route: &Route) -> Option<NodeId> {
         let range = &route.range;
         let (leader, own) = (NodeId(route.leader_node_id), self.sender.connector().own());
@@ -123,7 +123,8 @@ impl KvClient {
         }
     }
 
-    /// What the leader of a range has closed at or after a moment, and whether it was asked.
+    /// Returns a closed timestamp of the range at or after `ts`, and whether the leader had to be
+    /// asked.
     async fn closed(&self, route: &Route, ts: Timestamp) -> (Option<pb::Closed>, bool) {
         let range = route.range.range_id;
         let known = self.followers.closed(range, ts);
@@ -135,7 +136,7 @@ impl KvClient {
         {
             return (known, false);
         }
-        // Of exactly this range: another one may hold the key by now.
+        // Address exactly this range: another one may hold the key by now.
         let ask = Ask::CloseTimestamp(pb::CloseTimestampRequest { ts: ts.0 });
         let asked = vec![addressed(route, ask)];
         let reply = self.sender.call_in_passing(leader, asked, None, FOLLOWER_TIMEOUT).await;
@@ -152,8 +153,8 @@ impl KvClient {
         (closed, true)
     }
 
-    /// The answer of a replica that need not lead, if it gives one, and whether the leader was
-    /// asked first what it has closed.
+    /// Tries a follower read. Returns the answer, if any, and whether the leader had to be asked
+    /// for its closed timestamp.
     async fn by_follower(&self, request: &Outgoing, ts: Timestamp) -> (Option<Answer>, bool) {
         let Ok(route) = self.sender.route(&request.key).await else { return (None, false) };
         let Some(node) = self.follower(&route) else { return (None, false) };
@@ -179,7 +180,7 @@ impl KvClient {
             _ => return None,
         }
         let asked = vec![addressed(route, body)];
-        // Where nobody leads, nobody else answers any sooner.
+        // If the leader is unresponsive, no other node would answer sooner.
         let timeout = match self.sender.health.is_suspect(NodeId(route.leader_node_id)) {
             true => ATTEMPT_TIMEOUT,
             false => FOLLOWER_TIMEOUT,
@@ -206,15 +207,15 @@ impl Txn {
     /// Reads at followers where they can answer, and in one round at leaders.
     ///
     /// # Errors
-    /// `72000` for a moment outside of a table's window, `40001` if the clock was off since the
-    /// transaction began; what a range says is in the answers.
+    /// `72000` for a timestamp outside a table's window, `40001` if the clock was off since the
+    /// transaction began. Errors of ranges are returned in the answers.
     pub(super) async fn read_round(
         &self,
         requests: Vec<Outgoing>,
     ) -> Result<Vec<Result<Answer, Failure>>, SqlError> {
         self.check_clock()?;
         let answers = self.answers(requests).await?;
-        // One of them may have been on its way for long.
+        // A request may have been in flight for a long time.
         self.check_clock()?;
         Ok(answers)
     }
@@ -256,7 +257,8 @@ impl Txn {
     }
 }
 
-/// A key that is read. (That of a request may be another table's: it says where a range begins.)
+/// A key that the request reads. The routing key may belong to another table, because it is the
+/// start of a range.
 fn key_read(request: &Outgoing) -> &[u8] {
     match &request.body {
         Ask::Read(read) => read.keys.first().unwrap_or(&request.key),

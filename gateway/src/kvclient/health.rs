@@ -18,7 +18,8 @@ pub(super) struct NodeHealth {
     clock: Arc<NodeClock>,
     /// Nodes whose last call failed, and the time until which other replicas are preferred.
     suspects: Mutex<BTreeMap<NodeId, Duration>>,
-    /// For the last range found without a majority: when that finding expires, and the silent nodes.
+    /// For the last range found without a majority: when that finding expires, and the silent
+    /// nodes.
     pub(super) no_majority: Mutex<Option<(Duration, String)>>,
 }
 
@@ -37,13 +38,14 @@ impl NodeHealth {
         self.suspects.lock().remove(&node);
     }
 
-    /// Whether a node is in doubt. Who does not call it asks this, and not [`Self::claim_probe`].
+    /// Whether a node is suspected to be down. Callers that will not call the node use this instead
+    /// of [`Self::claim_probe`].
     pub(super) fn is_suspect(&self, node: NodeId) -> bool {
         let now = self.clock.monotonic();
         self.suspects.lock().get(&node).is_some_and(|until| now < *until)
     }
 
-    /// Notes whether a range that did not do what it was asked has a majority that answers.
+    /// After a failed request, records whether the range has lost its majority of responsive nodes.
     pub(super) fn count_silent(&self, route: &Route) {
         let now = self.clock.monotonic();
         let suspects = self.suspects.lock();
@@ -60,8 +62,8 @@ impl NodeHealth {
         *self.no_majority.lock() = Some((now + NO_MAJORITY_TTL, names.join(", ")));
     }
 
-    /// Whoever has waited for so long while a range has no majority need not wait for longer: the
-    /// nodes that are silent, if there is such a range now.
+    /// Returns the silent nodes if some range currently lacks a majority and the caller has waited
+    /// long enough to give up.
     pub(super) fn missing_majority(&self, waited: Duration) -> Option<String> {
         if waited < MAJORITY_TIMEOUT {
             return None;
@@ -70,8 +72,8 @@ impl NodeHealth {
         stuck.filter(|(until, _)| self.clock.monotonic() < *until).map(|(_, silent)| silent)
     }
 
-    /// Whether a node is better not asked now: a call to one that is frozen takes seconds to fail.
-    /// When the doubt ends, whoever asks first finds out, the others wait for that.
+    /// Whether to avoid a node now: a call to a frozen node takes seconds to fail. When the
+    /// suspicion expires, the first caller probes the node while the others keep avoiding it.
     pub(super) fn claim_probe(&self, node: NodeId) -> bool {
         let now = self.clock.monotonic();
         match self.suspects.lock().get_mut(&node) {

@@ -6,7 +6,7 @@ use quorate_proto::pb::range_request::Body;
 use super::tests::{cluster, read, until, write};
 use crate::testing::FaultKind;
 
-/// Everything passes but what replicates a verdict.
+/// Lets every request pass except those that replicate a verdict.
 fn undecided(body: &Body) -> FaultKind {
     match body {
         Body::Verdict(_) | Body::Resolve(_) => FaultKind::LoseRequest,
@@ -31,7 +31,7 @@ async fn a_reader_sees_through_a_lock_before_the_verdict_is_replicated() {
     assert_eq!(node.locks(), 2, "what is replicated is as it was");
 }
 
-/// A proposal on top waits until the anchor has the verdict.
+/// A write on top of the lock waits until the anchor has the verdict.
 #[tokio::test]
 async fn a_writer_waits_for_the_resolve() {
     let (node, kv) = cluster();

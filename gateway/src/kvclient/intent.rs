@@ -1,4 +1,4 @@
-//! What a commit needs of a transaction.
+//! The part of a transaction that its commit needs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,36 +8,36 @@ use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::costs::Counters;
 
-/// Something kept for as long as a copy of a commit may be admitted.
+/// A guard that is kept for as long as a copy of a commit may be admitted.
 pub type Hold = Arc<dyn Send + Sync>;
 
-/// What a commit needs of a transaction.
+/// The part of a transaction that its commit needs.
 pub struct Intent {
-    /// Its id.
+    /// The transaction id.
     pub id: TxnId,
-    /// First written key.
+    /// The first written key.
     pub anchor: Bytes,
     /// Every buffered write, in key order.
     pub writes: Vec<pb::Write>,
     /// Keys locked but not written (rule P9).
     pub checks: Vec<pb::ReadCheck>,
-    /// Its start (rule P6), if it was read before: not above the node's clock.
+    /// The start of the commit (rule P6), if it was read earlier. It is not above the node's clock.
     pub start: Option<Timestamp>,
-    /// Whose row locks are its own, if it has any.
+    /// The owner id of the transaction's row locks, if it has any.
     pub lock_owner: Option<TxnId>,
-    /// Who writes, for people.
+    /// The writer, as shown in other sessions' errors.
     pub who: Option<pb::LockOwner>,
-    /// How often the node's clock had been off when it began: what it has read goes together only
-    /// with that.
+    /// How often the node's clock had been off when the transaction began. Its reads are only valid
+    /// while that count is unchanged.
     pub times_off: u64,
-    /// Where its commit is counted.
+    /// The counters that the commit adds its costs to.
     pub counters: Arc<Counters>,
-    /// Let go when no copy of it can be admitted any more.
+    /// Dropped when no copy of the commit can be admitted any more.
     pub hold: Option<Hold>,
 }
 
-/// What was written is tested by its write and needs no check, but from the first time that it was
-/// read or locked (rule P14): the lock that it had since then may have been lost in between.
+/// A written key needs no separate check, because its write is tested for conflicts. The test
+/// starts at the key's first read or lock (rule P14), since the lock may have been lost in between.
 pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck>) {
     let mut of: BTreeMap<Bytes, &mut pb::Write> = BTreeMap::new();
     for write in writes {
@@ -47,10 +47,10 @@ pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck
         let Some(write) = of.get_mut(&check.start).filter(|_| check.end.is_empty()) else {
             return true;
         };
-        // 0: the write itself has not read it.
+        // 0 means that the write itself did not read the key.
         write.read_at = match write.read_at {
             0 => check.read_at,
-            // Whether it is there is up to the write.
+            // The write decides whether the key exists.
             at if check.present => at,
             at => at.min(check.read_at),
         };

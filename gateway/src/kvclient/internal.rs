@@ -7,10 +7,10 @@ use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 
 use super::{KvClient, Txn};
 
-/// Keys one clean-up transaction deletes.
+/// The most keys that one clean-up transaction deletes.
 const GARBAGE_KEYS: u64 = 2_000;
 
-/// Writes of one transaction.
+/// The most writes in one transaction of [`write_all`].
 const WRITES: usize = 8_192;
 
 impl Txn {
@@ -26,10 +26,10 @@ impl Txn {
     }
 }
 
-/// Commits writes to keys that nobody else knows.
+/// Commits writes, in several transactions, to keys that no other transaction knows.
 ///
 /// # Errors
-/// `23505`, and what else a commit can say.
+/// Any error of a commit, such as `23505`.
 pub(crate) async fn write_all(kv: &Arc<KvClient>, writes: Vec<WriteOp>) -> Result<(), SqlError> {
     let mut left = writes.into_iter().peekable();
     while left.peek().is_some() {
@@ -45,7 +45,7 @@ pub(crate) async fn write_all(kv: &Arc<KvClient>, writes: Vec<WriteOp>) -> Resul
 /// Deletes the keys of a span, in small transactions.
 ///
 /// # Errors
-/// What reading and committing say; some are deleted then.
+/// Any error of a read or commit; some keys may have been deleted.
 pub(crate) async fn delete_all(kv: &Arc<KvClient>, span: Span) -> Result<(), SqlError> {
     let mut left = Some(span);
     while let Some(span) = left {

@@ -1,8 +1,7 @@
-//! Asks all nodes for the row locks they know of, and who waits for whom.
+//! Collects row locks and waits from all nodes.
 //!
-//! A node that is frozen or cut off must not hold up who looks for circles of waits among the
-//! others: once it has let a look wait in vain, looks give it little time, until it has answered a
-//! question that nobody waits for.
+//! A frozen or partitioned node must not delay deadlock detection among the others. After it has
+//! missed one listing, it gets a short timeout until it answers a background probe.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +15,10 @@ use super::KvClient;
 use crate::config::{LOCK_LIST_TIMEOUT, LOCK_LIST_TIMEOUT_UNRESPONSIVE};
 use crate::runtime;
 
-/// Locks that a node is asked for at most.
+/// The most locks requested from one node.
 pub const LISTED_MAX: u32 = 10_000;
 
-/// Nodes that let a look wait in vain, and whether each is being asked beside the looks.
+/// Nodes that missed a listing, and whether a background probe of each is running.
 #[derive(Debug, Default)]
 pub struct Silent(Mutex<BTreeMap<NodeId, bool>>);
 
@@ -32,7 +31,7 @@ impl Silent {
         self.0.lock().entry(node).or_insert(false);
     }
 
-    /// Whether it is to be asked now; if so, whoever asks says how it went.
+    /// Whether to probe the node now. If so, the caller must report the result.
     fn begins(&self, node: NodeId) -> bool {
         self.0.lock().get_mut(&node).is_some_and(|asked| !std::mem::replace(asked, true))
     }
@@ -56,7 +55,7 @@ impl KvClient {
         lists.into_iter().flatten().flatten().collect()
     }
 
-    /// Who waits for whom at all nodes that answer soon.
+    /// The waits on all nodes that answer promptly.
     pub(super) async fn list_waits(self: &Arc<Self>) -> Vec<pb::RowLock> {
         let nodes = self.sender().connector().nodes();
         let lists = nodes.into_iter().map(|node| self.list_waits_at(node));
@@ -75,7 +74,7 @@ impl KvClient {
         answer.unwrap_or_default()
     }
 
-    /// Asks a silent node with time enough; one question at a time.
+    /// Probes a silent node with the full timeout, one probe at a time.
     fn listen_for(self: &Arc<Self>, node: NodeId) {
         if !self.lock_owners.silent.begins(node) {
             return;
@@ -96,7 +95,7 @@ impl KvClient {
         let request = pb::ListLocksRequest { waiting_only, limit: LISTED_MAX };
         let request = node_request::Body::ListLocks(request);
         let call = self.sender().call(node, Vec::new(), Some(request), limit);
-        // Connecting has a time of its own.
+        // Connecting has its own timeout, so the whole call is bounded here.
         match runtime::within(limit, call).await?.ok()?.node?.body? {
             node_response::Body::ListLocks(list) => Some(list.locks),
             _ => None,
@@ -120,7 +119,7 @@ mod tests {
     use super::*;
     use crate::testing::TestClock;
 
-    /// Two nodes that know of a lock each; one of them can stand still.
+    /// Two nodes with one lock each; one of them can be frozen.
     #[derive(Default)]
     struct Pair {
         stands_still: AtomicBool,
@@ -158,8 +157,8 @@ mod tests {
         fn learn(&self, _: &[pb::NodeInfo]) {}
     }
 
-    /// Whoever looks sees what the others know while a node stands still, and all again soon after
-    /// it goes on.
+    /// A listing shows the other nodes' locks while a node is frozen, and all locks soon after it
+    /// resumes.
     #[tokio::test]
     async fn a_node_that_stood_still_is_heard_again() {
         let pair = Arc::new(Pair::default());

@@ -28,7 +28,7 @@ async fn nowait_meets_no_lock_of_a_transaction_that_has_ended_here() {
     }
 }
 
-/// Its leader may just be handing it over: whoever leads next must hear that it was given up.
+/// The leader may be handing the lock over, so the next leader must also receive the release.
 #[tokio::test]
 async fn a_lock_is_given_up_until_a_leader_has_heard_it() {
     let (node, kv) = cluster();
@@ -49,7 +49,7 @@ async fn a_lock_is_given_up_until_a_leader_has_heard_it() {
     next.lock(vec![Bytes::from("a")], nowait()).await.unwrap();
 }
 
-/// What a leader has forgotten is asked for again; who comes too late hears of it.
+/// A lock that a leader has forgotten is reacquired; an owner that is too late learns of the loss.
 #[tokio::test]
 async fn a_lock_that_somebody_else_has_got_is_missed() {
     let (_, kv) = cluster();

@@ -1,13 +1,14 @@
-//! The row locks of a transaction: got before rows are changed, kept over its attempts, given up
-//! when the last of them is over. They make contenders queue; what keeps data right is the check at
-//! commit, so a lock that is lost with its leader costs no more than another attempt.
+//! The row locks of a transaction: acquired before rows are changed, kept across its attempts, and
+//! released after the last one. Locks only make contenders queue; correctness comes from the check
+//! at commit, so a lock that is lost with its leader costs at most another attempt.
 //!
 //! # Invariants
-//! * Every key that may be locked or queued for at a leader is in `held`, `doubted` or `asked`:
-//!   what the transaction leaves behind is given up, whatever it was cut off at.
-//! * Giving up has a number above that of the request that got a lock, and below those that come
-//!   later: it takes back the one, and never the others.
-//! * An owner is in the registry while it holds or asks for rows: its gateway says that it lives.
+//! * Every key that may be locked or queued for at a leader is in `held`, `doubted` or `asked`, so
+//!   everything is released wherever the transaction is interrupted.
+//! * A release has a sequence number above that of the request that acquired the lock, and below
+//!   those of later requests: it cancels the former and never the latter.
+//! * An owner is in the registry while it holds or requests rows, and its gateway sends keep-alives
+//!   for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,52 +30,52 @@ use super::sender::{Failure, Outgoing};
 use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT, UNLOCK_RETRY_PAUSE, UNLOCK_TIMEOUT};
 use crate::runtime;
 
-/// Rows that a transaction locks at most; those beyond are only checked at commit.
+/// The most rows that a transaction locks; further rows are only checked at commit.
 pub const ROWS_LOCKED_MAX: usize = 20_000;
-/// Rows that one request locks at most.
+/// The most rows that one request locks.
 const ROWS_PER_REQUEST: usize = 512;
 
-/// What a statement wants of rows.
+/// A statement's lock request.
 #[derive(Debug, Clone)]
 pub struct Wanted {
-    /// How strong.
+    /// The lock strength.
     pub strength: LockStrength,
-    /// What to do about rows that others hold.
+    /// The policy for rows that others hold.
     pub wait: LockWait,
     /// `lock_timeout`
     pub timeout: Option<Duration>,
-    /// When the rows were read.
+    /// The timestamp at which the rows were read.
     pub read_at: Timestamp,
-    /// Who is told to others.
+    /// The owner, as shown to other sessions.
     pub who: pb::LockOwner,
-    /// It had them before.
+    /// The owner held these locks before.
     pub held_before: bool,
 }
 
-/// What came of it.
+/// The result of a lock request.
 #[derive(Debug, Default)]
 pub struct Locked {
-    /// Rows somebody else holds (`SKIP LOCKED`).
+    /// Rows that another owner holds (`SKIP LOCKED`).
     pub skipped: BTreeSet<Bytes>,
     /// A row that was changed after it was read.
     pub changed: Option<Change>,
     /// The newest such change.
     pub newest: Timestamp,
-    /// Rounds of requests it took.
+    /// The number of request rounds.
     pub rounds: u64,
 }
 
-/// Ends a wait: with its owner it forms a circle of those who wait for each other.
+/// The signal that ends a wait which is part of a deadlock.
 #[derive(Debug, Default)]
 struct Doom {
     circle: Mutex<Option<Vec<pb::RowLock>>>,
     notify: Notify,
 }
 
-/// An owner of row locks, as its gateway knows it.
+/// The gateway's state of a lock owner.
 #[derive(Debug)]
 pub struct Owner {
-    /// Its id, over all attempts of the transaction.
+    /// The owner id, which is the same for all attempts of the transaction.
     pub id: TxnId,
     state: Mutex<State>,
     doom: Doom,
@@ -83,39 +84,39 @@ pub struct Owner {
 #[derive(Debug, Default)]
 struct State {
     held: BTreeMap<Bytes, LockStrength>,
-    /// What an earlier attempt of the transaction held: asked for again before it counts.
+    /// Locks of an earlier attempt, which must be reacquired before they count.
     doubted: BTreeMap<Bytes, LockStrength>,
-    /// Numbers the requests.
+    /// The sequence number of the last request.
     sequence: u64,
-    /// Keys that were not held before, in the order they were got: what a savepoint gives back.
+    /// Newly locked keys in order of acquisition, for rolling back to a savepoint.
     order: Vec<Bytes>,
     asked: Vec<Bytes>,
-    /// Since when a request that may wait is on its way.
+    /// The start of the pending request, if it may wait.
     waits_since: Option<Duration>,
-    /// What that was last seen to wait for.
+    /// The lock that the pending request was last seen waiting for.
     waits_for: Option<pb::RowLock>,
-    /// The last wait that was cut off.
+    /// The last interrupted wait.
     cut_off: Option<CutOff>,
 }
 
-/// A wait that was cut off.
+/// An interrupted wait.
 #[derive(Debug, Clone)]
 pub struct CutOff {
     /// The row that was waited for, or the first of several.
     pub key: Bytes,
-    /// For how long.
+    /// The duration of the wait.
     pub waited: Duration,
-    /// Who was in the way, if anybody has looked.
+    /// The blocking owners, if a deadlock check has listed them.
     pub blockers: Vec<pb::LockOwner>,
 }
 
 impl Owner {
-    /// Since when it may be waiting.
+    /// The start of the owner's current wait, if any.
     pub fn waits_since(&self) -> Option<Duration> {
         self.state.lock().waits_since
     }
 
-    /// What the wait that began at `since` was seen to wait for.
+    /// Records the lock that the wait starting at `since` was seen waiting for.
     pub fn seen_waiting(&self, since: Duration, mut lock: pb::RowLock) {
         lock.blockers.truncate(1);
         let mut state = self.state.lock();
@@ -124,8 +125,8 @@ impl Owner {
         }
     }
 
-    /// Comes back when its wait shall end. (One that came too late for an earlier wait does not
-    /// count.)
+    /// Returns when the owner's wait is chosen as a deadlock victim. A late signal for an earlier
+    /// wait is ignored.
     async fn doomed(&self) -> Vec<pb::RowLock> {
         loop {
             self.doom.notify.notified().await;
@@ -135,7 +136,7 @@ impl Owner {
         }
     }
 
-    /// Ends the wait that began at `since`, if it still waits.
+    /// Ends the wait that began at `since`, if it is still pending.
     pub fn doom(&self, since: Duration, circle: Vec<pb::RowLock>) -> bool {
         let waits = self.waits_since() == Some(since);
         if waits {
@@ -146,11 +147,11 @@ impl Owner {
     }
 }
 
-/// Keys on their way into a leader's memory; given up if whoever asks is cut off.
+/// Keys of a lock request in flight, which are released if the caller is interrupted.
 struct Asking<'a> {
     locks: &'a Locks,
     since: Duration,
-    /// It was answered.
+    /// The request was answered.
     done: bool,
 }
 
@@ -169,7 +170,7 @@ impl Drop for Asking<'_> {
                 None => CutOff { key: first.clone(), waited, blockers: Vec::new() },
             });
         }
-        // One that it holds stays: it only asked for more.
+        // A lock that is already held stays: the request was only an upgrade.
         let known = |key: &Bytes| state.held.contains_key(key) || state.doubted.contains_key(key);
         let left: Vec<Bytes> = asked.into_iter().filter(|key| !known(key)).collect();
         drop(state);
@@ -191,25 +192,25 @@ impl Drop for Locks {
 }
 
 impl Locks {
-    /// None yet.
+    /// Creates an empty set of locks.
     pub fn new(kv: &Arc<KvClient>) -> Self {
         let id = TxnId(runtime::random_u128());
         let owner = Owner { id, state: Mutex::default(), doom: Doom::default() };
         Self { kv: kv.clone(), owner: Arc::new(owner) }
     }
 
-    /// The wait that was cut off last, once.
+    /// Takes the last interrupted wait.
     pub fn cut_off(&self) -> Option<CutOff> {
         self.owner.state.lock().cut_off.take()
     }
 
-    /// Whose they are, if there may be any.
+    /// The owner id, if any locks may be held.
     pub fn owner(&self) -> Option<TxnId> {
         let state = self.owner.state.lock();
         (!state.held.is_empty() || !state.doubted.is_empty()).then_some(self.owner.id)
     }
 
-    /// Gives up everything: the transaction is over.
+    /// Releases all locks at the end of the transaction.
     pub fn release(&self) {
         let mut state = self.owner.state.lock();
         let (held, doubted) = (std::mem::take(&mut state.held), std::mem::take(&mut state.doubted));
@@ -221,8 +222,8 @@ impl Locks {
         }
     }
 
-    /// The transaction is tried once more: it keeps what it has, so that it comes further, but each
-    /// lock may have been lost, and is asked for again.
+    /// Prepares a retry of the transaction. The locks are kept so that the retry makes progress,
+    /// but each may have been lost and is reacquired.
     pub fn doubt(&self) {
         let mut state = self.owner.state.lock();
         let held = std::mem::take(&mut state.held);
@@ -230,17 +231,17 @@ impl Locks {
         state.order.clear();
     }
 
-    /// A moment to go back to.
+    /// A mark to roll back to.
     pub fn mark(&self) -> usize {
         self.owner.state.lock().order.len()
     }
 
-    /// Gives up what was got since a moment.
+    /// Releases the locks acquired since a mark.
     pub fn back_to(&self, mark: usize) {
         self.keep_since(mark, &BTreeSet::new());
     }
 
-    /// Gives up what was got since a moment, but these.
+    /// Releases the locks acquired since a mark, except `kept`.
     pub fn keep_since(&self, mark: usize, kept: &BTreeSet<Bytes>) {
         let mut state = self.owner.state.lock();
         if mark >= state.order.len() {
@@ -257,12 +258,12 @@ impl Locks {
         self.give_up(gone);
     }
 
-    /// The keys it holds.
+    /// The locked keys.
     pub fn keys(&self) -> Vec<Bytes> {
         self.owner.state.lock().held.keys().cloned().collect()
     }
 
-    /// Gives up some of what it holds.
+    /// Releases these locks.
     pub fn let_go(&self, keys: &[Bytes]) {
         let mut state = self.owner.state.lock();
         state.held.retain(|key, _| !keys.contains(key));
@@ -275,8 +276,8 @@ impl Locks {
         self.give_up(keys.to_vec());
     }
 
-    /// Asks again for what it holds, which a leader may have forgotten; a key that somebody else
-    /// has got meanwhile.
+    /// Reacquires the held locks, which a leader may have forgotten. Returns a key that another
+    /// owner has taken in the meantime, if any.
     pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {
         let held = self.owner.state.lock().held.clone();
         for strength in [LockStrength::Share, LockStrength::Update] {
@@ -285,10 +286,10 @@ impl Locks {
             let (who, read_at) = (who.clone(), Timestamp::MAX);
             let (wait, timeout) = (LockWait::NoWait, None);
             let wanted = Wanted { strength, wait, timeout, read_at, who, held_before: true };
-            // Who does not answer now is asked again soon.
+            // A leader that does not answer now is asked again soon.
             let now = self.kv.clock().monotonic();
             let answers = self.ask(&keys, &wanted, now).await.unwrap_or_default();
-            // What was given up meanwhile may have been asked for after that.
+            // A lock released in the meantime may have been reacquired by this request.
             let (gone, sequence) = {
                 let mut state = self.owner.state.lock();
                 state.sequence += 1;
@@ -309,7 +310,7 @@ impl Locks {
         None
     }
 
-    /// A one-range commit was applied at the range of a key: it has ended the locks there.
+    /// Records that a one-range commit has released the locks in the range of this key.
     pub async fn ended_at(&self, key: &Bytes) {
         if self.owner().is_none() {
             return;
@@ -328,7 +329,7 @@ impl Locks {
         }
     }
 
-    /// Gives up what was asked for by requests before one.
+    /// Releases locks acquired by requests before this sequence number.
     fn give_up_before(&self, sequence: u64, keys: Vec<Bytes>) {
         if keys.is_empty() {
             return;
@@ -338,7 +339,7 @@ impl Locks {
         runtime::spawn_if_running(self.kv.left_over.track_future(async move {
             let mut unlock = std::pin::pin!(kv.unlock(owner_id, keys, sequence));
             if runtime::within(LOCK_RELEASE_TIMEOUT, &mut unlock).await.is_none() {
-                // Nobody waits for it any more.
+                // Stop making other statements wait for this release.
                 drop(going_on);
                 unlock.await;
             }
@@ -351,28 +352,28 @@ impl Locks {
         state.sequence
     }
 
-    /// Locks rows; those it holds already cost nothing.
+    /// Locks rows. Rows that are already locked need no request.
     ///
     /// # Errors
-    /// `55P03` for rows others hold, `40P01` for a deadlock, and what a read may end with.
+    /// `55P03` for rows that others hold, `40P01` for a deadlock, and any error of a read.
     pub async fn lock(&self, keys: &[Bytes], wanted: &Wanted) -> Result<Locked, SqlError> {
         let mut found = Locked::default();
         if wanted.wait != LockWait::Block {
-            // A transaction that has ended here holds nothing any more, though its leader may not
-            // have heard of it yet.
+            // A transaction that has ended here holds no locks, but its release may not have
+            // reached the leader yet.
             runtime::within(LOCK_RELEASE_TIMEOUT, self.kv.releases.done()).await;
         }
         let mut keys: Vec<Bytes> = {
             let state = self.owner.state.lock();
             let room = ROWS_LOCKED_MAX.saturating_sub(state.held.len());
             if room < keys.len() && wanted.wait != LockWait::Block {
-                // To leave out or refuse what others hold, it must be known.
+                // Skipping or refusing locked rows requires actually locking them.
                 return Err(errors::too_many_locks());
             }
             let held = |key: &Bytes| state.held.get(key).is_some_and(|h| *h >= wanted.strength);
             keys.iter().filter(|key| !held(key)).take(room).cloned().collect()
         };
-        // In one order for all, so that those who lock the same rows do not meet half-way.
+        // All transactions lock in key order, so that two with the same rows do not deadlock.
         keys.sort_unstable();
         keys.dedup();
         if !keys.is_empty() {
@@ -403,8 +404,8 @@ impl Locks {
         let mut failing_since = None;
         while !left.is_empty() {
             found.rounds += 1;
-            // Who may wait asks one range after the other, all in one order: else two would each
-            // get the rows in one range and queue for the other's.
+            // A request that may wait goes to one range after another, in key order. Otherwise two
+            // transactions could each get the rows of one range and queue for the other's.
             let rest = match wanted.wait {
                 LockWait::Block => self.beyond_first_range(&mut left).await?,
                 LockWait::NoWait | LockWait::SkipLocked => Vec::new(),
@@ -429,7 +430,7 @@ impl Locks {
         Ok(())
     }
 
-    /// Cuts the keys, which are sorted, at the end of the range that holds the first.
+    /// Splits the sorted keys at the end of the range that holds the first.
     async fn beyond_first_range(&self, keys: &mut Vec<Bytes>) -> Result<Vec<Bytes>, SqlError> {
         let Some(first) = keys.first() else { return Ok(Vec::new()) };
         let route = self.kv.sender().route(first).await;
@@ -438,7 +439,7 @@ impl Locks {
         Ok(keys.split_off(inside.max(1)))
     }
 
-    /// Asks each range for its rows; a deadlock ends the wait.
+    /// Requests the rows from each range; a deadlock ends the wait.
     async fn ask(
         &self,
         keys: &[Bytes],
@@ -503,7 +504,7 @@ impl Locks {
         found.changed = found.changed.take().or(change);
     }
 
-    /// What stood in the way is gone, or it shall be asked again; else the error.
+    /// Handles a failed lock request. Returns `Ok` if it should be retried.
     async fn overcome(
         &self,
         failure: Failure,
@@ -553,8 +554,8 @@ impl Locks {
 }
 
 impl KvClient {
-    /// Gives up row locks, until whoever leads has heard it: they may just be handed over. What is
-    /// left behind in the end dies by itself.
+    /// Releases row locks, retrying until the current leader confirms, because they may be in a
+    /// handover. Locks that remain after the timeout expire on their own.
     async fn unlock(self: Arc<Self>, owner_id: Bytes, keys: Vec<Bytes>, sequence: u64) {
         let places = (0..keys.len()).collect();
         let Ok(groups) = self.group_keys(&keys, places).await else { return };
@@ -577,7 +578,7 @@ impl KvClient {
     }
 }
 
-/// The rest of a limit; for ever without one.
+/// Waits for the rest of a timeout, or forever if there is none.
 async fn until(limit: Option<Duration>, waited: Duration) {
     match limit {
         Some(limit) => runtime::pause(limit.saturating_sub(waited)).await,

@@ -1,21 +1,21 @@
 //! Distributed execution: from a transaction's keys to the ranges that hold them, and its commit.
 //!
-//! * [`sender`]: one round of requests to leaders; routes healed from errors.
+//! * [`sender`]: sends rounds of requests to leaders, and repairs routes from errors; `health`:
+//!   tracks unresponsive nodes.
 //! * [`ranges`]: the cache of descriptors.
-//! * [`txn`]: an open transaction, as the planner sees it; `read_refresh`: when it reads, moved
-//!   forward.
-//! * [`buffer`], [`reads`]: what it wrote and what it read.
-//! * [`intent`]: what a commit needs of it.
-//! * [`commit`]: runs the coordinator's and the recovery's commands; `record_gc`: what it leaves.
-//! * [`locks`], [`deadlocks`]: the row locks it holds, and circles of those who wait;
-//!   `releases`: those that are being given up.
-//! * [`observed`]: what it heard of the clocks of nodes.
-//! * [`snapshot`]: when it reads; `pages`: scans over several ranges.
-//! * [`followers`]: reads of the past where the replica is, not the leader.
-//! * [`active_readers`]: which moments are read.
-//! * [`statement_info`]: what the session says of a statement; [`costs`]: what it has cost.
-//! * [`tokens`]: names of transactions to ask by.
-//! * [`errors`]: what clients are told.
+//! * [`txn`]: an open transaction, as the planner sees it; `read_refresh`: advances its read
+//!   timestamp.
+//! * [`buffer`], [`reads`]: its writes and its reads.
+//! * [`intent`]: the input of its commit.
+//! * [`commit`]: drives commits and recoveries; `record_gc`: deletes their records.
+//! * [`locks`], [`deadlocks`]: row locks and deadlock detection; `releases`: releases in flight.
+//! * [`observed`]: the clock readings that a transaction has received from nodes.
+//! * [`snapshot`]: its read timestamp; `pages`: scans over several ranges.
+//! * [`followers`]: historical reads from replicas other than the leader.
+//! * [`active_readers`]: the read timestamps in use.
+//! * [`statement_info`]: the session's description of a statement; [`costs`]: its costs.
+//! * [`tokens`]: commit tokens, by which clients look up outcomes.
+//! * [`errors`]: the errors that clients receive.
 
 pub mod active_readers;
 pub mod buffer;
@@ -64,21 +64,22 @@ use sender::{Failure, Sender};
 
 pub use txn::Txn;
 
-/// What distribution must be told of SQL: how to name a key, and how to run a scan program.
+/// The services that this layer needs from SQL: naming keys and running scan programs.
 pub trait SqlSide: Send + Sync + 'static {
-    /// A key in the words of the catalog; `None` if it is no row's.
+    /// Describes a key in terms of the catalog; `None` if it is not a row's key.
     fn describe(&self, key: &[u8]) -> Option<KeyDescription>;
 
-    /// Which moments of the past the table of a key keeps; `None` if it is no row's.
+    /// The history retention of a key's table; `None` if it is not a row's key.
     fn history(&self, key: &[u8]) -> Option<History>;
 
-    /// Whether a row's table had the storage it has now when this was its definition.
+    /// Whether a row's table had its current storage when `definition` was its definition.
     ///
     /// # Errors
-    /// `40001` if the copy of the catalog here is older than that, a corrupt definition.
+    /// `40001` if this gateway's catalog is older than the definition, or an error for a corrupt
+    /// definition.
     fn had_storage(&self, key: &[u8], definition: Option<&[u8]>) -> Result<bool, SqlError>;
 
-    /// Runs a program over rows in scan order; also says whether it wants more.
+    /// Runs a program over rows in scan order. Also returns whether it needs more rows.
     fn run_program(
         &self,
         program: &ScanProgram,
@@ -86,41 +87,41 @@ pub trait SqlSide: Send + Sync + 'static {
     ) -> Result<(Bytes, bool), SqlError>;
 }
 
-/// Which moments of the past a table keeps.
+/// The history that a table retains.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct History {
     /// The name of the table.
     pub table: String,
-    /// How long its old versions stay readable.
+    /// How long old versions stay readable.
     pub window: Duration,
-    /// Its storage, by which its keys begin.
+    /// The storage id, with which the table's keys begin.
     pub storage: TableId,
-    /// It has that since then or somewhat later: between statement and commit.
+    /// The table has had this storage since this timestamp, or since the commit shortly after it.
     pub since: Timestamp,
-    /// Where the catalog keeps its definition.
+    /// The catalog key of the table's definition.
     pub definition: Bytes,
 }
 
-/// A gateway's way to the data.
+/// A gateway's client for the key-value layer.
 pub struct KvClient {
     sender: Sender,
     sql: Arc<dyn SqlSide>,
     /// Counters of commits.
     pub commits: commit::CommitMetrics,
-    /// Who holds row locks.
+    /// The owners of row locks.
     pub lock_owners: deadlocks::LockOwners,
-    /// Where the next look for old tokens begins.
+    /// The key at which the next sweep of old tokens starts.
     tokens_swept: parking_lot::Mutex<Option<Bytes>>,
     drops: record_gc::Drops,
     /// Reads at followers.
     pub followers: followers::Followers,
     storages: past::Storages,
     pub(crate) releases: Arc<releases::Releases>,
-    /// Commits that somebody waits for,
+    /// Commits that a client waits for.
     commits_waited_for: TaskTracker,
-    /// and what transactions that have ended leave to be done.
+    /// The background clean-up of ended transactions.
     left_over: TaskTracker,
-    /// Which moments running transactions read.
+    /// The read timestamps of running transactions.
     pub running: Arc<active_readers::Running>,
 }
 
@@ -131,7 +132,7 @@ impl fmt::Debug for KvClient {
 }
 
 impl KvClient {
-    /// Sends through this sender.
+    /// Creates a client that sends through `sender`.
     pub fn new(sender: Sender, sql: Arc<dyn SqlSide>) -> Self {
         Self {
             sender,
@@ -149,14 +150,13 @@ impl KvClient {
         }
     }
 
-    /// Waits until nobody waits for a commit.
+    /// Waits until no client waits for a commit.
     pub async fn committed(&self) {
         self.commits_waited_for.close();
         self.commits_waited_for.wait().await;
     }
 
-    /// Waits until what ended transactions have left is done: verdicts are written, locks resolved
-    /// and given up.
+    /// Waits for the clean-up of ended transactions: verdicts written, locks resolved and released.
     pub async fn settled(&self) {
         self.left_over.close();
         self.left_over.wait().await;
@@ -172,12 +172,12 @@ impl KvClient {
         self.sender.clock()
     }
 
-    /// A key in the words of the catalog.
+    /// Describes a key in terms of the catalog.
     pub fn describe(&self, key: &[u8]) -> Option<KeyDescription> {
         self.sql.describe(key)
     }
 
-    /// A key for a DETAIL line.
+    /// Formats a key for a DETAIL line.
     pub fn name(&self, key: &[u8]) -> String {
         if let Some(token) = tokens::token_of(key) {
             return format!("Commit token \"{token}\"");
@@ -205,9 +205,9 @@ impl KvClient {
         errors::of_read(self, &failure)
     }
 
-    /// Groups the keys at these places by the range that holds them now; each group with one of
-    /// its keys. Ranges are told apart by their start: after a split the old range may be known
-    /// with its end beside the new one of the same id, and only asking there tells what is.
+    /// Groups the keys at these indexes by their current range, each group with one of its keys.
+    /// Ranges are distinguished by start key: after a split the cache may hold the old descriptor
+    /// next to a new one with the same id, and only a request to the range resolves that.
     async fn group_keys(
         &self,
         keys: &[Bytes],

@@ -1,5 +1,5 @@
-//! What a transaction has heard of the clocks of nodes since it chose its read timestamp: what
-//! happened at a node at a later reading was not before the transaction (rule R3).
+//! The clock readings that a transaction has received from nodes since it chose its read timestamp.
+//! An event on a node after such a reading cannot precede the transaction (rule R3).
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quorate_proto::pb::range_request::Body;
 use quorate_proto::{NodeId, Timestamp};
 
-/// The first reading heard of each node's clock.
+/// The first reading received from each node's clock.
 ///
 /// # Invariants
 /// * Every reading was taken after the transaction chose its first read timestamp. (Moving that
@@ -16,18 +16,19 @@ use quorate_proto::{NodeId, Timestamp};
 pub struct Observed(Mutex<BTreeMap<NodeId, Timestamp>>);
 
 impl Observed {
-    /// What a transaction knows that chose its read timestamp just now, by the clock of node `own`.
+    /// The observations of a transaction that has just chosen its read timestamp from the clock of
+    /// node `own`.
     pub fn since(own: Option<NodeId>, read_ts: Timestamp) -> Self {
         Self(Mutex::new(own.map(|own| (own, read_ts)).into_iter().collect()))
     }
 
-    /// A reply of a node carried its clock. The node is the one that says so itself: another one
-    /// may have been asked.
+    /// Records the clock in a reply. `node` is the node that the reply names, which may differ from
+    /// the one addressed.
     pub fn note(&self, node: NodeId, clock: Timestamp) {
         self.0.lock().entry(node).or_insert(clock);
     }
 
-    /// Tells a node what was heard of its clock, in a request that reads.
+    /// Adds the observed reading of a node's clock to a read request for that node.
     pub fn put_into(&self, node: NodeId, request: &mut Body) {
         let Some(clock) = self.0.lock().get(&node).copied() else { return };
         match request {

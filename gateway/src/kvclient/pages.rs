@@ -14,15 +14,15 @@ use super::sender::Outgoing;
 use super::txn::Txn;
 use crate::runtime;
 
-/// Rows of a page are asked for up to about this many bytes.
+/// The approximate size limit of a page.
 const PAGE_BYTES: u64 = 1 << 20;
 
-/// What of the past a page also tells, for backups; nothing if both are zero.
+/// The history that a page includes, for backups; none if both timestamps are zero.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Past {
-    /// Rows that have not changed since may be left out, deleted ones are named.
+    /// Rows unchanged since this timestamp may be omitted, and deleted keys are listed.
     pub changes_after: Timestamp,
-    /// All that happened to the rows since.
+    /// All versions since this timestamp are included.
     pub history_after: Timestamp,
 }
 
@@ -34,7 +34,7 @@ pub fn clip(span: &Span, range: &pb::RangeDescriptor) -> Span {
     Span { start, end }
 }
 
-/// What a page speaks for, and what is left of the whole span after it.
+/// The span that a page covers, and the rest of the whole span.
 pub fn progress(
     req: &ScanRequest,
     clipped: &Span,
@@ -58,7 +58,7 @@ pub fn progress(
 }
 
 impl Txn {
-    /// A page of each scan, each in a task of its own. None of them outlives the call.
+    /// Reads a page of each scan, each in its own task. No task outlives the call.
     pub(super) async fn side_by_side(
         self: Arc<Self>,
         scans: Vec<ScanRequest>,
@@ -66,7 +66,7 @@ impl Txn {
         let tasks = scans.into_iter().map(|scan| {
             let txn = Arc::clone(&self);
             AbortOnDropHandle::new(runtime::spawn(async move {
-                // Sockets are looked at before all threads are taken.
+                // Let the runtime poll sockets before all threads are busy.
                 tokio::task::yield_now().await;
                 txn.scan(scan).await
             }))
@@ -75,8 +75,8 @@ impl Txn {
         join_all(tasks).await.into_iter().map(|page| page.unwrap_or_else(broke)).collect()
     }
 
-    /// One page of raw rows or program output from storage, and when it was read. `Ok(None)` asks
-    /// the caller to start the page again.
+    /// Reads one page of raw rows or program output from storage, and returns it with its read
+    /// timestamp. `Ok(None)` asks the caller to restart the page.
     pub(super) async fn stored_page(
         &self,
         req: &ScanRequest,

@@ -1,10 +1,10 @@
-//! What is found at a moment of the past. A table keeps old rows for its window, and has its
-//! storage only since it was created or truncated: before that its keys hold nothing, which must
-//! not look like a table without rows.
+//! Checks for historical reads. A table keeps old versions for its window, and has its storage only
+//! since it was created or truncated. Before that its keys hold nothing, which must not look like
+//! an empty table.
 //!
-//! A definition says the time of the statement that gave the table its storage, and it has it from
-//! the commit on, which nobody knows when the definition is written. So the catalog of the moment
-//! decides, and is asked once for moments that only go forward.
+//! A definition records the time of the statement that gave the table its storage, but the storage
+//! is only valid from the commit, whose timestamp is unknown when the definition is written. So the
+//! catalog at the read timestamp decides. Its answer is cached and also serves later timestamps.
 
 use std::collections::BTreeMap;
 
@@ -18,20 +18,20 @@ use super::snapshot::Past;
 use super::txn::Txn;
 use super::{History, KvClient};
 
-/// Storages that are remembered at most.
+/// The most storages in the cache.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// Storages of tables, and a moment since which each is known to be its table's.
+/// For each storage, a timestamp from which it is known to belong to its table.
 #[derive(Debug, Default)]
 pub(super) struct Storages(Mutex<BTreeMap<TableId, Timestamp>>);
 
 impl Storages {
-    /// Whether it is known to be a table's at that moment.
+    /// Whether the storage is known to have belonged to its table at this timestamp.
     fn is_known(&self, storage: TableId, moment: Timestamp) -> bool {
         self.0.lock().get(&storage).is_some_and(|since| *since <= moment)
     }
 
-    /// It was a table's at that moment, and is now.
+    /// Records that the storage belonged to its table at this timestamp, and still does.
     fn remember(&self, storage: TableId, moment: Timestamp) {
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED_MAX {
@@ -43,11 +43,11 @@ impl Storages {
 }
 
 impl Txn {
-    /// Whether the tables of these keys still have what they held at that moment; from now on it is
-    /// kept.
+    /// Checks that the tables of these keys still have their versions at the historical timestamp,
+    /// and retains them from now on.
     ///
     /// # Errors
-    /// `72000` if one has not, and what a read of the catalog can say.
+    /// `72000` if a table does not, and any error from reading the catalog.
     pub(super) async fn check_past(
         &self,
         keys: impl Iterator<Item = &[u8]> + Send,
@@ -87,7 +87,7 @@ impl Txn {
     }
 }
 
-/// What is refused without asking anybody.
+/// The checks that need no request.
 fn check_window(history: &History, past: Past) -> Result<(), SqlError> {
     let History { table, window, since, .. } = history;
     if past.moment < past.begun.bound_before(*window) {

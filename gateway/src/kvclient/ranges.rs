@@ -1,5 +1,5 @@
-//! The gateway's cache of range descriptors. It is a hint: a range itself knows best, and a wrong
-//! entry is healed by the descriptors that come back in the error (DESIGN §4).
+//! The gateway's cache of range descriptors. It is only a hint: the range is authoritative, and a
+//! wrong entry is corrected by the descriptors that come back in the error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_proto::{NodeId, pb};
 
-/// What is known of a range, and of who leads it.
+/// A cached range with its leader.
 #[derive(Debug, Clone)]
 pub struct Route {
     /// The range.
     pub range: Arc<pb::RangeDescriptor>,
-    /// 0 if that is not known.
+    /// The leader's node; 0 if unknown.
     pub leader_node_id: u64,
 }
 
@@ -58,7 +58,7 @@ impl RangeCache {
         reaches.then(|| route.clone())
     }
 
-    /// Adopts a route; what it overlaps goes, unless that is newer.
+    /// Inserts a route and evicts the routes it overlaps, unless one of them is newer.
     pub fn insert(&mut self, route: pb::RangeRoute) {
         let pb::RangeRoute { descriptor: Some(new), leader_node_id } = route else { return };
         let epoch = new.epoch.unwrap_or_default();
@@ -84,7 +84,7 @@ impl RangeCache {
         self.by_start.insert(start, Route { range: Arc::new(new), leader_node_id });
     }
 
-    /// Notes who leads a range now (`None`: not known).
+    /// Records the current leader of a range; `None` if unknown.
     pub fn set_leader(&mut self, range_id: u64, leader: Option<NodeId>) {
         for route in self.by_start.values_mut() {
             if route.range.range_id == range_id {
@@ -93,7 +93,7 @@ impl RangeCache {
         }
     }
 
-    /// Forgets the range that holds `key`, so that it is located anew.
+    /// Evicts the range that holds `key`, so that it is looked up again.
     pub fn forget(&mut self, key: &[u8]) {
         if let Some(route) = self.find(key) {
             self.by_start.remove(&route.range.start);

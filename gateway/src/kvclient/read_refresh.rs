@@ -1,5 +1,5 @@
-//! Moving the read timestamp forward: past an uncertain event, or past a row that was changed
-//! before it was locked. What was read before must be unchanged up to there (rule R2, DESIGN §6).
+//! Advances the read timestamp past an uncertain event, or past a row that changed before it was
+//! locked. Earlier reads must be unchanged up to the new timestamp (rule R2 in docs/protocol.md).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use super::txn::Txn;
 use crate::config::READ_REFRESH_RETRY_PAUSE;
 use crate::runtime;
 
-/// Moves of the read timestamp within one statement before it gives up with `40001`.
+/// How often one statement may advance the read timestamp before it fails with `40001`.
 const MOVES_MAX: usize = 64;
 
 impl Txn {
-    /// Waits until everything that may have been committed by now lies below the clock. The
-    /// snapshot of its first statement, taken after that, leaves nothing uncertain (rule R2): a
-    /// transaction that only reads cannot fail because of others then.
+    /// Waits until the clock is past everything that may have been committed so far. The snapshot
+    /// of the first statement, taken afterwards, has no uncertainty (rule R2), so other
+    /// transactions cannot make a read-only transaction fail.
     pub async fn defer(&self) {
         let clock = self.kv.clock();
         let all_before = clock.now().bound_after(clock.max_offset());
@@ -50,15 +50,16 @@ impl Txn {
         }
     }
 
-    /// Moves the read timestamp beyond an event, if everything read so far is unchanged up to
-    /// there; else why not. The new timestamp is a reading of our clock (rule T1).
+    /// Advances the read timestamp past an event if everything read so far is unchanged up to
+    /// there, and otherwise returns the reason. The new timestamp is a reading of this node's clock
+    /// (rule T1).
     async fn move_forward(&self, event: Timestamp) -> Result<Option<Stuck>, SqlError> {
         if self.current.moves.fetch_add(1, Ordering::Relaxed) >= MOVES_MAX as u64 {
             return Ok(Some(Stuck::TooOften));
         }
         let clock = self.kv.clock();
-        // The event may be ahead of our clock: with it observed, the next reading is above it. A
-        // clock that refuses it has its own error.
+        // The event may be ahead of this clock; once it is observed, the next reading is above it.
+        // A clock that refuses it reports its own error.
         clock.observe(event).map_err(|e| errors::clock(&e))?;
         let new_ts = clock.now();
         self.snapshot.right_stands().await?;
@@ -79,18 +80,18 @@ impl Txn {
             }
             let mut times = self.snapshot.times.lock();
             if times.read_ts != old_ts || times.count() != known {
-                // What another read has brought meanwhile was not among the checks.
+                // Reads that finished in the meantime were not among the checks.
                 continue;
             }
             times.read_ts = new_ts;
-            // Events after the first choice of the timestamp cannot have been before us: the
-            // window keeps its end, and what is above `new_ts` but inside it stays uncertain.
+            // Events after the first choice of the timestamp cannot precede the transaction. The
+            // window keeps its end, and its part above `new_ts` stays uncertain.
             times.uncertain_upto = times.uncertain_upto.max(new_ts);
             return Ok(None);
         }
     }
 
-    /// What of all that was read was changed up to `upto`, if anything.
+    /// A change, up to `upto`, to anything that was read; `None` if there is none.
     async fn changed(
         &self,
         checks: Vec<pb::ReadCheck>,
@@ -138,10 +139,9 @@ impl Txn {
         Ok(None)
     }
 
-    /// A row was changed after this statement has read it and before it was locked, for which was
-    /// `waited`: the statement must be begun once more, at a later time. It has given nothing out
-    /// yet. What statements before it have read must be unchanged up to then; under READ COMMITTED
-    /// it need not.
+    /// Handles a row that changed between the statement's read and its lock, after a wait of
+    /// `waited`. The statement has returned nothing yet and must be restarted at a later timestamp.
+    /// The reads of earlier statements must be unchanged up to then, except under READ COMMITTED.
     pub(super) async fn overtaken(
         &self,
         newest: Timestamp,
@@ -158,7 +158,7 @@ impl Txn {
             own.locked.truncate(before);
             own.isolation
         };
-        // Whatever its clock says: the next attempt must read it.
+        // The next attempt must see the change, whatever the writer's clock was.
         self.kv.clock().observe(newest).map_err(|e| errors::clock(&e))?;
         if isolation != IsolationLevel::ReadCommitted {
             {
@@ -190,8 +190,9 @@ mod tests {
     use crate::schema::catalog::CatalogStore;
     use crate::testing::TestClock;
 
-    /// Whether the deferred one or another: both see what a node whose clock is ahead has committed
-    /// before. What comes later makes the other move, or fail, and is nothing to the deferred one.
+    /// Both a deferred and an ordinary transaction see what a node with a fast clock committed
+    /// earlier. Later commits make the ordinary one advance or fail, and do not affect the deferred
+    /// one.
     #[tokio::test]
     async fn a_deferred_transaction_is_sure_of_its_snapshot() {
         let physical = TestClock::new();
@@ -219,8 +220,8 @@ mod tests {
         assert!(deferred.costs().clock_wait >= kv.clock().max_offset());
     }
 
-    /// A snapshot that was taken before a schema change is read on, but does not become one after
-    /// it: what it would see then may lie in another storage.
+    /// A snapshot from before a schema change stays readable, but cannot advance past the change:
+    /// the rows after it may be in another storage.
     #[tokio::test]
     async fn a_snapshot_does_not_move_past_a_schema_change() {
         let physical = TestClock::new();
@@ -241,7 +242,7 @@ mod tests {
             get(txn, "a").await.unwrap();
         }
         get(&beside, "b").await.unwrap();
-        // Nothing has changed; the barrier is that of a change.
+        // Simulate the barrier of a schema change without changing anything.
         store.barrier(1).await.unwrap();
         get(&before, "a").await.unwrap();
         let error = get(&before, "b").await.unwrap_err();

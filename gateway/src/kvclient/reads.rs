@@ -1,5 +1,5 @@
-//! What a transaction has read, so that its read timestamp can move forward when that is shown
-//! unchanged (DESIGN §6), and so that locked rows are checked at commit (rule P9).
+//! The reads of a transaction, kept so that its read timestamp can advance if they are unchanged
+//! (rule R2), and so that locked rows are checked at commit (rule P9).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
@@ -11,27 +11,27 @@ use quorate_txn::keys::next_key;
 
 use super::buffer::ENTRY_OVERHEAD;
 
-/// Keys and spans remembered at most. Beyond it neighbours become one span: what lies between them
-/// counts as read, which may refuse more than it must, and misses nothing.
+/// The most keys and spans that are tracked. Beyond it neighbours are merged into spans whose gaps
+/// count as read, which may cause needless failures but misses no conflict.
 pub const READS_REMEMBERED_MAX: usize = 20_000;
-/// Bytes of their keys at most: they travel beside what a transaction writes.
+/// The most bytes of tracked keys: they are sent along with the transaction's writes.
 const READ_BYTES_MAX: usize = 4 << 20;
-/// So many neighbouring keys become one span.
+/// The number of neighbouring keys that are merged into one span.
 const RUN: usize = 64;
 
 /// Keys and spans a transaction has read, at its read timestamp.
 #[derive(Debug, Default)]
 pub struct ReadSet {
     keys: BTreeSet<Bytes>,
-    /// From start to end; no two of them touch.
+    /// Start and end of each span; no two spans touch.
     spans: BTreeMap<Bytes, Bytes>,
-    /// Of all of them.
+    /// The total size of the keys and spans.
     bytes: usize,
     count: u64,
 }
 
 impl ReadSet {
-    /// Remembers point reads.
+    /// Records point reads.
     pub fn add_keys(&mut self, keys: impl IntoIterator<Item = Bytes>) {
         self.count += 1;
         for key in keys {
@@ -40,7 +40,7 @@ impl ReadSet {
         self.bound();
     }
 
-    /// Remembers what a page of a scan has covered; a scan that goes on extends its span.
+    /// Records the span that a page has covered; a continued scan extends its span.
     pub fn add_span(&mut self, span: Span) {
         self.count += 1;
         if !span.is_empty() {
@@ -56,7 +56,7 @@ impl ReadSet {
         }
     }
 
-    /// Adds a span, as one with those that it touches.
+    /// Adds a span, merged with those that it touches.
     fn put_span(&mut self, span: Span) {
         let Span { mut start, mut end } = span;
         let before = self.spans.range::<[u8], _>((Unbounded, Included(&start[..]))).next_back();
@@ -81,7 +81,7 @@ impl ReadSet {
         }
     }
 
-    /// Takes over what another has read at the same time.
+    /// Merges in another read set with the same timestamp.
     pub fn absorb(&mut self, other: Self) {
         self.count += other.count;
         other.keys.into_iter().for_each(|key| self.put_key(key));
@@ -118,7 +118,7 @@ impl ReadSet {
         }
     }
 
-    /// How many reads were added: another number means that something is new.
+    /// The number of reads added; a different count means that there are new reads.
     pub fn count(&self) -> u64 {
         self.count
     }
@@ -147,30 +147,31 @@ impl ReadSet {
     }
 }
 
-/// Rows that were locked and perhaps not written, each with when that was first so (rule P14).
+/// Rows that were locked and perhaps not written, each with the timestamp of its first lock (rule
+/// P14).
 ///
 /// # Invariants
 /// * Each key is in `checks` once, and `keys` has all of them.
 #[derive(Debug, Default)]
 pub struct LockedRows {
     checks: Vec<pb::ReadCheck>,
-    /// First and last of each, and whether it only has to be there.
+    /// The start and end of each check, and whether it only requires existence.
     keys: BTreeSet<(Bytes, Bytes, bool)>,
     bytes: usize,
 }
 
 impl LockedRows {
-    /// One more, unless it is there: it must be unchanged since the first time.
+    /// Adds a key unless it is tracked already: it must be unchanged since it was first added.
     pub fn add(&mut self, key: Bytes, read_at: Timestamp) {
         self.add_span(key, Bytes::new(), read_at);
     }
 
-    /// The same of all keys of a span; without an end, of one.
+    /// Like [`Self::add`] for all keys of a span, or for one key if `end` is empty.
     pub fn add_span(&mut self, start: Bytes, end: Bytes, read_at: Timestamp) {
         self.push(pb::ReadCheck { start, end, read_at: read_at.0, present: false });
     }
 
-    /// A key that only has to be there (rule K1).
+    /// Adds a key that only has to exist (rule K1).
     pub fn add_present(&mut self, start: Bytes, read_at: Timestamp) {
         if !quorate_txn::injected_bugs::Bug::ParentUnchecked.is_injected() {
             self.push(pb::ReadCheck {
@@ -189,12 +190,12 @@ impl LockedRows {
         }
     }
 
-    /// How many.
+    /// The number of checks.
     pub fn count(&self) -> usize {
         self.checks.len()
     }
 
-    /// Only so many, those that came first.
+    /// Keeps only the first `len` checks.
     pub fn truncate(&mut self, len: usize) {
         for check in self.checks.drain(len.min(self.checks.len())..) {
             self.bytes -= check.start.len() + check.end.len() + ENTRY_OVERHEAD;
@@ -207,7 +208,7 @@ impl LockedRows {
         self.checks.clone()
     }
 
-    /// What they cost.
+    /// The memory of the checks.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,7 +1,7 @@
-//! Records of committed transactions that nobody needs any more: every lock was confirmed resolved.
-//! They lose their keys (rule P4) some at a time, so that this costs a commit next to nothing.
-//! Whose answer is lost is sent once more; what is forgotten here, by a crash or for want of room,
-//! is found by the sweep of its range.
+//! Cleans up the records of committed transactions whose locks are all confirmed resolved. Their
+//! keys are dropped (rule P4) in batches, so a commit pays almost nothing. A request whose answer
+//! is lost is resent once; a record forgotten here, by a crash or a full queue, is found by its
+//! range's sweep.
 
 use std::sync::Arc;
 
@@ -15,26 +15,26 @@ use super::sender::Outgoing;
 use crate::config::RECORD_GC_DELAY;
 use crate::runtime;
 
-/// Sent in one round at most.
+/// The most records sent in one round.
 const ROUND_MAX: usize = 256;
-/// Waiting at most; more are left to the sweep.
+/// The most records in the queue; further ones are left to the sweep.
 const WAITING_MAX: usize = 20_000;
 
-/// Records that wait.
+/// The queue of records to drop.
 #[derive(Debug, Default)]
 pub(super) struct Drops(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     waiting: Vec<Waiting>,
-    /// A task sends them.
+    /// A task is sending the queue.
     sending: bool,
 }
 
 #[derive(Debug, Clone)]
 struct Waiting {
     record: pb::DropRecordRequest,
-    /// It was sent, and the answer was lost or an error.
+    /// The request was sent before, and its answer was lost or an error.
     again: bool,
 }
 
@@ -55,7 +55,7 @@ impl Drops {
 }
 
 impl KvClient {
-    /// Drops a record soon.
+    /// Queues a record to be dropped.
     pub(super) fn drop_later(self: &Arc<Self>, record: pb::DropRecordRequest) {
         self.drops.add([Waiting { record, again: false }]);
         if !std::mem::replace(&mut self.drops.0.lock().sending, true) {
@@ -64,7 +64,7 @@ impl KvClient {
         }
     }
 
-    /// Until none is left.
+    /// Sends batches until the queue is empty.
     async fn drop_records(&self) {
         loop {
             runtime::pause(RECORD_GC_DELAY).await;

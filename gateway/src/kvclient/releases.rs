@@ -1,5 +1,5 @@
-//! Row locks that this gateway is giving up: `NOWAIT` and `SKIP LOCKED` must not meet those of a
-//! transaction that has ended here.
+//! Lock releases in flight at this gateway. `NOWAIT` and `SKIP LOCKED` must not run into the locks
+//! of a transaction that has ended here.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Those that were begun and are not done.
+/// The releases that have started and not finished.
 #[derive(Debug, Default)]
 pub struct Releases {
     state: Mutex<State>,
@@ -20,7 +20,7 @@ struct State {
     going_on: BTreeSet<u64>,
 }
 
-/// One that goes on until it is dropped.
+/// A release, in flight until dropped.
 #[derive(Debug)]
 pub struct Release {
     all: Arc<Releases>,
@@ -28,7 +28,7 @@ pub struct Release {
 }
 
 impl Releases {
-    /// One begins.
+    /// Registers a release.
     pub fn begin(self: &Arc<Self>) -> Release {
         let mut state = self.state.lock();
         let number = state.next;
@@ -37,11 +37,11 @@ impl Releases {
         Release { all: self.clone(), number }
     }
 
-    /// Returns when all that have begun by now are done.
+    /// Waits for all releases that have started so far.
     pub async fn done(&self) {
         let next = self.state.lock().next;
         loop {
-            // Before the look: what is done between it and the wait must not be missed.
+            // Subscribe before checking, so that a release that finishes in between is not missed.
             let done = self.done.notified();
             if self.state.lock().going_on.first().is_none_or(|first| *first >= next) {
                 return;

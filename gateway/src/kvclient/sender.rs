@@ -1,4 +1,4 @@
-//! Sends requests to the leaders of ranges and heals the route from what comes back.
+//! Sends requests to the leaders of ranges, and corrects routes from the replies.
 
 #[cfg(test)]
 mod tests;
@@ -25,13 +25,13 @@ use crate::runtime;
 /// Why a request was not answered.
 #[derive(Debug, Clone)]
 pub enum Failure {
-    /// The range answered with an error that the sender cannot cure.
+    /// The range answered with an error that the sender cannot handle.
     Range(pb::RangeError),
     /// No answer; with `sent`, the work may have been done.
     Lost {
-        /// Whether it may have reached the node.
+        /// Whether the request may have reached the node.
         sent: bool,
-        /// What happened last.
+        /// The last error.
         why: String,
     },
 }
@@ -47,10 +47,10 @@ pub struct SenderMetrics {
     pub rerouted: AtomicU64,
 }
 
-/// One request on its way: `key` says where it belongs.
+/// A request with the key that routes it.
 #[derive(Debug, Clone)]
 pub struct Outgoing {
-    /// A key of the range that shall answer.
+    /// A key of the target range.
     pub key: Bytes,
     /// The request.
     pub body: range_request::Body,
@@ -81,7 +81,7 @@ impl Sender {
         }
     }
 
-    /// The clock every call carries.
+    /// The cluster id that every call carries.
     pub fn cluster_id(&self) -> &Bytes {
         &self.cluster_id
     }
@@ -91,13 +91,13 @@ impl Sender {
         &self.clock
     }
 
-    /// How nodes are reached.
+    /// The connector to other nodes.
     pub fn connector(&self) -> &Arc<dyn Connector> {
         &self.connector
     }
 
-    /// One call; its clock is carried and observed (rule T2). A node that does not answer is not
-    /// asked for a while if another one can be.
+    /// Makes one call, which carries this clock and observes the reply's (rule T2). A node that
+    /// does not answer is avoided for a while if another can be used.
     pub async fn call(
         &self,
         node: NodeId,
@@ -117,8 +117,8 @@ impl Sender {
         reply
     }
 
-    /// The same for what another node can answer, too, so that the time for it may be short: no
-    /// answer says nothing of the node.
+    /// Like [`Self::call`], for requests that another node can also answer. The timeout may be
+    /// short, so a missing answer does not make the node suspect.
     pub(super) async fn call_in_passing(
         &self,
         node: NodeId,
@@ -158,9 +158,9 @@ impl Sender {
         self.compare(node, reply)
     }
 
-    /// Rule T3: if one of the two refuses the other's clock, one of them is wrong, and what was
-    /// read may be stale. A node whose clock agrees with most others' takes the other one for
-    /// silent: whoever leads in its place is asked. Else the refusal is the answer.
+    /// Rule T3: if either side refuses the other's clock, one clock is wrong and the data may be
+    /// stale. A node whose clock agrees with most others treats the other node as silent and asks
+    /// its successor as leader. Otherwise the refusal is the answer.
     fn compare(&self, node: NodeId, reply: pb::Reply) -> Result<pb::Reply, CallError> {
         let whole = reply.error.as_ref();
         let (error, unsent) = match whole.filter(|e| matches!(e.kind, Some(Kind::ClockSkew(_)))) {
@@ -184,7 +184,7 @@ impl Sender {
         })
     }
 
-    /// Rule T3: a node whose clock is off asks nobody; each would refuse it.
+    /// Rule T3: a node whose clock is off sends nothing, since every node would refuse it.
     fn refuse_if_off(&self) -> Result<(), Failure> {
         let standing = self.clock.standing();
         if !matches!(standing, Standing::Off { .. }) {
@@ -206,12 +206,12 @@ impl Sender {
         }
     }
 
-    /// What a range has said of itself, and who leads it, if that is known.
+    /// Caches a descriptor that a range has returned, and its leader if known.
     pub fn adopt(&self, descriptor: pb::RangeDescriptor, leader_node_id: u64) {
         self.cache.lock().insert(pb::RangeRoute { descriptor: Some(descriptor), leader_node_id });
     }
 
-    /// The node that leads the range of a key, as far as is known here, unless it is in doubt.
+    /// The cached leader of a key's range, unless that node is suspect.
     pub(super) fn known_leader(&self, key: &[u8]) -> Option<NodeId> {
         let leader = self.cache.lock().find(key)?.leader_node_id;
         (leader != 0).then_some(NodeId(leader)).filter(|node| !self.health.is_suspect(*node))
@@ -297,8 +297,8 @@ impl Sender {
         self.round_of(None, requests, timeout).await
     }
 
-    /// The same for a transaction, which tells nodes what it has heard of their clocks and hears of
-    /// them again (rule R3).
+    /// Like [`Self::round`] for a transaction, which sends its observed clock readings to the nodes
+    /// and records new ones (rule R3).
     pub async fn round_of(
         &self,
         observed: Option<&Observed>,
@@ -347,7 +347,7 @@ impl Sender {
     ) -> Vec<(usize, Result<range_response::Body, Failure>)> {
         let mut requests = Vec::with_capacity(batch.len());
         let mut origins = Vec::with_capacity(batch.len());
-        // Whoever is asked in place of a leader that does not answer here may reach it.
+        // A replica that is asked instead of an unresponsive leader may be able to reach it.
         let mut relay = false;
         for (i, request, route) in batch {
             relay |= route.leader_node_id != 0 && route.leader_node_id != node.0;
@@ -393,9 +393,8 @@ impl Sender {
         }
     }
 
-    /// Like [`Sender::round`] for one request, again and again until it is answered or refused for
-    /// a reason a better route does not cure, or `timeout` is over. Only for requests that may be
-    /// repeated.
+    /// Like [`Sender::round`] for one request, retried until it is answered, fails for a reason
+    /// that a better route does not fix, or `timeout` expires. Only for idempotent requests.
     pub async fn settle(
         &self,
         request: Outgoing,
@@ -419,7 +418,7 @@ impl Sender {
         }
     }
 
-    /// The node to ask: the leader, or any replica while it is not known or does not answer.
+    /// The node to ask: the leader, or any replica while the leader is unknown or unresponsive.
     fn target(&self, route: &Route) -> Option<NodeId> {
         let leader = (route.leader_node_id != 0).then_some(NodeId(route.leader_node_id));
         if let Some(leader) = leader.filter(|leader| !self.health.claim_probe(*leader)) {
@@ -440,7 +439,8 @@ impl Sender {
     fn heal(&self, route: &Route, asked: NodeId, error: &pb::RangeError) {
         let mut cache = self.cache.lock();
         match &error.kind {
-            // It has no replica any more, and the others of this route may have none either.
+            // The node no longer has a replica, and the other nodes of this route may have none
+            // either.
             Some(Kind::NotLeader(pb::NotLeader { leader_node_id: 0, descriptor: None })) => {
                 cache.forget(&route.range.start);
             }
@@ -458,7 +458,7 @@ impl Sender {
             Some(Kind::StaleRoute(stale)) => {
                 cache.forget(&route.range.start);
                 for newer in &stale.descriptors {
-                    // The one who answers for a range most likely leads both of its halves.
+                    // The node that answers for a range most likely leads both of its halves.
                     cache.insert(pb::RangeRoute {
                         descriptor: Some(newer.clone()),
                         leader_node_id: route.leader_node_id,
@@ -470,8 +470,7 @@ impl Sender {
     }
 
     /// A node that does not answer may no longer lead. If it was only tried because the leader is
-    /// not known, the route may be so old that none of its replicas is one any more: it is located
-    /// anew.
+    /// unknown, the route may be so old that all its replicas have moved, so it is looked up again.
     fn suspect(&self, route: &Route, node: NodeId) {
         let mut cache = self.cache.lock();
         match route.leader_node_id {
@@ -482,9 +481,9 @@ impl Sender {
     }
 }
 
-/// Rounds over all nodes before a range counts as not to be found.
+/// The number of rounds over all nodes before locating a range fails.
 const LOCATE_ATTEMPTS: u32 = 40;
-/// Routes asked for at a time.
+/// The number of routes per lookup.
 const LOCATE_RANGES: u32 = 64;
 
 fn backoff(attempt: u32) -> Duration {
@@ -502,8 +501,7 @@ pub(super) fn addressed(route: &Route, body: range_request::Body) -> pb::RangeRe
 }
 
 impl Failure {
-    /// Whether the same request can be sent again, perhaps elsewhere, for a request that may be
-    /// repeated.
+    /// Whether an idempotent request can be resent, perhaps to another node.
     pub fn curable(&self) -> bool {
         match self {
             Self::Lost { .. } => true,

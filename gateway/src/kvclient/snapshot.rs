@@ -1,5 +1,5 @@
-//! The snapshot a transaction reads, or under READ COMMITTED one of its statements: when, what may
-//! have been before it, and what was read of it so far.
+//! The snapshot of a transaction, or under READ COMMITTED of one statement: its read timestamp, its
+//! uncertainty window, and the reads so far.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,55 +18,56 @@ use crate::schema::catalog::ReadRight;
 /// A snapshot.
 ///
 /// # Invariants
-/// * Everything in `earlier` and `reads` was read at `read_ts`, or shown unchanged up to it: a read
-///   that comes back after the timestamp has moved is thrown away, and what came back while earlier
-///   reads were checked is checked too.
-/// * `observed` holds clocks heard since the snapshot was taken (rule R3).
+/// * Everything in `earlier` and `reads` was read at `read_ts`, or shown unchanged up to it. A read
+///   that returns after the timestamp has moved is discarded, and a read that returned while
+///   earlier reads were being checked is checked too.
+/// * `observed` holds clock readings received since the snapshot was taken (rule R3).
 #[derive(Debug)]
 pub struct Snapshot {
-    /// When.
+    /// The timestamps and the reads.
     pub times: Mutex<Times>,
-    /// What was heard of the clocks of nodes.
+    /// The clock readings received from nodes.
     pub observed: Observed,
-    /// The moment of the past it is.
+    /// Set if the snapshot is historical.
     pub past: Option<Past>,
-    /// The right to read it by a catalog; none is needed for what is no table.
+    /// The right to read the snapshot with a catalog; not needed for keys outside tables.
     right: Option<Arc<ReadRight>>,
-    /// That right stood when something was first read.
+    /// That right was valid at the first read.
     stood: AtomicBool,
 }
 
-/// A moment of the past: it never moves.
+/// A historical timestamp, which never advances.
 #[derive(Debug, Clone, Copy)]
 pub struct Past {
-    /// When.
+    /// The timestamp.
     pub moment: Timestamp,
-    /// The clock when it was begun to be read: what could be read then can be read on.
+    /// The clock when reading began: whatever was readable then stays readable.
     pub begun: Timestamp,
 }
 
-/// When a snapshot is read.
+/// The timestamps of a snapshot, and its reads.
 #[derive(Debug)]
 pub struct Times {
-    /// Events up to and including it are seen.
+    /// Events up to and including this timestamp are visible.
     pub read_ts: Timestamp,
-    /// Events above it up to and including this may have been before the snapshot (rule R2).
+    /// Events after `read_ts`, up to and including this timestamp, may precede the snapshot (rule
+    /// R2).
     pub uncertain_upto: Timestamp,
-    /// What statements before the current one have read.
+    /// The reads of earlier statements.
     pub earlier: ReadSet,
-    /// What the current statement has read.
+    /// The reads of the current statement.
     pub reads: ReadSet,
     /// Keys found to have been changed after `read_ts`: they cannot be written any more.
     pub changed: BTreeSet<Bytes>,
 }
 
 impl Times {
-    /// What was read by the current statement is of an earlier one now.
+    /// Moves the current statement's reads to the earlier ones.
     pub fn next_statement(&mut self) {
         self.earlier.absorb(std::mem::take(&mut self.reads));
     }
 
-    /// How many reads were added: another number means that something is new.
+    /// The number of reads added; a different count means that there are new reads.
     pub fn count(&self) -> u64 {
         self.earlier.count() + self.reads.count()
     }
@@ -85,7 +86,7 @@ impl Times {
 }
 
 impl Snapshot {
-    /// The snapshot of a moment that is over: nothing is uncertain about it.
+    /// A historical snapshot, which has no uncertainty.
     pub fn of_the_past(moment: Timestamp, clock: &NodeClock) -> Self {
         Self {
             times: Mutex::new(Times {
@@ -102,19 +103,19 @@ impl Snapshot {
         }
     }
 
-    /// The same snapshot, read by a catalog.
+    /// Ties the snapshot to the catalog of this right.
     #[must_use]
     pub fn read_by(self, right: Option<Arc<ReadRight>>) -> Self {
-        // Of the past, each table knows by itself since when its storage is its own.
+        // For historical reads, each table records since when it has had its storage.
         let right = right.filter(|_| self.past.is_none());
         Self { right, ..self }
     }
 
-    /// Makes sure, before anything is read, that no schema change was acknowledged before the
-    /// snapshot was taken that its catalog does not have.
+    /// Checks, before the first read, that the snapshot's catalog has every schema change
+    /// acknowledged before the snapshot was taken.
     ///
     /// # Errors
-    /// `40001` when there may be one, and why that cannot be told.
+    /// `40001` if a change may be missing, or the error that prevented the check.
     pub async fn may_be_read(&self) -> Result<(), SqlError> {
         if !self.stood.load(Ordering::Relaxed) {
             self.right_stands().await?;
@@ -123,10 +124,10 @@ impl Snapshot {
         Ok(())
     }
 
-    /// The same for a later moment that it shall move to.
+    /// Like [`Self::may_be_read`], for a later timestamp that the snapshot is about to advance to.
     ///
     /// # Errors
-    /// As there.
+    /// As for [`Self::may_be_read`].
     pub async fn right_stands(&self) -> Result<(), SqlError> {
         match &self.right {
             Some(right) => right.stands().await,
@@ -134,8 +135,8 @@ impl Snapshot {
         }
     }
 
-    /// Everything that may have been committed before it was begun lies below `upto`: if that is
-    /// seen, nothing is uncertain.
+    /// Records that everything committed before the transaction began is below `upto`. If the
+    /// snapshot includes `upto`, nothing is uncertain.
     pub fn has_seen(&self, upto: Timestamp) {
         let mut times = self.times.lock();
         if times.read_ts >= upto {
@@ -143,7 +144,7 @@ impl Snapshot {
         }
     }
 
-    /// The snapshot of now, by the clock of node `own` if it has one.
+    /// A snapshot at the current time, from the clock of node `own` if there is one.
     pub fn now(clock: &NodeClock, own: Option<NodeId>) -> Self {
         let read_ts = clock.now();
         let uncertain_upto = read_ts.bound_after(clock.max_offset());

@@ -1,4 +1,4 @@
-//! Reads of many keys just after a split, when the meta range has heard of one half only.
+//! Reads of many keys just after a split, when the meta range knows only one half.
 
 use bytes::Bytes;
 use quorate_planner::kv::KvTxn as _;
@@ -7,8 +7,8 @@ use quorate_proto::pb;
 use super::Txn;
 use super::tests::{cluster, write};
 
-/// What the meta range then says of the right half is the range of before, cut: it has the id of
-/// the left one. Asked for both in one request, the left one would refuse it for ever.
+/// For the right half the meta range then returns the old range, clipped, with the id of the left
+/// half. The left half would refuse a request for keys of both forever.
 #[tokio::test]
 async fn keys_of_both_halves_are_read_while_the_meta_range_knows_one() {
     let (node, kv) = cluster();

@@ -1,4 +1,4 @@
-//! What a session says of a statement to its transaction.
+//! The description of a statement that a session passes to its transaction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use quorate_proto::{Timestamp, pb};
 
 use super::{KvClient, errors};
 
-/// What the session says of a statement.
+/// The session's description of a statement.
 #[derive(Debug, Clone)]
 pub struct StatementInfo {
     /// The session's application.
@@ -16,12 +16,12 @@ pub struct StatementInfo {
     pub statement: Arc<str>,
     /// `lock_timeout`
     pub lock_timeout: Option<Duration>,
-    /// The session, as those know it who look for deadlocks.
+    /// The session's id in deadlock detection.
     pub session: u64,
 }
 
 impl KvClient {
-    /// What others are told of who asks for locks, by what is said of a statement.
+    /// Describes the owner of a statement's locks for other sessions.
     pub(crate) fn who(&self, began: Timestamp, terms: &StatementInfo) -> pb::LockOwner {
         pb::LockOwner {
             node_id: self.sender().connector().own().map_or(0, |node| node.0),

@@ -112,7 +112,7 @@ async fn a_read_moves_past_an_uncertain_event_when_earlier_reads_are_unchanged()
     write(&kv, &["a", "b"], "0").await.unwrap();
     let txn = Txn::begin(kv.clone(), true);
     let began = txn.read_ts();
-    // Before the node is heard of: it may have been before the transaction.
+    // Written before the node's clock is observed, so the write may precede the transaction.
     write(&kv, &["b"], "1").await.unwrap();
     txn.get(vec![Bytes::from("a")]).await.unwrap();
     let b = txn.get(vec![Bytes::from("b")]).await.unwrap().pop().unwrap();
@@ -132,7 +132,7 @@ async fn a_read_that_cannot_move_is_40001() {
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
 }
 
-/// A write whose row was locked first: the leader knows whose it is.
+/// Writes a row after locking it, so that the leader knows the writer.
 async fn write_locked(kv: &Arc<KvClient>, key: &'static str, statement: &str) {
     let terms = StatementInfo { statement: statement.into(), ..StatementInfo::default() };
     let txn = Txn::begin(kv.clone(), true).statement(terms);
@@ -173,7 +173,7 @@ async fn who_was_overtaken_before_its_lock_is_told_by_whom_and_how_long_it_waite
     }
 }
 
-/// R3: the node's clock was heard before the rows changed.
+/// R3: the node's clock was observed before the rows changed.
 #[tokio::test]
 async fn what_changed_after_a_node_was_heard_of_is_not_uncertain() {
     let (_, kv) = cluster();
@@ -185,13 +185,13 @@ async fn what_changed_after_a_node_was_heard_of_is_not_uncertain() {
     let b = txn.get(vec![Bytes::from("b")]).await.unwrap().pop().unwrap();
     assert_eq!(b, Some(Bytes::from("0")));
     assert_eq!(txn.read_ts(), began);
-    // What was changed since it was read cannot be written: that is told at once.
+    // A row that changed since it was read cannot be written, which is reported at once.
     let error = txn.write(WriteOp::put("b", "2")).unwrap_err();
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
 }
 
-/// T3: whoever meets a lock on a node whose clock is off hears that, and does not ask for ever.
-/// (Found by the simulator, seed 17 with a clock ten seconds behind.)
+/// T3: a read that meets a lock on a node whose clock is off fails with that error instead of
+/// retrying forever. (Found by the simulator, seed 17 with a clock ten seconds behind.)
 #[tokio::test]
 async fn a_lock_met_while_the_clock_is_off_is_not_asked_about_again_and_again() {
     let (_, kv) = cluster();
@@ -206,7 +206,7 @@ async fn a_lock_met_while_the_clock_is_off_is_not_asked_about_again_and_again() 
     assert_eq!(error.sqlstate, SqlState::CANNOT_CONNECT_NOW);
 }
 
-/// T3: what was begun by a clock that was off is not sent again when it is right.
+/// T3: a commit begun while the clock was off is not resent once the clock is right.
 #[tokio::test]
 async fn a_commit_that_outlives_its_clock_is_not_sent_again() {
     let (node, kv) = cluster();
@@ -230,7 +230,7 @@ async fn a_commit_that_outlives_its_clock_is_not_sent_again() {
     assert_eq!(commits, 1, "that of the first value");
 }
 
-/// R3: an observation speaks of the node it was made of, whatever address it was sent to.
+/// R3: an observation applies to the node that made it, whichever address was called.
 #[tokio::test]
 async fn what_was_heard_of_another_node_narrows_nothing() {
     let (_, kv) = cluster();
@@ -254,7 +254,7 @@ async fn what_was_heard_of_another_node_narrows_nothing() {
     assert!(read(2).await.is_err(), "it may have been before");
 }
 
-/// P9 with everything that was read: each of two transactions wrote what the other one had read.
+/// P9 applied to all reads: each of two transactions wrote what the other had read.
 #[tokio::test]
 async fn of_two_serializable_transactions_that_skew_one_fails() {
     let (node, kv) = cluster();
@@ -290,7 +290,7 @@ async fn of_two_serializable_transactions_that_skew_one_fails() {
     }
 }
 
-/// A span that was read holds no row of another transaction at the commit either.
+/// At commit, a span that was read must still hold no new row of another transaction.
 #[tokio::test]
 async fn a_phantom_fails_a_serializable_transaction() {
     let (_, kv) = cluster();
@@ -301,7 +301,7 @@ async fn a_phantom_fails_a_serializable_transaction() {
     txn.write(WriteOp::put("a", "1")).unwrap();
     let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
-    // One that only read is its snapshot.
+    // A read-only transaction serializes at its snapshot.
     let reader = Txn::begin_at(kv.clone(), true, IsolationLevel::Serializable)
         .statement(StatementInfo::default());
     reader.get(vec![Bytes::from("pp")]).await.unwrap();
@@ -332,7 +332,7 @@ async fn a_scan_goes_on_over_pages_ranges_and_own_writes_in_both_directions() {
         txn.write(WriteOp::put(key.clone(), "v")).unwrap();
     }
     kv.clone().commit(txn.intent().unwrap()).await.unwrap();
-    // The route is cached by now: the split must be healed from the error.
+    // The route is cached by now, so the error must correct it after the split.
     node.split(b"k20");
     let txn = Txn::begin(kv.clone(), true);
     txn.write(WriteOp::delete("k05")).unwrap();
@@ -369,7 +369,7 @@ async fn a_locked_row_that_changed_fails_the_commit() {
     txn.write(WriteOp::put("a", "1")).unwrap();
     let refused = write(&kv, &["z"], "1").await.unwrap_err();
     assert_eq!(refused.sqlstate, SqlState::SERIALIZATION_FAILURE, "{refused}");
-    // The lock is lost with its leader: the check at commit is what keeps data right.
+    // The lock is lost with its leader; the check at commit still ensures correctness.
     node.lose_row_locks();
     write(&kv, &["z"], "1").await.unwrap();
     let error = kv.clone().commit(txn.intent().unwrap()).await.unwrap_err();
@@ -399,7 +399,7 @@ async fn a_row_whose_lock_was_lost_is_not_written_over() {
     assert_eq!(read(&kv, "k").await, Some(Bytes::from("1")));
 }
 
-/// T3: a reply whose clock is too far ahead of ours is no answer, whatever is in it.
+/// T3: a reply whose clock is too far ahead of ours is rejected, whatever it contains.
 #[tokio::test]
 async fn a_gateway_whose_clock_lags_beyond_the_limit_answers_nothing() {
     let (physical, nodes) = (TestClock::new(), node_clock(TestClock::new()));
@@ -409,7 +409,7 @@ async fn a_gateway_whose_clock_lags_beyond_the_limit_answers_nothing() {
     let before = Txn::begin(kv.clone(), true);
     physical.shift_wall(-1000);
     let txn = Txn::begin(kv.clone(), true);
-    // That it was put back is seen at the first reading: what was begun before it goes no further.
+    // The first reading detects that the clock was set back, and earlier transactions fail.
     for outlived in [before, txn] {
         let error = outlived.get(vec![Bytes::from("a")]).await.unwrap_err();
         assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
@@ -436,8 +436,9 @@ fn clock_waits(kv: &KvClient) -> u64 {
     kv.commits.clock_waits.load(std::sync::atomic::Ordering::Relaxed)
 }
 
-/// T4: where clocks agree nobody waits; where the commit timestamp is above the gateway's physical
-/// clock, the client hears of the commit only when that has passed it, and the wait is counted.
+/// T4: with agreeing clocks no commit waits. If the commit timestamp is above the gateway's
+/// physical clock, the commit is acknowledged only after the clock has passed it, and the wait is
+/// counted.
 #[tokio::test]
 async fn a_commit_waits_for_the_physical_clock_only_when_it_is_behind() {
     let (_, kv) = cluster();
@@ -477,8 +478,8 @@ async fn a_read_that_moved_above_the_physical_clock_waits_for_it() {
     assert_eq!(clock_waits(&kv), waits + 1);
 }
 
-/// Reads of one statement in parallel: one that moves the timestamp must not leave another's row
-/// behind that was read before.
+/// Parallel reads of one statement: if one advances the timestamp, another's earlier result must
+/// not be kept.
 #[tokio::test]
 async fn a_read_that_comes_back_after_the_timestamp_moved_is_read_again() {
     let (node, kv) = cluster();
@@ -500,7 +501,7 @@ async fn a_read_that_comes_back_after_the_timestamp_moved_is_read_again() {
     assert_eq!(a, Some(Bytes::from("1")), "both rows are of one moment");
 }
 
-/// The same for a page of a scan.
+/// The previous test, for a page of a scan.
 #[tokio::test]
 async fn a_page_that_comes_back_after_the_timestamp_moved_is_read_again() {
     let (node, kv) = cluster();
@@ -520,13 +521,13 @@ async fn a_page_that_comes_back_after_the_timestamp_moved_is_read_again() {
     assert_eq!(page.rows, [(Bytes::from("a"), Bytes::from("1"))], "both are of one moment");
 }
 
-/// The same, the other way round: what comes back while earlier reads are checked is checked too.
+/// The reverse order: a read that returns while earlier reads are being checked is checked too.
 #[tokio::test]
 async fn a_read_that_comes_back_while_others_are_checked_is_checked_too() {
     let (node, kv) = cluster();
     write(&kv, &["a", "b", "c"], "0").await.unwrap();
     let txn = Arc::new(Txn::begin(kv.clone(), true));
-    // Before the node is heard of: it is uncertain.
+    // Written before the node's clock is observed, so the write is uncertain.
     write(&kv, &["b"], "1").await.unwrap();
     txn.get(vec![Bytes::from("c")]).await.unwrap();
     // `a` is read before it changes; its answer comes while `c` is being checked.
@@ -544,7 +545,7 @@ async fn a_read_that_comes_back_while_others_are_checked_is_checked_too() {
     write(&kv, &["a"], "1").await.unwrap();
     let of_b = get("b");
     until(|| node.log.lock().contains(&"check")).await;
-    // The answers of `a` and of the check leave together: whichever is taken first, the other one
+    // The answers for `a` and for the check arrive together. Whichever is handled first, the other
     // must be noticed.
     node.release();
     let (a, b) = (of_a.await.unwrap(), of_b.await.unwrap());

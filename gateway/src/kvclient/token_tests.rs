@@ -23,7 +23,7 @@ async fn pay(kv: &Arc<KvClient>, token: &str, key: &'static str) -> Result<(), S
 #[tokio::test]
 async fn a_token_commits_once() {
     let (node, kv) = cluster();
-    // The token and what it stands for are in different ranges.
+    // The token and the transaction's rows are in different ranges.
     node.split(b"m");
     pay(&kv, "p1", "x").await.expect("the first time");
     assert_eq!(kv.token_status("p1").await, Ok(TokenStatus::Committed));
@@ -32,8 +32,8 @@ async fn a_token_commits_once() {
     assert_eq!(kv.token_status("p1").await, Ok(TokenStatus::Committed));
 }
 
-/// Whoever was told "aborted" may pay again by another token: the first one is closed for ever,
-/// even for a transaction that was open all the time and whose lock was lost.
+/// A client that got "aborted" may retry with another token. The first token is closed forever,
+/// even for a transaction that stayed open and lost its lock.
 #[tokio::test]
 async fn nothing_is_committed_under_a_token_that_was_told_aborted() {
     let (node, kv) = cluster();

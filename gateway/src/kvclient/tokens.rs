@@ -1,14 +1,14 @@
-//! Commit tokens: a name the client gives a transaction, so that it can ask later how that ended,
-//! and so that sending it twice commits nothing twice.
+//! Commit tokens: a name that the client gives a transaction, so that it can look up the outcome
+//! later, and so that sending the transaction twice commits it only once.
 //!
-//! A token becomes a row of the same transaction, at a key made of the token alone that must be
-//! absent: whoever comes second with it cannot commit. While its transaction is open the key is
-//! locked like any row, so that "in progress" can be told.
+//! A token becomes a row of the same transaction, at a key derived from the token alone that must
+//! be absent, so a second transaction with the token cannot commit. While the transaction is open
+//! the key is locked like any row, which is how "in progress" is detected.
 //!
 //! # Invariants
-//! * A row once written for a token says for ever how it ended (until it is forgotten after
-//!   [`COMMIT_TOKEN_TTL`]): committed, or that nothing can be committed under it any more.
-//! * "aborted" is told only once that row stands.
+//! * Once written, a token's row records the outcome permanently (until it is deleted after
+//!   [`COMMIT_TOKEN_TTL`]): committed, or closed to any commit.
+//! * "aborted" is reported only after that row is committed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,26 +29,26 @@ use crate::runtime;
 const TOKEN_BYTES_MAX: usize = 200;
 const COMMITTED: u8 = b'c';
 const CLOSED: u8 = b'a';
-/// One of so many commits with a token looks for old ones.
+/// One in this many commits with a token sweeps old tokens.
 const SWEEP_ONE_IN: u128 = 64;
-/// Rows that such a look takes.
+/// The number of rows that one sweep reads.
 const SWEEP_ROWS: u64 = 1_000;
-/// How often the status is looked at when others write it at the same time.
+/// How often the status is read when other transactions write it concurrently.
 const LOOKS_MAX: usize = 20;
 
 /// How the transaction of a token ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TokenStatus {
-    /// It was committed.
+    /// The transaction committed.
     Committed,
-    /// It was not, and never will be.
+    /// The transaction did not commit, and never will.
     Aborted,
-    /// A transaction with it is open, or just commits.
+    /// A transaction with the token is open or committing.
     InProgress,
 }
 
 impl TokenStatus {
-    /// As `txn_status` answers.
+    /// The result of `txn_status`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Committed => "committed",
@@ -61,7 +61,7 @@ impl TokenStatus {
 /// The key of a token.
 ///
 /// # Errors
-/// `22023` if it is empty or too long.
+/// `22023` if the token is empty or too long.
 pub fn key_of(token: &str) -> Result<Bytes, SqlError> {
     if token.is_empty() || token.len() > TOKEN_BYTES_MAX {
         let message = format!("a commit token has 1 to {TOKEN_BYTES_MAX} bytes");
@@ -76,7 +76,7 @@ pub fn all() -> Span {
     Span::new(first.clone(), keys::prefix_end(&first))
 }
 
-/// Whether the row of a token is remembered at `now`.
+/// Whether a token's row is still retained at `now`.
 pub fn is_kept(value: &[u8], now: Timestamp) -> bool {
     read(value).is_some_and(|(_, at)| at >= now.bound_before(COMMIT_TOKEN_TTL))
 }
@@ -105,7 +105,7 @@ fn value(state: u8, at: Timestamp) -> Bytes {
     value.into()
 }
 
-/// What a row says, and since when.
+/// Decodes a token's row into its status and its timestamp.
 fn read(value: &[u8]) -> Option<(TokenStatus, Timestamp)> {
     let (state, at) = value.split_first()?;
     let at = Timestamp(u64::from_be_bytes(at.try_into().ok()?));
@@ -117,11 +117,11 @@ fn read(value: &[u8]) -> Option<(TokenStatus, Timestamp)> {
 }
 
 impl Txn {
-    /// The transaction gets a token: others see that it is open.
+    /// Locks a token for this transaction, so that others see it as in progress.
     ///
     /// # Errors
-    /// `22023` for a token that cannot be one, `23505` if it was used before, `55P03` and `40P01`
-    /// if another open transaction has it.
+    /// `22023` for an invalid token, `23505` if it was used before, `55P03` and `40P01` if another
+    /// open transaction has it.
     pub async fn open_token(&self, token: &str) -> Result<(), SqlError> {
         let key = key_of(token)?;
         self.lock_key(key.clone(), RowLock::of_write(LockStrength::Update)).await?;
@@ -132,7 +132,7 @@ impl Txn {
         }
     }
 
-    /// Adds the token's row to what is committed.
+    /// Adds the token's row to the transaction's writes.
     ///
     /// # Errors
     /// As for any write.
@@ -144,11 +144,11 @@ impl Txn {
 }
 
 impl KvClient {
-    /// How the transaction of a token ended. If nobody has it open, nothing can be committed under
-    /// it after this has answered "aborted".
+    /// The outcome of a token's transaction. Once this has returned "aborted", which requires that
+    /// no transaction has the token open, nothing can be committed under it.
     ///
     /// # Errors
-    /// What reading and writing say.
+    /// Any error of a read or write.
     pub async fn token_status(self: &Arc<Self>, token: &str) -> Result<TokenStatus, SqlError> {
         let key = key_of(token)?;
         for _ in 0..LOOKS_MAX {
@@ -183,25 +183,25 @@ impl KvClient {
         Ok(TokenStatus::InProgress)
     }
 
-    /// After a commit with a token, once in a while: forgets old ones.
+    /// Occasionally deletes old tokens after a commit with a token.
     pub fn sweep_tokens_sometimes(self: &Arc<Self>) {
         if runtime::random_u128().is_multiple_of(SWEEP_ONE_IN) {
             let kv = self.clone();
             runtime::spawn_if_running(async move {
-                // What is left is found by the next.
+                // The next sweep finds whatever this one leaves.
                 let _ = kv.sweep_tokens(COMMIT_TOKEN_TTL).await;
             });
         }
     }
 
-    /// Forgets tokens older than `kept`, some at a time; how many.
+    /// Deletes one batch of tokens older than `kept`, and returns their number.
     ///
     /// # Errors
-    /// What reading and writing say.
+    /// Any error of a read or write.
     pub async fn sweep_tokens(self: &Arc<Self>, kept: Duration) -> Result<usize, SqlError> {
         let txn = Txn::begin(self.clone(), true);
         let all = all();
-        // Where the one before has stopped.
+        // Continue where the previous sweep stopped.
         let start = self.tokens_swept.lock().take().unwrap_or(all.start);
         let request = ScanRequest::all(Span::new(start, all.end));
         let page = txn.scan(ScanRequest { rows_max: Some(SWEEP_ROWS), ..request }).await?;

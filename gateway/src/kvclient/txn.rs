@@ -1,6 +1,6 @@
-//! An open transaction as SQL sees it: reads at one timestamp through the [`Sender`], writes into
-//! the [`WriteBuffer`], and the read timestamp moved forward past uncertain events when that is
-//! safe (rule R2, DESIGN §6).
+//! An open transaction as SQL sees it: it reads at one timestamp through the [`Sender`], writes
+//! into the [`WriteBuffer`], and advances its read timestamp past uncertain events when that is
+//! safe (rule R2 in docs/protocol.md).
 //!
 //! [`Sender`]: super::sender::Sender
 
@@ -33,25 +33,25 @@ use crate::schema::catalog::ReadRight;
 
 /// An open transaction. Reads of one statement may run in parallel.
 ///
-/// Each statement has a handle of its own ([`Txn::statement`]): they share everything, but under
-/// READ COMMITTED each has its own [`Snapshot`].
+/// Each statement has its own handle ([`Txn::statement`]). Handles share all state, except that
+/// under READ COMMITTED each has its own [`Snapshot`].
 ///
 /// # Invariants
-/// * Nothing of it is at any shard before commit, but row locks.
+/// * Before the commit, shards hold nothing of the transaction except row locks.
 pub struct Txn {
     pub(super) kv: Arc<KvClient>,
     pub(super) id: TxnId,
     pub(super) begun: Timestamp,
-    /// How often the node's clock had been off when it began.
+    /// How often the node's clock had been off when the transaction began.
     pub(super) times_off: u64,
     pub(super) own: Arc<Mutex<Own>>,
     pub(super) locks: Arc<Locks>,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) current: Arc<Current>,
     pub(super) counters: Arc<Counters>,
-    /// What this handle sees of the transaction's own writes, if that is not what there is now.
+    /// The snapshot of the transaction's writes that this handle sees, if not the current ones.
     pub(super) frozen: Option<Arc<Written>>,
-    /// It sees what is committed now.
+    /// This handle reads the latest committed data.
     pub(super) sees_now: bool,
 }
 
@@ -59,48 +59,52 @@ pub struct Txn {
 #[derive(Debug, Default)]
 pub(super) struct Current {
     pub(super) terms: StatementInfo,
-    /// It shall be begun once more, at a later time: a row it has locked was changed before.
+    /// The statement must be restarted at a later timestamp, because a row changed before it was
+    /// locked.
     pub(super) overtaken: AtomicBool,
-    /// Some of what it gives was given out: it cannot be begun once more.
+    /// The statement has returned results, so it cannot be restarted.
     pub(super) given: AtomicBool,
-    /// How many row locks there were before its first attempt.
+    /// The number of row locks before the statement's first attempt.
     row_locks_before: usize,
     /// The rows this attempt has locked.
     locked_rows: Mutex<BTreeSet<Bytes>>,
-    /// How often it has moved the read timestamp.
+    /// How often the statement has advanced the read timestamp.
     pub(super) moves: AtomicU64,
 }
 
-/// What the transaction did, whatever it read.
+/// The state of the transaction that does not depend on its snapshot.
 pub(super) struct Own {
     pub(super) isolation: IsolationLevel,
     /// Statements lock the rows they change.
     locking: bool,
-    /// It is a block, perhaps only by now: what a statement says of what is stored is told at once.
+    /// The transaction is, or has become, a block: a statement's violations against stored rows are
+    /// reported at once.
     in_block: bool,
     /// How many keys were locked before the current statement.
     pub(super) locked_before: usize,
-    /// A statement has begun: the level is settled.
+    /// A statement has begun, so the isolation level is fixed.
     pub(super) begun: bool,
-    /// The moment of the past it reads.
+    /// The historical timestamp that the transaction reads.
     pub(super) as_of: Option<Timestamp>,
-    /// What may have been committed before it lies below this: it has waited for that.
+    /// The transaction has waited until all earlier commits are below this timestamp.
     pub(super) deferred: Option<Timestamp>,
     pub(super) buffer: WriteBuffer,
     /// The last statement that has written.
     writer: Option<Arc<Current>>,
     pub(super) locked: LockedRows,
-    /// By which catalog the snapshots to come are read.
+    /// The right for the catalog with which future snapshots are read.
     pub(super) right: Option<Arc<ReadRight>>,
-    /// From its first statement on: what that one read is kept.
+    /// Holds back garbage collection from the first statement's timestamp on.
     reader: Option<Reader>,
-    /// Keys that nobody else knows, whose rows were committed already: they are read as of now.
+    /// Spans that only this transaction knows and whose rows are already committed. They are read
+    /// at the current time.
     pub(super) private: Vec<Span>,
     charge: Charge,
 }
 
 impl Own {
-    /// Whether it may hold what it does, and `more` bytes that may replace some of that.
+    /// Checks the size limits for the current state plus `more` bytes, which may replace part of
+    /// it.
     fn check_size(&mut self, more: usize) -> Result<(), SqlError> {
         let bytes = self.buffer.bytes() + self.locked.bytes();
         check_size(bytes.max(more))?;
@@ -108,7 +112,7 @@ impl Own {
     }
 }
 
-/// A moment of a transaction that its writes and locks can go back to.
+/// A point to which a transaction's writes and locks can be rolled back.
 #[derive(Debug, Clone)]
 pub struct TxnMark {
     buffer: Mark,
@@ -123,14 +127,14 @@ impl fmt::Debug for Txn {
 }
 
 impl Txn {
-    /// Begins at the node's clock now, at REPEATABLE READ.
+    /// Begins a REPEATABLE READ transaction at the node's current time.
     pub fn begin(kv: Arc<KvClient>, explicit: bool) -> Self {
         Self::begin_at(kv, explicit, IsolationLevel::RepeatableRead)
     }
 
-    /// Begins at the node's clock now.
+    /// Begins a transaction at the node's current time.
     pub fn begin_at(kv: Arc<KvClient>, explicit: bool, isolation: IsolationLevel) -> Self {
-        // Before the clock is read: what is found meanwhile concerns this reading, too.
+        // Read before the clock, so that a fault detected in between also covers this reading.
         let times_off = kv.clock().times_off();
         let snapshot = Snapshot::now(kv.clock(), kv.sender().connector().own());
         let begun = kv.clock().physical();
@@ -165,22 +169,22 @@ impl Txn {
         }
     }
 
-    /// From now on, statements lock the rows they change also if each is a transaction of its own.
+    /// Makes statements lock the rows they change from now on, even in autocommit.
     pub fn lock_before_writing(&self) {
         self.own.lock().locking = true;
     }
 
-    /// It becomes a block, with what it did before.
+    /// Turns the transaction into a block that includes its earlier work.
     pub fn becomes_block(&self) {
         let mut own = self.own.lock();
         (own.locking, own.in_block) = (true, true);
     }
 
-    /// The handle of its next statement: the first has a snapshot of now, and under READ COMMITTED
-    /// each.
+    /// The handle for the next statement. The first statement takes a new snapshot, and under READ
+    /// COMMITTED every statement does.
     #[must_use]
     pub fn statement(&self, terms: StatementInfo) -> Self {
-        // Before the clock is read, as at its beginning.
+        // Read before the clock, as when the transaction begins.
         let times_off = self.kv.clock().times_off();
         let mut own = self.own.lock();
         own.locked_before = own.locked.count();
@@ -199,7 +203,7 @@ impl Txn {
         if let Some(all_before) = own.deferred.filter(|_| first) {
             snapshot.has_seen(all_before);
         }
-        // The past is held when it is read: most statements in it may read nothing.
+        // Historical versions are held only when they are read, since many statements read nothing.
         if first && own.as_of.is_none() {
             own.reader = Some(self.kv.running.enter(snapshot.times.lock().read_ts));
         }
@@ -220,7 +224,7 @@ impl Txn {
         }
     }
 
-    /// The same handle for something that is no statement.
+    /// A copy of this handle with another description, for work that is not a statement.
     #[must_use]
     pub fn saying(&self, terms: StatementInfo) -> Self {
         Self {
@@ -235,19 +239,19 @@ impl Txn {
         }
     }
 
-    /// Whether its next statement has a snapshot of its own.
+    /// Whether the next statement takes a new snapshot.
     pub fn takes_snapshot(&self) -> bool {
         let own = self.own.lock();
         !own.begun || own.isolation == IsolationLevel::ReadCommitted && own.as_of.is_none()
     }
 
-    /// Snapshots from now on are read by another catalog.
+    /// Makes future snapshots use the catalog of this right.
     pub fn use_catalog(&self, right: ReadRight) {
         self.own.lock().right = Some(Arc::new(right));
     }
 
-    /// The handle of the same statement once more, if it was overtaken: a row that it has locked
-    /// was changed after it was read. What it locked stays locked, so each time it comes further.
+    /// The handle for restarting the statement, if a row changed between its read and its lock. The
+    /// acquired locks are kept, so each attempt makes progress.
     pub fn again(&self) -> Option<Self> {
         let overtaken = self.current.overtaken.load(Ordering::Relaxed);
         overtaken.then(|| {
@@ -260,20 +264,21 @@ impl Txn {
         })
     }
 
-    /// The statement gives out what it has: it cannot be begun once more. What attempts before this
-    /// one have locked and it has not is let go.
+    /// Marks the statement as having returned results, so it cannot be restarted. Releases the
+    /// locks that only earlier attempts needed.
     pub fn gives_out(&self) {
         self.current.given.store(true, Ordering::Relaxed);
         let kept = std::mem::take(&mut *self.current.locked_rows.lock());
         self.locks.keep_since(self.current.row_locks_before, &kept);
     }
 
-    /// It is over: its row locks are others'.
+    /// Ends the transaction and releases its row locks.
     pub fn end(&self) {
         self.locks.release();
     }
 
-    /// Locks what it has written so far: from now on it cannot be run again by itself.
+    /// Locks the rows written so far, because the transaction can no longer be retried
+    /// automatically.
     ///
     /// # Errors
     /// As for any lock; `40001` if a row was changed since it was read.
@@ -311,9 +316,9 @@ impl Txn {
         }
     }
 
-    /// A transaction to take the place of this one: of its level and its `now()`, with an id and a
-    /// snapshot of its own. It keeps the row locks, so that it comes further than this one; but not
-    /// if they were part of a deadlock.
+    /// Creates a replacement transaction with the same level and `now()`, but a new id and
+    /// snapshot. It inherits the row locks so that it makes progress, unless they were part of a
+    /// deadlock.
     #[must_use]
     pub fn anew(&self, keep_locks: bool) -> Self {
         let (isolation, as_of, in_block) = {
@@ -332,7 +337,7 @@ impl Txn {
     /// Sets the level of a transaction that has not run a statement.
     ///
     /// # Errors
-    /// `25001` if it has.
+    /// `25001` if a statement has already run.
     pub fn set_isolation(&self, isolation: IsolationLevel) -> Result<(), SqlError> {
         let mut own = self.own.lock();
         if own.begun && own.isolation != isolation {
@@ -343,20 +348,20 @@ impl Txn {
         Ok(())
     }
 
-    /// Its level.
+    /// The isolation level.
     pub fn isolation(&self) -> IsolationLevel {
         self.own.lock().isolation
     }
 
-    /// Whether it has run a statement.
+    /// Whether the transaction has run a statement.
     pub fn has_begun(&self) -> bool {
         self.own.lock().begun
     }
 
-    /// It reads this moment of the past, and cannot write.
+    /// Makes the transaction read this historical timestamp; it cannot write afterwards.
     ///
     /// # Errors
-    /// `25001` if it has run a statement.
+    /// `25001` if a statement has already run.
     pub fn set_as_of(&self, moment: Timestamp) -> Result<(), SqlError> {
         let mut own = self.own.lock();
         if own.begun && own.as_of != Some(moment) {
@@ -367,19 +372,19 @@ impl Txn {
         Ok(())
     }
 
-    /// The moment of the past it reads, if it does.
+    /// The historical timestamp that the transaction reads, if any.
     pub fn as_of(&self) -> Option<Timestamp> {
         self.own.lock().as_of
     }
 
-    /// A savepoint.
+    /// Sets a savepoint.
     pub fn mark(&self) -> TxnMark {
         let mut own = self.own.lock();
         let (locked, row_locks) = (own.locked.count(), self.locks.mark());
         TxnMark { buffer: own.buffer.mark(), locked, row_locks }
     }
 
-    /// Takes back what was written and locked since a savepoint. What was read since stays read.
+    /// Undoes the writes and locks since a savepoint. Reads since then remain tracked.
     pub fn back_to(&self, mark: &TxnMark) {
         let mut own = self.own.lock();
         own.buffer.back_to(&mark.buffer);
@@ -388,12 +393,12 @@ impl Txn {
         self.release_since(mark);
     }
 
-    /// Gives up the row locks got since a savepoint: what they were for is to be taken back.
+    /// Releases the row locks acquired since a savepoint, whose work is about to be undone.
     pub fn release_since(&self, mark: &TxnMark) {
         self.locks.back_to(mark.row_locks);
     }
 
-    /// A statement was interrupted, perhaps while it waited for a row.
+    /// Adds to the error of an interrupted statement the row it was waiting for, if any.
     pub fn cut_off(&self, error: SqlError) -> SqlError {
         match self.locks.cut_off() {
             Some(wait) if error.sqlstate == SqlState::QUERY_CANCELED => {
@@ -403,38 +408,37 @@ impl Txn {
         }
     }
 
-    /// It was committed by one command at the range of its anchor: that has ended the row locks
-    /// there.
+    /// Records a commit by one command at the anchor's range, which released the row locks there.
     pub async fn committed_in_one_range(&self, anchor: &Bytes) {
         self.locks.ended_at(anchor).await;
     }
 
-    /// There is no savepoint any more.
+    /// Discards all savepoints.
     pub fn forget_marks(&self) {
         self.own.lock().buffer.forget_marks();
     }
 
-    /// The way to the data.
+    /// The key-value client.
     pub fn kv(&self) -> &Arc<KvClient> {
         &self.kv
     }
 
-    /// What it has cost so far.
+    /// The costs so far.
     pub fn costs(&self) -> Costs {
         self.counters.costs()
     }
 
-    /// Its id.
+    /// The transaction id.
     pub fn id(&self) -> TxnId {
         self.id
     }
 
-    /// The physical clock when it began: what `now()` answers.
+    /// The physical time at which the transaction began, which `now()` returns.
     pub fn begun_at(&self) -> Timestamp {
         self.begun
     }
 
-    /// Whether rows are locked for others to see that are not written.
+    /// Whether the transaction has locked rows without writing them.
     pub fn has_locked(&self) -> bool {
         self.own.lock().locked.count() > 0
     }
@@ -444,14 +448,14 @@ impl Txn {
         !self.own.lock().buffer.is_empty()
     }
 
-    /// What the commit sends; `None` if nothing was written. (Rows that were only locked or read
-    /// need no check then: a transaction that wrote nothing is its snapshot.)
+    /// The input of the commit; `None` if nothing was written. Rows that were only locked or read
+    /// then need no check, because a read-only transaction serializes at its snapshot.
     pub fn intent(&self) -> Option<Intent> {
         let own = self.own.lock();
         let anchor = own.buffer.anchor()?.clone();
         let mut checks = own.locked.checks();
         if own.isolation == IsolationLevel::Serializable {
-            // Everything it read must be the same at its commit: it is as if it ran then.
+            // All reads must be unchanged at commit, so that the transaction serializes there.
             let times = self.snapshot.times.lock();
             checks.extend(times.checks());
         }
@@ -474,11 +478,11 @@ impl Txn {
         })
     }
 
-    /// Rule T3: a node's clock that was off may have given this transaction a time that had not
-    /// come yet. What others have written since lies before it, and it has not seen it.
+    /// Rule T3: a clock that was off may have given this transaction a future timestamp. Later
+    /// writes of other transactions are then below that timestamp without having been seen.
     ///
     /// # Errors
-    /// `40001` if it was found to be off since the transaction began.
+    /// `40001` if the clock was found to be off since the transaction began.
     pub(crate) fn check_clock(&self) -> Result<(), SqlError> {
         match self.kv.clock().times_off() == self.times_off {
             true => Ok(()),
@@ -486,7 +490,7 @@ impl Txn {
         }
     }
 
-    /// From now on versions of this moment are kept, if there are any.
+    /// Retains the versions at this timestamp from now on, if they still exist.
     pub(super) fn hold_versions(&self, moment: Timestamp) {
         let mut own = self.own.lock();
         if own.reader.is_none() {

@@ -1,4 +1,4 @@
-//! What a transaction reads and writes beside its snapshot, where nobody else can write.
+//! Reads and writes outside a transaction's snapshot, in keys that no other transaction can write.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use super::snapshot::Snapshot;
 use super::txn::Txn;
 
 impl Txn {
-    /// A handle that sees what is committed now, whatever the level. What it reads is not looked at
-    /// again: nobody else changes it.
+    /// A handle that sees the latest committed data at any isolation level. Its reads are not
+    /// validated, because no other transaction changes them.
     #[must_use]
     pub fn seeing_now(&self) -> Self {
         let right = self.own.lock().right.clone();
@@ -18,12 +18,12 @@ impl Txn {
         Self { snapshot: Arc::new(snapshot.read_by(right)), sees_now: true, ..same }
     }
 
-    /// Rows of a span that nobody else knows are committed from now on before it is.
+    /// Declares a private span, whose rows are committed ahead of the transaction from now on.
     pub fn reads_now(&self, span: Span) {
         self.own.lock().private.push(span);
     }
 
-    /// A handle to read these keys by, if they are of such a span.
+    /// The handle for reading these keys, if they are in a private span.
     pub(super) fn for_private(&self, start: &[u8]) -> Option<Self> {
         if self.sees_now {
             return None;
@@ -32,22 +32,22 @@ impl Txn {
         is_private.then(|| self.seeing_now())
     }
 
-    /// Bytes that its writes hold.
+    /// The size of the buffered writes.
     pub fn written_bytes(&self) -> usize {
         self.own.lock().buffer.bytes()
     }
 
-    /// Whether it has done anything in a span but insert.
+    /// Whether the transaction has done anything in a span except insert.
     pub fn has_changed(&self, span: &Span) -> bool {
         self.own.lock().buffer.written().in_span(span).any(|(_, write)| !write.must_be_absent)
     }
 
-    /// Takes back what it was to write in a span, for somebody else to write it.
+    /// Removes the buffered writes in a span, so that the caller can write them separately.
     pub fn take_writes(&self, span: &Span) -> Vec<WriteOp> {
         self.own.lock().buffer.take(span)
     }
 
-    /// What it has written in a span so far counts as written after what this handle sees.
+    /// Makes the writes so far in a span count as made after this handle's snapshot.
     pub fn wrote_now(&self, span: &Span) {
         let read_at = self.read_ts();
         self.own.lock().buffer.renew(span, read_at);

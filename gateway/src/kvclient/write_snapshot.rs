@@ -1,5 +1,5 @@
-//! A transaction as it is at some moment: what it writes later is not seen by a statement whose
-//! rows are still being fetched, as for the command ids of PostgreSQL.
+//! Snapshots of a transaction's own writes. A statement whose rows are still being fetched does not
+//! see later writes, as with PostgreSQL's command ids.
 
 use quorate_planner::error::{SqlError, SqlState};
 
@@ -10,7 +10,7 @@ impl Txn {
     /// A handle of the current statement that does not see what is written from now on.
     ///
     /// # Errors
-    /// `53200` if too much is kept for such handles.
+    /// `53200` if such handles retain too much memory.
     pub fn snapshot_of_writes(&self) -> Result<Self, SqlError> {
         let kept = self.own.lock().buffer.kept().ok_or_else(|| {
             SqlError::new(
@@ -31,7 +31,7 @@ impl Txn {
         })
     }
 
-    /// Looks at what this handle sees of the transaction's own writes.
+    /// Calls a function with the transaction's writes as this handle sees them.
     pub(super) fn written<T>(&self, look: impl FnOnce(&Written) -> T) -> T {
         match &self.frozen {
             Some(frozen) => look(frozen),

@@ -1,5 +1,5 @@
-//! What the sessions of this node are doing, as the others see it, and the end that one of them can
-//! make to another.
+//! The activity of this node's sessions as other sessions see it, and their cancellation and
+//! termination.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use tokio::sync::watch;
 
 use crate::pg::cancel::CancelRegistry;
 
-/// What one session does.
+/// The activity of one session.
 #[derive(Debug)]
 pub struct Activity {
     row: Mutex<ActivityRow>,
-    /// Whether it is to end.
+    /// Whether the session must terminate.
     ended: watch::Sender<bool>,
-    /// Whether its statement is to stop.
+    /// Whether the session's statement must stop.
     cancelled: AtomicBool,
 }
 
@@ -28,24 +28,24 @@ impl Default for Activity {
 }
 
 impl Activity {
-    /// It has begun, for a client.
+    /// Records the start of the session.
     pub fn start(&self, address: Option<SocketAddr>, user: &str, database: &str, now: i64) {
         let mut row = self.row.lock();
         (row.address, row.begun, row.changed, row.state) = (address, now, now, "idle");
         (row.user, row.database) = (user.to_owned(), database.to_owned());
     }
 
-    /// Whether it is a user's.
+    /// Whether the session belongs to this user.
     pub fn has_user(&self, user: &str) -> bool {
         self.row.lock().user == user
     }
 
-    /// Its client calls itself so.
+    /// Sets the application name.
     pub fn set_application(&self, application: &str) {
         application.clone_into(&mut self.row.lock().application);
     }
 
-    /// It runs a statement.
+    /// Records the start of a statement.
     pub fn set_active(&self, text: &Arc<str>, now: i64) {
         let mut row = self.row.lock();
         row.text.clone_from(text);
@@ -53,7 +53,7 @@ impl Activity {
         (row.statement, row.changed, row.state) = (Some(now), now, "active");
     }
 
-    /// It waits for its client; outside of a transaction, or in one.
+    /// Records that the session waits for its client, inside or outside a transaction.
     pub fn set_idle(&self, state: &'static str, now: i64) {
         let mut row = self.row.lock();
         if state == "idle" {
@@ -62,12 +62,12 @@ impl Activity {
         (row.changed, row.state) = (now, state);
     }
 
-    /// It begins a `COPY`, or has ended one.
+    /// Records the start of a `COPY`, or with `None` its end.
     pub fn set_copy_progress(&self, copy: Option<CopyProgress>) {
         self.row.lock().copy = copy;
     }
 
-    /// Its `COPY` has come further by so many bytes, rows, and rows left out.
+    /// Adds bytes, rows and excluded rows to the progress of the `COPY`.
     pub fn add_copy_progress(&self, bytes: usize, rows: usize, excluded: usize) {
         if let Some(copy) = &mut self.row.lock().copy {
             copy.bytes += bytes;
@@ -76,39 +76,39 @@ impl Activity {
         }
     }
 
-    /// Whether it runs a statement.
+    /// Whether the session is running a statement.
     pub fn is_active(&self) -> bool {
         self.row.lock().state == "active"
     }
 
-    /// Records a request to cancel its statement, or forgets one.
+    /// Sets or clears a request to cancel the session's statement.
     pub fn set_cancelled(&self, cancelled: bool) {
         self.cancelled.store(cancelled, Ordering::Relaxed);
     }
 
-    /// Whether its statement is to stop.
+    /// Whether the session's statement must stop.
     pub fn is_cancelled(&self) -> bool {
         self.cancelled.load(Ordering::Relaxed)
     }
 
-    /// It is to end.
+    /// Requests the termination of the session.
     pub fn end(&self) {
         self.ended.send_replace(true);
     }
 
-    /// Whether it is to end.
+    /// Whether the session must terminate.
     pub fn is_ended(&self) -> bool {
         *self.ended.borrow()
     }
 
-    /// Waits until it is to end.
+    /// Waits until the session must terminate.
     pub async fn ended(&self) {
         let mut ended = self.ended.subscribe();
-        // The sender lives as long as this.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = ended.wait_for(|ended| *ended).await;
     }
 
-    /// As `pg_stat_activity` shows it.
+    /// The session's row of `pg_stat_activity`.
     pub fn row(&self, pid: i32) -> ActivityRow {
         ActivityRow { pid, ..self.row.lock().clone() }
     }

@@ -13,26 +13,26 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::syntax::fingerprint::without_values;
 use quorate_proto::Timestamp;
 
-/// Characters of a name or a statement that are written.
+/// The most characters of a name or a statement that are logged.
 const SHOWN_MAX: usize = 4_096;
 
-/// The log of this process.
+/// The audit log of this process.
 static PATH: OnceLock<PathBuf> = OnceLock::new();
 
-/// Who did what, from where.
+/// An audited event.
 #[derive(Debug, Clone, Copy)]
 pub struct Event<'a> {
-    /// The role that the client has named.
+    /// The role that the client logged in as.
     pub user: &'a str,
-    /// The role that it acts as.
+    /// The role that the session acts as.
     pub role: &'a str,
-    /// Its database.
+    /// The session's database.
     pub database: &'a str,
-    /// Where it is.
+    /// The client's address.
     pub from: Option<SocketAddr>,
     /// The statement; `None` for a login.
     pub statement: Option<&'a str>,
-    /// Why it failed.
+    /// The error, if the action failed.
     pub error: Option<&'a SqlError>,
 }
 
@@ -40,10 +40,11 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }
 
-/// From now on events are added to this file. It is opened for each, so it can be moved away.
+/// Appends all further events to this file. The file is opened for each event, so it can be
+/// rotated.
 ///
 /// # Errors
-/// It cannot be written.
+/// The file cannot be written.
 pub fn write_to(path: &Path) -> io::Result<()> {
     open(path)?;
     PATH.get_or_init(|| path.to_owned());
@@ -51,7 +52,8 @@ pub fn write_to(path: &Path) -> io::Result<()> {
 }
 
 impl Event<'_> {
-    /// Adds it to the log, if there is one. Messages of errors stay out: they quote values.
+    /// Appends the event to the log, if there is one. Error messages are omitted because they quote
+    /// values.
     pub fn record(&self, now: Timestamp) {
         let Some(path) = PATH.get() else { return };
         let cut = |text: &str| text.chars().take(SHOWN_MAX).collect::<String>();

@@ -25,14 +25,14 @@ struct Shared {
     node: Arc<dyn NodeService>,
 }
 
-/// What [`token`] is kept in, in the folder of certificates.
+/// The file with the [`token`], in the folder of certificates.
 const TOKEN_FILE: &str = "metrics.token";
 
-/// Who asks: the name in a certificate of the cluster.
+/// The identity in the requester's cluster certificate.
 #[derive(Debug, Clone)]
 struct Asking(Option<Identity>);
 
-/// Encrypted connections, as the HTTP server takes them.
+/// A listener of TLS connections for the HTTP server.
 struct Encrypted(Incoming);
 
 impl Listener for Encrypted {
@@ -56,7 +56,7 @@ impl Connected<IncomingStream<'_, Encrypted>> for Asking {
     }
 }
 
-/// Serves until dropped. In a closed cluster only `/health` is for everybody.
+/// Serves until dropped. In a closed cluster only `/health` is public.
 pub async fn serve(listener: TcpListener, gateway: Arc<Gateway>, node: Arc<dyn NodeService>) {
     let shared = Shared { gateway, node };
     let app = Router::new().route("/health", get(health));
@@ -76,7 +76,7 @@ pub async fn serve(listener: TcpListener, gateway: Arc<Gateway>, node: Arc<dyn N
     }
 }
 
-/// What a scraper without a certificate has to send: `Authorization: Bearer …`.
+/// The token that a scraper without a certificate must send: `Authorization: Bearer …`.
 fn token() -> Option<String> {
     let text = std::fs::read_to_string(tls::own()?.dir().join(TOKEN_FILE)).ok()?;
     Some(text.trim().to_owned()).filter(|token| !token.is_empty())

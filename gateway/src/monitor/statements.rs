@@ -1,4 +1,4 @@
-//! What the statements of a node have cost, those together that differ in their values alone.
+//! The costs of a node's statements, aggregated over statements that differ only in their values.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 use quorate_planner::exec::activity::StatementRow;
 use quorate_planner::syntax::fingerprint::without_values;
 
-/// Kinds of statements that are told apart; then the rarest are forgotten.
+/// The most distinct statements that are tracked; beyond it the rarest are evicted.
 const KINDS_MAX: usize = 5_000;
-/// Bytes of a text that is read for its values; a longer one is told by what is before the first.
+/// The longest text whose values are normalized. A longer text is identified by the part before its
+/// first value.
 const TEXT_MAX: usize = 8_000;
 
 /// The statements, by user, database and fingerprint.
@@ -21,7 +22,7 @@ pub struct Statements(Mutex<HashMap<u64, Measured>>);
 #[derive(Debug)]
 struct Measured {
     row: StatementRow,
-    /// Squares of the distances from the mean, added up (Welford).
+    /// The sum of squared deviations from the mean (Welford).
     squares: f64,
 }
 
@@ -60,7 +61,7 @@ impl Measured {
 }
 
 impl Statements {
-    /// One more has ended.
+    /// Records a finished statement.
     pub fn note(
         &self,
         (user, database): (&str, &str),
@@ -92,12 +93,12 @@ impl Statements {
         all.entry(key).or_insert(Measured { row, squares: 0.0 }).note(took, rows);
     }
 
-    /// All of them.
+    /// The rows of `pg_stat_statements`.
     pub fn rows(&self) -> Vec<StatementRow> {
         self.0.lock().values().map(|own| own.row.clone()).collect()
     }
 
-    /// Forgets them.
+    /// Discards all statistics.
     pub fn clear(&self) {
         self.0.lock().clear();
     }

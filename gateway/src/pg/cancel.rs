@@ -17,11 +17,11 @@ use crate::monitor::statements::Statements;
 #[derive(Debug, Default)]
 pub struct CancelRegistry {
     sessions: Mutex<Sessions>,
-    /// What their statements have cost.
+    /// The statistics of the sessions' statements.
     pub statements: Statements,
 }
 
-/// A session as others reach it.
+/// The handle by which other sessions reach a session.
 #[derive(Debug)]
 struct Entry {
     secret: i32,
@@ -43,16 +43,16 @@ struct Sessions {
     next_pid: i32,
 }
 
-/// A session's entry; it goes when this is dropped.
+/// A session's entry in the registry, removed on drop.
 pub struct Registration {
     registry: Arc<CancelRegistry>,
-    /// What the client is told as its backend's process id.
+    /// The backend process id that the client receives.
     pub pid: i32,
-    /// What it must repeat to cancel.
+    /// The secret that a cancel request must present.
     pub secret: i32,
     /// Woken by a cancel request, and when the node stops.
     pub cancelled: Arc<Notify>,
-    /// What others see of it.
+    /// The session's activity, as others see it.
     pub activity: Arc<Activity>,
 }
 
@@ -73,37 +73,39 @@ impl CancelRegistry {
         Registration { registry: self.clone(), pid, secret, cancelled, activity }
     }
 
-    /// Wakes the session if the secret is right; says nothing otherwise, as Postgres.
+    /// Cancels the session's statement if the secret is right, and is silent otherwise, like
+    /// Postgres.
     pub fn cancel(&self, pid: i32, secret: &SecretKey) {
         let sessions = self.sessions.lock();
         if let Some(entry) = sessions.by_pid.get(&pid)
             && SecretKey::I32(entry.secret).eq_value(secret)
         {
-            // Kept if the session is just where it cannot be interrupted: it hears of it soon.
+            // If the session cannot be interrupted right now, it notices the request soon after.
             entry.cancel();
         }
     }
 
-    /// Wakes all sessions: they are to end.
+    /// Cancels the statements of all sessions at shutdown.
     pub fn cancel_all(&self) {
         self.sessions.lock().by_pid.values().for_each(Entry::cancel);
     }
 
-    /// Wakes a session, which is to end or not; whether there is one.
+    /// Cancels a session's statement, or terminates the session if `ends` is set. Returns whether
+    /// the session exists.
     pub fn interrupt(&self, pid: i32, ends: bool) -> bool {
         let sessions = self.sessions.lock();
         let Some(entry) = sessions.by_pid.get(&pid) else { return false };
         if ends {
             entry.activity.end();
         }
-        // One that waits for its client has nothing to cancel, and the next statement is another.
+        // An idle session has nothing to cancel, and its next statement must not be affected.
         if ends || entry.activity.is_active() {
             entry.cancel();
         }
         true
     }
 
-    /// What each session does.
+    /// The activity of each session.
     pub fn activities(&self) -> Vec<(i32, Arc<Activity>)> {
         let sessions = self.sessions.lock();
         sessions.by_pid.iter().map(|(pid, entry)| (*pid, entry.activity.clone())).collect()

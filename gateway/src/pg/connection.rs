@@ -13,7 +13,7 @@ use crate::session::portals::{Binding, Failure, violation};
 use crate::session::{Request, Session, ended_by_another, ends_session, node_stops, passed};
 use crate::shutdown::{Stage, Stopping};
 
-/// Bytes of answers from which on none is held back.
+/// The size of buffered answers from which none is held back any more.
 const HELD_BYTES_MAX: usize = 4 << 20;
 
 /// A running connection.
@@ -24,7 +24,7 @@ pub struct Connection {
     skipping_to_sync: bool,
 }
 
-/// Returns when other sessions have said something to one that listens.
+/// Waits until the listener, if there is one, has a notification.
 async fn notified(listener: Option<Arc<Listener>>) {
     match listener {
         Some(listener) => listener.notified().await,
@@ -33,7 +33,7 @@ async fn notified(listener: Option<Arc<Listener>>) {
 }
 
 impl Connection {
-    /// A connection whose client was let in.
+    /// Creates the connection of an authenticated client.
     pub(super) fn new(wire: Wire, session: Session, stopping: Stopping) -> Self {
         Self { wire, session, stopping, skipping_to_sync: false }
     }
@@ -43,7 +43,7 @@ impl Connection {
         self.wire
     }
 
-    /// Serves until the client leaves, the bytes make no sense, or the node stops.
+    /// Serves until the client disconnects, violates the protocol, or the node stops.
     pub async fn serve(&mut self) -> Result<(), WireError> {
         self.wire.put(&super::reply::ready(Status::Idle))?;
         self.wire.flush().await?;
@@ -88,7 +88,7 @@ impl Connection {
                 return Ok(());
             }
             match self.handle(message).await {
-                // A client that sends on and takes no answers is made to wait.
+                // Apply backpressure to a client that keeps sending without reading.
                 Ok(()) => {
                     let late = self.wire.gathered() > HELD_BYTES_MAX;
                     if (!self.session.holds_back(&self.wire) || late) && self.wire.is_full() {
@@ -99,7 +99,7 @@ impl Connection {
                 Err(Failure::Sql(e)) if ends_session(&e) => return self.say_goodbye(&e).await,
                 Err(Failure::Sql(e)) => {
                     self.session.report(&e, &mut self.wire)?;
-                    // A `Flush` behind it is skipped, and its sender waits for this answer.
+                    // A later `Flush` is skipped, while the client waits for this answer.
                     self.wire.flush().await?;
                 }
             }
@@ -110,7 +110,8 @@ impl Connection {
         Ok(self.session.end(why, &mut self.wire).await?)
     }
 
-    /// One message. An error of an extended message makes everything up to `Sync` be skipped.
+    /// Handles one message. After an error in an extended-protocol message, everything up to `Sync`
+    /// is skipped.
     async fn handle(&mut self, message: PgWireFrontendMessage) -> Result<(), Failure> {
         use PgWireFrontendMessage as Message;
         if self.skipping_to_sync && !matches!(message, Message::Sync(_)) {
@@ -157,7 +158,7 @@ impl Connection {
                 }
             }
             Message::Flush(_) => return Ok(self.wire.flush().await.map_err(io::Error::from)?),
-            // Of a COPY that has failed: the protocol lets a client send on.
+            // Leftovers of a failed COPY: the protocol lets a client keep sending.
             Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_) => return Ok(()),
             other => {
                 self.skipping_to_sync = true;

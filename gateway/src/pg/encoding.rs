@@ -16,7 +16,7 @@ struct Rewrite<'a, F> {
 }
 
 impl<'a, F: Fn(&[u8], &mut BytesMut) -> Result<(), SqlError>> Rewrite<'a, F> {
-    /// Copies bytes; `None`: there are not so many.
+    /// Copies bytes; `None` if there are not enough.
     fn bytes(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(count)?;
         self.rest = rest;
@@ -24,26 +24,26 @@ impl<'a, F: Fn(&[u8], &mut BytesMut) -> Result<(), SqlError>> Rewrite<'a, F> {
         Some(taken)
     }
 
-    /// Copies a number of two bytes.
+    /// Copies a two-byte number.
     fn count(&mut self) -> Option<usize> {
         let bytes = self.bytes(2)?;
         Some(usize::from(u16::from_be_bytes([bytes[0], bytes[1]])))
     }
 
-    /// Recodes so many bytes.
+    /// Recodes `count` bytes.
     fn text(&mut self, count: usize) -> Option<Result<(), SqlError>> {
         let (text, rest) = self.rest.split_at_checked(count)?;
         self.rest = rest;
         Some((self.recode)(text, &mut self.out))
     }
 
-    /// Recodes a text that ends with a zero byte.
+    /// Recodes a zero-terminated string.
     fn ended(&mut self) -> Option<Result<(), SqlError>> {
         let end = self.rest.iter().position(|byte| *byte == 0)?;
         self.text(end + 1)
     }
 
-    /// Recodes two texts.
+    /// Recodes two zero-terminated strings.
     fn both_ended(&mut self) -> Option<Result<(), SqlError>> {
         match self.ended()? {
             Ok(()) => self.ended(),
@@ -83,14 +83,14 @@ impl<'a, F: Fn(&[u8], &mut BytesMut) -> Result<(), SqlError>> Rewrite<'a, F> {
     }
 }
 
-/// Writes the length of a message where it stands.
+/// Fills in the length field of a message.
 fn measured(message: &mut BytesMut, start: usize) {
     let length = i32::try_from(message.len() - start - 1).unwrap_or(i32::MAX);
     message[start + 1..start + 5].copy_from_slice(&length.to_be_bytes());
 }
 
-/// A client's message with its text in UTF-8. One that does not have the shape of its kind stays as
-/// it is, and is refused where that is looked at.
+/// Converts the text in a client's message to UTF-8. A malformed message is left unchanged, and is
+/// refused when its shape is checked.
 pub(super) fn incoming(encoding: TextEncoding, frame: BytesMut) -> Result<BytesMut, WireError> {
     let Some((head, body)) = frame.split_at_checked(5) else { return Ok(frame) };
     if body.is_ascii() {
@@ -123,8 +123,8 @@ pub(super) fn incoming(encoding: TextEncoding, frame: BytesMut) -> Result<BytesM
     }
 }
 
-/// Puts the text of the message from `start` on into the client's encoding, with a question mark
-/// for what that does not have.
+/// Converts the text of the message at `start` to the client's encoding, with a question mark for
+/// each character that the encoding lacks.
 pub(super) fn outgoing(encoding: TextEncoding, output: &mut BytesMut, start: usize) {
     let Some((head, body)) = output[start..].split_at_checked(5) else { return };
     if body.is_ascii() || !matches!(head[0], b'E' | b'N' | b'S' | b'C' | b'A' | b'T') {
@@ -138,7 +138,7 @@ pub(super) fn outgoing(encoding: TextEncoding, output: &mut BytesMut, start: usi
         Ok(())
     };
     let mut rewrite = Rewrite { rest: body, out: BytesMut::from(head), recode };
-    // What comes before and between the texts.
+    // The number of bytes before and between the strings.
     let between = match head[0] {
         b'A' => rewrite.bytes(4).map_or(0, |_| 0),
         b'T' => rewrite.bytes(2).map_or(0, |_| 18),

@@ -1,5 +1,5 @@
-//! Connections whose clients have not logged in yet. They are counted, so that strangers cannot use
-//! up a node's sockets, and one address not the room of all.
+//! Connections whose clients have not logged in yet. They are counted, so that unauthenticated
+//! clients cannot exhaust a node's sockets, and one address cannot take all slots.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Connections that may wait for their login,
+/// The most connections that may wait for their login.
 const WAITING_MAX: usize = 2_000;
-/// and from one address: a large pool connects all at once.
+/// The limit for one address. A large pool opens all its connections at once.
 const WAITING_PER_ADDRESS_MAX: usize = 500;
 
-/// How many wait, by address.
+/// The number of waiting connections for each address.
 #[derive(Debug, Clone, Default)]
 pub struct Lobby(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 
@@ -21,7 +21,7 @@ pub struct Lobby(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 pub struct Seat(Lobby, IpAddr);
 
 impl Lobby {
-    /// `None` if too many wait.
+    /// Takes a slot; `None` if too many connections wait.
     pub fn enter(&self, from: IpAddr) -> Option<Seat> {
         let mut waiting = self.0.lock();
         let (all, own) = (waiting.values().sum::<usize>(), waiting.get(&from).map_or(0, |n| *n));

@@ -1,5 +1,5 @@
-//! Who is let in. In a closed cluster a client encrypts, and proves who it is by a certificate of
-//! the cluster that has the role's name, or by the role's password, as the rules say.
+//! Authentication. In a closed cluster a client must use TLS, and authenticates with a cluster
+//! certificate in the role's name or with the role's password, as the `hba` rules require.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ use crate::executor::Hello;
 use crate::session::portals::violation;
 use crate::{Gateway, runtime};
 
-/// Addresses and roles that failures are counted of; then the oldest are forgotten.
+/// The most addresses and roles whose failures are counted; beyond it old entries are evicted.
 const COUNTED_MAX: usize = 10_000;
 
 /// An address or a role.
@@ -41,8 +41,8 @@ fn pause_after(failures: u32) -> Duration {
 }
 
 impl Attempts {
-    /// What is left of the pause after the last failure. No password is checked before it is over:
-    /// a quick success would let a client that does not wait take silence for a failure.
+    /// The rest of the pause after the last failure. No password is checked before it ends;
+    /// otherwise a client could treat the lack of a quick success as a failure and skip the wait.
     fn pause_left(&self, from: Option<IpAddr>, role: &str, now: Duration) -> Duration {
         let counted = self.0.lock();
         let ends = keys(from, role).map(|key| {
@@ -73,11 +73,11 @@ impl Attempts {
     }
 }
 
-/// Why a client is not let in.
+/// The reason why a login did not succeed.
 pub enum Refusal {
-    /// It is told.
+    /// The client is rejected with this error.
     Rejected(SqlError),
-    /// It is gone.
+    /// The connection was lost.
     Lost(WireError),
 }
 
@@ -100,7 +100,7 @@ fn refused(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_AUTHORIZATION, message)
 }
 
-/// Lets a client in, or says why not.
+/// Authenticates a client.
 ///
 /// # Errors
 /// `28000`, `28P01`; `57P03` while the roles are not known.
@@ -112,8 +112,8 @@ pub async fn check(
 ) -> Result<(), Refusal> {
     let user = hello.user.as_str();
     if gateway.is_open() {
-        // A node that has just started does not know roles and defaults yet. One that cannot learn
-        // them lets the client in all the same: its statements tell what is wrong.
+        // A node that has just started does not know roles and defaults yet. If it cannot load them
+        // it admits the client anyway, whose statements then report the problem.
         let _ = runtime::within(LOGIN_CATALOG_TIMEOUT, gateway.catalog().loaded()).await;
         let catalog = gateway.catalog().current();
         return match catalog.access().role_named(user) {
@@ -139,7 +139,7 @@ pub async fn check(
     if needs_password(catalog.access(), client, by_certificate && role.is_some())? {
         let valid = role.as_deref().filter(|role| !has_expired(gateway, role));
         let kept = valid.and_then(|role| role.password.as_deref());
-        // The same on all nodes, and known to nobody.
+        // A secret that is the same on all nodes and unknown to clients.
         let first = catalog.access().role(FIRST).and_then(|first| first.password.as_deref());
         let (exchange, proof) =
             ask_for_proof(wire, (user, kept, first.unwrap_or_default())).await?;
@@ -164,11 +164,11 @@ pub async fn check(
     }
 }
 
-/// Whether the rules ask a client for a password; an error if they do not let it in at all.
+/// Whether the rules require a password from a client; an error if they reject it.
 fn needs_password(access: &Access, client: Client<'_>, certified: bool) -> Result<bool, SqlError> {
     let Client { database, user, address } = client;
     let method = match access.system.0.get(HBA) {
-        // No rule locks out who can mend the rules.
+        // No rule locks out the role that can repair the rules.
         Some(_) if certified && user == FIRST_NAME => Method::Certificate,
         Some(rules) => Rules::parse(rules)?.method(client, access),
         None => Method::Either,

@@ -1,8 +1,8 @@
 //! The Postgres wire protocol: listening, starting and running connections.
 //!
-//! * [`wire`]: bytes of one connection. * [`startup`]: its first messages. * [`login`]: who is let
-//!   in, [`scram`]: by which proof. * [`connection`]: the loop. * [`reply`]: what goes out.
-//!   * [`shape`]: what may come in. * [`cancel`]: cancel requests.
+//! [`wire`] frames messages, [`shape`] validates incoming ones and [`reply`] builds outgoing ones.
+//! [`startup`] handles the first messages, [`login`] and [`scram`] authentication, [`connection`]
+//! the message loop, and [`cancel`] cancel requests.
 
 pub mod cancel;
 pub mod connection;
@@ -37,7 +37,7 @@ use lobby::{Lobby, Seat};
 use login::Refusal;
 use wire::{Wire, WireError};
 
-/// Sessions at a time; one more is told `53300`.
+/// The most concurrent sessions; further clients get `53300`.
 pub const SESSIONS_MAX: usize = 10_000;
 
 /// Serves until the node stops ([`Gateway::end_sessions`]) and the last session has ended.
@@ -49,8 +49,8 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) {
     }
 }
 
-/// Accepts connections, for ever: while the node stops, a client may still cancel a statement, and
-/// others are told why they cannot be let in.
+/// Accepts connections forever. During shutdown a client may still cancel a statement, and new
+/// clients get an error that gives the reason.
 async fn accept(gateway: &Arc<Gateway>, listener: &TcpListener, sessions: &TaskTracker) {
     let lobby = Lobby::default();
     loop {
@@ -69,7 +69,7 @@ async fn accept(gateway: &Arc<Gateway>, listener: &TcpListener, sessions: &TaskT
                 }
             }
             Err(e) => {
-                // Out of file descriptors, most likely: others may end meanwhile.
+                // Most likely out of file descriptors; other connections may close in the meantime.
                 tracing::warn!(error = %e, "cannot accept a connection");
                 runtime::pause(ACCEPT_RETRY_PAUSE).await;
             }

@@ -1,4 +1,4 @@
-//! What goes to the client: errors, notices, row descriptions and rows.
+//! Messages to the client: errors, notices, row descriptions and rows.
 
 use bytes::{BufMut, BytesMut};
 use datafusion::arrow::array::RecordBatch;
@@ -58,7 +58,7 @@ fn notice(notice: &Notice) -> PgWireBackendMessage {
     PgWireBackendMessage::NoticeResponse(NoticeResponse::new(fields))
 }
 
-/// Strings travel ended by a zero byte, so they hold none.
+/// Strings are zero-terminated on the wire, so they must not contain a zero byte.
 fn clean(text: &str) -> String {
     text.replace('\0', "")
 }
@@ -111,7 +111,7 @@ pub fn message(answer: Answer<'_>) -> PgWireBackendMessage {
     }
 }
 
-/// The format of a file, and of each of its columns.
+/// The format of a `COPY`, and of each of its columns.
 fn copy_shape(columns: usize, binary: bool) -> (i8, i16, Vec<i16>) {
     let count = i16::try_from(columns).unwrap_or(i16::MAX);
     (i8::from(binary), count, vec![i16::from(binary); columns])
@@ -138,16 +138,16 @@ fn row_description(columns: &[OutColumn], formats: &[Format]) -> PgWireBackendMe
     PgWireBackendMessage::RowDescription(RowDescription::new(fields))
 }
 
-/// How the cells of a row go out.
+/// The encoding of a row's cells.
 pub struct Cells<'a> {
-    /// The type and format of each.
+    /// The type and format of each column.
     pub columns: &'a [(PgType, Format)],
-    /// What the client's text is in, if that is not UTF-8.
+    /// The client's encoding, if it is not UTF-8.
     pub encoding: Option<TextEncoding>,
 }
 
 impl Cells<'_> {
-    /// Puts the text of a cell into the client's encoding.
+    /// Converts the text of a cell to the client's encoding.
     fn recode(&self, ty: &PgType, format: Format, cell: &mut Vec<u8>) -> Result<(), SqlError> {
         let Some(encoding) = self.encoding else { return Ok(()) };
         let encode =
@@ -177,7 +177,7 @@ pub fn data_row(
             output.put_i32(0);
             continue;
         }
-        // A column of nothing but NULLs has no map of them.
+        // An array of type Null has no null bitmap.
         if array.is_null(row) || *array.data_type() == DataType::Null {
             output.put_i32(-1);
             continue;

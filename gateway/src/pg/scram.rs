@@ -1,8 +1,8 @@
-//! The server's side of SCRAM-SHA-256 (RFC 5802 and 7677): a client proves that it knows a password
-//! without telling it, and the server that it has the proof.
+//! The server's side of SCRAM-SHA-256 (RFC 5802 and 7677): the client proves that it knows the
+//! password without sending it, and the server proves that it has the verifier.
 //!
-//! Who has no password, or is nobody, is asked like everybody else and fails at the end, so that
-//! names cannot be found out.
+//! An unknown role, or one without a password, goes through the same exchange and fails at the end,
+//! so that role names cannot be discovered.
 
 use std::num::NonZeroU32;
 use std::sync::LazyLock;
@@ -14,9 +14,9 @@ use quorate_proto::saslprep;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::{digest, hmac, pbkdf2};
 
-/// The mechanisms, the one bound to the connection first.
+/// The mechanism with channel binding, which is offered first.
 pub const BOUND: &str = "SCRAM-SHA-256-PLUS";
-/// The other one.
+/// The mechanism without channel binding.
 pub const PLAIN: &str = "SCRAM-SHA-256";
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("it is not zero");
 /// A verifier from a client is tested against the empty password only up to this cost.
@@ -24,7 +24,7 @@ const ITERATIONS_TESTED_MAX: u32 = 1 << 16;
 const SALT_BYTES: usize = 16;
 const NONCE_BYTES: usize = 18;
 
-/// What is kept of a password.
+/// The stored verifier of a password.
 struct Proof {
     iterations: NonZeroU32,
     salt: Vec<u8>,
@@ -71,8 +71,8 @@ impl Proof {
         Self { iterations, salt, stored_key, server_key }
     }
 
-    /// One that nothing proves. With one secret it is the same each time for a name, whichever
-    /// node is asked.
+    /// A mock verifier that no password matches. For a given secret and name it is the same on
+    /// every node.
     fn of_nobody(secret: &str, name: &str) -> Self {
         static OWN: LazyLock<[u8; NONCE_BYTES]> = LazyLock::new(|| {
             let mut own = [0; NONCE_BYTES];
@@ -87,10 +87,10 @@ impl Proof {
     }
 }
 
-/// What is kept of a password, as PostgreSQL keeps it; one that is a proof already stays.
+/// The verifier of a password, in PostgreSQL's format. An existing verifier is returned unchanged.
 ///
 /// # Errors
-/// `0A000` for one that is hashed by MD5.
+/// `0A000` for an MD5 hash.
 pub fn proof_of(password: &str) -> Result<String, SqlError> {
     let md5 = password.strip_prefix("md5").filter(|rest| rest.len() == 32);
     if md5.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_hexdigit())) {
@@ -119,7 +119,7 @@ pub fn is_empty(password: &str) -> bool {
         })
 }
 
-/// What the connection is bound to: the hash of the server's certificate.
+/// The channel binding data: the hash of the server's certificate.
 #[derive(Debug, Clone)]
 pub struct Binding(pub Vec<u8>);
 
@@ -135,7 +135,7 @@ pub struct Exchange {
     nonce: String,
 }
 
-/// Whether two are equal, found out in a time that does not tell where they differ.
+/// Compares two byte strings in a time that does not reveal where they differ.
 pub fn same(a: &[u8], b: &[u8]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"only to compare");
     hmac::verify(&key, a, hmac::sign(&key, b).as_ref()).is_ok()
@@ -151,8 +151,8 @@ fn attribute(part: Option<&str>, name: char) -> Result<&str, SqlError> {
 }
 
 impl Exchange {
-    /// Takes the client's first message; the server's answer is [`Exchange::challenge`]. Names
-    /// without a password are told apart from others by nobody who does not know the secret.
+    /// Takes the client's first message; the server's answer is [`Exchange::challenge`]. Without
+    /// the secret, a name that has no password is indistinguishable from one that has.
     ///
     /// # Errors
     /// `08P01`
@@ -174,7 +174,8 @@ impl Exchange {
         let fits = match flag {
             Some("p=tls-server-end-point") => bound,
             Some("n") => !bound,
-            // It would have bound the connection, had it been offered: it was.
+            // The client supports binding but believes it was not offered, which is an error if it
+            // was.
             Some("y") => !bound && binding.is_none(),
             _ => false,
         };
@@ -207,15 +208,15 @@ impl Exchange {
         })
     }
 
-    /// What the server answers first.
+    /// The server's first message.
     pub fn challenge(&self) -> &str {
         &self.server_first
     }
 
-    /// Takes the client's proof; the server's own, if it is right.
+    /// Verifies the client's proof, and returns the server's signature if it is right.
     ///
     /// # Errors
-    /// `08P01` for what is no such message.
+    /// `08P01` for a malformed message.
     pub fn finish(&self, message: &[u8]) -> Result<Option<String>, SqlError> {
         let text = std::str::from_utf8(message).map_err(|_| malformed())?;
         let (without_proof, proof) = text.rsplit_once(",p=").ok_or_else(malformed)?;
@@ -284,7 +285,7 @@ mod tests {
     fn a_client_is_not_told_that_a_connection_cannot_be_bound() {
         let kept = proof_of("sesame").expect("kept");
         let offered = Some(Binding(vec![1]));
-        // Somebody between the two has left the other mechanism out.
+        // A man in the middle has removed the mechanism with binding.
         let first = b"y,,n=,r=abc";
         assert!(Exchange::begin(("ann", Some(&kept), ""), (PLAIN, offered), first).is_err());
         assert!(Exchange::begin(("ann", Some(&kept), ""), (PLAIN, None), first).is_ok());

@@ -1,8 +1,8 @@
-//! Whether the body of a client's message has the shape its kind promises: fields that end within
-//! it, counts that are true, nothing behind. `pgwire` reads fixed-width fields without asking
-//! whether they are there, and takes a string without its end for an empty one.
+//! Validates that the body of a client's message matches its kind: fields end within the body,
+//! counts are right, and nothing follows. `pgwire` reads fixed-width fields without bounds checks,
+//! and treats an unterminated string as empty.
 
-/// Walks over a body.
+/// A cursor over a message body.
 struct Body<'a>(&'a [u8]);
 
 impl<'a> Body<'a> {
@@ -22,7 +22,7 @@ impl<'a> Body<'a> {
         self.take(2).map(|bytes| usize::from(u16::from_be_bytes([bytes[0], bytes[1]])))
     }
 
-    /// A count and so many fields of this width.
+    /// Skips a count and that many fields of this width.
     fn array(&mut self, width: usize) -> Option<()> {
         let count = self.count()?;
         self.take(count * width).map(|_| ())
@@ -42,8 +42,8 @@ impl<'a> Body<'a> {
     }
 }
 
-/// Whether a running connection's message of this kind may have this body. Kinds that are not
-/// known here are told apart elsewhere.
+/// Whether this body is valid for a message of this kind on a running connection. Unknown kinds are
+/// rejected elsewhere.
 pub fn fits(kind: u8, body: &[u8]) -> bool {
     walk(kind, &mut Body(body)).is_some()
 }

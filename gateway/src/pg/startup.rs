@@ -20,11 +20,11 @@ const ENCRYPTION_REQUESTS_MAX: usize = 2;
 /// Newest minor version of protocol 3 that we speak.
 const MINOR_VERSION: u16 = 0;
 
-/// Reads up to the startup packet, encrypted if the client asks for that. Without one there was
-/// nothing to start (a cancel request, or the client left).
+/// Reads up to the startup packet, switching to TLS if the client asks. Returns `None` if there is
+/// no session to start: a cancel request, or the client left.
 ///
 /// # Errors
-/// With a connection on which the client can be told, if there is one.
+/// The error comes with the connection on which it can be reported, if there is one.
 pub async fn receive(
     mut wire: Wire,
     cancels: &CancelRegistry,
@@ -64,7 +64,8 @@ pub async fn receive(
     }
 }
 
-/// Tells a client of a newer minor version, or with protocol extensions, what we speak.
+/// Reports the supported protocol to a client that asks for a newer minor version or for
+/// extensions.
 fn negotiate(wire: &mut Wire, startup: &Startup) -> Result<(), WireError> {
     let extensions: Vec<String> =
         startup.parameters.keys().filter(|k| k.starts_with("_pq_.")).cloned().collect();
@@ -88,7 +89,8 @@ fn hello(startup: Startup) -> Hello {
     Hello { user, database, settings }
 }
 
-/// `-c name=value` and `--name=value`, words separated by blanks, a backslash keeps one.
+/// Parses `-c name=value` and `--name=value`. Blanks separate words, and a backslash escapes a
+/// blank.
 fn parse_options(options: &str) -> Vec<(String, String)> {
     let mut words = vec![String::new()];
     let mut chars = options.chars();
@@ -115,7 +117,7 @@ fn parse_options(options: &str) -> Vec<(String, String)> {
     settings
 }
 
-/// Lets the client in: its cancel key and the settings drivers read at the start.
+/// Completes the login: sends the cancel key and the settings that drivers read at startup.
 pub fn welcome(
     wire: &mut Wire,
     cancels: &Arc<CancelRegistry>,
@@ -134,13 +136,13 @@ pub fn welcome(
     Ok(registration)
 }
 
-/// Turns the client away with a reason.
+/// Rejects the client with an error.
 pub async fn turn_away(wire: &mut Wire, error: &SqlError) -> Result<(), WireError> {
     wire.put(&reply::error(error, true))?;
     wire.flush().await
 }
 
-/// The error for those who come while the node stops.
+/// The error for clients that connect during shutdown.
 pub fn shutting_down() -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the node is shutting down")
 }

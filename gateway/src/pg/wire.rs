@@ -1,7 +1,7 @@
 //! One client connection's bytes: whole messages in, buffered messages out.
 //!
-//! Messages are `pgwire`'s; the loop around them is ours, because when to flush and when to hold a
-//! `CommandComplete` back is part of our promises (see [`super::connection`]).
+//! Messages are `pgwire`'s, but the loop around them is ours, because our guarantees depend on when
+//! to flush and when to hold back a `CommandComplete` (see [`super::connection`]).
 
 use std::hash::{DefaultHasher, Hasher};
 use std::io;
@@ -26,16 +26,17 @@ use crate::config::DISCONNECT_POLL_INTERVAL;
 use crate::runtime;
 use crate::session::output::{Answer, Mark, Output, Piece};
 
-/// Output is written out at this size even without a flush: a slow client makes us wait, not grow.
+/// Output is written at this size even without a flush, so a slow client causes waiting instead of
+/// memory growth.
 const OUT_BYTES_MAX: usize = 64 << 10;
-/// Read at a time.
+/// The size of one read.
 const IN_CHUNK: usize = 8 << 10;
 /// Largest message a client may send, as in Postgres (1 GiB less one).
 const MESSAGE_BYTES_MAX: usize = 0x3fff_ffff;
 /// Largest startup packet, as in Postgres.
 const STARTUP_BYTES_MAX: usize = 10_000;
 
-/// Why a connection cannot go on.
+/// The reason why a connection cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
     /// The socket failed or the client went away.
@@ -49,14 +50,14 @@ pub enum WireError {
     Protocol(String),
 }
 
-/// Which messages the connection may get now.
+/// The phase of a connection, which determines the valid messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Nothing but an encryption request, a cancel request or the startup packet.
     First,
     /// The startup packet, after encryption was settled.
     Startup,
-    /// What proves who the client is.
+    /// Authentication messages.
     Login,
     /// Everything else.
     Running,
@@ -72,14 +73,14 @@ pub struct Wire {
     output: BytesMut,
     /// How often output was written out.
     flushes: u64,
-    /// Where a value is written before its length is known.
+    /// A buffer for a value whose length is not known yet.
     scratch: Vec<u8>,
-    /// What the client's text is in, if that is not UTF-8.
+    /// The client's encoding, if it is not UTF-8.
     encoding: Option<TextEncoding>,
 }
 
 impl Wire {
-    /// Speaks over this socket.
+    /// Wraps a socket.
     pub fn new(socket: Link) -> Self {
         Self {
             socket,
@@ -91,7 +92,7 @@ impl Wire {
         }
     }
 
-    /// The next message; waits for it.
+    /// Waits for the next message.
     pub async fn next(&mut self, phase: Phase) -> Result<PgWireFrontendMessage, WireError> {
         loop {
             if let Some(len) = frame_len(&self.input, phase)?
@@ -121,7 +122,7 @@ impl Wire {
         }
     }
 
-    /// What the client's text is in, if that is not UTF-8.
+    /// The client's encoding, if it is not UTF-8.
     pub fn encoding(&self) -> Option<TextEncoding> {
         self.encoding
     }
@@ -139,7 +140,7 @@ impl Wire {
 
     /// Returns once the client has closed its end.
     pub async fn gone(&self) {
-        // What it has sent and is not read yet makes the socket ready at once.
+        // Unread input makes the socket ready at once.
         while let Ok(ready) = self.socket.tcp().ready(Interest::READABLE).await
             && !ready.is_read_closed()
         {
@@ -154,7 +155,7 @@ impl Wire {
         if let Some(encoding) = self.encoding {
             encoding::outgoing(encoding, &mut self.output, start);
         }
-        // The client goes by it from here on.
+        // The client uses the new encoding from here on.
         if let PgWireBackendMessage::ParameterStatus(status) = message
             && status.name == "client_encoding"
         {
@@ -163,17 +164,17 @@ impl Wire {
         Ok(())
     }
 
-    /// Bytes that wait to be written out.
+    /// The number of bytes that wait to be written.
     pub fn gathered(&self) -> usize {
         self.output.len()
     }
 
-    /// Whether so much has gathered that it should be written out.
+    /// Whether enough output is buffered that it should be written.
     pub fn is_full(&self) -> bool {
         self.output.len() >= OUT_BYTES_MAX
     }
 
-    /// Writes everything out. What is left when this is given up stays in the output.
+    /// Writes all output. If the future is dropped, the unwritten rest stays buffered.
     pub async fn flush(&mut self) -> Result<(), WireError> {
         self.flushes += u64::from(!self.output.is_empty());
         let large = self.output.capacity() > 2 * OUT_BYTES_MAX;
@@ -182,13 +183,13 @@ impl Wire {
             if written == 0 {
                 return Err(io::Error::from(io::ErrorKind::WriteZero).into());
             }
-            // At once: whoever does not wait for the rest may write it later.
+            // Advance at once, so that a cancelled flush can be resumed later.
             self.output.advance(written);
         }
         if large {
             self.output = BytesMut::new();
         }
-        // TLS buffers what the socket has not taken, also from a flush that was given up.
+        // TLS buffers what the socket has not accepted, including from a cancelled flush.
         Ok(self.socket.flush().await?)
     }
 
@@ -208,7 +209,7 @@ impl Wire {
     pub async fn encrypt(self, certs: &Certs) -> Result<Self, WireError> {
         let (socket, early) = (self.socket, !self.input.is_empty());
         if early {
-            // Whoever is between the two has put it there.
+            // A man in the middle has injected this data.
             let message = "received unencrypted data after SSL request";
             return Err(WireError::Protocol(String::from(message)));
         }
@@ -219,7 +220,7 @@ impl Wire {
         Ok(Self::new(encrypt_for_client(socket, certs).await?))
     }
 
-    /// Whether nobody on the way can read it.
+    /// Whether the connection uses TLS.
     pub fn is_encrypted(&self) -> bool {
         self.socket.is_encrypted()
     }
@@ -251,7 +252,7 @@ impl Output for Wire {
     }
 
     fn copy(&mut self, bytes: &[u8]) {
-        // Longer pieces than a message may have are several.
+        // Data longer than the largest message is sent as several messages.
         for bytes in bytes.chunks(MESSAGE_BYTES_MAX / 2) {
             self.output.put_u8(b'd');
             self.output.put_u32(u32::try_from(bytes.len() + 4).unwrap_or(u32::MAX));
@@ -267,7 +268,7 @@ impl Output for Wire {
                 Ok(Message::CopyData(data)) => Piece::Bytes(data.data),
                 Ok(Message::CopyDone(_)) => Piece::End,
                 Ok(Message::CopyFail(fail)) => Piece::Failed(fail.message),
-                // The protocol lets a client send them while it copies.
+                // The protocol allows these messages during a COPY.
                 Ok(Message::Flush(_) | Message::Sync(_)) => continue,
                 Ok(Message::Terminate(_)) | Err(WireError::Closed) => Piece::Closed,
                 Ok(_) => Piece::Other(kind.unwrap_or_default()),
@@ -343,8 +344,8 @@ fn frame_len(input: &[u8], phase: Phase) -> Result<Option<usize>, WireError> {
     Ok(Some(len + offset))
 }
 
-/// A frame that does not have the shape of its kind is refused before `pgwire` reads it. Should it
-/// panic all the same, that is caught here, where it is known to touch no state of ours.
+/// A malformed frame is refused before `pgwire` reads it. If `pgwire` panics anyway, the panic is
+/// caught here, where it cannot have touched our state.
 fn decode(mut frame: BytesMut, phase: Phase) -> Result<PgWireFrontendMessage, WireError> {
     let kind = frame.first().copied().unwrap_or(0);
     let malformed = || WireError::Protocol(format!("malformed message of type {:?}", kind as char));
@@ -388,7 +389,7 @@ mod tests {
             let _ = decode(BytesMut::from(&frame[..]), Phase::Running);
         }
 
-        /// Small numbers and zeros make bodies that are nearly right.
+        /// Small numbers and zeros produce bodies that are nearly valid.
         #[test]
         fn what_has_the_right_shape_is_decoded_without_a_panic(
             kind in prop::sample::select(b"QPBCDESHXFdcfp".to_vec()),

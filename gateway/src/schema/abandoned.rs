@@ -1,10 +1,10 @@
-//! Changes of tables that nobody completes: their gateway died, or the outcome of a step was not
-//! known. Another gateway goes on with an index that is built beside writers. Other changes keep
-//! writers of their table away, so they are taken back.
+//! Abandoned table changes, whose gateway died or whose last step had an unknown outcome. Another
+//! gateway resumes an online index build. Other changes block the table's writers, so they are
+//! rolled back.
 //!
-//! Both are always safe: two builders write the same entries, and one whose change was taken back
-//! finds that when it wants to finish. So it is enough to ask around whether somebody builds, and
-//! to believe of a silent node after a while that it does not.
+//! Both actions are always safe: two builders write the same entries, and a builder whose change
+//! was rolled back finds out when it tries to finish. So it suffices to ask all gateways whether
+//! they are building, and to assume after a while that a silent node is not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use super::changer::SchemaChanger;
 use crate::config::ABANDONED_AFTER;
 use crate::runtime;
 
-/// Since when each building index was seen without a builder.
+/// Since when each unfinished change has been seen without a builder.
 pub type Orphans = BTreeMap<Work, Duration>;
 
-/// What somebody has to complete of a table.
+/// The unfinished work on a table.
 fn under_way(table: &TableDef) -> Vec<Work> {
     if table.before.is_some() {
         return vec![Work::Table(table.id)];
@@ -40,7 +40,7 @@ pub(crate) fn drop_schema(name: &str) -> DdlOp {
 }
 
 impl SchemaChanger {
-    /// One look.
+    /// Checks once for abandoned changes, and resumes them or rolls them back.
     pub async fn check_abandoned(self: &Arc<Self>, orphans: &mut Orphans) {
         let catalog = self.catalog.current();
         let under_way: Vec<Work> = catalog.tables().flat_map(|table| under_way(table)).collect();
@@ -61,7 +61,7 @@ impl SchemaChanger {
         }
     }
 
-    /// Goes on with an index, beginning with the barrier for the version that is found (rule D1).
+    /// Resumes an index build, starting with the barrier for the current version (rule D1).
     fn resume(self: &Arc<Self>, work: Work) {
         tracing::warn!(?work, "goes on with an abandoned index");
         let (changer, building) = (self.clone(), self.builds.begin(work.table()));
@@ -74,8 +74,8 @@ impl SchemaChanger {
         });
     }
 
-    /// Drops the temporary objects of sessions whose node died. `seen`: since when each schema was
-    /// seen without its session.
+    /// Drops the temporary objects of sessions whose node died. `seen` records since when each
+    /// schema has been seen without its session.
     pub(crate) async fn check_dead_sessions(
         self: &Arc<Self>,
         seen: &mut BTreeMap<TableId, Duration>,

@@ -1,6 +1,6 @@
-//! What a schema change does with the rows that are there: indexes get their entries, conditions
-//! are looked at, and tables are copied under their newer definitions. Nobody writes to the table
-//! meanwhile, unless an index is filled beside writers.
+//! The work of a schema change on existing rows: filling indexes, validating constraints, and
+//! rewriting tables under a new definition. The table has no concurrent writers, except during an
+//! online index build.
 
 use std::sync::Arc;
 
@@ -23,13 +23,14 @@ use crate::kvclient::statement_info::StatementInfo;
 use crate::kvclient::{KvClient, Txn};
 use crate::sequences::{self, Sequences};
 
-/// Rows of one transaction that fills.
+/// The number of rows per backfill transaction.
 const ROWS: u64 = 2_000;
 
-/// The same beside writers, who wait for as long as that takes.
+/// The number during an online build, where writers wait for each transaction.
 const ROWS_BESIDE_WRITERS: u64 = 500;
 
-/// Whether the next attempt may succeed. `could not create` is said of two rows that are there.
+/// Whether a retry may succeed. `could not create` reports duplicates among existing rows, which
+/// are permanent.
 fn is_retryable(error: &SqlError) -> bool {
     error.sqlstate == SqlState::SERIALIZATION_FAILURE
         || error.sqlstate == SqlState::UNIQUE_VIOLATION && !error.message.starts_with("could not")
@@ -42,7 +43,7 @@ fn rows_of(table: &TableDef) -> Span {
     Span::new(prefix, end)
 }
 
-/// The indexes that get their entries by this work.
+/// The indexes that this work fills.
 fn building(table: &TableDef, work: Work) -> impl Iterator<Item = &IndexDef> {
     table.indexes.iter().filter(move |index| match work {
         Work::Index(_, id) => index.id == id,
@@ -51,7 +52,7 @@ fn building(table: &TableDef, work: Work) -> impl Iterator<Item = &IndexDef> {
     })
 }
 
-/// Two rows that cannot be beside each other, as ALTER TABLE says it.
+/// Rewords a duplicate key error as `ALTER TABLE` reports it.
 fn cannot_be_unique(mut error: SqlError) -> SqlError {
     let (Some(index), SqlState::UNIQUE_VIOLATION) = (&error.constraint, error.sqlstate) else {
         return error;
@@ -89,14 +90,14 @@ impl Backfiller {
         })
     }
 
-    /// What expressions over rows may ask, with the rights of a role.
+    /// The session values for evaluating expressions over rows, with the rights of a role.
     fn values(&self, catalog: &Arc<CatalogSnapshot>, role: TableId) -> SessionValues {
         let access =
             sequences::Access::new(self.sequences.clone(), catalog.clone(), Arc::default(), role);
         SessionValues { sequences: Some(Arc::new(access)), ..SessionValues::default() }
     }
 
-    /// What copies the rows of a table, and the catalog when that is done.
+    /// The plan for rewriting a table's rows, and the catalog after the rewrite.
     fn copying(
         &self,
         catalog: &CatalogSnapshot,
@@ -108,8 +109,8 @@ impl Backfiller {
         Ok((self.planner.copying(table, new, &done)?, done))
     }
 
-    /// Does what a change waits for, with the rights of the role that asked for it. Where that is
-    /// not known, those of the table's owner apply.
+    /// Does the pending work of a change with the rights of the role that requested it, or of the
+    /// table's owner if that role is unknown.
     pub(crate) async fn run(&self, work: Work, role: Option<TableId>) -> Result<(), SqlError> {
         let catalog = self.catalog.current().around(work.table());
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?.clone();
@@ -132,7 +133,8 @@ impl Backfiller {
         Ok(())
     }
 
-    /// Writes the entries that rows lack, while others write to the table and keep the index.
+    /// Writes the missing index entries while other transactions write to the table and maintain
+    /// the index.
     async fn fill_beside_writers(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -148,8 +150,8 @@ impl Backfiller {
                     left = resume;
                     (rows, failed) = ((rows * 2).min(ROWS_BESIDE_WRITERS), 0);
                 }
-                // Others were faster: fewer rows are locked for less time. A key that was taken
-                // meanwhile is there the next time.
+                // After a conflict, lock fewer rows for less time. A key that was taken in the
+                // meantime is visible to the next attempt.
                 Err(error) if is_retryable(&error) && failed < CONFLICT_ATTEMPTS_MAX => {
                     left = Some(span);
                     (rows, failed) = ((rows / 2).max(1), failed + 1);
@@ -160,8 +162,8 @@ impl Backfiller {
         Ok(())
     }
 
-    /// The same for the first rows of a span, which nobody changes before their entries are there;
-    /// what is left of it.
+    /// Fills the index for the first rows of a span, which stay locked until their entries are
+    /// written. Returns the rest of the span.
     async fn fill_page(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -187,7 +189,7 @@ impl Backfiller {
             let there = txn.get(some.iter().map(|entry| entry.key.clone()).collect()).await?;
             for (entry, there) in some.iter().zip(there) {
                 match there {
-                    // Its writer has added it.
+                    // The row's writer has already added the entry.
                     Some(value) if entry.value.as_ref() == Some(&value) => {}
                     Some(_) if entry.must_be_absent => {
                         return Err(violation(Some(catalog), index, &entry.key));
@@ -228,7 +230,7 @@ impl Backfiller {
         Ok(())
     }
 
-    /// Writes the entries of every row there is.
+    /// Writes the index entries of all existing rows.
     async fn build_index(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -262,7 +264,7 @@ impl Backfiller {
         Ok(())
     }
 
-    /// The same within a transaction, for a table that nobody else writes.
+    /// Like [`Self::run`] within a transaction, for a table without other writers.
     pub(crate) async fn fill_in_block(
         &self,
         txn: &Arc<Txn>,
@@ -305,8 +307,8 @@ impl Backfiller {
         Ok(())
     }
 
-    /// Rows that a new foreign key refers to are looked at again at the commit: until then others
-    /// do not know of it.
+    /// Rechecks the parent rows of a new foreign key at commit, because other transactions do not
+    /// know the key until then.
     fn keep_parents(
         &self,
         txn: &Txn,

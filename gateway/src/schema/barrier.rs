@@ -1,21 +1,23 @@
-//! The barrier of a schema change: when it is over, no transaction that goes by an older catalog
-//! commits any more, on any gateway.
+//! The barrier of a schema change. Once it completes, no transaction that uses an older catalog
+//! commits on any gateway.
 //!
 //! # Step by step
-//! 1. Which nodes there are is read from the meta range, after the change was committed. A node
-//!    that joins later reads a catalog that has the change.
-//! 2. Each is asked to adopt the newer catalog and to answer when no older transaction can commit.
-//! 3. For those that do not answer: [`CATALOG_LEASE`] after the change nobody begins a commit by
-//!    the older catalog. What was begun before, and may still lie in some log, started below the
-//!    clock then. Every range refuses it once its transaction floor is raised to that (rule P6),
-//!    which waits until all other commits from before are past their retry deadlines.
+//! 1. After the change has committed, the list of nodes is read from the meta range. A node that
+//!    joins later reads a catalog that has the change.
+//! 2. Each node is asked to adopt the newer catalog and to answer when no older transaction can
+//!    commit.
+//! 3. For nodes that do not answer: [`CATALOG_LEASE`] after the change, no commit begins with the
+//!    older catalog. Commits that began earlier, and may still be in some log, started below the
+//!    clock at that time. Every range refuses them once its transaction floor is raised to that
+//!    reading (rule P6), which is done only after all other earlier commits are past their retry
+//!    deadlines.
 //!
-//! Step 3 is taken once for a node that stays away or has left: it is marked before, and not asked
-//! while the mark is there ([`crate::fencing`]). The cluster takes that step by itself when a node
-//! has been silent for a while.
+//! Step 3 runs once for a node that stays away or has left: the node is marked beforehand, and is
+//! not asked while the mark exists (`fencing`). The cluster also takes that step on its own when a
+//! node has been silent for a while.
 //!
-//! A pause alone would not do in step 3: an entry of a leader that was cut off can be applied when
-//! its range has a majority again, however late.
+//! A pause alone would not suffice in step 3: an entry of a partitioned leader can be applied
+//! whenever its range regains a majority, however late.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +41,7 @@ use crate::kvclient::KvClient;
 use crate::kvclient::sender::Outgoing;
 use crate::runtime;
 
-/// Clocks that count time may drift apart by so much, in percent.
+/// The assumed bound on the drift between monotonic clocks, in percent.
 const DRIFT_PERCENT: u32 = 10;
 
 /// Runs barriers on all gateways, and fences off those that do not answer.
@@ -65,11 +67,11 @@ impl Barrier {
         })
     }
 
-    /// Waits until no gateway can commit a transaction that goes by an older catalog.
+    /// Waits until no gateway can commit a transaction that uses an older catalog.
     ///
     /// # Errors
-    /// The meta range does not say which nodes there are, or a range cannot be fenced: older
-    /// transactions may still commit.
+    /// The nodes cannot be listed, or a range cannot be fenced: older transactions may still
+    /// commit.
     pub(crate) async fn wait_for_all(&self, version: u64) -> Result<(), SqlError> {
         let report = self.cluster.report().await?;
         let mut silent = &removed_nodes(&report) - &*self.fenced.lock();
@@ -88,7 +90,8 @@ impl Barrier {
         self.fence_off(&silent, &report).await
     }
 
-    /// Step 3. Marks only spare later changes the wait: it is done also if they cannot be written.
+    /// Step 3. Marks only spare later changes the wait, so fencing proceeds even if they cannot be
+    /// written.
     async fn fence_off(
         &self,
         silent: &BTreeSet<NodeId>,
@@ -111,7 +114,7 @@ impl Barrier {
         Ok(())
     }
 
-    /// Fences silent nodes off before a schema change has to wait for that. It does not return.
+    /// Fences off silent nodes before a schema change has to wait for that. Never returns.
     pub async fn fence_silent_nodes(self: Arc<Self>) {
         loop {
             runtime::pause(FENCE_CHECK_INTERVAL).await;
@@ -121,7 +124,7 @@ impl Barrier {
         }
     }
 
-    /// One look. The first node that is up does the work.
+    /// Checks once for silent nodes. The live node with the lowest id does the work.
     async fn check_silent_nodes(&self) -> Result<(), SqlError> {
         let report = self.cluster.report().await?;
         let first = report.loads.iter().filter(|load| load.up).map(|load| load.node_id).min();
@@ -142,7 +145,7 @@ impl Barrier {
         answer.is_some_and(|answer| answer.catalog_version >= version)
     }
 
-    /// Has every range of the database refuse commits that started below `floor`.
+    /// Makes every range of the database refuse commits that started below `floor`.
     async fn fence(&self, floor: Timestamp) -> Result<(), SqlError> {
         let failed = |why: String| {
             SqlError::new(SqlState::CANNOT_CONNECT_NOW, "a range is not available")
@@ -156,7 +159,7 @@ impl Barrier {
             let request = Outgoing { key: key.clone(), body };
             let raised = sender.settle(request, ADMIN_REQUEST_TIMEOUT).await;
             raised.map_err(|e| failed(e.to_string()))?;
-            // A split meanwhile gave both halves the floor.
+            // A concurrent split has given both halves the floor.
             let route = sender.route(&key).await.map_err(|e| failed(e.to_string()))?;
             let end = route.range.end.clone();
             if end.is_empty() {

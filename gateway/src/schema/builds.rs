@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::config::{ABANDONED_AFTER, BUILDER_TIMEOUT};
 use crate::kvclient::KvClient;
 
-/// An index is being built for as long as this lives.
+/// Marks work as in progress until dropped.
 #[derive(Debug)]
 pub struct BuildGuard {
     builds: Arc<Mutex<BTreeMap<TableId, usize>>>,
@@ -55,8 +55,8 @@ impl Builds {
         self.running.lock().keys().copied().collect()
     }
 
-    /// Whether nobody builds what is being built of a table. `since`: from when on it was seen
-    /// without a builder.
+    /// Whether no gateway works on this id any more. `since` is the time from which it has been
+    /// seen without a builder.
     pub(crate) async fn is_abandoned(&self, table: TableId, since: &mut Duration) -> bool {
         let now = self.kv.clock().monotonic();
         let seen_for = now.saturating_sub(*since);
@@ -73,8 +73,7 @@ impl Builds {
         }
     }
 
-    /// Whether any gateway builds an index of the table; `None` if one does not answer and no
-    /// other says so.
+    /// Whether any gateway works on this id; `None` if none reports it but some do not answer.
     pub(crate) async fn is_built(&self, table: TableId) -> Option<bool> {
         let nodes = self.cluster.members().await.ok()?;
         let asked = nodes.into_iter().map(|node| self.cluster.ask_barrier(node, 0));

@@ -1,9 +1,9 @@
-//! More rows for a table than a transaction can have.
+//! Loads more rows into a table than one transaction can hold.
 //!
-//! They are committed in parts to storage that nobody else knows yet. Either a transaction block
-//! has made that storage, and its commit makes it known; or the table gets new storage for this,
-//! into which its rows are copied first, and a change of the schema makes it known. Until then
-//! others do not write to the table, and read what it was.
+//! The rows are committed in parts to storage that is not visible yet. Either a transaction block
+//! created that storage, and its commit publishes it; or the table gets new storage, its existing
+//! rows are copied there first, and a schema change publishes it. Until then other transactions
+//! cannot write to the table, and read its old contents.
 
 use std::sync::{Arc, Weak};
 
@@ -19,11 +19,11 @@ use crate::config::ANNOUNCE_TIMEOUT;
 use crate::kvclient::internal::delete_all;
 use crate::runtime;
 
-/// A table that gets rows in new storage. Dropped before its end, the table stays what it was.
+/// A load into new storage. If it is dropped unfinished, the table stays unchanged.
 pub struct Load {
     changer: Arc<SchemaChanger>,
     table: TableId,
-    /// The catalog when it is complete.
+    /// The catalog as it will be after the load.
     pub done: Arc<CatalogSnapshot>,
     releases: Arc<Releases>,
     is_complete: bool,
@@ -39,7 +39,7 @@ impl Drop for Load {
 }
 
 impl Load {
-    /// All rows are there.
+    /// Publishes the new storage. Returns a warning if some nodes do not know it yet.
     ///
     /// # Errors
     /// `40003` if it is not known whether the change was committed.
@@ -50,7 +50,8 @@ impl Load {
     }
 }
 
-/// Storage that a transaction block has made and filled. Dropped before the commit, it is emptied.
+/// Storage that a transaction block has created and filled. It is emptied if this is dropped before
+/// the commit.
 pub struct Filled {
     changer: Weak<SchemaChanger>,
     span: Span,
@@ -58,7 +59,7 @@ pub struct Filled {
 }
 
 impl Filled {
-    /// The block has committed, or may have.
+    /// Keeps the rows, because the block has committed or may have.
     pub fn keep(&mut self) {
         self.is_kept = true;
     }
@@ -77,10 +78,10 @@ impl Drop for Filled {
 }
 
 impl SchemaChanger {
-    /// Gives a table new storage with its rows.
+    /// Gives a table new storage and copies its rows there.
     ///
     /// # Errors
-    /// `55006` while others alter it.
+    /// `55006` while another session alters the table.
     pub async fn begin_load(
         self: &Arc<Self>,
         table: TableId,
@@ -106,13 +107,13 @@ impl SchemaChanger {
         Ok(load)
     }
 
-    /// A block goes on to write to a span by itself.
+    /// Registers a span that a block fills outside its transaction.
     pub fn filled(self: &Arc<Self>, span: Span) -> Filled {
         Filled { changer: Arc::downgrade(self), span, is_kept: false }
     }
 }
 
-/// Whether an error leaves it open if a transaction has committed.
+/// Whether an error leaves the outcome of a commit unknown.
 pub fn is_unknown(error: &SqlError) -> bool {
     error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN
 }

@@ -1,14 +1,14 @@
 //! The gateway's copy of the catalog, and the barrier that keeps schema changes and running
 //! transactions apart.
 //!
-//! Every transaction is pinned to the newest catalog version known when its snapshot was taken. A
-//! schema change that old transactions must not run beside (a new index: an old writer would not
-//! maintain it) asks every gateway for a *barrier*: adopt the newer version, and answer when no
-//! pinned transaction with an older one can commit writes any more, nor take another snapshot. A
-//! gateway that cannot be asked loses its right to commit and to take snapshots by itself: a
-//! version is good for [`CATALOG_LEASE`] after it was last read to be the newest.
+//! Every transaction is pinned to the newest catalog version known when its snapshot was taken.
+//! Some schema changes must not overlap with older transactions: an old writer would not maintain a
+//! new index. Such a change asks every gateway for a *barrier*: adopt the newer version, and answer
+//! when no transaction pinned to an older one can commit writes or take another snapshot. An
+//! unreachable gateway loses those rights on its own, because a version is only valid for
+//! [`CATALOG_LEASE`] after it was last read as the newest.
 //!
-//! A snapshot that is there already is read on by its catalog: what it has seen is still stored.
+//! An existing snapshot stays readable with its catalog, because the data it sees is still stored.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,25 +34,26 @@ use crate::kvclient::intent::Hold;
 use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 
-/// Changes of the schema that whoever lost against them is told of at most.
+/// The most schema changes listed in the error of a transaction that they aborted.
 const CHANGES_REPORTED_MAX: usize = 3;
 
-/// How a table wants its replicas to be placed.
+/// The replica placement that a table requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
-    /// How many, if it says so.
+    /// The number of replicas, if the table sets it.
     pub replicas: Option<u32>,
-    /// On which nodes.
+    /// The locality that the replicas' nodes must be in.
     pub within: Locality,
 }
 
 /// The catalog as this gateway knows it.
 ///
 /// # Invariants
-/// * The version never goes back.
+/// * The version never decreases.
 /// * A pin with an older version than a finished barrier's commits nothing.
-/// * A snapshot is read by a catalog with every schema change that was acknowledged before it.
-/// * A commit begins only while its own version is good: reading a newer one prolongs nothing.
+/// * A snapshot is read with a catalog that has every schema change acknowledged before it.
+/// * A commit begins only while its own version's lease is valid: reading a newer version extends
+///   nothing.
 /// * A pin whose commit has begun is open until no copy of that commit can be admitted.
 pub struct CatalogStore {
     kv: Arc<KvClient>,
@@ -66,7 +67,7 @@ pub struct CatalogStore {
 /// The last refresh.
 #[derive(Default)]
 struct Refreshed {
-    /// When it began.
+    /// The start of the refresh.
     began: Duration,
     failed: Option<SqlError>,
 }
@@ -75,12 +76,12 @@ struct Refreshed {
 struct Pins {
     next: u64,
     open: BTreeMap<u64, (u64, Arc<PinState>)>,
-    /// Until when each version may be committed by.
+    /// The end of each version's lease for commits.
     good_until: BTreeMap<u64, Duration>,
 }
 
 impl Pins {
-    /// A version was the newest when `good_until` was counted from.
+    /// Extends the lease of a version that was just read as the newest.
     fn renew(&mut self, version: u64, good_until: Duration) {
         let known = self.good_until.entry(version).or_default();
         *known = (*known).max(good_until);
@@ -111,12 +112,12 @@ struct Pinned {
 }
 
 impl Pin {
-    /// The catalog the transaction goes by.
+    /// The catalog that the transaction uses.
     pub fn catalog(&self) -> &Arc<CatalogSnapshot> {
         &self.0.catalog
     }
 
-    /// What a snapshot that is taken now needs to know of it.
+    /// The right that a snapshot needs to be read with this catalog.
     pub fn right(&self) -> ReadRight {
         let Pinned { store, catalog, state, .. } = &*self.0;
         ReadRight { store: store.clone(), catalog: catalog.clone(), state: state.clone() }
@@ -127,18 +128,18 @@ impl Pin {
         self.0.clone()
     }
 
-    /// Claims the right to commit writes and answers the commit's start (rule P6); from here on a
-    /// barrier waits for the pin's end.
+    /// Claims the right to commit writes and returns the commit's start (rule P6). From here on a
+    /// barrier waits for the pin to end.
     ///
     /// # Errors
-    /// `40001` when a newer version has taken the right, `57P03` when the copy could not be
-    /// refreshed in time.
+    /// `40001` if a newer version has revoked the right, `57P03` if the copy could not be refreshed
+    /// in time.
     pub fn begin_commit(&self) -> Result<Timestamp, SqlError> {
         let Pinned { store, catalog, state, .. } = &*self.0;
-        // Read before the checks: a process that sleeps after them goes on with an old start,
-        // which the ranges refuse once a barrier has raised their floors.
+        // Read before the checks: a process that is suspended after them continues with an old
+        // start, which the ranges refuse once a barrier has raised their floors.
         let start = store.kv.clock().now();
-        // Under the lock a barrier revokes with, so that one of the two sees the other.
+        // Check under the lock that a barrier revokes with, so that one of the two sees the other.
         let pins = store.pins.lock();
         let good = pins.is_good(catalog.version(), store.kv.clock().monotonic());
         let overtaken = catalog.version() < store.current.read().version();
@@ -158,8 +159,8 @@ impl Pin {
     }
 }
 
-/// The right to take snapshots that are read by a pin's catalog. It does not hold the pin open, and
-/// ends with it.
+/// The right to take snapshots that are read with a pin's catalog. It does not hold the pin open,
+/// and ends with it.
 pub struct ReadRight {
     store: Arc<CatalogStore>,
     catalog: Arc<CatalogSnapshot>,
@@ -167,17 +168,17 @@ pub struct ReadRight {
 }
 
 impl ReadRight {
-    /// Makes sure that no newer catalog was acknowledged by now.
+    /// Checks that no newer catalog has been acknowledged.
     ///
     /// # Errors
-    /// `40001` when there may be one, and why the copy could not be compared.
+    /// `40001` if there may be one, or the error of a failed refresh.
     pub async fn stands(&self) -> Result<(), SqlError> {
         let revoked = || self.state.revoked.load(Ordering::Relaxed);
         if self.is_good() && !revoked() {
             return Ok(());
         }
         if !revoked() && self.store.current().version() == self.catalog.version() {
-            // The copy was not compared for a while, perhaps only because this node is busy.
+            // The copy has not been refreshed for a while, perhaps only because this node is busy.
             self.store.refresh().await?;
         }
         match self.is_good() && !revoked() {
@@ -198,14 +199,14 @@ impl fmt::Debug for ReadRight {
     }
 }
 
-/// `40001` for a transaction that goes by a catalog that others have changed.
+/// `40001` for a transaction whose catalog was changed by others.
 pub fn overtaken() -> SqlError {
     let message = "a table was changed by a schema change while the transaction was running";
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
         .with_hint("The transaction might succeed if retried.")
 }
 
-/// [`overtaken`], by what.
+/// [`overtaken`], with the changed tables as detail.
 fn overtaken_by(newer: &Arc<CatalogSnapshot>, older: &CatalogSnapshot) -> SqlError {
     let error = overtaken();
     let tables = |catalog: &CatalogSnapshot| -> BTreeMap<TableId, (u64, String)> {
@@ -229,7 +230,7 @@ fn overtaken_by(newer: &Arc<CatalogSnapshot>, older: &CatalogSnapshot) -> SqlErr
 
 impl Drop for Pinned {
     fn drop(&mut self) {
-        // A barrier does not ask whoever has only the right.
+        // A barrier does not track a `ReadRight` without its pin, so revoke it here.
         self.state.revoked.store(true, Ordering::Relaxed);
         self.store.pins.lock().open.remove(&self.id);
         self.store.unpinned.notify_waiters();
@@ -237,9 +238,9 @@ impl Drop for Pinned {
 }
 
 impl CatalogStore {
-    /// A store that knows no table until its first refresh.
+    /// Creates a store that knows no table until its first refresh.
     ///
-    /// Tables that do not say it keep old versions readable for `gc_window`.
+    /// Tables without a window of their own keep old versions readable for `gc_window`.
     pub fn new(kv: Arc<KvClient>, gc_window: Duration) -> Arc<Self> {
         Arc::new(Self {
             kv,
@@ -261,7 +262,7 @@ impl CatalogStore {
         self.pin_of(&None)
     }
 
-    /// The same for a transaction in a database.
+    /// Like [`Self::pin`], for a transaction in the given database.
     pub fn pin_of(self: &Arc<Self>, home: &Home) -> Pin {
         let mut pins = self.pins.lock();
         let catalog = self.current.read().of(home);
@@ -273,8 +274,8 @@ impl CatalogStore {
         Pin(Arc::new(Pinned { store: self.clone(), id, catalog, state }))
     }
 
-    /// Adopts a catalog unless a newer one is known. Of one version, the one that was read last has
-    /// the storage parameters of now.
+    /// Adopts a catalog unless a newer one is known. Within one version, the copy read last has the
+    /// current storage parameters.
     pub fn adopt(&self, catalog: Arc<CatalogSnapshot>) {
         let mut current = self.current.write();
         if catalog.version() >= current.version() {
@@ -282,8 +283,8 @@ impl CatalogStore {
         }
     }
 
-    /// Reads the stored catalog; the copy is good again for a while, counted from before the read.
-    /// Who waits while another reads it shares what the next one finds, or its failure.
+    /// Reads the stored catalog and renews its lease, counted from before the read. Callers that
+    /// arrive during a read share the result of the next one, including its failure.
     pub async fn refresh(&self) -> Result<Arc<CatalogSnapshot>, SqlError> {
         let asked = self.kv.clock().monotonic();
         let mut last = self.refreshing.lock().await;
@@ -299,7 +300,7 @@ impl CatalogStore {
         let catalog = loop {
             let txn = Txn::begin(self.kv.clone(), true);
             let catalog = read(&txn).await?;
-            // Rule N5: while its mark is there, nobody tells this gateway of changes.
+            // Rule N5: while its mark exists, this gateway is not asked for barriers.
             if Bug::AbsenceUnheeded.is_injected() || !remove_own_mark(&txn).await? {
                 break Arc::new(catalog);
             }
@@ -310,8 +311,8 @@ impl CatalogStore {
         Ok(())
     }
 
-    /// Returns once there is a copy: before its first refresh a store knows no table, which must
-    /// not look as if there were none.
+    /// Waits for the first refresh. Until then the store knows no table, which must not look like
+    /// an empty database.
     ///
     /// # Errors
     /// The stored catalog could not be read.
@@ -322,15 +323,15 @@ impl CatalogStore {
         Ok(())
     }
 
-    /// Whether transactions may commit by this copy now.
+    /// Whether transactions may commit with this copy now.
     pub fn is_fresh(&self) -> bool {
         let version = self.current().version();
         self.pins.lock().is_good(version, self.kv.clock().monotonic())
     }
 
-    /// The keys that are kept readable for another time than the cluster's window, in order, and
-    /// for how long; `None` while that is not known. The catalog is for as long as any table: it
-    /// says what storage a table had.
+    /// The spans whose retention differs from the cluster's window, in key order and with their
+    /// windows; `None` while the copy is stale. The catalog is retained as long as any table,
+    /// because it records which storage a table had.
     pub fn gc_windows(&self) -> Option<Vec<(Span, Duration)>> {
         if !self.is_fresh() {
             return None;
@@ -349,8 +350,8 @@ impl CatalogStore {
         Some(spans)
     }
 
-    /// The keys whose replicas are placed otherwise than the cluster's settings say, in order;
-    /// `None` while that is not known.
+    /// The spans whose replica placement differs from the cluster's settings, in key order; `None`
+    /// while the copy is stale.
     pub fn placements(&self) -> Option<Vec<(Span, Placement)>> {
         if !self.is_fresh() {
             return None;
@@ -370,10 +371,10 @@ impl CatalogStore {
         Some(spans)
     }
 
-    /// Keeps the copy fresh until the store is no longer used by anybody else.
+    /// Refreshes the copy periodically until the caller holds the last reference to the store.
     pub async fn keep_fresh(self: Arc<Self>) {
         while Arc::strong_count(&self) > 1 {
-            // While the node's clock is off it fails each time; that was said once.
+            // While the node's clock is off every refresh would fail, and that was already logged.
             if check_own_clock(self.kv.clock()).is_ok()
                 && let Err(e) = self.refresh().await
             {
@@ -399,7 +400,8 @@ impl CatalogStore {
         }
     }
 
-    /// Whether an older transaction may still commit; revokes those that have not begun to.
+    /// Whether an older transaction may still commit. With `revoke`, revokes those that have not
+    /// begun to.
     fn older_may_commit(&self, version: u64, revoke: bool) -> bool {
         let pins = self.pins.lock();
         let mut may = false;
@@ -426,12 +428,12 @@ pub async fn read(txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
     decode_catalog(rows.iter().map(|(key, value)| (key.as_ref(), value.as_ref())))
 }
 
-/// Where a gateway is marked as absent.
+/// The key of a gateway's absence mark.
 pub(crate) fn mark_key(node: NodeId) -> bytes::Bytes {
     quorate_txn::keys::system_key(SystemClass::AbsentGateways, &node.0.to_be_bytes())
 }
 
-/// Whether this transaction sees a mark of its own gateway. If so, it has ended by removing it.
+/// Whether the transaction sees a mark for its own gateway. If so, it deletes the mark and commits.
 async fn remove_own_mark(txn: &Txn) -> Result<bool, SqlError> {
     let Some(own) = txn.kv().sender().connector().own() else { return Ok(false) };
     if txn.get(vec![mark_key(own)]).await?.iter().all(Option::is_none) {

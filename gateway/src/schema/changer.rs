@@ -1,22 +1,22 @@
 //! Schema changes: a statement's [`DdlOp`] becomes a transaction on the catalog, a barrier on every
-//! gateway, and where an index is new, its backfill.
+//! gateway, and for a new index a backfill.
 //!
-//! Inside a transaction block it is part of the block ([`crate::schema::in_block`]).
+//! Inside a transaction block the change is part of the block ([`crate::schema::in_block`]).
 //!
 //! # `CREATE INDEX`, step by step (rules D1 and D2)
-//! 1. The catalog says the index is *delete-only*: writers who know it take away entries of rows
-//!    that go or change.
-//! 2. The barrier: every gateway knows it, and whoever did not can commit no more.
-//! 3. The same for *write-only*: writers add entries, too. Whoever still goes by the step before
-//!    takes away what they add, so that none stays of a row that is gone.
-//! 4. Rows are read page by page, locked against changes, and the entries that they lack written.
-//! 5. The catalog says the index is *public*: readers use it.
+//! 1. The index becomes *delete-only*: writers that know it delete the entries of rows they delete
+//!    or change.
+//! 2. Barrier: every gateway knows that state, and transactions that did not can no longer commit.
+//! 3. Steps 1 and 2 are repeated for *write-only*: writers also add entries. Transactions still at
+//!    the previous step delete those entries, so none is left for a deleted row.
+//! 4. Rows are read page by page and locked against changes, and their missing entries are written.
+//! 5. The index becomes *public*: readers use it.
 //!
-//! While a node of an older release is there, writers of the table are kept away instead
-//! (*building*), as they are by alterations that look at rows.
+//! While a node runs an older release, the table's writers are blocked instead (*building*), as
+//! they are by alterations that read rows.
 //!
-//! A change that fails half-way (a duplicate) or is canceled takes the index back. If the gateway
-//! dies, another one goes on with it ([`crate::schema::abandoned`]).
+//! A change that fails half-way, for example on a duplicate, or is canceled removes the index. If
+//! the gateway dies, another one resumes the build ([`crate::schema::abandoned`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 use crate::sequences::Sequences;
 
-/// Takes a change back whose statement is given up: others would complete it.
+/// Rolls a change back if its statement is dropped; otherwise another gateway would complete it.
 struct Unfinished(Option<(Arc<SchemaChanger>, Work)>);
 
 impl Drop for Unfinished {
@@ -54,7 +54,7 @@ impl Drop for Unfinished {
     }
 }
 
-/// What `SHOW JOBS` says of a change.
+/// The description of a change in `SHOW JOBS`.
 fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
     let Some(table) = catalog.table_by_id(work.table()) else { return String::new() };
     let name = |name: &str| parts(name).1.to_owned();
@@ -106,19 +106,19 @@ impl SchemaChanger {
         &self.barrier
     }
 
-    /// Carries out a schema change; returns notices for the client.
+    /// Runs a schema change, and returns notices for the client.
     ///
     /// # Errors
-    /// What the statement is refused with; `40003` if its commit is unknown.
+    /// The statement's own errors; `40003` if the outcome of its commit is unknown.
     pub async fn change(self: &Arc<Self>, op: DdlOp) -> Result<Vec<SqlError>, SqlError> {
         self.change_as(op, None, FIRST).await
     }
 
-    /// The same with the names that a database has; without one, those of the whole catalog. It
-    /// is done with the rights of the role, whose is what it makes.
+    /// Like [`Self::change`], with names resolved in the database `home`, or in the whole catalog
+    /// without one. The change runs with the rights of `role`, which owns the new objects.
     ///
     /// # Errors
-    /// As there; `42501`.
+    /// As for [`Self::change`], and `42501`.
     pub async fn change_as(
         self: &Arc<Self>,
         op: DdlOp,
@@ -127,7 +127,7 @@ impl SchemaChanger {
     ) -> Result<Vec<SqlError>, SqlError> {
         let mut op = op;
         if let DdlOp::CreateIndex(new) = &mut op {
-            // Nodes of older releases keep writers away.
+            // With nodes of older releases, the build must block writers.
             new.online = self.cluster.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
         }
         if let DdlOp::DropIndex { names, .. } = &op {
@@ -148,7 +148,7 @@ impl SchemaChanger {
         Ok(notices)
     }
 
-    /// The first step of a `DROP INDEX` that will succeed (rule D1).
+    /// Runs the first step of a `DROP INDEX`, if the statement will succeed (rule D1).
     async fn withdraw(
         &self,
         op: &DdlOp,
@@ -166,7 +166,7 @@ impl SchemaChanger {
         Ok(())
     }
 
-    /// Completes a change that waits for its table's rows, as a job, or takes it back.
+    /// Completes a change that has work to do on its table's rows, as a job, or rolls it back.
     pub(crate) async fn complete(
         self: &Arc<Self>,
         version: u64,
@@ -187,14 +187,14 @@ impl SchemaChanger {
         ended
     }
 
-    /// From a change that waits for the table's rows to one that holds.
+    /// Does the pending work of a change, and publishes the result.
     async fn make_public(
         self: &Arc<Self>,
         version: u64,
         work: Work,
         role: Option<TableId>,
     ) -> Result<Option<SqlError>, SqlError> {
-        // Looked at before the barrier: another builder may take the step meanwhile.
+        // Read before the barrier: another builder may take the step in the meantime.
         let state = self.index_state(work);
         self.barrier.wait_for_all(version.max(self.catalog.current().version())).await?;
         if state == Some(IndexState::DeleteOnly) {
@@ -207,13 +207,13 @@ impl SchemaChanger {
         Ok(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
     }
 
-    /// How far the index of some work has come.
+    /// The state of the index that this work builds.
     pub(crate) fn index_state(&self, work: Work) -> Option<IndexState> {
         let Work::Index(table, index) = work else { return None };
         Some(self.catalog.current().table_by_id(table)?.index(index)?.state)
     }
 
-    /// The change as a transaction on the catalog's rows; tried again when it meets another one.
+    /// Commits a change as a transaction on the catalog's rows, with retries on conflicts.
     pub(crate) async fn commit_change(&self, op: &DdlOp) -> Result<CatalogChange, SqlError> {
         self.commit_change_of(op, None, FIRST).await
     }
@@ -252,14 +252,14 @@ impl SchemaChanger {
         Err(last.unwrap_or_else(|| SqlError::internal("no attempt at the schema change")))
     }
 
-    /// What a statement of a role does to a catalog, with ids that nothing else has.
+    /// Computes the effect of a role's statement on a catalog, with newly allocated ids.
     pub(crate) async fn apply(
         &self,
         op: &DdlOp,
         catalog: &CatalogSnapshot,
         role: TableId,
     ) -> Result<CatalogChange, SqlError> {
-        // Since it was planned, a name may stand for something else.
+        // Since planning, a name may have come to refer to another object.
         op.check_rights(catalog, role)?;
         let mut count = IDS_PER_CHANGE;
         let mut change = loop {
@@ -282,11 +282,12 @@ impl SchemaChanger {
         Ok(change)
     }
 
-    /// Tells every gateway of a change that is committed, for as long as that takes; then what it
-    /// left is deleted. `version`: what no older transaction may commit beside.
+    /// Announces a committed change to every gateway, retrying until that succeeds, and then
+    /// deletes its garbage. `version` is the catalog version below which no transaction may commit.
     ///
-    /// It is committed, so whatever stands in the way is no error of it: a client that hears one
-    /// does it again. One that has waited for long is warned, and nodes are told all the same.
+    /// The change is committed, so a failure here must not be reported as an error: the client
+    /// would repeat the change. After the timeout the client gets a warning, and the announcement
+    /// continues.
     pub(crate) async fn announce(
         self: &Arc<Self>,
         version: Option<u64>,
@@ -300,7 +301,7 @@ impl SchemaChanger {
                 match changer.announce_once(version).await {
                     Ok(()) => {
                         changer.collect(garbage);
-                        // Whoever asked may have gone.
+                        // The caller may have stopped waiting.
                         let _ = sender.send(());
                         return;
                     }
@@ -329,7 +330,7 @@ impl SchemaChanger {
         }
     }
 
-    /// Takes a change back that could not be completed, if it is still under way.
+    /// Rolls back a change that could not be completed, if it is still in progress.
     pub(crate) async fn roll_back(self: &Arc<Self>, work: Work) {
         let op = DdlOp::TakeBack(work);
         match self.commit_change(&op).await {
@@ -344,7 +345,7 @@ impl SchemaChanger {
         }
     }
 
-    /// Deletes keys nobody refers to, in the background: a failure leaves garbage, nothing else.
+    /// Deletes unreferenced keys in the background. A failure only leaves garbage.
     fn collect(self: &Arc<Self>, garbage: Vec<Span>) {
         let changer = self.clone();
         if garbage.is_empty() {
@@ -363,5 +364,5 @@ impl SchemaChanger {
     }
 }
 
-/// Ids that a schema change gets before it is known how many it needs.
+/// The number of ids allocated for a change before its real need is known.
 const IDS_PER_CHANGE: u64 = 64;

@@ -1,4 +1,4 @@
-//! Copies of databases: definitions get new ids, and rows the keys of these.
+//! Copies a database: definitions get new ids, and rows get the corresponding keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +16,11 @@ use crate::backup::definitions::read_definitions;
 use crate::kvclient::Txn;
 
 impl SchemaChanger {
-    /// What a database has to begin with that is a copy of another.
+    /// The writes that fill a new database from its template.
     ///
     /// # Errors
-    /// `3D000` if there is none of this name; `54000` if it has more than a transaction can write.
+    /// `3D000` if the template does not exist; `54000` if it is larger than a transaction can
+    /// write.
     pub(crate) async fn copied_database(
         &self,
         txn: &Txn,

@@ -1,8 +1,8 @@
 //! Marks of gateways that do not answer (rule N5): a row of the system keyspace for each.
 //!
-//! A gateway reads its own mark with the catalog, and gets no right to commit by a catalog that it
-//! has read beside one. It removes the mark and reads again. So once the rights that it had before
-//! the mark are fenced off, schema changes need not ask it for as long as the mark stays.
+//! A gateway reads its own mark together with the catalog, and gets no lease for a catalog that it
+//! read while the mark existed. It deletes the mark and reads again. So once its leases from before
+//! the mark are fenced off, schema changes can skip it for as long as the mark stays.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,13 +16,14 @@ use super::catalog::mark_key;
 use crate::kvclient::{KvClient, Txn};
 use crate::runtime;
 
-/// The first format whose gateways heed their marks.
+/// The first format whose gateways respect their marks.
 pub const FENCING_FORMAT: u32 = 12;
 
-/// A mark whose gateway is fenced off. Before, it is a number that tells it from later marks.
+/// The value of a mark whose gateway is fenced off. Until then the value is a random number that
+/// distinguishes it from later marks.
 const FENCED: &[u8] = b"fenced";
 
-/// Marks as they are stored.
+/// The stored marks by node.
 pub type Marks = BTreeMap<NodeId, Bytes>;
 
 async fn read(txn: &Txn, nodes: &BTreeSet<NodeId>) -> Result<Marks, SqlError> {
@@ -30,7 +31,7 @@ async fn read(txn: &Txn, nodes: &BTreeSet<NodeId>) -> Result<Marks, SqlError> {
     Ok(nodes.iter().zip(values).filter_map(|(node, mark)| Some((*node, mark?))).collect())
 }
 
-/// Those of these nodes that commit nothing before they have read the catalog anew.
+/// The nodes among these that cannot commit before they have read the catalog again.
 pub async fn fenced(
     kv: &Arc<KvClient>,
     nodes: &BTreeSet<NodeId>,
@@ -53,7 +54,8 @@ pub async fn mark(kv: &Arc<KvClient>, nodes: &BTreeSet<NodeId>) -> Result<Marks,
     Ok(marks)
 }
 
-/// What began before these marks is fenced off. That counts for those that have stayed since.
+/// Records that everything begun before these marks is fenced off, for the marks that are
+/// unchanged.
 pub async fn confirm(kv: &Arc<KvClient>, marks: &Marks) -> Result<(), SqlError> {
     let txn = Txn::begin(kv.clone(), true);
     for (node, mark) in read(&txn, &marks.keys().copied().collect()).await? {

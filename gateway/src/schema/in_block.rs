@@ -1,16 +1,15 @@
-//! Schema changes inside a transaction block: their rows of the catalog are written by the
-//! transaction itself, so that they are undone with it, and only its own statements see them before
-//! the commit.
+//! Schema changes inside a transaction block. The transaction itself writes the catalog rows, so
+//! they are rolled back with it, and only its own statements see them before the commit.
 //!
-//! # A table from before the block, whose rows have to be looked at
-//! 1. A change of its own says that the table is *held*. From then on a gateway that knows it
-//!    starts no write to the table.
-//! 2. The barrier: every gateway knows it, and whoever did not can commit no more. The block itself
-//!    goes by the newer catalog, if that differs in nothing else from the one it went by.
-//! 3. The block reads the rows as they are now, whatever its snapshot, and writes entries and the
-//!    definition, which is not held.
-//! 4. Its commit makes all of that the table's. If it is rolled back or its gateway dies, the table
-//!    is let go as an abandoned index is ([`crate::schema::abandoned`]).
+//! # Changing an existing table whose rows must be read
+//! 1. A separate change marks the table as *held*. A gateway that knows this starts no write to the
+//!    table.
+//! 2. Barrier: every gateway knows the hold, and transactions that did not can no longer commit.
+//!    The block itself switches to the newer catalog, if the hold is its only difference.
+//! 3. The block reads the current rows, regardless of its snapshot, and writes the entries and a
+//!    definition without the hold.
+//! 4. Its commit publishes all of that. If it is rolled back or its gateway dies, the table is
+//!    released like an abandoned index ([`crate::schema::abandoned`]).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -37,27 +36,29 @@ const PRIVATE_VERSION: u64 = 1 << 62;
 /// Schema changes of a transaction that has not committed.
 #[derive(Debug, Clone, Default)]
 pub struct PendingSchema {
-    /// What the transaction's own statements go by.
+    /// The catalog that the transaction's own statements use.
     pub catalog: Option<Arc<CatalogSnapshot>>,
-    /// What the others must know of before the change is published.
+    /// The version that other gateways must adopt before the change is acknowledged.
     pub(crate) version: Option<u64>,
     pub(crate) garbage: Vec<Span>,
-    /// Sequences that go on from elsewhere.
+    /// Sequences whose reserved values become invalid.
     pub(crate) sequences: Vec<TableId>,
-    /// Those of them that it has restarted: until it ends they count in its own writes.
+    /// The sequences among them that the transaction restarted. Until it ends, their values are
+    /// kept in its own writes.
     pub(crate) restarted: Vec<TableId>,
-    /// Tables it has made: nobody else can write them.
+    /// Tables that the transaction created, which no other one can write.
     made: BTreeSet<TableId>,
-    /// Indexes with entries of rows that its snapshot may not show: it finds no rows by them.
+    /// Indexes with entries for rows that the snapshot may not show, so the transaction does not
+    /// read through them.
     unread: Vec<(TableId, IndexId)>,
 }
 
-/// Tables that a session lets go.
+/// The pending releases of tables that a session has held.
 #[derive(Debug, Default)]
 pub struct Releases(Mutex<Vec<oneshot::Receiver<()>>>);
 
 impl Releases {
-    /// Takes a change back; after its commit there is nothing to take back.
+    /// Rolls a change back in the background. After a commit this has no effect.
     pub fn spawn(&self, changer: &Arc<SchemaChanger>, work: Work) {
         let (done, release) = oneshot::channel();
         self.0.lock().push(release);
@@ -68,17 +69,17 @@ impl Releases {
         });
     }
 
-    /// Returns when others can write them.
+    /// Waits until other sessions can write the tables again.
     pub async fn done(&self) {
         let under_way = std::mem::take(&mut *self.0.lock());
         for release in under_way {
-            // It ends with or without a word.
+            // A dropped sender also means that the task has ended.
             let _ = release.await;
         }
     }
 }
 
-/// A table that nobody else writes for as long as this lives.
+/// Keeps other transactions from writing a table until dropped.
 pub struct Held {
     changer: Weak<SchemaChanger>,
     table: TableId,
@@ -98,29 +99,29 @@ impl Drop for Held {
 pub struct Block<'a> {
     /// The transaction.
     pub txn: &'a Arc<Txn>,
-    /// The catalog it goes by.
+    /// The pin of the catalog that the transaction uses.
     pub pin: &'a mut Pin,
     /// The schema changes so far.
     pub pending: &'a mut PendingSchema,
-    /// The tables it holds.
+    /// The tables that the transaction holds.
     pub held: &'a mut Vec<Held>,
-    /// What becomes of them when it ends.
+    /// Tracks the release of those tables.
     pub releases: &'a Arc<Releases>,
 }
 
 impl SchemaChanger {
-    /// After the commit of a transaction that changed the schema; a warning for the client if not
-    /// every gateway knows it yet.
+    /// Announces the schema changes of a committed transaction. Returns a warning if some gateways
+    /// do not know them yet.
     pub async fn publish(self: &Arc<Self>, pending: PendingSchema) -> Option<SqlError> {
         self.sequences.invalidate_everywhere(&pending.sequences).await;
         self.announce(pending.version, pending.garbage, ANNOUNCE_TIMEOUT).await
     }
 
-    /// A schema change inside a transaction block; notices for the client, and whether it changed
-    /// anything.
+    /// Runs a schema change inside a transaction block. Returns notices for the client, and whether
+    /// anything changed.
     ///
     /// # Errors
-    /// What the statement is refused with; `40001` if the schema was changed since the block began.
+    /// The statement's own errors; `40001` if the schema was changed since the block began.
     pub async fn change_in_block(
         self: &Arc<Self>,
         mut block: Block<'_>,
@@ -173,13 +174,14 @@ impl SchemaChanger {
         pending.sequences.extend(change.sequences);
         let after = CatalogSnapshot::clone(&Arc::new(read(&txn).await?).of(&home));
         let after = after.without_reading_by(&pending.unread);
-        // Plans are cached by version: what only this transaction sees must not be found by others.
+        // Plans are cached by version, and other sessions must not find the plans for this private
+        // catalog.
         let private = PRIVATE_VERSION | u64::from(runtime::random_i32().cast_unsigned()) << 20;
         pending.catalog = Some(Arc::new(after.as_version(private + version)));
         Ok((change.notices, !change.writes.is_empty()))
     }
 
-    /// What a statement does to the catalog that a transaction sees.
+    /// Computes the effect of a statement on the catalog that a transaction sees.
     async fn apply_in_block(
         &self,
         txn: &Txn,
@@ -191,15 +193,15 @@ impl SchemaChanger {
         Ok((self.apply(op, &catalog, role).await?, catalog))
     }
 
-    /// Keeps everybody else from writing to a table until the block ends; a handle of the
-    /// transaction that sees the rows as they are then.
+    /// Blocks other writers of a table until the block ends. Returns a handle of the transaction
+    /// that sees the current rows.
     async fn hold(
         self: &Arc<Self>,
         block: &mut Block<'_>,
         table: TableId,
     ) -> Result<Arc<Txn>, SqlError> {
         let hold = DdlOp::Hold(table);
-        // Nodes of older releases would write on.
+        // Nodes of older releases would keep writing.
         self.cluster.check_format(hold.format()).await?;
         let _building = self.builds.begin(table);
         let change = self.commit_change(&hold).await?;
@@ -212,11 +214,11 @@ impl SchemaChanger {
             return Err(overtaken());
         }
         block.txn.use_catalog(pin.right());
-        // The barrier would wait for our own.
+        // The barrier would wait for our own old pin.
         *block.pin = pin;
         self.barrier.wait_for_all(change.version).await?;
         let txn = Arc::new(block.txn.seeing_now());
-        // What it has written of the catalog was written beside nothing but this.
+        // The hold is the only catalog change that is concurrent with the block's own.
         txn.wrote_now(&catalog_span());
         let catalog = read(&txn).await?;
         let free = DdlOp::TakeBack(Work::Held(table));

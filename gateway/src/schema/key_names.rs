@@ -1,5 +1,5 @@
-//! What distribution must be told of SQL: names of keys for DETAIL lines, and scan programs over
-//! rows that a transaction's own writes were laid over.
+//! The services that the key-value layer needs from SQL: names of keys for DETAIL lines, and scan
+//! programs over rows that are overlaid with a transaction's own writes.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -13,19 +13,19 @@ use quorate_planner::program::ProgramEngine;
 use super::catalog::{CatalogStore, overtaken};
 use crate::kvclient::{History, SqlSide};
 
-/// Names keys by the newest catalog known here.
+/// Names keys using the newest catalog known here.
 pub struct CatalogNames {
     catalog: OnceLock<Weak<CatalogStore>>,
     gc_window: Duration,
 }
 
 impl CatalogNames {
-    /// Tables whose window is not said keep old versions readable for so long.
+    /// `gc_window` is how long tables without a window of their own keep old versions readable.
     pub fn new(gc_window: Duration) -> Self {
         Self { catalog: OnceLock::new(), gc_window }
     }
 
-    /// Goes by this catalog from now on.
+    /// Uses this catalog from now on.
     pub fn follow(&self, catalog: &Arc<CatalogStore>) {
         self.catalog.get_or_init(|| Arc::downgrade(catalog));
     }
@@ -70,7 +70,7 @@ impl SqlSide for CatalogNames {
     }
 }
 
-/// Runs an encoded program over rows in scan order; also says whether it wants more.
+/// Runs an encoded program over rows in scan order. Also returns whether it needs more rows.
 pub fn run_bytes(program: &[u8], rows: &[(Bytes, Bytes)]) -> Result<(Bytes, bool), SqlError> {
     let mut run = ProgramEngine::new().start(program)?;
     let mut go_on = true;

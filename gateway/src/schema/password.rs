@@ -10,7 +10,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use super::changer::SchemaChanger;
 use crate::pg::scram;
 
-/// What the catalog stores for the password in a statement. An empty one clears the password.
+/// The value that the catalog stores for a statement's password. An empty one clears the password.
 ///
 /// # Errors
 /// `0A000` for an MD5 hash.
@@ -32,7 +32,7 @@ pub(crate) fn notice(op: &DdlOp) -> Option<SqlError> {
 }
 
 impl SchemaChanger {
-    /// Sets the first role's password unless there is one; whether it did.
+    /// Sets the first role's password unless it has one. Returns whether it did.
     ///
     /// # Errors
     /// The change of the catalog failed.

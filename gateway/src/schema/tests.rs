@@ -1,5 +1,5 @@
-//! Schema changes beside running transactions: who is asked, who is waited for, who is fenced off,
-//! and what becomes of an index that nobody builds any more.
+//! Schema changes with concurrent transactions: which nodes are asked, waited for or fenced off,
+//! and what happens to an abandoned index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ struct Cluster {
     gateway: Arc<Gateway>,
 }
 
-/// The first node leads everything; the gateway's address book knows some of them.
+/// The first node leads all ranges; the gateway's address book has only the `known` nodes.
 fn cluster(count: u64, known: &[u64]) -> Cluster {
     let physical = TestClock::new();
     let clock = Arc::new(NodeClock::new(physical.clone(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
@@ -92,7 +92,7 @@ fn ddl(sql: &str) -> DdlOp {
 }
 
 impl Cluster {
-    /// Writes a change of the catalog as a gateway does that dies right after it.
+    /// Commits a catalog change like a gateway that dies right afterwards.
     async fn change_and_die(&self, op: &DdlOp) {
         let kv = self.gateway.kv();
         let txn = Txn::begin(kv.clone(), true);
@@ -131,8 +131,8 @@ async fn a_node_that_has_just_joined_is_asked_too() {
     assert_eq!(*cluster.nodes[&2].barriers.lock(), [1]);
 }
 
-/// A commit that began by an older catalog may still lie in a log when its gateway cannot be
-/// asked: the ranges refuse it once the barrier is over (P6), and nothing that began later.
+/// A commit begun with an older catalog may still be in a log while its gateway is unreachable.
+/// After the barrier the ranges refuse it (P6), but not commits that began later.
 #[tokio::test]
 async fn a_gateway_that_does_not_answer_is_fenced_off() {
     let cluster = cluster(2, &[1, 2]);
@@ -165,8 +165,8 @@ async fn a_gateway_that_does_not_answer_is_fenced_off() {
     cluster.gateway.commit(&cluster.writer("a"), &pin).await.unwrap();
 }
 
-/// A node is fenced off after one change and misses the next; then it may commit again.
-/// Whether it is told of the third.
+/// A node is fenced off after one change, misses the next, and then may commit again. Returns
+/// whether it is asked for the third barrier.
 async fn is_asked_after_its_absence() -> bool {
     let cluster = cluster(2, &[1, 2]);
     let away = &cluster.nodes[&2];
@@ -190,7 +190,7 @@ async fn a_gateway_that_is_fenced_off_is_not_asked_until_it_is_back() {
     assert!(!is_asked_after_its_absence().await, "the planted mistake is found");
 }
 
-/// N5: it has had new rights since the first mark, which the fence for that mark does not end.
+/// N5: the node got new leases after the first mark, which the fence for that mark does not end.
 #[tokio::test]
 async fn a_fence_does_not_count_for_a_later_mark() {
     let cluster = cluster(2, &[1, 2]);
@@ -225,7 +225,7 @@ async fn another_gateway_goes_on_with_an_index_whose_builder_died() {
     assert!(gateway.catalog().current().index("i").is_some());
 }
 
-/// What storage a table had can be told for as long as its rows are kept.
+/// A table's earlier storage can be determined for as long as its rows are kept.
 #[tokio::test]
 async fn the_catalog_is_kept_for_as_long_as_any_table() {
     let cluster = cluster(1, &[1]);
@@ -250,7 +250,7 @@ const NOT_YET: Duration = Duration::from_secs(3);
 const SOON: Duration = Duration::from_secs(20);
 
 /// P6: after `40003` a copy of the commit may still be admitted, so the barrier waits until the
-/// anchor has said how it ended.
+/// anchor has reported the outcome.
 #[tokio::test]
 async fn a_commit_that_ended_unknown_holds_off_a_schema_change_until_it_is_settled() {
     let cluster = cluster(1, &[1]);
@@ -270,7 +270,7 @@ async fn a_commit_that_ended_unknown_holds_off_a_schema_change_until_it_is_settl
     runtime::within(SOON, store.barrier(1)).await.expect("it is settled").unwrap();
 }
 
-/// The same when the client has gone in the middle of the commit.
+/// The barrier also waits if the client disconnected in the middle of the commit.
 #[tokio::test]
 async fn a_commit_that_nobody_waits_for_holds_off_a_schema_change() {
     let cluster = cluster(1, &[1]);
@@ -288,8 +288,8 @@ async fn a_commit_that_nobody_waits_for_holds_off_a_schema_change() {
     runtime::within(SOON, store.barrier(1)).await.expect("it has ended").unwrap();
 }
 
-/// A gateway that no barrier reaches may read the newest catalog all the same: that must not
-/// prolong what its older transactions may do.
+/// A gateway that no barrier reaches may still read the newest catalog, which must not extend the
+/// rights of its older transactions.
 #[tokio::test]
 async fn a_newer_catalog_does_not_prolong_the_right_of_an_older_pin() {
     let cluster = cluster(1, &[1]);
@@ -307,7 +307,7 @@ async fn a_newer_catalog_does_not_prolong_the_right_of_an_older_pin() {
     store.pin().begin_commit().unwrap();
 }
 
-/// An index whose builder is gone keeps writers away for ever, unless somebody takes it back.
+/// An index whose builder is gone would block writers forever unless it is rolled back.
 #[tokio::test]
 async fn an_index_that_nobody_builds_is_taken_back() {
     let cluster = cluster(2, &[1, 2]);
@@ -320,7 +320,7 @@ async fn an_index_that_nobody_builds_is_taken_back() {
     gateway.schema.check_abandoned(&mut orphans).await;
     assert_eq!(cluster.building(), 1, "its builder may not have said so yet");
     let minute = Duration::from_secs(60);
-    // While somebody builds, here or elsewhere, it stays.
+    // The index stays while any gateway is building it.
     let here = gateway.builds.begin(table);
     cluster.physical.advance(minute);
     gateway.schema.check_abandoned(&mut orphans).await;
@@ -338,7 +338,8 @@ async fn an_index_that_nobody_builds_is_taken_back() {
     assert!(gateway.builds.tables().is_empty());
 }
 
-/// D1: who still reads by an index must not meet rows of those who keep it no more.
+/// D1: a transaction that still reads an index must not meet rows of writers that no longer
+/// maintain it.
 #[tokio::test]
 async fn an_index_is_dropped_in_two_steps_and_others_take_the_second() {
     let cluster = cluster(1, &[1]);

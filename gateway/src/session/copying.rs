@@ -1,4 +1,4 @@
-//! `COPY` between a client and the executor: a file in pieces, in one direction or the other.
+//! Streams the data of a `COPY` between the client and the executor, in either direction.
 
 use quorate_planner::copy::options::{CopyOptions, FileFormat};
 use quorate_planner::copy::write::RowWriter;
@@ -11,13 +11,14 @@ use crate::executor::interrupt::timed_out;
 use crate::executor::{Copying, Incoming, RowSource};
 
 impl Session {
-    /// Carries a `COPY` out; its tag.
+    /// Runs a `COPY` and returns its command tag.
     pub(super) async fn copy<O: Output>(
         &mut self,
         copying: Copying,
         out: &mut O,
     ) -> Result<String, Failure> {
-        // What was put out before is sent: the client has to hear of its turn.
+        // Earlier output can no longer be held back: the client must receive the start of the
+        // `COPY`.
         self.held = None;
         self.put_asides(out)?;
         let rows = match copying {

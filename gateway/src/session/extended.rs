@@ -81,7 +81,7 @@ impl Session {
             }
         } else {
             self.executor.recorder.resume_statement();
-            // Each portion has the whole time.
+            // Each portion gets the full statement timeout.
             self.restart_deadline();
         }
         let from = out.mark();
@@ -99,7 +99,7 @@ impl Session {
             let tag = portal.tag.clone().unwrap_or_else(|| format!("SELECT {sent}"));
             changed = changed.max(counted(&tag));
             out.put(Answer::Complete(tag))?;
-            // Only what the next `Sync` commits may still be taken back.
+            // Only answers that the next `Sync` commits may still be retracted.
             let held = self.held.filter(|held| out.length_since(*held).is_some());
             self.held = self.executor.txn.is_implicit().then(|| held.unwrap_or(mark));
         } else {
@@ -111,9 +111,9 @@ impl Session {
                 let given = self.given(out, from);
                 self.remember(&portal.prepared, idle, params, &portal.formats, given);
             }
-            // A portal that had given everything gives nothing more.
+            // An exhausted portal returns nothing more.
             (false, true) if sent == 0 => {}
-            // In portions: not to be compared.
+            // Results fetched in portions cannot be compared, so the block cannot be retried.
             _ => self.block = None,
         }
         self.portals.put_portal(name, portal);
@@ -127,7 +127,7 @@ impl Session {
         in_portions: bool,
         out: &mut O,
     ) -> Result<bool, Failure> {
-        // It ends with what is undone of what it may have seen.
+        // The portal is closed by a rollback of anything that it may have seen.
         portal.savepoints = self.executor.txn.savepoints_set();
         let (prepared, params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
         match self.run(&prepared, params, in_portions, out).await? {

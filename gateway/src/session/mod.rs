@@ -1,15 +1,15 @@
-//! A client's session: the one way in for what it asks for, whatever it speaks.
+//! A client's session: the single entry point for its requests, whatever the transport.
 //!
-//! [`Session::execute`] takes a [`Request`] and puts the answers into an [`Output`]. It holds
-//! prepared statements and [`portals`], runs statements by the [`crate::executor`], commits what is
-//! a transaction of its own, and runs again what lost a race ([`retry`], `statement_retry`,
+//! [`Session::execute`] takes a [`Request`] and puts the answers into an [`Output`]. The session
+//! holds prepared statements and [`portals`], runs statements with the [`crate::executor`], commits
+//! implicit transactions, and retries after conflicts ([`retry`], `statement_retry`,
 //! `transaction_retry`).
 //!
-//! Two promises shape it:
-//! * **No false success.** Outside a transaction block the end of a statement is held in the output
-//!   until its implicit transaction has committed; if that fails it is taken back and the error
-//!   takes its place. Not in a pipeline with more answers before its `Sync` than the output holds:
-//!   the `Sync` has the error.
+//! It gives two guarantees:
+//! * **No false success.** Outside a transaction block the completion of a statement is held in the
+//!   output until its implicit transaction has committed; if the commit fails, the error replaces
+//!   it. The exception is a pipeline with more answers before its `Sync` than the output holds:
+//!   there the `Sync` reports the error.
 //! * **A slow client waits, the node does not grow.** Rows go to the output as batches arrive, and
 //!   the next batch is asked for when they are written out.
 
@@ -48,65 +48,66 @@ use transaction_retry::ReplayLog;
 
 pub use crate::executor::interrupt::{ended_by_another, node_stops};
 
-/// What a client asks for.
+/// A client's request.
 #[derive(Debug)]
 pub enum Request<'a> {
-    /// A text, whose statements are run one after the other (simple query).
+    /// A simple query: a text whose statements run in order.
     Text(&'a str),
-    /// Keeps a statement under a name.
+    /// Prepares a statement under a name.
     Prepare {
         /// The name; empty for the unnamed one.
         name: String,
         /// The statement.
         text: &'a str,
-        /// Types of its parameters as far as they are told, by OID.
+        /// The OIDs of the parameter types that the client specifies.
         types: &'a [u32],
     },
-    /// Makes a portal.
+    /// Creates a portal.
     Bind(Binding),
-    /// What parameters and columns a statement has.
+    /// Describes the parameters and columns of a statement.
     DescribeStatement(&'a str),
-    /// What columns a portal has.
+    /// Describes the columns of a portal.
     DescribePortal(&'a str),
     /// Runs a portal, or fetches more of it.
     Execute {
-        /// Its name.
+        /// The portal's name.
         portal: String,
-        /// Rows to give at most.
+        /// The most rows to return.
         rows_max: usize,
     },
-    /// Forgets a statement.
+    /// Closes a statement.
     CloseStatement(&'a str),
-    /// Forgets a portal.
+    /// Closes a portal.
     ClosePortal(&'a str),
-    /// Ends what came since the last one: outside a block it is committed.
+    /// Ends a pipeline; outside a block, its statements are committed.
     Sync,
 }
 
 /// A client's session.
 ///
 /// # Invariants
-/// * `held` is a place in the output from which on nothing was sent.
+/// * No output after the mark `held` has been sent.
 pub struct Session {
     executor: Executor,
     portals: Portals,
-    /// Somebody wants the running statement to be cancelled.
+    /// Signals a request to cancel the running statement.
     cancelled: Arc<Notify>,
     stopping: Stopping,
     held: Option<Mark>,
-    /// The statement of the extended protocol that is the open transaction.
+    /// The extended-protocol statement that forms the open implicit transaction.
     replay: Option<Replay>,
-    /// The open block, if it can be run again.
+    /// The log of the open block, if it can be retried.
     block: Option<ReplayLog>,
-    /// The statement that runs is a transaction of its own, and is run again if it loses a race.
+    /// The running statement is an autocommit statement that is retried after a conflict.
     can_repeat: bool,
-    /// It has lost one.
+    /// The running statement has had a conflict.
     lost_a_race: bool,
-    /// What runs is a text,
+    /// A simple query is running.
     is_text: bool,
-    /// and one of several statements of it.
+    /// The simple query has several statements.
     in_list: bool,
-    /// The time of the next statement goes on: it was just planned, or it is run again.
+    /// The next statement keeps the current deadline, because it was just planned or is being
+    /// retried.
     keeps_deadline: bool,
 }
 
@@ -114,7 +115,7 @@ impl Session {
     /// Opens a session for a client.
     ///
     /// # Errors
-    /// `3D000` for a database that does not exist, `22023` and others for its settings.
+    /// `3D000` for a database that does not exist, `22023` and others for invalid settings.
     pub fn open(gateway: Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
         let stopping = gateway.stop.stopping();
         Ok(Self {
@@ -133,26 +134,26 @@ impl Session {
         })
     }
 
-    /// By which it is known to others, and cancelled.
+    /// Adopts the registration by which others see and cancel the session.
     pub fn registered(&mut self, own: &Registration, address: Option<SocketAddr>) {
         self.executor.registered(own, address);
         self.cancelled = own.cancelled.clone();
     }
 
-    /// What others see of it.
+    /// The session's activity, as others see it.
     pub fn activity(&self) -> &Arc<Activity> {
         &self.executor.client.activity
     }
 
-    /// Settings that the client is told at the start and when they change.
+    /// The settings that are sent to the client at startup and when they change.
     pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
         self.executor.settings.reported()
     }
 
-    /// Tells the client what other sessions have said.
+    /// Sends the received notifications to the client.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The output cannot be written.
     pub fn put_notifications(&self, out: &mut impl Output) -> io::Result<()> {
         self.executor
             .channels
@@ -161,7 +162,7 @@ impl Session {
             .try_for_each(|notification| out.put(Answer::Notification(notification)))
     }
 
-    /// What tells that they have said something.
+    /// The listener to wait on for notifications.
     pub fn listener(&self) -> Option<Arc<Listener>> {
         self.executor.channels.listener()
     }
@@ -171,23 +172,23 @@ impl Session {
         self.executor.txn.in_block() || self.executor.txn.is_implicit()
     }
 
-    /// Whether answers may still be taken back.
+    /// Whether buffered answers may still be retracted.
     pub fn holds_back(&self, out: &impl Output) -> bool {
         self.held.is_some_and(|held| out.length_since(held).is_some())
     }
 
-    /// Longest the session may wait for its client now, and the error after it.
+    /// How long the session may currently wait for its client, and the error on timeout.
     pub fn idle_timeout(&self) -> Option<(Duration, SqlError)> {
         let limit = self.executor.idle_timeout()?;
         Some((limit, idle_too_long(self.executor.txn.in_block())))
     }
 
-    /// Carries out a request.
+    /// Executes a request.
     ///
     /// # Errors
-    /// Of a text or `Sync` the client is told in the output, and only what ends the session is an
-    /// error here. Of others it is told by [`Session::report`], and what follows up to `Sync` is to
-    /// be skipped.
+    /// Errors of a simple query or `Sync` go to the output, and only those that end the session are
+    /// returned. For other requests the caller reports the error with [`Session::report`] and skips
+    /// everything up to `Sync`.
     pub async fn execute<O: Output>(
         &mut self,
         request: Request<'_>,
@@ -211,7 +212,7 @@ impl Session {
             }
             Request::DescribeStatement(name) => self.portals.describe_statement(name, out),
             Request::DescribePortal(name) => match self.executor.cursors.columns(name) {
-                // What DECLARE makes is a portal, too.
+                // A declared cursor is a portal too.
                 Some(columns) => Ok(out.put(Answer::Columns(&columns, &[]))?),
                 None => self.portals.describe_portal(name, out),
             },
@@ -228,7 +229,7 @@ impl Session {
                 Ok(out.put(Answer::Closed)?)
             }
             Request::Sync => {
-                // The commit is no part of the statement before it.
+                // The commit is not part of the preceding statement.
                 self.activity().set_cancelled(false);
                 self.restart_deadline();
                 let done = Box::pin(self.end_repeatable(out)).await;
@@ -237,10 +238,10 @@ impl Session {
         }
     }
 
-    /// Tells the client of an error. An open block has failed.
+    /// Sends an error to the client, and marks an open block as failed.
     ///
     /// # Errors
-    /// Nobody takes the answers any more.
+    /// The output is closed.
     pub fn report(&mut self, error: &SqlError, out: &mut impl Output) -> io::Result<()> {
         self.executor.statement_failed(error);
         let redacted = self.executor.redact(error);
@@ -248,11 +249,11 @@ impl Session {
         out.put(Answer::Error(&redacted))
     }
 
-    /// The last words. What is open is rolled back before, whether the client gets them or not, and
-    /// what it was to answer is taken back.
+    /// Sends a fatal error. The open transaction is rolled back first, whether or not the client
+    /// receives the error, and its held answers are retracted.
     ///
     /// # Errors
-    /// Nobody takes the answers any more.
+    /// The output is closed.
     pub async fn end<O: Output>(&mut self, why: &SqlError, out: &mut O) -> io::Result<()> {
         self.portals = Portals::default();
         self.executor.txn.leave();
@@ -263,7 +264,7 @@ impl Session {
         out.flush().await
     }
 
-    /// Notices and changed settings go out before what comes next.
+    /// Sends pending notices and changed settings.
     fn put_asides(&mut self, out: &mut impl Output) -> io::Result<()> {
         for notice in self.executor.take_notices() {
             out.put(Answer::Notice(&notice))?;
@@ -274,8 +275,7 @@ impl Session {
         Ok(())
     }
 
-    /// Commits what an implicit transaction has gathered; what was held back goes out or is taken
-    /// back.
+    /// Commits the implicit transaction, and releases or retracts the held answers.
     async fn end_implicit(&mut self, out: &mut impl Output) -> Result<(), Failure> {
         let result = self.executor.finish_implicit().await;
         let held = self.held.take();
@@ -310,7 +310,7 @@ impl Session {
         Ok(out.flush().await?)
     }
 
-    /// What `DEALLOCATE`, `DISCARD ALL` and `ROLLBACK TO` asked for.
+    /// Closes the statements and portals that `DEALLOCATE`, `DISCARD ALL` or `ROLLBACK TO` ended.
     fn forget_statements(&mut self) {
         if let Some(savepoint) = self.executor.txn.take_undone_since() {
             self.portals.drop_portals_since(savepoint);
@@ -320,7 +320,7 @@ impl Session {
         }
     }
 
-    /// Makes a statement ready to run; an `EXECUTE` is the statement it names.
+    /// Prepares a statement. An `EXECUTE` resolves to the statement it names.
     async fn prepare(
         &mut self,
         statement: Statement,
@@ -334,7 +334,7 @@ impl Session {
         self.executor.prepare_described(statement, oids).await
     }
 
-    /// Keeps what a `PREPARE` names, and looks whether there is what a `DEALLOCATE` names.
+    /// Stores the statement of a `PREPARE`, or checks that the one named by a `DEALLOCATE` exists.
     async fn name_statement(&mut self, prepared: &PreparedStatement) -> Result<(), SqlError> {
         match prepared.kind() {
             StatementKind::Deallocate(Some(name))
@@ -355,7 +355,7 @@ impl Session {
         }
     }
 
-    /// From now on it may take as long as a statement may.
+    /// Restarts the statement timeout.
     fn restart_deadline(&mut self) {
         self.executor
             .client
@@ -363,25 +363,25 @@ impl Session {
             .set_timeout(self.executor.settings.cached().statement_timeout);
     }
 
-    /// What is left of that time.
+    /// The time until the statement timeout.
     fn time_left(&self) -> Option<Duration> {
         self.executor.client.interrupts.time_left()
     }
 
-    /// What was about the statement before is not about the next: a request to cancel that came too
-    /// late, its time, that it was to be run again.
+    /// Resets the state of the previous statement: a late cancel request, its deadline and its
+    /// retry flags.
     fn forget_last(&mut self) -> Result<(), SqlError> {
         (self.keeps_deadline, self.can_repeat, self.lost_a_race) = (false, false, false);
         self.activity().set_cancelled(false);
         let _ = futures::FutureExt::now_or_never(self.cancelled.notified());
-        // It may have been woken for this.
+        // The discarded wake-up may have been for a shutdown.
         match self.stopping.has_reached(Stage::Ending) {
             true => Err(node_stops()),
             false => Ok(()),
         }
     }
 
-    /// Runs a statement, to be cancelled unless it decides a transaction.
+    /// Runs a statement, which can be cancelled unless it decides a transaction.
     async fn run(
         &mut self,
         prepared: &Arc<PreparedStatement>,
@@ -404,11 +404,11 @@ impl Session {
         if prepared.decides_transaction() {
             let outcome = self.executor.run(prepared, params, situation).await?;
             if let StatementKind::Commit(true) | StatementKind::Rollback(true) = prepared.kind() {
-                // They are of the transaction that has ended.
+                // The portals belong to the transaction that has ended.
                 self.portals.drop_portals();
             }
             if !self.executor.txn.is_implicit() {
-                // What it had to answer holds.
+                // The held answers are final now.
                 self.held = None;
             }
             return Ok(outcome);
@@ -430,7 +430,7 @@ impl Session {
         self.executor.client.interrupts.why_cancelled()
     }
 
-    /// Sends up to `limit` rows; says how many, and whether that was all.
+    /// Sends up to `limit` rows. Returns their number, and whether the result is exhausted.
     async fn send_rows<O: Output>(
         &mut self,
         rows: &mut RowSource,
@@ -466,9 +466,9 @@ impl Session {
         Ok((sent, exhausted))
     }
 
-    /// Writes rows out, unless their statement is cancelled or its time is over: rows may come
-    /// faster than anybody looks, and a client may take them slowly. Whatever is half written then
-    /// is finished before the error follows it.
+    /// Flushes rows unless the statement is cancelled or has timed out. The check is needed here
+    /// because rows may arrive without any wait, and a client may read slowly. A half-written
+    /// message is completed before the error follows.
     async fn flush_rows<O: Output>(&mut self, out: &mut O) -> Result<(), Failure> {
         let cancelled = self.cancelled.clone();
         let left = self.time_left();
@@ -491,7 +491,7 @@ fn duplicate(name: &str) -> SqlError {
     )
 }
 
-/// Waits until the time is over, for ever if there is no limit.
+/// Waits for the timeout, or forever if there is none.
 pub async fn passed(limit: Option<Duration>) {
     match limit {
         Some(limit) => runtime::pause(limit).await,
@@ -507,22 +507,22 @@ fn idle_too_long(in_block: bool) -> SqlError {
     SqlError::new(sqlstate, format!("terminating connection due to {which} timeout"))
 }
 
-/// Whether nothing can follow it.
+/// Whether an error terminates the session.
 pub fn ends_session(error: &SqlError) -> bool {
     [SqlState::ADMIN_SHUTDOWN, SqlState::CONNECTION_FAILURE].contains(&error.sqlstate)
 }
 
-/// The client has left.
+/// The I/O error for a disconnected client.
 fn closed() -> io::Error {
     io::Error::from(io::ErrorKind::ConnectionReset)
 }
 
-/// What it has waited for is somebody else's.
+/// The error that stops a statement whose client has disconnected, freeing what it waited for.
 fn client_gone() -> SqlError {
     SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost")
 }
 
-/// Rows of which a command's tag tells: `INSERT 0 5`.
+/// The row count in a command tag such as `INSERT 0 5`.
 fn counted(tag: &str) -> usize {
     tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)
 }

@@ -1,4 +1,4 @@
-//! Where the answers of a session go: the wire of a client, or a plain list.
+//! The destination of a session's answers: a client's connection, or a list in memory.
 
 use std::future::Future;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,18 +13,18 @@ use quorate_planner::types::{Format, PgType, encode_cell};
 use crate::executor::{Notice, OutColumn, Status};
 use crate::notifications::Notification;
 
-/// One answer, rows apart.
+/// An answer other than a row.
 #[derive(Debug)]
 pub enum Answer<'a> {
-    /// A statement is kept.
+    /// A statement was prepared.
     Parsed,
-    /// A portal is made.
+    /// A portal was created.
     Bound,
-    /// A statement or portal is forgotten.
+    /// A statement or portal was closed.
     Closed,
     /// Types of a statement's parameters.
     Parameters(&'a [PgType]),
-    /// The columns of the rows to come, and how each travels.
+    /// The columns of the following rows, and the format of each.
     Columns(&'a [OutColumn], &'a [Format]),
     /// There will be no rows.
     NoRows,
@@ -34,53 +34,53 @@ pub enum Answer<'a> {
     Suspended,
     /// A statement has ended.
     Complete(String),
-    /// A file follows, in binary or as text.
+    /// `COPY` data follows, in binary or as text.
     CopyOut {
-        /// Columns of its rows.
+        /// The number of columns.
         columns: usize,
-        /// Its format.
+        /// Whether the format is binary.
         binary: bool,
     },
-    /// It has ended.
+    /// The `COPY` data has ended.
     CopyDone,
-    /// A file is expected.
+    /// The server expects `COPY` data.
     CopyIn {
-        /// Columns of its rows.
+        /// The number of columns.
         columns: usize,
-        /// Its format.
+        /// Whether the format is binary.
         binary: bool,
     },
-    /// Something beside the result.
+    /// A notice or warning.
     Notice(&'a Notice),
-    /// What another session has said.
+    /// A notification from `NOTIFY`.
     Notification(&'a Notification),
-    /// The value of a setting that clients follow.
+    /// The new value of a reported setting.
     Setting(String, String),
     /// A statement has failed.
     Error(&'a SqlError),
     /// The session ends.
     Fatal(&'a SqlError),
-    /// The next request may come.
+    /// The session is ready for the next request.
     Ready(Status),
 }
 
-/// A place in the output.
+/// A position in the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark {
-    /// How often the output was sent before.
+    /// The number of earlier flushes.
     pub flushes: u64,
-    /// What was gathered since.
+    /// The offset in the output since the last flush.
     pub at: usize,
 }
 
-/// What a client sends when a file is expected.
+/// A message from the client during `COPY FROM`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Piece {
-    /// More of it.
+    /// More data.
     Bytes(Bytes),
-    /// It is complete.
+    /// The end of the data.
     End,
-    /// The client gives up, for this reason.
+    /// The client aborts, for this reason.
     Failed(String),
     /// A message of another kind.
     Other(u8),
@@ -88,13 +88,13 @@ pub enum Piece {
     Closed,
 }
 
-/// Takes the answers of a session, and gives the files that it asks for. Answers are gathered, and
-/// can be taken back until they are sent.
+/// Receives the answers of a session, and supplies its `COPY` input. Answers are buffered, and can
+/// be retracted until they are sent.
 pub trait Output: Send + Sync {
     /// Appends an answer.
     ///
     /// # Errors
-    /// It cannot be written in the form of this output.
+    /// The answer cannot be encoded for this output.
     fn put(&mut self, answer: Answer<'_>) -> io::Result<()>;
 
     /// Appends a row.
@@ -108,28 +108,28 @@ pub trait Output: Send + Sync {
         columns: &[(PgType, Format)],
     ) -> Result<(), SqlError>;
 
-    /// Appends a piece of a file.
+    /// Appends `COPY` data.
     fn copy(&mut self, bytes: &[u8]);
 
-    /// The next piece of a file from the client.
+    /// The next `COPY` message from the client.
     fn copied(&mut self) -> impl Future<Output = io::Result<Piece>> + Send;
 
-    /// The end of what was gathered.
+    /// The current end of the output.
     fn mark(&self) -> Mark;
 
-    /// Takes back what was put since a mark; `false` if some of it was sent already.
+    /// Retracts the output since a mark; `false` if some of it was already sent.
     fn back_to(&mut self, mark: Mark) -> bool;
 
-    /// How long the answers since a mark are; `None` if some of them were sent already.
+    /// The length of the output since a mark; `None` if some of it was already sent.
     fn length_since(&self, mark: Mark) -> Option<usize>;
 
-    /// A number that equal answers have since a mark.
+    /// A digest of the output since a mark, which is equal for equal answers.
     fn digest_since(&self, mark: Mark) -> Option<u64>;
 
-    /// Whether so much has gathered that it should be sent.
+    /// Whether enough output is buffered that it should be sent.
     fn is_full(&self) -> bool;
 
-    /// Sends what was gathered; waits while the client is slow.
+    /// Sends the buffered output, waiting for a slow client.
     fn flush(&mut self) -> impl Future<Output = io::Result<()>> + Send;
 
     /// Whether the client is known to have left.
@@ -139,14 +139,14 @@ pub trait Output: Send + Sync {
     fn gone(&self) -> impl Future<Output = ()> + Send;
 }
 
-/// What a [`Buffer`] holds.
+/// An entry of a [`Buffer`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Given {
     /// A row, its values as texts.
     Row(Vec<Option<String>>),
     /// The tag of a statement that has ended.
     Complete(String),
-    /// Something beside the result: severity and message.
+    /// A notice: its severity and message.
     Notice(&'static str, String),
 }
 
@@ -162,15 +162,15 @@ pub struct Buffer {
 }
 
 impl Buffer {
-    /// One that counts as sent what exceeds this number of answers.
+    /// Creates a buffer that treats its content as sent once it exceeds this number of answers.
     pub fn new(full_at: usize) -> Self {
         Self { given: Vec::new(), error: None, flushes: 0, sent: 0, full_at }
     }
 
-    /// What was given; the error if a statement has failed.
+    /// Returns the answers.
     ///
     /// # Errors
-    /// That one.
+    /// The error of the last statement that failed.
     pub fn into_given(self) -> Result<Vec<Given>, SqlError> {
         match self.error {
             Some(error) => Err(error),

@@ -17,7 +17,7 @@ use super::output::{Answer, Output};
 use super::transaction_retry::size_of_params;
 use crate::executor::{Params, PreparedStatement, RowSource};
 
-/// Larger parameters are not kept to run a statement again.
+/// The largest parameters that are kept for retrying a statement.
 const PARAMS_BYTES_MAX: usize = 1 << 20;
 
 /// Named statements and portals; the empty name is the unnamed one.
@@ -27,70 +27,70 @@ pub struct Portals {
     portals: HashMap<String, Portal>,
 }
 
-/// What a client binds to a prepared statement.
+/// The arguments of a `Bind` message.
 #[derive(Debug, Default)]
 pub struct Binding {
     /// The name of the portal.
     pub portal: String,
     /// The name of the statement.
     pub statement: String,
-    /// How the parameters travel: none is text, one is for all.
+    /// The parameter formats: none means text, and a single one applies to all.
     pub parameter_formats: Vec<i16>,
     /// The parameters; `None` is NULL.
     pub parameters: Vec<Option<Bytes>>,
-    /// How the columns of the result shall travel.
+    /// The requested formats of the result columns.
     pub result_formats: Vec<i16>,
-    /// What the texts within binary parameters are in, if that is not UTF-8.
+    /// The encoding of text inside binary parameters, if it is not UTF-8.
     pub encoding: Option<TextEncoding>,
 }
 
 /// A bound statement, perhaps half fetched.
 pub struct Portal {
-    /// Its statement.
+    /// The statement.
     pub prepared: Arc<PreparedStatement>,
-    /// Its parameters, until it runs.
+    /// The parameters, until the portal runs.
     pub params: Params,
-    /// How each result column travels.
+    /// The format of each result column.
     pub formats: Vec<Format>,
-    /// What is left to fetch, once it ran.
+    /// The remaining rows, once the portal has run.
     pub rows: Option<RowSource>,
-    /// The tag of a command, once it ran.
+    /// The command tag, once the portal has run.
     pub tag: Option<String>,
     /// Rows sent so far.
     pub sent: usize,
-    /// How many savepoints its session had set when it was bound.
+    /// The number of savepoints that the session had set when the portal was bound.
     pub savepoints: u64,
 }
 
 impl Portal {
-    /// Whether it has not run yet.
+    /// Whether the portal has not run yet.
     pub fn is_fresh(&self) -> bool {
         self.rows.is_none() && self.tag.is_none()
     }
 }
 
-/// What a portal is made of, to be made again.
+/// The inputs of a portal, kept to recreate it for a retry.
 pub struct Bound {
-    /// Its statement.
+    /// The statement.
     pub prepared: Arc<PreparedStatement>,
-    /// Its parameters.
+    /// The parameters.
     pub params: Params,
-    /// How each result column travels.
+    /// The format of each result column.
     pub formats: Vec<Format>,
 }
 
 impl Bound {
-    /// A portal that has not run.
+    /// Creates a fresh portal.
     pub fn portal(&self) -> Portal {
         let (prepared, params, formats) =
             (self.prepared.clone(), self.params.clone(), self.formats.clone());
-        // It is of no block.
+        // The portal belongs to no block.
         Portal { prepared, params, formats, rows: None, tag: None, sent: 0, savepoints: 0 }
     }
 }
 
 impl Portals {
-    /// What a portal is made of that has not run yet.
+    /// The inputs of a portal that has not run yet.
     pub fn bound(&self, name: &str) -> Option<Bound> {
         let portal = self.portals.get(name)?;
         let small = size_of_params(&portal.params) <= PARAMS_BYTES_MAX;
@@ -106,12 +106,12 @@ impl Portals {
         self.statements.get(name)
     }
 
-    /// Keeps a statement; the unnamed one is replaced.
+    /// Stores a statement, replacing the unnamed one.
     pub fn put_statement(&mut self, name: String, prepared: Arc<PreparedStatement>) {
         self.statements.insert(name, prepared);
     }
 
-    /// Forgets one statement (`DEALLOCATE`), or all.
+    /// Removes one statement (`DEALLOCATE`), or all.
     pub fn deallocate(&mut self, name: Option<&str>) {
         match name {
             Some(name) => {
@@ -132,22 +132,23 @@ impl Portals {
         self.portals.clear();
     }
 
-    /// Those bound after a savepoint go with what is undone, in which they may have read.
+    /// Closes the portals bound after a savepoint, which may have read rolled-back data.
     pub fn drop_portals_since(&mut self, savepoint: u64) {
         self.portals.retain(|_, portal| portal.savepoints < savepoint);
     }
 
-    /// Forgets a statement.
+    /// Closes a statement.
     pub fn close_statement(&mut self, name: &str) {
         self.statements.remove(name);
     }
 
-    /// Forgets a portal.
+    /// Closes a portal.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
     }
 
-    /// Makes a portal of a statement and its parameters, after so many savepoints of the session.
+    /// Creates a portal from a statement and its parameters. `savepoints` is the number that the
+    /// session has set so far.
     pub fn bind(&mut self, bind: Binding, savepoints: u64) -> Result<(), SqlError> {
         let Binding { portal: portal_name, statement: name, .. } = bind;
         let prepared = self.find(&name)?.clone();
@@ -184,12 +185,12 @@ impl Portals {
         self.portals.remove(name).ok_or_else(|| no_portal(name))
     }
 
-    /// Puts it back.
+    /// Puts a portal back.
     pub fn put_portal(&mut self, name: String, portal: Portal) {
         self.portals.insert(name, portal);
     }
 
-    /// A prepared statement, or the error that there is none.
+    /// Finds a prepared statement, or fails if there is none.
     pub fn find(&self, name: &str) -> Result<&Arc<PreparedStatement>, SqlError> {
         self.statements.get(name).ok_or_else(|| {
             let message = if name.is_empty() {
@@ -201,27 +202,27 @@ impl Portals {
         })
     }
 
-    /// Tells the parameters and columns of a statement.
+    /// Describes the parameters and columns of a statement.
     pub fn describe_statement(&self, name: &str, out: &mut impl Output) -> Result<(), Failure> {
         let prepared = self.find(name)?;
         out.put(Answer::Parameters(prepared.parameters()))?;
         Ok(describe(prepared, &[], out)?)
     }
 
-    /// Tells the columns of a portal.
+    /// Describes the columns of a portal.
     pub fn describe_portal(&self, name: &str, out: &mut impl Output) -> Result<(), Failure> {
         let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
         Ok(describe(&portal.prepared, &portal.formats, out)?)
     }
 }
 
-/// Why a request was not carried out.
+/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The statement says so.
+    /// The statement failed.
     #[error(transparent)]
     Sql(#[from] SqlError),
-    /// Nobody takes the answers any more.
+    /// The output is closed.
     #[error(transparent)]
     Output(#[from] io::Error),
 }
@@ -247,7 +248,7 @@ pub fn violation(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, message)
 }
 
-/// How each result column shall travel: none given is text, one is for all.
+/// The format of each result column: no code means text, and a single one applies to all.
 fn column_formats(codes: &[i16], columns: usize) -> Result<Vec<Format>, SqlError> {
     let format = |code: &i16| match code {
         0 => Ok(Format::Text),

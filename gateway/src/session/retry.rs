@@ -1,10 +1,10 @@
-//! Whether a statement or a block that failed is run again, before its client learns of the error:
-//! a pure decision.
+//! The pure decision whether a failed statement or block is retried before its client sees the
+//! error.
 //!
 //! # Invariants
-//! * Only what lost a race (`40001`) or was the victim of a deadlock (`40P01`) is run again: it was
-//!   not committed. An unknown outcome (`40003`) never is.
-//! * Nothing is run again whose answers the client may have seen.
+//! * Only a serialization failure (`40001`) or a deadlock (`40P01`) is retried, because nothing was
+//!   committed. An unknown outcome (`40003`) never is.
+//! * Nothing is retried whose answers the client may have seen.
 
 use std::time::Duration;
 
@@ -12,23 +12,24 @@ use quorate_planner::error::SqlState;
 
 use crate::config::{STATEMENT_RETRY_PAUSE_MAX, STATEMENT_RETRY_TIMEOUT};
 
-/// What can be run again.
+/// The unit of a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// The statement, which is a transaction of its own.
+    /// An autocommit statement.
     Statement,
-    /// The block it is in.
+    /// The enclosing block.
     Block,
 }
 
-/// What follows an error.
+/// The action after an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
-    /// Another attempt, after a pause by chance: those who met shall not meet again.
+    /// Retry after a random pause, so that the conflicting transactions do not collide again.
     Again {
         /// The longest pause.
         pause: Duration,
-        /// The victim of a deadlock must let go of what it holds; the others go on meanwhile.
+        /// False for the victim of a deadlock, which must release its locks so that the others
+        /// proceed.
         keeps_locks: bool,
     },
     /// The client gets the error.
@@ -44,14 +45,14 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// The first attempt begins now, by monotonic time; `limit` is how long the statement may take.
+    /// Starts the first attempt at monotonic time `now`. `limit` is the statement timeout.
     pub fn begin(now: Duration, limit: Option<Duration>) -> Self {
         let timeout =
             limit.map_or(STATEMENT_RETRY_TIMEOUT, |limit| limit.min(STATEMENT_RETRY_TIMEOUT));
         Self { since: now, timeout, count: 0 }
     }
 
-    /// An attempt has failed. `is_unseen`: its answers were not sent.
+    /// Decides what follows a failed attempt. `is_unseen` means that its answers were not sent.
     pub fn failed(
         &mut self,
         state: SqlState,
@@ -61,8 +62,8 @@ impl Retry {
     ) -> Next {
         let deadlock = state == SqlState::DEADLOCK_DETECTED;
         let lost = deadlock || state == SqlState::SERIALIZATION_FAILURE;
-        // What takes long by itself gets a second chance all the same: a large query of a table
-        // that is being loaded.
+        // A slow statement still gets one retry, for example a large query on a table that is being
+        // loaded.
         let in_time = now.saturating_sub(self.since) < self.timeout
             || (scope == Scope::Statement && self.count == 0);
         if !lost || !in_time || !is_unseen {

@@ -74,7 +74,7 @@ impl Session {
             from = out.mark();
             sent = self.send_rows(&mut rows, &formats, usize::MAX, out).await?.0;
         }
-        // Its commit is none of its time.
+        // The commit does not count towards the statement's duration.
         self.executor.statement_ended(tag.as_deref().map_or(sent, counted));
         if last {
             self.end_implicit(out).await?;

@@ -1,5 +1,5 @@
-//! Statements outside a block that lost a race are run again before their client learns of it.
-//! ([`super::retry`] decides.) What such a statement gave is taken back from the output.
+//! Retries statements outside a block after a conflict, before the client sees the error.
+//! [`super::retry`] decides whether to retry. The failed attempt's answers are retracted.
 
 use std::time::Duration;
 
@@ -12,22 +12,22 @@ use super::{Session, closed};
 use crate::runtime;
 use quorate_txn::injected_bugs::Bug;
 
-/// A statement of the extended protocol that may have to be run again at `Sync`.
+/// An extended-protocol statement that may have to be retried at `Sync`.
 pub(super) struct Replay {
-    /// The name of its portal.
+    /// The name of the portal.
     pub name: String,
-    /// What its portal is made of.
+    /// The inputs of the portal.
     pub bound: Bound,
-    /// The output before it.
+    /// The output position before the statement.
     pub before: Mark,
-    /// The output after it: anything else that came since would be lost.
+    /// The output position after the statement. A retry would lose any later output.
     pub after: Mark,
-    /// Its attempts so far.
+    /// The attempts so far.
     pub retry: Retry,
 }
 
 impl Session {
-    /// The attempts of a statement that begins now.
+    /// The retry state of a statement that begins now.
     pub(super) fn retry(&self) -> Retry {
         Retry::begin(
             self.executor.recorder.now(),
@@ -35,13 +35,13 @@ impl Session {
         )
     }
 
-    /// Whether a statement that comes now is a transaction of its own that may be tried again.
+    /// Whether a statement that starts now is an autocommit statement that may be retried.
     pub(super) fn may_repeat(&self, kind: &StatementKind) -> bool {
         self.is_plain(kind) && self.may_repeat_now()
     }
 
-    /// Whether a statement begins and ends no transaction. What was prepared by the protocol may be
-    /// a `COMMIT`, too, and then an `EXECUTE` of it is.
+    /// Whether a statement neither begins nor ends a transaction. The protocol can also prepare a
+    /// `COMMIT`, which an `EXECUTE` then runs.
     fn is_plain(&self, kind: &StatementKind) -> bool {
         match kind {
             StatementKind::Plan => true,
@@ -53,10 +53,10 @@ impl Session {
         }
     }
 
-    /// The same of all statements of a text.
+    /// Like [`Self::may_repeat`], for all statements of a text.
     pub(super) fn may_repeat_all(&self, all: &[Statement]) -> bool {
         let plain = |statement: &Statement| match &statement.kind {
-            // By itself it is tried again where it meets another one.
+            // A lone schema change already retries its own conflicts.
             StatementKind::Ddl(op) => all.len() > 1 || op.fills().is_some(),
             kind => self.is_plain(kind),
         };
@@ -64,13 +64,14 @@ impl Session {
     }
 
     fn may_repeat_now(&self) -> bool {
-        // Another attempt would go by the settings from before.
+        // A retry would run with the earlier settings.
         self.executor.txn.is_idle()
             && !self.executor.settings.can_be_undone()
             && self.executor.settings.cached().repeats_statements
     }
 
-    /// After an error: `Ok` if the statement shall be run once more, its output taken back.
+    /// Handles an error. Returns `Ok` if the statement should be retried, after retracting its
+    /// output.
     pub(super) async fn once_more<O: Output>(
         &mut self,
         failure: Failure,
@@ -94,7 +95,7 @@ impl Session {
         self.pause(pause, out).await
     }
 
-    /// Before another attempt, which is not made for a client that has cancelled or left.
+    /// Pauses before a retry. Fails if the client has cancelled or disconnected.
     pub(super) async fn pause<O: Output>(
         &mut self,
         longest: Duration,
@@ -114,8 +115,8 @@ impl Session {
         }
     }
 
-    /// A text that is a transaction of its own. With several statements it locks what it changes
-    /// from the first.
+    /// Runs a text that forms its own transaction, with retries. With several statements it locks
+    /// the rows it changes from the start.
     pub(super) async fn text_repeatable<O: Output>(
         &mut self,
         all: &[Statement],
@@ -131,7 +132,7 @@ impl Session {
         }
     }
 
-    /// Runs a portal as often as it takes, and remembers it for `Sync`.
+    /// Runs a portal with retries, and keeps it for a retry at `Sync`.
     pub(super) async fn execute_repeatable<O: Output>(
         &mut self,
         name: String,
@@ -145,7 +146,7 @@ impl Session {
         Ok(())
     }
 
-    /// Runs a portal that is in the map, then anew as often as it fails for a race.
+    /// Runs a stored portal, and recreates and reruns it after each conflict.
     async fn execute_until_done<O: Output>(
         &mut self,
         name: &str,
@@ -162,7 +163,8 @@ impl Session {
         Ok(())
     }
 
-    /// Ends the implicit transaction; if it lost a race and is of one statement, that is run again.
+    /// Commits the implicit transaction. After a conflict, a single-statement transaction is
+    /// retried.
     pub(super) async fn end_repeatable<O: Output>(&mut self, out: &mut O) -> Result<(), Failure> {
         let mut replay = self.replay.take().filter(|replay| replay.after == out.mark());
         while let Err(failure) = self.end_implicit(out).await {

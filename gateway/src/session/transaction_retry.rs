@@ -1,11 +1,11 @@
-//! A block that lost a race or was the victim of a deadlock is run again, statement by statement,
-//! before its client learns of it. If each statement gives what the client was given, the client
-//! cannot tell. ([`super::retry`] decides whether to try.)
+//! Replays a block after a conflict or a deadlock, statement by statement, before the client sees
+//! the error. If each statement returns the same result as before, the replay is invisible to the
+//! client. [`super::retry`] decides whether to try.
 //!
 //! # Invariants
-//! * A step is remembered with a digest of exactly the answers it gave; one whose result was too
-//!   long to compare, and anything that is neither query nor write, ends the remembering.
-//! * While steps run again nothing is sent: their results are compared and taken back.
+//! * Each step is logged with a digest of exactly its answers. A result too long to compare, or a
+//!   statement that is neither a query nor a write, discards the log.
+//! * Nothing is sent during a replay: its results are compared and retracted.
 
 use std::sync::Arc;
 
@@ -21,23 +21,23 @@ use super::retry::{Next, Retry, Scope};
 use super::{Session, ends_session};
 use crate::executor::{Outcome, Params, PreparedStatement, Status};
 
-/// Statements remembered of a block; of a longer one no more is.
+/// The most statements in the log of a block; a longer block is not retried.
 const STEPS_MAX: usize = 256;
-/// About how much memory the statements and parameters of a block may hold.
+/// The approximate memory limit for the statements and parameters of a block.
 const BYTES_MAX: usize = 1 << 20;
-/// What a byte of a statement's text costs with its tokens.
+/// The memory per byte of a statement's text, including its tokens.
 const BYTES_PER_CHARACTER: usize = 16;
 /// The longest result that is compared, in bytes.
 const RESULT_BYTES_MAX: usize = 32 << 10;
 
-/// What an open block has run so far.
+/// The statements that an open block has run so far.
 #[derive(Default)]
 pub(super) struct ReplayLog {
     steps: Vec<Step>,
     bytes: usize,
 }
 
-/// A statement with what it gave.
+/// A statement with the digest of its result.
 struct Step {
     prepared: Arc<PreparedStatement>,
     params: Params,
@@ -45,7 +45,7 @@ struct Step {
     digest: u64,
 }
 
-/// Bytes that parameters hold.
+/// The memory of parameters in bytes.
 pub(super) fn size_of_params(params: &Params) -> usize {
     params.iter().map(ScalarValue::size).sum()
 }
@@ -56,8 +56,8 @@ fn digest(out: &impl Output, from: Mark) -> Option<u64> {
 }
 
 impl Session {
-    /// A statement has run; its rows and its tag are what was put out since `from`. `idle`: no
-    /// transaction was open before it.
+    /// Logs a finished statement. `given` is the digest of its rows and tag, and `idle` means that
+    /// no transaction was open before it.
     pub(super) fn remember(
         &mut self,
         prepared: &Arc<PreparedStatement>,
@@ -68,14 +68,14 @@ impl Session {
     ) {
         self.executor.statement_ended(0);
         let open = self.executor.txn.status() == Status::InTransaction;
-        // What was run before would mean something else.
+        // After a function has changed the session, replayed statements would behave differently.
         let configured = self.executor.take_configured();
         if !open || configured || !self.executor.settings.cached().repeats_transactions {
             self.block = None;
             return;
         }
         match prepared.kind() {
-            // What an open transaction did before is not remembered.
+            // Earlier work of an already open transaction is not in the log.
             StatementKind::Begin(_) => self.block = idle.then(ReplayLog::default),
             StatementKind::Plan | StatementKind::Execute { .. } => {
                 let Some(digest) = given else {
@@ -91,20 +91,21 @@ impl Session {
                 }
             }
             StatementKind::Empty | StatementKind::Show(_) | StatementKind::TxnStatus(_) => {}
-            // Settings may change what a statement means: they must not come between two.
+            // A setting may change a statement's meaning, so it is only allowed before the first
+            // step.
             StatementKind::Set(..) | StatementKind::SetTransaction(_)
                 if self.block.as_ref().is_some_and(|block| block.steps.is_empty()) => {}
             _ => self.block = None,
         }
     }
 
-    /// What a statement has given since a mark, as far as it can be compared.
+    /// The digest of a statement's output since a mark, if it can be compared.
     pub(super) fn given(&self, out: &impl Output, from: Mark) -> Option<u64> {
         self.block.as_ref().and_then(|_| digest(out, from))
     }
 
-    /// After an error of a statement in a block: `Ok` if all that came before it was run again, and
-    /// it shall be, too.
+    /// Handles an error in a block. Returns `Ok` if all earlier statements were replayed and the
+    /// failed one should be retried.
     pub(super) async fn replay_block<O: Output>(
         &mut self,
         mut failure: Failure,
@@ -123,7 +124,7 @@ impl Session {
             out.back_to(before);
             self.held = None;
             if std::mem::take(&mut first) && prepared.decides_transaction() {
-                // A COMMIT has no time of its own.
+                // A COMMIT has no deadline of its own.
                 self.restart_deadline();
             }
             if !self.executor.txn.restart_block(keeps_locks) {
@@ -138,19 +139,19 @@ impl Session {
                 Ok(true) => return Ok(()),
                 Err(Failure::Output(error)) => return Err(error.into()),
                 Err(Failure::Sql(error)) if replaces(&error) => failure = error.into(),
-                // The client learns of the first error.
+                // The client gets the first error.
                 Ok(false) | Err(Failure::Sql(_)) => break,
             }
         }
         self.block = None;
         if matches!(prepared.kind(), StatementKind::Commit(_)) {
-            // Its transaction is over, as after any COMMIT.
+            // The transaction is over, as after any COMMIT.
             self.executor.abandon_block();
         }
         Err(failure)
     }
 
-    /// Runs the steps of the block; whether each gave what it had given.
+    /// Replays the steps of the block. Returns whether each had the same result as before.
     async fn run_steps<O: Output>(&mut self, out: &mut O) -> Result<bool, Failure> {
         let Some(block) = self.block.take() else { return Ok(false) };
         let mut same = self
@@ -211,8 +212,8 @@ impl Session {
     }
 }
 
-/// Whether an error of the statements before is told instead of the first one, unless another
-/// attempt follows: the same again, or what ends all attempts.
+/// Whether an error during a replay replaces the original one if no further attempt follows:
+/// another conflict, or an error that ends all attempts.
 fn replaces(error: &SqlError) -> bool {
     let states =
         [SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED, SqlState::QUERY_CANCELED];

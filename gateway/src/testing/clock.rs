@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_proto::Timestamp;
 use quorate_txn::clock::PhysicalClock;
 
-/// The system's clocks, for tests, which may let them jump.
+/// The system's clocks for tests, which can make them jump.
 #[derive(Debug)]
 pub struct TestClock {
     started: tokio::time::Instant,
@@ -38,12 +38,12 @@ impl TestClock {
         })
     }
 
-    /// Lets wall time jump; not the monotonic one.
+    /// Shifts the wall clock, but not the monotonic one.
     pub fn shift_wall(&self, ms: i64) {
         self.shift_ms.fetch_add(ms, Ordering::SeqCst);
     }
 
-    /// Lets both times go on.
+    /// Advances both clocks.
     pub fn advance(&self, by: Duration) {
         let ms = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
         self.slept_ms.fetch_add(ms, Ordering::SeqCst);

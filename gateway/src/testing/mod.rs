@@ -1,6 +1,6 @@
-//! A cluster in memory for tests of the gateway: ranges without replication, the real state machine
-//! and the real leader of `quorate-txn`, behind the same trait as a node. It can be told to lose
-//! requests and answers, to hold answers back, and to split.
+//! An in-memory cluster for tests of the gateway: ranges without replication, with the real state
+//! machine and leader of `quorate-txn`, behind the same trait as a node. Tests can make it lose
+//! requests and answers, delay answers, and split ranges.
 
 mod clock;
 mod range;
@@ -28,7 +28,7 @@ use crate::kvclient::ranges::covers;
 use crate::runtime;
 use range::{Range, new_leader};
 
-/// What happens to the next requests that the filter picks.
+/// Decides the fault for each request.
 pub type Fault = Box<dyn FnMut(&range_request::Body) -> FaultKind + Send>;
 
 /// Picks requests whose answers are held back.
@@ -37,11 +37,11 @@ pub type Held = Box<dyn FnMut(&range_request::Body) -> bool + Send>;
 /// A fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
-    /// None.
+    /// No fault.
     Pass,
     /// The request is lost.
     LoseRequest,
-    /// It is carried out and the answer is lost.
+    /// The request is executed and its answer is lost.
     LoseAnswer,
 }
 
@@ -57,21 +57,21 @@ pub struct FakeNode {
     pub registered: Mutex<Vec<u64>>,
     /// Catalog versions of the barriers that were asked for here.
     pub barriers: Mutex<Vec<u64>>,
-    /// Tables whose indexes its gateway says to build.
+    /// The tables that this node's gateway reports as being built.
     pub building: Mutex<Vec<u64>>,
-    /// Whether it answers barriers.
+    /// Whether the node answers barriers.
     pub answers_barriers: std::sync::atomic::AtomicBool,
-    /// Range requests of each call that had any.
+    /// The number of range requests in each call that had any.
     pub calls: Mutex<Vec<usize>>,
-    /// Bodies carried out, by name, in order.
+    /// The names of the executed requests, in order.
     pub log: Mutex<Vec<&'static str>>,
-    /// What the meta range says of the keys in it while it lags behind.
+    /// A stale route that the meta range returns for the keys it covers.
     pub old_route: Mutex<Option<pb::RangeRoute>>,
     next_id: Mutex<u64>,
 }
 
 impl FakeNode {
-    /// One range for everything.
+    /// Creates a node with one range for all keys.
     pub fn new(clock: Arc<NodeClock>, sql: Arc<dyn SqlSide>) -> Arc<Self> {
         let descriptor = pb::RangeDescriptor {
             range_id: 1,
@@ -123,7 +123,7 @@ impl FakeNode {
         ranges.push(Range { descriptor, view, leader });
     }
 
-    /// Sets what goes wrong from now on.
+    /// Sets the faults for future requests.
     pub fn set_fault(&self, fault: Option<Fault>) {
         *self.fault.lock() = fault;
     }
@@ -133,7 +133,7 @@ impl FakeNode {
         *self.held.lock() = Some(held);
     }
 
-    /// Lets the answers go that are held back, and holds none from now on.
+    /// Releases the held answers, and stops holding new ones.
     pub fn release(&self) {
         *self.held.lock() = None;
         self.released.notify_waiters();
@@ -145,7 +145,7 @@ impl FakeNode {
         ranges.iter().find_map(|r| r.view.latest.get(key)).map(|version| version.commit_ts)
     }
 
-    /// What a sweep would find now.
+    /// The abandoned transactions that a sweep would find now.
     pub fn leftovers(&self) -> Vec<AbandonedTxn> {
         let mut found = Vec::new();
         for range in &*self.ranges.lock() {
@@ -159,12 +159,12 @@ impl FakeNode {
         found
     }
 
-    /// Locks that stand anywhere.
+    /// The number of locks in all ranges.
     pub fn locks(&self) -> usize {
         self.ranges.lock().iter().map(|r| r.view.locks.len()).sum()
     }
 
-    /// As when leaders change.
+    /// Discards all row locks, as a leader change does.
     pub fn lose_row_locks(&self) {
         for range in self.ranges.lock().iter_mut() {
             range.leader.rows = quorate_txn::leader::row_locks::RowLocks::default();
@@ -187,7 +187,7 @@ impl FakeNode {
         };
         let elsewhere = keys.iter().find(|key| !covers(&range.descriptor, key));
         if asked.map(|e| e.version) != now.map(|e| e.version) || elsewhere.is_some() {
-            // As a node does: itself, and those that hold the first keys.
+            // Like a real node, return this range and those that hold the first keys.
             let told = |d: &pb::RangeDescriptor| {
                 d.range_id == reference.range_id || keys.first().is_none_or(|key| covers(d, key))
             };
@@ -255,7 +255,7 @@ impl NodeService for FakeNode {
                 (Some(held), Some(body)) => held(body),
                 _ => false,
             };
-            // Before the answer exists: whoever releases must not be missed.
+            // Subscribe before the answer exists, so that a release is not missed.
             let released = self.released.notified();
             let body = self.answer(request).unwrap_or_else(Body::Error);
             if held {
@@ -351,7 +351,7 @@ impl FakeNode {
     }
 }
 
-/// Only this one node.
+/// A connector to a single node.
 pub struct OneNode(pub Arc<FakeNode>);
 
 impl Connector for OneNode {
@@ -366,13 +366,13 @@ impl Connector for OneNode {
     fn learn(&self, _: &[pb::NodeInfo]) {}
 }
 
-/// An address book of several nodes, which knows some of them only when it is told.
+/// An address book of several nodes, some of which it has to learn first.
 pub struct Book {
-    /// Whose it is.
+    /// The node that owns the book.
     pub own: Option<NodeId>,
-    /// All there are.
+    /// All nodes.
     pub nodes: BTreeMap<NodeId, Arc<FakeNode>>,
-    /// Those it knows.
+    /// The nodes that the book knows.
     pub known: Mutex<BTreeSet<NodeId>>,
 }
 

@@ -112,7 +112,7 @@ impl Range {
         }
     }
 
-    /// Nobody waits here: who would have to is told to ask again.
+    /// Nothing blocks here: a request that would have to wait gets an error and must retry.
     fn lock(&mut self, lock: &pb::LockRequest, clock: &NodeClock) -> Result<Body, pb::RangeError> {
         let mut progress = Progress::default();
         let (view, now) = (&self.view, clock.monotonic());
@@ -171,7 +171,7 @@ impl Range {
         clear(self.leader.begin_read(what, asked, TxnId::from_bytes(own)))
     }
 
-    /// Rows here have the local time they were committed at.
+    /// Checks for uncertain events. A row's local time here equals its commit timestamp.
     fn certain(&self, span: &Span, asked: Window) -> Result<(), pb::RangeError> {
         let window = self.leader.window(asked);
         let upto = window.upto.min(window.observed);
@@ -228,7 +228,7 @@ impl Range {
         Ok(body)
     }
 
-    /// What happened between two moments to keys without a lock.
+    /// The versions of unlocked keys between two timestamps.
     fn events(&self, span: &Span, since: Timestamp, upto: Timestamp) -> Vec<pb::RowEvent> {
         let current = self.view.latest.iter().map(|(key, version)| (key, version.commit_ts));
         let old = self.view.history.iter();
@@ -260,7 +260,7 @@ impl Range {
             keys.reverse();
         }
         let ts = Timestamp(scan.read_ts);
-        // Small pages, so that going on is exercised.
+        // Small pages, so that resuming is exercised.
         let limit = if scan.rows_max == 0 { 7 } else { scan.rows_max.min(7) };
         let after = Timestamp(scan.changed_after);
         if !after.is_zero() && self.view.floors.safe_point <= after {

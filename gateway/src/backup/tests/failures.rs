@@ -1,4 +1,4 @@
-//! Backups and restores when disks, keys or earlier backups fail, and the warnings that say so.
+//! Backups and restores when disks, keys or earlier backups fail, and the resulting warnings.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ const LATEST: Wanted = Wanted { changes: true, history: false };
 const ROWS: &str = "SELECT a FROM t UNION ALL SELECT a FROM u ORDER BY 1";
 
 impl Cluster {
-    /// Runs one statement; its warnings.
+    /// Runs one statement and returns its warnings.
     async fn warnings(&self, text: &str) -> Vec<String> {
         let (user, database) = (String::from("t"), self.gateway.database().to_owned());
         let hello = Hello { user, database, settings: Vec::new() };
@@ -36,7 +36,7 @@ impl Cluster {
         notices.filter(|notice| notice.severity == "WARNING").map(|n| n.message).collect()
     }
 
-    /// The time, with some distance to what comes before and after.
+    /// The current time, separated from earlier and later events by a margin.
     async fn now(&self) -> String {
         self.physical.advance(Duration::from_millis(5));
         let now = self.ok("SELECT clock_timestamp()").await.remove(0);
@@ -120,7 +120,7 @@ impl Disk for FailsOnce {
     }
 }
 
-/// Rule Z1. The failed attempts pile up in one place, as they do for a schedule.
+/// Rule Z1. The failed attempts pile up in one destination, as they do for a schedule.
 #[tokio::test]
 async fn a_write_error_at_any_operation_fails_the_backup_and_spoils_nothing() {
     let (from, (folder, url)) = (with_tables().await, place());
@@ -190,7 +190,7 @@ async fn a_damaged_manifest_does_not_hide_the_other_backups() {
     from.ok(&format!("BACKUP INTO {url}")).await;
     let manifest = backups(&folder)[1].join("MANIFEST");
     let show = format!("SHOW BACKUPS FROM {url}");
-    // What an older release left on a full disk.
+    // An older release left such a file on a full disk.
     std::fs::write(&manifest, "").unwrap();
     let (rows, warnings) = restored(&url).await;
     assert!(rows == ["1", "2"] && warnings[0].contains("is skipped"), "{warnings:?}");

@@ -15,7 +15,7 @@ async fn types_conditions_and_sequences_come_back_with_their_tables() {
     let (from, to, (_folder, url)) = (cluster(), cluster(), place());
     from.ok(OBJECTS).await;
     from.ok(&format!("BACKUP INTO {url}")).await;
-    // Other ids there, and the same type already.
+    // The target uses other ids, and already has an identical type.
     to.ok("CREATE TABLE other (a int); CREATE TYPE mood AS ENUM ('sad', 'happy');
         ALTER TYPE mood ADD VALUE 'ok' BEFORE 'happy'")
         .await;
@@ -79,7 +79,7 @@ async fn schemas_come_back_with_what_they_hold() {
         CREATE VIEW app.v AS SELECT id, m FROM app.t")
         .await;
     from.ok(&format!("BACKUP INTO {url}")).await;
-    // One of them is there already.
+    // One of the schemas already exists.
     to.ok("CREATE SCHEMA app").await;
     to.ok(&format!("RESTORE FROM {url}")).await;
     for query in [
@@ -160,7 +160,7 @@ async fn databases_are_apart_copied_and_in_backups() {
     assert_eq!(to.tables().await.len(), 1);
 }
 
-/// Each gateway takes values of its own, and none gives one that another has given.
+/// Each gateway reserves its own values, and no value is returned twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_value_of_a_sequence_is_given_once_by_whichever_gateway() {
     let one = cluster();

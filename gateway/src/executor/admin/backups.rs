@@ -54,7 +54,7 @@ fn value(summary: &Summary, column: &str) -> ScalarValue {
 }
 
 impl Admin<'_> {
-    /// Carries out a command about backups.
+    /// Runs a backup command.
     pub(crate) async fn backup_command(
         &mut self,
         command: &BackupCommand,
@@ -89,7 +89,8 @@ impl Admin<'_> {
         Ok(Outcome::Command { tag: String::from(tag), rows: Some(rows) })
     }
 
-    /// The end of the microsecond that is named: moments are shown without what follows it.
+    /// The end of the given microsecond, because timestamps are displayed truncated to
+    /// microseconds.
     fn timestamp_of(&self, as_of: &AsOf) -> Result<Timestamp, SqlError> {
         let now = micros(self.gateway.kv().clock().physical());
         let moment = style::with(self.settings.style(), || as_of.moment(now))?;

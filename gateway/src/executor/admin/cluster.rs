@@ -1,5 +1,4 @@
-//! Commands about nodes and ranges: `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and their
-//! kind.
+//! Commands about nodes and ranges, such as `SHOW NODES`, `ALTER RANGE` and `DECOMMISSION NODE`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +52,7 @@ const MOVES: [(&str, PgType); 9] = [
     ("took_ms", PgType::Int8),
     ("error", PgType::Text),
 ];
-/// Of moves that were not begun.
+/// The number of columns shown for planned moves.
 const PLANNED: usize = 5;
 
 /// The columns of the command's rows; `None` if it has none.
@@ -79,7 +78,7 @@ fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> 
     })
 }
 
-/// The number of a node or range, if there is one.
+/// The id of a node or range; NULL for 0.
 fn id(n: u64) -> ScalarValue {
     if n == 0 { ScalarValue::Int64(None) } else { int8(n) }
 }
@@ -134,7 +133,7 @@ fn move_row(moved: &pb::RangeMove, columns: usize) -> Vec<ScalarValue> {
     row
 }
 
-/// A bound of a range as people know it: `account (id)=(500)`.
+/// A range boundary in readable form: `account (id)=(500)`.
 fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> ScalarValue {
     if key.is_empty() {
         return ScalarValue::Utf8(None);
@@ -162,7 +161,7 @@ fn range_row(catalog: &CatalogSnapshot, placed: &PlacedRange) -> Vec<ScalarValue
 }
 
 impl Admin<'_> {
-    /// Carries out a command about the cluster.
+    /// Runs a cluster command.
     pub(crate) async fn cluster_command(
         &mut self,
         command: &ClusterCommand,
@@ -251,7 +250,7 @@ impl Admin<'_> {
         Ok(tag("REBALANCE"))
     }
 
-    /// Where the keys of a table or index begin and end; without one, all keys.
+    /// The key span of a table or index; without a target, the whole keyspace.
     fn keys_of(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -270,7 +269,7 @@ impl Admin<'_> {
         };
         self.may_change_the_cluster(verb)?;
         let request = pb::MovesRequest { pause: asked.into(), ..pb::MovesRequest::default() };
-        // A node of an older release overlooks what is asked, and answers.
+        // A node of an older release ignores the request and answers normally.
         if self.gateway.cluster.moves(request).await?.paused != pause {
             let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
             let message = "moves cannot be paused while nodes run an older release";

@@ -22,7 +22,7 @@ pub(crate) const JOBS: [(&str, PgType); 7] = [
     ("error", PgType::Text),
 ];
 
-/// The job that moves replicas. It is the cluster's, and listed while it has work or is paused.
+/// The id of the cluster-wide job that moves replicas, listed while it has work or is paused.
 const MOVES_JOB: u64 = 1;
 
 fn word(state: State) -> String {

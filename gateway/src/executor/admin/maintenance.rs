@@ -38,7 +38,7 @@ impl Admin<'_> {
     }
 }
 
-/// The tables of these names with their partitions; all tables for no name.
+/// The named tables with their partitions; all tables if `names` is empty.
 fn tables_of(catalog: &CatalogSnapshot, names: &[String]) -> Result<Vec<Arc<TableDef>>, SqlError> {
     for name in names {
         if !catalog.is_taken(name) && !parts(name).1.starts_with("pg_") {

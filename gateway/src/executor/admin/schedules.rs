@@ -1,4 +1,4 @@
-//! `CREATE SCHEDULE`, `SHOW SCHEDULES` and their kind.
+//! `CREATE SCHEDULE`, `SHOW SCHEDULES` and related statements.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ fn shown(schedule: &Schedule) -> Vec<ScalarValue> {
 }
 
 impl Admin<'_> {
-    /// Gives an error as a notice if the statement allows for it.
+    /// Turns an error into a notice if the statement has `IF [NOT] EXISTS`.
     fn skip(&mut self, allowed: bool, mut error: SqlError) -> Result<(), SqlError> {
         if !allowed {
             return Err(error);
@@ -61,7 +61,7 @@ impl Admin<'_> {
         Ok(())
     }
 
-    /// Carries out a command about schedules.
+    /// Runs a schedule command.
     pub(crate) async fn schedule_command(
         &mut self,
         command: &ScheduleCommand,

@@ -71,7 +71,7 @@ impl Admin<'_> {
         Ok(Outcome::Command { tag: String::from("SHOW"), rows: Some(rows) })
     }
 
-    /// What `SHOW` says of a setting.
+    /// The value that `SHOW` returns for a setting.
     pub(crate) fn shown(&self, name: &str) -> Result<String, SqlError> {
         match name.eq_ignore_ascii_case("transaction_read_only") && self.txn.is_historical() {
             true => Ok(String::from("on")),

@@ -11,14 +11,14 @@ use crate::executor::transaction::{Modes, Open, State};
 use crate::schema::bulk_load::{Filled, is_unknown};
 
 impl Executor {
-    /// `BEGIN` and `START TRANSACTION`; each is answered by what it is called in the text.
+    /// Runs `BEGIN` or `START TRANSACTION`. The command tag follows the spelling in the text.
     pub(crate) fn begin(&mut self, modes: &TxnModes, text: &str) -> Result<Outcome, SqlError> {
         if self.txn.in_block() {
             let text = "there is already a transaction in progress";
             self.notices.warn(SqlState::ACTIVE_SQL_TRANSACTION, text);
         } else {
             self.txn.state = match std::mem::replace(&mut self.txn.state, State::Idle) {
-                // What the same pipeline did before belongs to the block, as in Postgres.
+                // Earlier statements of the same pipeline become part of the block, as in Postgres.
                 State::Implicit(open) if open.txn.as_of().is_some() => {
                     return Err(SqlError::unsupported("BEGIN after AS OF SYSTEM TIME in one text"));
                 }
@@ -31,7 +31,7 @@ impl Executor {
                     State::Block(self.txn.begin_txn(&self.settings, true))
                 }
             };
-            // A change of the defaults is for those to come.
+            // Fix the modes now: a later change of the defaults affects only later transactions.
             let modes = Modes { as_of: None, ..self.txn.modes(&self.settings) };
             self.txn.apply_modes(&mut self.settings, &modes)?;
         }
@@ -62,7 +62,8 @@ impl Executor {
                     self.txn.state = State::Block(self.txn.begin_anew(&before, token, true));
                     return Err(error.clone());
                 }
-                // Whatever still holds its rows, a portal perhaps: they are others' now.
+                // Release the row locks even if something, such as a portal, still refers to the
+                // transaction.
                 before.end();
                 self.settings.transaction_ended(result.is_ok());
                 self.cursors.end(result.is_ok());
@@ -107,7 +108,7 @@ impl Executor {
         Ok(tag("ROLLBACK"))
     }
 
-    /// `AND CHAIN`: another block begins at once, and what held for the last holds for it.
+    /// `AND CHAIN`: begins a new block with the modes of the previous one.
     fn chained(&mut self, modes: Option<Modes>) -> Result<(), SqlError> {
         let Some(modes) = modes else { return Ok(()) };
         self.recorder.begin_transaction(self.situation.lost_a_race);
@@ -115,7 +116,7 @@ impl Executor {
         self.txn.apply_modes(&mut self.settings, &modes)
     }
 
-    /// The block ended with the failure of its `COMMIT`.
+    /// Ends a block that was kept open for a retry after its `COMMIT` failed.
     pub fn abandon_block(&mut self) {
         if let State::Block(open) = &self.txn.state {
             open.txn.end();
@@ -149,7 +150,7 @@ impl Executor {
     /// Commits the implicit transaction, if there is one.
     ///
     /// # Errors
-    /// `40001`, `23505`, `40003` and what else a commit can say.
+    /// Any error of a commit, such as `40001`, `23505` or `40003`.
     pub async fn finish_implicit(&mut self) -> Result<(), SqlError> {
         self.take_over_settings();
         if matches!(self.txn.state, State::Implicit(_))
@@ -163,7 +164,7 @@ impl Executor {
                 self.recorder.end_statement(&open.txn);
                 let txn = open.txn.clone();
                 let done = self.commit_open(open).await;
-                // Whatever still holds its rows: they are others' now.
+                // Release the row locks even if something still refers to the transaction.
                 txn.end();
                 self.settings.transaction_ended(done.is_ok());
                 self.cursors.end(done.is_ok());
@@ -179,7 +180,7 @@ impl Executor {
         }
     }
 
-    /// Commits what is open.
+    /// Commits an open transaction.
     pub(crate) async fn commit_open(&mut self, mut open: Open) -> Result<(), SqlError> {
         self.cursors.before_commit().await?;
         self.txn.write_token(&open)?;
@@ -204,7 +205,7 @@ impl Executor {
         Ok(())
     }
 
-    /// What is to be done before the transaction commits.
+    /// Checks deferred constraints and runs `ON COMMIT` actions.
     pub(crate) async fn before_commit(&mut self) -> Result<(), SqlError> {
         self.check_deferred(true).await?;
         self.empty_temporary().await
@@ -243,7 +244,7 @@ impl Executor {
         Ok(tag("SET CONSTRAINTS"))
     }
 
-    /// Looks at foreign keys that had to wait; `all`: also those that could go on waiting.
+    /// Checks deferred constraints that are now immediate, or all of them if `all` is set.
     async fn check_deferred(&mut self, all: bool) -> Result<(), SqlError> {
         let (State::Block(open) | State::Implicit(open)) = &self.txn.state else { return Ok(()) };
         let deferred = open.deferred.clone();

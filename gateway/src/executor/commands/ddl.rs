@@ -39,7 +39,7 @@ impl Executor {
             None => {
                 let ops = op.steps(&self.txn.catalog())?;
                 if ops.len() > 1 && self.txn.is_idle() {
-                    // All of them, or none.
+                    // The steps must be atomic.
                     self.begin_implicit();
                 }
                 for step in &ops {
@@ -58,7 +58,7 @@ impl Executor {
         Ok(done)
     }
 
-    /// Refuses to drop the database of the session, and to make one that is there anyway.
+    /// Refuses to drop the session's database, and to create or drop the first database.
     fn refuse_own(&self, op: &DatabaseOp) -> Result<(), SqlError> {
         let first = |name: &str| name == self.gateway.database() || name == "postgres";
         let error = |state, message: String| Err(SqlError::new(state, message));
@@ -79,7 +79,7 @@ impl Executor {
         }
     }
 
-    /// A table or materialized view with the rows of its query, in one transaction.
+    /// Creates or refreshes a table or materialized view from its query, in one transaction.
     async fn create_from_query(&mut self, op: &DdlOp, relation: &str) -> Result<Outcome, SqlError> {
         if self.txn.is_idle() {
             self.begin_implicit();
@@ -118,12 +118,12 @@ impl Executor {
         })
     }
 
-    /// Whether it changed anything.
+    /// Runs a schema change as the current role. Returns whether anything changed.
     pub(crate) async fn change_schema(&mut self, op: &DdlOp) -> Result<bool, SqlError> {
         self.change_schema_as(self.privileges().role, op).await
     }
 
-    /// The same with the rights of another role.
+    /// Like [`Self::change_schema`], with the rights of the given role.
     pub(crate) async fn change_schema_as(
         &mut self,
         role: TableId,
@@ -134,8 +134,8 @@ impl Executor {
         }
         self.txn.next_statement(&self.settings, &Arc::from("a change of the schema"));
         if let State::Implicit(open) = &self.txn.state {
-            // The next statement is not to lock what this one writes: a change of the schema waits
-            // for nobody, so nobody is to wait for it.
+            // The next statement must not lock the rows that this one writes: a schema change waits
+            // for no lock, so no transaction should wait for it.
             open.txn.lock_before_writing();
         }
         let (notices, changed) = match &mut self.txn.state {
@@ -165,9 +165,9 @@ impl Executor {
         Ok(tag("DISCARD TEMP"))
     }
 
-    /// Does with temporary tables what each commit does.
+    /// Runs the `ON COMMIT` actions of temporary tables.
     pub(crate) async fn empty_temporary(&mut self) -> Result<(), SqlError> {
-        // What fails here is to be done again by the next commit.
+        // The list is kept, so the next commit repeats an action that fails here.
         for (name, action) in self.temporary.on_commit.clone() {
             if self.txn.catalog().table(&name).is_none() {
                 continue;

@@ -12,7 +12,7 @@ use crate::executor::statement::prepared::PreparedStatement;
 use crate::executor::{Executor, Situation};
 
 impl Executor {
-    /// The query of a `DECLARE`, ready to run.
+    /// Prepares the query of a `DECLARE`.
     pub(crate) async fn declared(
         &mut self,
         declare: &Declare,

@@ -1,5 +1,5 @@
-//! `DO`: several statements as one. They share its transaction, and where errors are expected, what
-//! came before one is undone alone.
+//! `DO`: runs several statements in one transaction. A block with exception handlers rolls back
+//! only its own work after an error.
 
 use futures::future::BoxFuture;
 use quorate_planner::error::{SqlError, SqlState};
@@ -9,16 +9,16 @@ use crate::executor::outcome::{Outcome, tag};
 use crate::executor::transaction::State;
 use crate::executor::{Executor, Situation};
 
-/// No name of a user's savepoint has a space at its end.
+/// The internal savepoint. The trailing space keeps it apart from users' savepoints.
 const MARK: &str = "do ";
 
 impl Executor {
-    /// Carries out a `DO` block.
+    /// Runs a `DO` block.
     pub(crate) async fn do_block(&mut self, block: &DoBlock) -> Result<Outcome, SqlError> {
         if matches!(self.txn.state, State::Idle) {
             self.begin_implicit();
         }
-        // Savepoints are there in a block alone.
+        // Savepoints exist only in a transaction block.
         let implicit = matches!(self.txn.state, State::Implicit(_));
         self.txn.state = match std::mem::replace(&mut self.txn.state, State::Idle) {
             State::Implicit(open) => State::Block(open),
@@ -84,7 +84,7 @@ impl Executor {
         })
     }
 
-    /// Runs a text to its end; the first value of its last row.
+    /// Runs SQL to completion, and returns the first value of the last row.
     async fn rows_of(&mut self, text: &str) -> Result<Option<String>, SqlError> {
         let mut last = None;
         for statement in self.split(text)? {

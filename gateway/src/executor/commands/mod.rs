@@ -33,7 +33,7 @@ impl Executor {
         }
     }
 
-    /// Carries out a statement that is no plan.
+    /// Runs a statement that has no plan.
     pub(super) async fn command(
         &mut self,
         prepared: &Arc<PreparedStatement>,
@@ -41,7 +41,7 @@ impl Executor {
         use StatementKind as Kind;
         match &prepared.statement.kind {
             Kind::Empty | Kind::Plan | Kind::Execute { .. } => Ok(Outcome::Empty),
-            // The connection keeps what was prepared.
+            // The session stores prepared statements.
             Kind::Prepare { .. } => Ok(tag("PREPARE")),
             Kind::Ddl(op) => self.ddl(op).await,
             Kind::Copy(copy) => Box::pin(self.copy(&prepared.statement, copy)).await,
@@ -163,7 +163,7 @@ impl Executor {
         Ok(tag("DISCARD ALL"))
     }
 
-    /// Whether a statement has no effect because there is no block, of which the client is told.
+    /// Warns and returns `true` if a statement has no effect because no block is open.
     pub(super) fn warn_outside_a_block(&mut self, what: &str) -> bool {
         if self.txn.in_block() {
             return false;
@@ -173,7 +173,7 @@ impl Executor {
         true
     }
 
-    /// Prepared statements to forget since the last call; `None`: all.
+    /// The prepared statements deallocated since the last call; `None` stands for all.
     pub fn take_deallocated(&mut self) -> Vec<Option<String>> {
         std::mem::take(&mut self.deallocated)
     }

@@ -47,7 +47,7 @@ impl Executor {
             "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => {
                 self.txn.set_own(&mut self.settings, &lower, value, local)
             }
-            // An implicit transaction is one, too: it ends with the text, or with `Sync`.
+            // An implicit transaction counts too: it ends with the query text or with `Sync`.
             _ => {
                 self.privileges().check_setting(&lower, value.unwrap_or(NO_ROLE))?;
                 self.settings.set(name, value, local, true)
@@ -79,21 +79,20 @@ impl Executor {
         Ok(())
     }
 
-    /// Takes over what the running statement has set by `set_config`.
+    /// Applies the `set_config` calls of the running statement to the session.
     pub(crate) fn take_over_settings(&mut self) {
         let Some(in_use) = &self.in_use else { return };
         let changes = in_use.take_changes();
         self.configured |= !changes.is_empty();
         for Change { name, value, local } in changes {
-            // It was checked before, against the same settings.
+            // The value was already validated against the same settings.
             if let Err(error) = self.set_value(&name, Some(&value), local) {
                 self.notices.note(&error);
             }
         }
     }
 
-    /// Whether a function has changed the session since the last call: its settings, or what locks
-    /// it holds.
+    /// Whether a function has changed the session's settings or advisory locks since the last call.
     pub fn take_configured(&mut self) -> bool {
         std::mem::take(&mut self.configured) | self.advisory.take_changed()
     }

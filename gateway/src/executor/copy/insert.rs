@@ -1,5 +1,5 @@
-//! Rows that are added to a table in batches: by `COPY`, and where a table is made of a query. What
-//! is too much for the transaction goes to storage that nobody sees yet ([`crate::schema::bulk_load`]).
+//! Inserts batches of rows, for `COPY` and for tables created from a query. Rows that exceed the
+//! transaction's buffer go to storage that is not visible yet ([`crate::schema::bulk_load`]).
 
 use std::sync::Arc;
 
@@ -22,46 +22,47 @@ use crate::kvclient::{KvClient, Txn};
 use crate::schema::bulk_load::Load;
 use crate::schema::catalog::overtaken;
 
-/// Bytes in the transaction from which on rows go another way.
+/// The buffered size at which rows switch to another target.
 const BUFFERED_MAX: usize = 16 << 20;
-/// The same in a block, which then keeps others from the table until it ends: as late as can be.
+/// The limit in a block. It is as high as possible, because switching locks other writers out of
+/// the table until the block ends.
 const BUFFERED_IN_BLOCK_MAX: usize = BUFFER_BYTES_MAX - (6 << 20);
 
-/// Where rows go.
+/// The destination of inserted rows.
 enum Target {
-    /// Into the transaction.
+    /// The transaction's buffer.
     Buffer,
-    /// Into a block, until that is nearly full.
+    /// The buffer of a block, until it is nearly full.
     Block,
-    /// Into the transaction, however much it is: there is no other way.
+    /// The transaction's buffer regardless of size, because no other target is possible.
     BufferOnly,
-    /// Into storage that the block has made.
+    /// Storage that the block has created.
     Own,
-    /// Into new storage of the table.
+    /// New storage for the table.
     New(Box<Load>, Box<DmlContext>),
 }
 
-/// Rows on their way into a table.
+/// A running bulk insert.
 pub struct BulkInsert {
     pub(crate) plan: CopyIn,
     copy: Copy,
     touched: Vec<Touched>,
     statement: Statement,
     target: Target,
-    /// The transaction had written nothing before.
+    /// The transaction had no earlier writes.
     is_first: bool,
-    /// Rows so far.
+    /// The number of rows inserted so far.
     pub rows: usize,
 }
 
-/// A write to the same key of other storage.
+/// Moves a write to the same key in another storage.
 fn moved(write: WriteOp, from: usize, to: &[u8]) -> WriteOp {
     let key = [to, &write.key[from..]].concat().into();
     WriteOp { key, ..write }
 }
 
 impl BulkInsert {
-    /// Begins to add rows, in the open transaction.
+    /// Starts a bulk insert in the open transaction.
     pub(crate) fn begin(
         executor: &Executor,
         statement: &Statement,
@@ -83,10 +84,11 @@ impl BulkInsert {
         Ok(Self { plan, copy, touched, statement, target, is_first, rows: 0 })
     }
 
-    /// Adds rows.
+    /// Inserts a batch of rows.
     ///
     /// # Errors
-    /// What constraints say; `54000` if they are too many and must go into the transaction.
+    /// Constraint violations; `54000` if the rows must go into the transaction and exceed its
+    /// limit.
     pub(crate) async fn add(
         &mut self,
         executor: &mut Executor,
@@ -99,7 +101,8 @@ impl BulkInsert {
                 plan.write(rows, &context, touched).await?
             }
             Target::Own | Target::New(..) => {
-                // No block: its commit finds keys that are taken, so they are not looked up before.
+                // Not begun as a block: the commit detects duplicate keys, so they are not read
+                // first.
                 let txn = Arc::new(Txn::begin(executor.gateway.kv().clone(), false));
                 let context = match target {
                     Target::New(_, context) => {
@@ -139,8 +142,8 @@ impl BulkInsert {
         Ok(true)
     }
 
-    /// The block gives the table new storage, if it has no rows but the block's own: those of
-    /// others would be copied as they are now, not as its snapshot has them.
+    /// Gives the table new storage within the block, if its only rows are the block's own. Other
+    /// transactions' rows would be copied in their current state, not as the snapshot has them.
     async fn take_empty_table(&mut self, executor: &mut Executor) -> Result<(), SqlError> {
         let span = self.plan.span();
         self.target = Target::BufferOnly;
@@ -159,7 +162,7 @@ impl BulkInsert {
         self.plan =
             planner.copy_in(&self.copy, &executor.txn.catalog(), &executor.planner_settings)?;
         let new = self.plan.span();
-        // Somebody wrote before the table was held.
+        // Another transaction wrote before the table was held.
         if !txn.take_writes(&new).is_empty() {
             return Err(overtaken());
         }
@@ -169,7 +172,7 @@ impl BulkInsert {
         self.switch_target(executor).await
     }
 
-    /// There are more rows than the transaction should hold.
+    /// Switches to another target because the transaction's buffer has grown too large.
     async fn switch_target(&mut self, executor: &mut Executor) -> Result<(), SqlError> {
         let (table, span) = (self.plan.table(), self.plan.span());
         self.target = Target::BufferOnly;
@@ -209,10 +212,10 @@ impl BulkInsert {
         Ok(())
     }
 
-    /// All rows were added; how many.
+    /// Finishes the insert and returns the number of rows.
     ///
     /// # Errors
-    /// `23503` if some refer to none.
+    /// `23503` if a row violates a foreign key.
     pub(crate) async fn finish(self, executor: &mut Executor) -> Result<usize, SqlError> {
         match self.target {
             Target::New(load, _) => {

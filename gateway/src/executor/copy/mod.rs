@@ -1,4 +1,4 @@
-//! `COPY`: a query whose rows a client takes as a file, and a file that becomes rows.
+//! `COPY TO` and `COPY FROM`.
 
 mod insert;
 
@@ -19,35 +19,35 @@ use super::outcome::Outcome;
 use super::rows::{Params, RowSource};
 use super::transaction::State;
 
-/// A `COPY` that has begun.
+/// A started `COPY`.
 pub enum Copying {
     /// Rows for the client.
     Out(RowSource, Box<CopyOptions>),
-    /// Rows from it.
+    /// Rows from the client.
     In(Box<Incoming>),
 }
 
-/// Rows that a client sends.
+/// A running `COPY FROM`.
 pub struct Incoming {
     adding: BulkInsert,
     maker: RowMaker,
 }
 
 impl Incoming {
-    /// How many columns they have.
+    /// The number of columns.
     pub fn width(&self) -> usize {
         self.adding.plan.width()
     }
 
-    /// What their file is like.
+    /// The format of the input.
     pub fn options(&self) -> &CopyOptions {
         self.adding.plan.options()
     }
 
-    /// Takes bytes of the client's file; `last`: there are no more.
+    /// Parses and inserts a piece of the input. `last` marks the end of the input.
     ///
     /// # Errors
-    /// What is wrong with a line, and what constraints say.
+    /// Malformed lines and constraint violations.
     pub async fn push(
         &mut self,
         executor: &mut Executor,
@@ -66,10 +66,10 @@ impl Incoming {
         Ok(())
     }
 
-    /// The file is complete; how many rows it had.
+    /// Finishes the `COPY` and returns the number of rows.
     ///
     /// # Errors
-    /// `23503` if some refer to none.
+    /// `23503` if a row violates a foreign key.
     pub async fn finish(self, executor: &mut Executor) -> Result<usize, SqlError> {
         if self.maker.skipped > 0 {
             let rows = self.maker.skipped;
@@ -134,7 +134,8 @@ impl Executor {
         self.txn.use_newest_catalog();
         if let State::Implicit(open) | State::Block(open) = &self.txn.state {
             self.recorder.begin_copy(statement, &open.txn);
-            // What the client has sent once it does not send again.
+            // Lock the rows: the client does not resend its data, so the statement cannot be
+            // retried.
             if !open.txn.locks_before_writing() {
                 open.txn.lock_written().await?;
             }

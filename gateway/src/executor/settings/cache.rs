@@ -1,4 +1,4 @@
-//! The settings that every statement asks for, read once from their text.
+//! The settings that every statement reads, parsed once from their text.
 
 use std::time::Duration;
 
@@ -7,30 +7,30 @@ use quorate_planner::parse::IsolationLevel;
 use super::SessionSettings;
 use super::defs::{NO_ROLE, ROLE, millis};
 
-/// What the settings of a session say, until one of them changes.
+/// The parsed settings of a session, valid until a setting changes.
 #[derive(Debug)]
 pub struct CachedSettings {
     /// Whether the open transaction, or the next, may not write.
     pub read_only: bool,
     /// The level of the open transaction, or of the next.
     pub isolation: IsolationLevel,
-    /// Whether statements outside a block that lost a race are run again.
+    /// Whether autocommit statements are retried after a conflict.
     pub repeats_statements: bool,
-    /// Whether blocks that lost a race are run again.
+    /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
-    /// Longest a statement waits for a lock.
+    /// How long a statement may wait for a lock.
     pub lock_timeout: Option<Duration>,
-    /// Longest a statement may take.
+    /// How long a statement may take.
     pub statement_timeout: Option<Duration>,
-    /// Longest a session may wait for its client in a block.
+    /// How long a session may be idle in a block.
     pub idle_in_block: Option<Duration>,
-    /// The same outside of one.
+    /// How long a session may be idle outside a block.
     pub idle: Option<Duration>,
-    /// From how long on a statement is logged.
+    /// The duration from which a statement is logged as slow.
     pub log_after: Option<Duration>,
-    /// What the client calls itself.
+    /// The client's name for itself.
     pub application_name: String,
-    /// What `SET ROLE` has named.
+    /// The role chosen by `SET ROLE`.
     pub role: Option<String>,
 }
 

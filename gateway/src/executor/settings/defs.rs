@@ -1,7 +1,7 @@
-//! The settings there are, as PostgreSQL 15 has them, and which values each takes.
+//! The definitions of all settings, following PostgreSQL 15, and the values that each accepts.
 //!
-//! A value that would have to change our behaviour and does not is refused, never ignored. What
-//! cannot change a result is taken; of settings that are [`inert`] the client is told so.
+//! A value that should change behaviour but is not implemented is refused, never ignored. A value
+//! that cannot change a result is accepted; for [`inert`] settings the client gets a notice.
 
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
@@ -12,56 +12,56 @@ use quorate_planner::types::datetime::{SECOND, parse_interval};
 use quorate_planner::types::style::DateStyle;
 use quorate_planner::types::text::{self, cut_name};
 
-/// Bytes of any text.
+/// The most bytes in a text value.
 pub(crate) const TEXT_BYTES_MAX: usize = 8 << 10;
 
-/// How a setting's value is read.
+/// The type of a setting's value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
     /// A text search configuration.
     Words,
     /// Any text.
     Text,
-    /// A name that the client gives itself; what is too long is cut off.
+    /// A name chosen by the client, truncated if too long.
     Name,
     /// `on` or `off`.
     Bool,
-    /// One of these, in any case.
+    /// One of these values, case-insensitive.
     OneOf(&'static [&'static str]),
-    /// The same, but only the first so many are heeded.
+    /// Like `OneOf`, but only the given number of leading values are supported.
     Part(&'static [&'static str], usize),
-    /// PostgreSQL has more; only this is heeded.
+    /// The only supported value, although PostgreSQL has more.
     Only(&'static str),
-    /// A whole number between the two.
+    /// An integer within these inclusive bounds.
     Int(i32, i32),
-    /// A number between the two.
+    /// A number within these inclusive bounds.
     Real(f64, f64),
     /// Milliseconds, or a number with a unit.
     Millis,
     /// Seconds, or a number with a unit.
     Seconds,
-    /// So many kilobytes, or a number with a unit.
+    /// A number of units of this many kilobytes, or a number with a unit.
     Memory(i64),
     /// A time zone.
     Zone,
     /// Formats and orders of dates.
     DateStyle,
-    /// Schemas.
+    /// A list of schemas.
     Path,
-    /// How clients encode text: UTF-8.
+    /// The client's text encoding.
     Encoding,
-    /// A locale, of which there is one.
+    /// A locale; only C is supported.
     Locale,
-    /// The user, who can be nobody else.
+    /// The session user, which cannot be changed.
     User,
-    /// A role, exactly as it is called.
+    /// A role name, case-sensitive.
     Role,
     /// Cannot be set.
     Fixed,
 }
 
 impl Kind {
-    /// What `pg_settings` calls it.
+    /// The type name in `pg_settings`.
     pub fn vartype(self) -> &'static str {
         match self {
             Self::Bool | Self::Only("on" | "off") => "bool",
@@ -73,18 +73,18 @@ impl Kind {
     }
 }
 
-/// A setting.
+/// The definition of a setting.
 #[derive(Debug)]
 pub(crate) struct SettingDef {
-    /// As `SHOW` spells it.
+    /// The name as `SHOW` spells it.
     pub name: &'static str,
-    /// What it takes.
+    /// The accepted values.
     pub kind: Kind,
-    /// What it is if nobody sets it.
+    /// The default value.
     pub default: &'static str,
-    /// The client is told its value at the start and after each change.
+    /// The value is sent to the client at startup and after each change.
     pub reported: bool,
-    /// Nothing here goes by it.
+    /// The setting has no effect here.
     pub inert: bool,
 }
 
@@ -98,7 +98,7 @@ const fn setting(name: &'static str, kind: Kind, default: &'static str) -> Setti
     SettingDef { name, kind, default, reported: false, inert: false }
 }
 
-/// One whose users would expect something of it.
+/// Defines a setting that has no effect, although users would expect one.
 const fn inert(name: &'static str, kind: Kind, default: &'static str) -> SettingDef {
     SettingDef { inert: true, ..setting(name, kind, default) }
 }
@@ -110,7 +110,7 @@ const ISOLATION_LEVELS: &[&str] =
 /// From all messages to errors alone.
 pub(crate) const MESSAGE_LEVELS: &[&str] =
     &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
-/// Of messages to a log that is not ours.
+/// The levels of PostgreSQL's server log, which Quorate does not have.
 const LOG_LEVELS: &[&str] = &[
     "debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log",
     "fatal", "panic",
@@ -118,13 +118,13 @@ const LOG_LEVELS: &[&str] = &[
 /// In the order of [`quorate_planner::types::style::IntervalStyle`].
 pub(crate) const INTERVAL_STYLES: &[&str] =
     &["postgres", "postgres_verbose", "sql_standard", "iso_8601"];
-/// Every commit is as durable as the first says.
+/// Every commit behaves as with the first value.
 const DURABILITIES: &[&str] = &["on", "local", "remote_write", "remote_apply", "off"];
-/// The one there is, and whichever that is.
+/// The default tablespace, by omission or by name, is the only one.
 const TABLESPACES: &[&str] = &["", "pg_default"];
 const PLAN_MODES: &[&str] = &["auto", "force_generic_plan", "force_custom_plan"];
 
-/// In the order of their names. A new row is all it takes to know one more.
+/// All settings, sorted by name. Adding a setting takes only a new row.
 pub(crate) const TABLE: &[SettingDef] = &[
     setting("allow_in_place_tablespaces", Kind::Only("off"), "off"),
     setting("allow_system_table_mods", Kind::Only("off"), "off"),
@@ -326,7 +326,7 @@ fn invalid(def: &SettingDef, value: &str) -> SqlError {
     )
 }
 
-/// The error for what PostgreSQL has and Quorate would ignore.
+/// The error for a value that PostgreSQL supports and Quorate would ignore.
 fn refused(def: &SettingDef, value: &str, wanted: &str) -> SqlError {
     SqlError::unsupported(format_args!("\"{}\" = \"{value}\"", def.name))
         .with_hint(format!("Only \"{wanted}\" is."))
@@ -341,10 +341,10 @@ pub(crate) fn cannot_be_changed(def: &SettingDef) -> SqlError {
 }
 
 impl SettingDef {
-    /// A new value as it is shown, if it may be set; `now` is the one before.
+    /// Validates a new value and returns its display form. `now` is the current value.
     ///
     /// # Errors
-    /// `22023` for what is no value, `0A000` for one that would be ignored.
+    /// `22023` for an invalid value, `0A000` for one that would be ignored.
     pub fn check(&self, value: &str, now: &str) -> Result<String, SqlError> {
         if self.kind == Kind::Role {
             return Ok(value.to_owned());
@@ -415,8 +415,8 @@ impl SettingDef {
         Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
     }
 
-    /// A number with a unit, in the longest of which it is a whole number. Below zero is only what
-    /// switches a setting off.
+    /// Normalizes a quantity to the largest unit in which it is a whole number. The only negative
+    /// value is the one that disables a setting.
     fn measure(&self, value: &str) -> Result<String, SqlError> {
         if value == "-1" && self.default == value {
             return Ok(value.to_owned());
@@ -438,7 +438,7 @@ impl SettingDef {
     }
 }
 
-/// A number with a unit of these, in so many of the least, rounded.
+/// Parses a quantity with one of these units, rounded to a multiple of `base`.
 fn measured(value: &str, units: &[(&str, i64)], base: i64) -> Option<i64> {
     let digits = value.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(value.len());
     let count: f64 = value[..digits].parse().ok()?;
@@ -455,7 +455,7 @@ fn measured(value: &str, units: &[(&str, i64)], base: i64) -> Option<i64> {
     (rounded <= f64::from(i32::MAX)).then_some(rounded as i64)
 }
 
-/// Units of spans, the longest first, in milliseconds.
+/// Units of time in milliseconds, the largest first.
 const SPANS: &[(&str, i64)] =
     &[("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000), ("ms", 1)];
 
@@ -470,7 +470,7 @@ fn spelled(count: i64, units: &[(&str, i64)]) -> String {
     }
 }
 
-/// Milliseconds of a span as it is shown.
+/// Parses a displayed duration into milliseconds.
 pub(crate) fn millis(shown: &str) -> Option<u64> {
     measured(shown, SPANS, 1).and_then(|millis| u64::try_from(millis).ok())
 }
@@ -490,7 +490,7 @@ fn bool_of(def: &SettingDef, value: &str) -> Result<&'static str, SqlError> {
     }
 }
 
-/// Where a value is among those there are. `on` and `off` have other spellings.
+/// The index of a value among the allowed ones. `on` and `off` have alternative spellings.
 fn one_of(def: &SettingDef, values: &[&str], value: &str) -> Result<usize, SqlError> {
     let find = |value: &str| values.iter().position(|v| v.eq_ignore_ascii_case(value));
     let spelled = match value.to_ascii_lowercase().as_str() {
@@ -512,7 +512,7 @@ fn too_long(def: &SettingDef, value: &str) -> SqlError {
     .with_detail(format!("It has {} bytes of at most {TEXT_BYTES_MAX}.", value.len()))
 }
 
-/// A zone by its name, its hours, or as an interval east of UTC.
+/// Parses a time zone given by name, in hours, or as an interval east of UTC.
 fn zone(value: &str) -> Option<Zone> {
     let Some(span) = value.get(..8).filter(|word| word.eq_ignore_ascii_case("interval")) else {
         return Zone::of_setting(value);
@@ -529,7 +529,7 @@ fn encoding(def: &SettingDef, value: &str) -> Result<String, SqlError> {
     }
 }
 
-/// The number PostgreSQL keeps of a setting with a unit, and the unit.
+/// The raw number and the unit of a setting, as `pg_settings` shows them.
 pub(crate) fn counted(def: &SettingDef, shown: &str) -> (String, Option<&'static str>) {
     let (units, base, unit) = match def.kind {
         Kind::Millis => (SPANS, 1, "ms"),
@@ -545,5 +545,5 @@ pub(crate) fn counted(def: &SettingDef, shown: &str) -> (String, Option<&'static
 /// The setting of `SET ROLE`.
 pub(crate) const ROLE: &str = "role";
 
-/// Its value for the role that the session has logged in as.
+/// The value of `role` that selects the login role.
 pub(crate) const NO_ROLE: &str = "none";

@@ -9,7 +9,8 @@ use quorate_planner::exec::settings::{CursorRow, SettingRow, SettingsAccess};
 use super::{SessionSettings, is_per_transaction};
 use crate::executor::privileges::Privileges;
 
-/// Settings with what the statement has changed: the session takes that over when it ends.
+/// A copy of the settings with the statement's changes, which the session applies when the
+/// statement ends.
 #[derive(Debug)]
 pub(crate) struct InUse(Mutex<State>);
 
@@ -30,7 +31,7 @@ pub(crate) struct Change {
 }
 
 impl InUse {
-    /// For a statement that begins with these.
+    /// Creates the view for a statement that starts with these settings.
     pub fn new(
         settings: SessionSettings,
         privileges: Privileges,

@@ -1,5 +1,5 @@
 //! Session settings (`SET`, `SHOW`, `RESET`): their values, and how transactions change and undo
-//! them. Which there are is in `defs`.
+//! them. The definitions are in `defs`.
 
 mod cache;
 pub(super) mod defs;
@@ -23,7 +23,7 @@ use defs::{
     counted,
 };
 
-/// What is said of a single transaction.
+/// The settings that apply to a single transaction.
 const PER_TRANSACTION: &[&str] = &[
     "quorate.commit_token",
     "transaction_deferrable",
@@ -31,7 +31,7 @@ const PER_TRANSACTION: &[&str] = &[
     "transaction_read_only",
 ];
 
-/// What decides how values are read and written, and where names are looked for.
+/// The settings that affect how values are parsed and formatted, and how names are resolved.
 const AFFECT_MEANING: &[&str] = &[
     "bytea_output",
     "DateStyle",
@@ -41,10 +41,10 @@ const AFFECT_MEANING: &[&str] = &[
     "TimeZone",
 ];
 
-/// Settings of their own that clients may have in a session.
+/// The most custom settings in a session.
 const CUSTOM_MAX: usize = 1_000;
 
-/// The name of a setting, as it is kept.
+/// The canonical name of a setting.
 type Name = Cow<'static, str>;
 
 type Values = BTreeMap<Name, String>;
@@ -52,18 +52,18 @@ type Values = BTreeMap<Name, String>;
 /// The settings of one session.
 ///
 /// # Invariants
-/// * `values` holds names of the table, as the table spells them, and custom ones.
-/// * `style` and `path` are what the values say; so is `cached`, or it is empty.
+/// * `values` holds built-in names in the spelling of their definition, and custom names.
+/// * `style` and `path` reflect the values; so does `cached`, unless it is empty.
 #[derive(Debug, Clone)]
 pub struct SessionSettings {
     values: Arc<Values>,
     at_start: Arc<Values>,
-    /// What a `ROLLBACK` puts back: values as they were when the transaction set them first.
+    /// The values that a `ROLLBACK` restores: those from before the transaction first set them.
     undo: Arc<BTreeMap<Name, Option<String>>>,
-    /// What every end of the transaction puts back (`SET LOCAL`).
+    /// The settings that any end of the transaction restores (`SET LOCAL`).
     local: Arc<BTreeSet<Name>>,
     changed: BTreeSet<Name>,
-    /// Names that only the client knows (`app.user`): once set, they are empty and not unknown.
+    /// Custom names such as `app.user`. Once set, they reset to empty instead of becoming unknown.
     custom: Arc<BTreeSet<String>>,
     style: Style,
     path: SearchPath,
@@ -82,11 +82,11 @@ fn folded(name: &str) -> impl Iterator<Item = u8> {
     name.bytes().map(|b| b.to_ascii_lowercase())
 }
 
-/// The settings by their names as they are spelled.
+/// The definitions by their exact names.
 static BY_NAME: LazyLock<HashMap<&'static str, &'static SettingDef>> =
     LazyLock::new(|| TABLE.iter().map(|def| (def.name, def)).collect());
 
-/// A setting by its name in any case.
+/// Finds a definition by name, case-insensitively.
 fn find(name: &str) -> Option<&'static SettingDef> {
     if let Some(def) = BY_NAME.get(name) {
         return Some(def);
@@ -100,7 +100,7 @@ fn unknown(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
 }
 
-/// A name that may be the client's own: words with dots between.
+/// Whether a name is valid for a custom setting: words separated by dots.
 fn is_custom(name: &str) -> bool {
     let word = |word: &str| {
         let mut chars = word.chars();
@@ -118,7 +118,7 @@ pub fn is_per_transaction(name: &str) -> bool {
 /// The name of a setting as `SHOW` spells it.
 ///
 /// # Errors
-/// `42704` for none that could be.
+/// `42704` for a name that is neither built in nor a valid custom name.
 pub fn spelled(name: &str) -> Result<String, SqlError> {
     match find(name) {
         Some(def) => Ok(def.name.to_owned()),
@@ -127,10 +127,10 @@ pub fn spelled(name: &str) -> Result<String, SqlError> {
     }
 }
 
-/// Several values of a `SET` as one.
+/// Joins the values of a `SET` into one.
 ///
 /// # Errors
-/// `22023` for a setting that takes one.
+/// `22023` for several values where the setting takes one.
 pub fn joined(name: &str, values: &[String]) -> Result<String, SqlError> {
     match (find(name).map(|def| def.kind), values) {
         (Some(Kind::Path), values) => {
@@ -145,7 +145,7 @@ pub fn joined(name: &str, values: &[String]) -> Result<String, SqlError> {
     }
 }
 
-/// A name as it must be written to be read as it is.
+/// Quotes an identifier if necessary.
 fn quoted(name: &str) -> String {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let begins = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_');
@@ -175,7 +175,7 @@ impl SessionSettings {
         }
     }
 
-    /// A setting from the startup packet: `RESET` goes back to it.
+    /// Sets a value from the startup packet, to which `RESET` returns.
     pub fn set_at_start(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let (name, value) = self.checked(name, value)?;
         if PER_TRANSACTION.contains(&&*name) {
@@ -201,12 +201,12 @@ impl SessionSettings {
         }
     }
 
-    /// Whether a setting was set or put back since the last [`Self::take_changes`].
+    /// Whether a setting was set or restored since the last [`Self::take_changes`].
     pub fn has_changed(&self, name: &str) -> bool {
         self.changed.contains(name)
     }
 
-    /// A name as it is kept, and the value as it is shown.
+    /// Validates a value. Returns the canonical name and the value's display form.
     fn checked(&mut self, name: &str, value: &str) -> Result<(Name, String), SqlError> {
         if let Some(def) = find(name) {
             return Ok((def.name.into(), def.check(value, &self.value(def))?));
@@ -219,7 +219,7 @@ impl SessionSettings {
         Ok((own, value.to_owned()))
     }
 
-    /// A name of the client's own, known from now on.
+    /// Registers a custom name.
     fn custom_name(&mut self, name: &str) -> Result<Name, SqlError> {
         let name = spelled(name)?;
         if !self.custom.contains(&name) {
@@ -250,7 +250,7 @@ impl SessionSettings {
         Arc::make_mut(&mut self.values)
     }
 
-    /// What every statement asks for.
+    /// The parsed settings that every statement reads.
     pub fn cached(&self) -> &CachedSettings {
         self.cached.get_or_init(|| Arc::new(CachedSettings::of(self)))
     }
@@ -269,7 +269,7 @@ impl SessionSettings {
         }
     }
 
-    /// The value of a setting of the table.
+    /// The value of a built-in setting.
     pub(crate) fn builtin(&self, name: &str) -> Cow<'_, str> {
         find(name).map(|def| self.value(def)).unwrap_or_default()
     }
@@ -339,7 +339,7 @@ impl SessionSettings {
         Ok(())
     }
 
-    /// What a user who has set it should know: that nothing goes by it.
+    /// The name of the setting if it has no effect and differs from its default, for a notice.
     pub fn inert_name(&self, name: &str) -> Option<&'static str> {
         let def = find(name).filter(|def| def.inert)?;
         (self.value(def) != def.default).then_some(def.name)
@@ -371,24 +371,24 @@ impl SessionSettings {
         self.style
     }
 
-    /// Where names without a schema are looked for.
+    /// The search path.
     pub fn path(&self) -> &SearchPath {
         &self.path
     }
 
-    /// Whether the client wants to be told of a notice or warning.
+    /// Whether `client_min_messages` lets a message of this severity through.
     pub fn wants_notice(&self, severity: &str) -> bool {
         let rank = |level: &str| MESSAGE_LEVELS.iter().position(|l| l.eq_ignore_ascii_case(level));
         rank(severity) >= rank(&self.builtin("client_min_messages"))
     }
 
-    /// Whether a rollback would change any.
+    /// Whether a rollback would change any setting.
     pub fn can_be_undone(&self) -> bool {
         !self.undo.is_empty()
     }
 
-    /// `RESET ALL`, `DISCARD ALL`: not of what is said of the transaction alone. The latter is no
-    /// part of one, and nothing comes back after it.
+    /// `RESET ALL` and `DISCARD ALL`; per-transaction settings are exempt. `DISCARD ALL` runs
+    /// outside any transaction, so nothing is restored after it.
     pub fn reset_all(&mut self, in_transaction: bool) {
         if !in_transaction {
             self.transaction_ended(true);
@@ -406,7 +406,7 @@ impl SessionSettings {
         self.update_derived();
     }
 
-    /// The transaction ended: its `SET LOCAL` are undone, after a rollback its `SET` too.
+    /// Undoes `SET LOCAL` at the end of a transaction, and `SET` too after a rollback.
     pub fn transaction_ended(&mut self, committed: bool) {
         if self.undo.is_empty() {
             return;
@@ -429,7 +429,7 @@ impl SessionSettings {
         }
     }
 
-    /// What the client is told at the start.
+    /// The settings that are sent to the client at startup.
     pub fn reported(&self) -> Vec<(&'static str, String)> {
         let reported = TABLE.iter().filter(|def| def.reported);
         reported.map(|def| (def.name, self.value(def).into_owned())).collect()
@@ -445,12 +445,12 @@ impl SessionSettings {
         reported.map(|def| (def.name.to_string(), self.value(def).into_owned())).collect()
     }
 
-    /// What a savepoint keeps of the settings.
+    /// Saves the settings for a savepoint.
     pub fn saved(&self) -> Saved {
         Saved { values: self.values.clone(), undo: self.undo.clone(), local: self.local.clone() }
     }
 
-    /// Back to what a savepoint kept.
+    /// Restores the settings of a savepoint.
     pub fn back_to(&mut self, saved: &Saved) {
         let names = self.values.keys().chain(saved.values.keys());
         let changed = names.filter(|name| self.values.get(*name) != saved.values.get(*name));

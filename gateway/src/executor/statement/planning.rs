@@ -28,8 +28,8 @@ pub(crate) struct StatementPlanner<'a> {
 }
 
 impl StatementPlanner<'_> {
-    /// The plan of a statement that is run now: its own, unless the catalog or the settings are
-    /// others by now.
+    /// The plan to run now: the statement's last one, unless the catalog or the settings have
+    /// changed.
     pub(crate) async fn current_plan(
         &mut self,
         prepared: &PreparedStatement,
@@ -53,8 +53,8 @@ impl StatementPlanner<'_> {
         Planned { plan: plan.clone(), catalog, settings }
     }
 
-    /// The statement with the names of a command looked up; a schema that is not known here may
-    /// be a new one.
+    /// Resolves the names in a command. An unknown schema may be new, so the catalog is then
+    /// refreshed.
     pub(crate) async fn looked_up(&mut self, statement: Statement) -> Result<Statement, SqlError> {
         match statement.clone().looked_up(&self.txn.catalog(), &self.options.path) {
             Err(error)
@@ -69,7 +69,7 @@ impl StatementPlanner<'_> {
         }
     }
 
-    /// Where names are looked for in the catalog that the session goes by.
+    /// Resolves the search path in the session's catalog.
     pub(crate) fn update_path(&mut self) {
         self.txn.use_newest_catalog();
         let catalog = self.txn.catalog();
@@ -77,7 +77,7 @@ impl StatementPlanner<'_> {
         self.options.path = self.temporary.before(path, &catalog);
     }
 
-    /// A plan for the statement; names that are not known are looked up in the newest catalog.
+    /// Plans a statement. Unknown names are looked up again in the newest catalog.
     pub(crate) async fn plan(
         &mut self,
         statement: &Statement,
@@ -86,8 +86,9 @@ impl StatementPlanner<'_> {
         self.plan_and_catalog(statement, param_types).await.map(|(plan, _)| plan)
     }
 
-    /// The same with the catalog that it was made for. Outside of a transaction the next look may
-    /// find a newer one, for whose writers the plan is none (rule D1).
+    /// Like [`Self::plan`], and also returns the catalog that was used. Outside a transaction a
+    /// later lookup may find a newer catalog, under which the plan is not valid for writes (rule
+    /// D1).
     pub(crate) async fn plan_and_catalog(
         &mut self,
         statement: &Statement,

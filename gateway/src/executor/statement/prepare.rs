@@ -1,5 +1,5 @@
-//! Prepares statements, for the extended protocol and for `PREPARE` and `EXECUTE` in SQL. Both share
-//! one set of names.
+//! Prepares statements, for the extended protocol and for `PREPARE` and `EXECUTE` in SQL. Both
+//! share one set of names.
 
 use std::sync::Arc;
 
@@ -20,17 +20,17 @@ use crate::executor::rows::Params;
 use crate::executor::transaction::{State, tokens};
 
 impl Executor {
-    /// The statements of a text.
+    /// Parses a text into statements.
     pub fn split(&mut self, text: &str) -> Result<Vec<Statement>, SqlError> {
         let statements = self.client.watched(|| parse(text))?;
         statements.iter().flat_map(|one| &one.notices).for_each(|notice| self.notices.note(notice));
         Ok(statements)
     }
 
-    /// Makes a statement ready to run. Parameter types the client did not say are found out.
+    /// Prepares a statement, and infers the parameter types that the client left open.
     ///
     /// # Errors
-    /// What planning says; `25P02` in a failed block.
+    /// Planning errors; `25P02` in a failed block.
     pub async fn prepare(
         &mut self,
         mut statement: Statement,
@@ -88,7 +88,7 @@ impl Executor {
     /// Like [`Executor::prepare`], with the parameter types as the protocol gives them.
     ///
     /// # Errors
-    /// As there, and `42704` for a type that is not known.
+    /// As for [`Executor::prepare`], and `42704` for an unknown type.
     pub async fn prepare_described(
         &mut self,
         statement: Statement,
@@ -106,7 +106,7 @@ impl Executor {
         self.prepare(statement, &types).await
     }
 
-    /// What a statement means now.
+    /// Updates the planner's settings for a statement.
     pub(crate) fn update_plan_settings(&mut self, statement: &Statement) {
         self.follow_role();
         self.planner_settings.style = self.settings.style();
@@ -116,10 +116,10 @@ impl Executor {
         self.planner_settings.cursor = statement.of_cursor;
     }
 
-    /// The statement that a `PREPARE` names, ready to run; `None` for any other statement.
+    /// Prepares the body of a `PREPARE` and returns it with its name; `None` for other statements.
     ///
     /// # Errors
-    /// What planning it says, its places counted in the whole text.
+    /// Planning errors, with positions relative to the whole text.
     pub async fn prepare_named(
         &mut self,
         prepared: &PreparedStatement,
@@ -143,7 +143,7 @@ impl Executor {
         Ok(Some((name.clone(), named)))
     }
 
-    /// The values of the arguments of an `EXECUTE`.
+    /// Evaluates the arguments of an `EXECUTE`.
     pub(crate) async fn argument_values(
         &mut self,
         prepared: &PreparedStatement,
@@ -180,7 +180,7 @@ impl Executor {
         self.computed(&casts).await
     }
 
-    /// A change of a table with the values that its new columns have in rows that are there.
+    /// Evaluates the defaults that new columns get in existing rows, and adds them to the change.
     pub(crate) async fn with_new_values(&mut self, op: DdlOp) -> Result<DdlOp, SqlError> {
         let open = open_defaults(&op, &self.txn.catalog())?;
         if open.is_empty() {
@@ -192,7 +192,7 @@ impl Executor {
         with_values(op, open.iter().map(|default| default.ty).zip(values).collect())
     }
 
-    /// The values of expressions without columns.
+    /// Evaluates expressions without columns.
     async fn computed(&mut self, expressions: &[String]) -> Result<Params, SqlError> {
         let select = format!("SELECT {}", expressions.join(", "));
         let computed = self.prepare(one(&select)?, &[]).await?;

@@ -1,4 +1,4 @@
-//! Statements that are ready to run.
+//! Prepared statements.
 
 use std::sync::{Arc, Weak};
 
@@ -12,21 +12,21 @@ use quorate_planner::types::PgType;
 use crate::executor::OutColumn;
 use crate::executor::transaction::tokens;
 
-/// A plan with what it was made for.
+/// A plan with the catalog and the settings it was built for.
 pub(crate) struct Planned {
     pub(crate) plan: Arc<Prepared>,
-    /// Not kept alive by a statement that nobody runs.
+    /// Weak, so that an unused statement does not keep an old catalog alive.
     pub(crate) catalog: Weak<CatalogSnapshot>,
-    /// The settings that change meaning.
+    /// The settings that affect planning.
     pub(crate) settings: Settings,
 }
 
-/// A statement that can be run, again and again.
+/// A statement that can be run repeatedly.
 pub struct PreparedStatement {
     pub(crate) statement: Statement,
     pub(crate) param_types: Vec<Option<PgType>>,
     pub(crate) plan: Option<Arc<Prepared>>,
-    /// The plan it was last run by; `plan` stays the one the client was told of.
+    /// The plan of the last run. `plan` remains the one that was described to the client.
     pub(crate) latest: Arc<Mutex<Option<Planned>>>,
     pub(crate) columns: Option<Arc<[OutColumn]>>,
     /// The query of a `DECLARE`.
@@ -36,10 +36,10 @@ pub struct PreparedStatement {
 }
 
 impl PreparedStatement {
-    /// A statement that was prepared, to be run with the arguments of an `EXECUTE`.
+    /// Returns a copy that runs with the arguments of an `EXECUTE`.
     ///
     /// # Errors
-    /// `42601` for a wrong number of arguments, `25P02` in a failed block.
+    /// `42601` for a wrong number of arguments.
     pub fn with_arguments(
         &self,
         execute: &Statement,
@@ -77,12 +77,12 @@ impl PreparedStatement {
         }
     }
 
-    /// Bytes of its text.
+    /// The length of the statement's text in bytes.
     pub fn text_len(&self) -> usize {
         self.statement.text.len()
     }
 
-    /// Its statement.
+    /// The kind of statement.
     pub fn kind(&self) -> &StatementKind {
         &self.statement.kind
     }
@@ -96,10 +96,11 @@ impl PreparedStatement {
         self.columns.as_deref()
     }
 
-    /// Whether running it decides the fate of a transaction: it must not be interrupted.
+    /// Whether the statement can decide the outcome of a transaction, and so must not be
+    /// interrupted.
     pub fn decides_transaction(&self) -> bool {
         if let StatementKind::Set(name, ..) = &self.statement.kind {
-            // It may wait for another that has it.
+            // Setting a token may wait for another transaction that holds it.
             return !name.eq_ignore_ascii_case(tokens::TOKEN_SETTING);
         }
         if let StatementKind::Ddl(op) = &self.statement.kind {

@@ -21,14 +21,14 @@ use crate::executor::transaction::State;
 use crate::executor::{Executor, Situation};
 use crate::sequences;
 
-/// How often a statement is begun once more because rows it has locked were changed before.
+/// How often a statement is restarted because rows changed before it locked them.
 const ATTEMPTS_MAX: usize = 100;
 
 impl Executor {
     /// Runs a statement.
     ///
     /// # Errors
-    /// What the statement says.
+    /// Any error of the statement.
     pub async fn run(
         &mut self,
         prepared: &Arc<PreparedStatement>,
@@ -53,7 +53,8 @@ impl Executor {
             return Box::pin(self.declare(declare, text, query, params)).await;
         }
         let Some(described) = &prepared.plan else {
-            // In a box, as all that is rare: what a statement's execution holds is moved about.
+            // Boxed like all rare paths, to keep this future small: it is moved for every
+            // statement.
             let ended = Box::pin(self.command(prepared)).await;
             self.client.audit_command(&self.settings, statement, ended.as_ref().err());
             return ended;
@@ -97,8 +98,8 @@ impl Executor {
         }
     }
 
-    /// `EXPLAIN ANALYZE` of a write that is a transaction of its own: what its commit costs belongs
-    /// to it.
+    /// Commits the autocommit write under an `EXPLAIN ANALYZE`, and adds the commit's costs to the
+    /// output.
     async fn with_commit(&mut self, mut rows: RowSource) -> Result<Outcome, SqlError> {
         let mut lines = Vec::new();
         while let Some((batch, row)) = rows.next().await? {
@@ -116,9 +117,8 @@ impl Executor {
         Ok(Outcome::Rows(RowSource::of_texts(&["QUERY PLAN"], lines)?))
     }
 
-    /// A statement that is a transaction of its own locks no rows: its commit follows at once, and
-    /// if it loses a race it is run again with locks. What cannot be run again locks from the
-    /// first.
+    /// An autocommit statement locks no rows: its commit follows at once, and after a conflict it
+    /// is retried with locks. A statement that cannot be retried locks from the start.
     async fn lock_if_contended(&mut self, plan: &Prepared) -> Result<(), SqlError> {
         let Situation { can_repeat, lost_a_race, .. } = self.situation;
         let State::Implicit(open) = &self.txn.state else { return Ok(()) };
@@ -201,7 +201,7 @@ impl Executor {
         };
         let begun = micros(open.txn.begun_at());
         let Privileges { role, newer, .. } = self.privileges();
-        // What is written between its portions is not part of it.
+        // The statement must not see writes made between its portions.
         let txn =
             if portions { Arc::new(open.txn.snapshot_of_writes()?) } else { open.txn.clone() };
         Ok(ExecContext {
@@ -249,8 +249,8 @@ impl Executor {
     }
 }
 
-/// One attempt at a statement. If it locks the rows it gives, or what else, all are locked before
-/// it gives any: it may have to be begun once more.
+/// Makes one attempt at a statement. A statement that takes any locks acquires them all before it
+/// returns a row, because it may have to be restarted.
 async fn attempt(plan: &Prepared, context: ExecContext, locks: bool) -> Result<Outcome, SqlError> {
     let columns = plan.columns.clone().unwrap_or_default();
     Ok(match plan.execute(context).await? {

@@ -1,4 +1,4 @@
-//! Tables from before a transaction block that the block alters, beside others who write to them.
+//! Blocks that alter existing tables while other sessions write to them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +31,7 @@ async fn nobody_else_writes_to_a_table_that_a_block_alters() {
     ok(&mut own, "CREATE TABLE t (id bigint PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
         .await;
     for end in ["ROLLBACK", "COMMIT"] {
-        // What is committed after the snapshot was taken counts, too.
+        // Rows committed after the snapshot was taken count too.
         ok(&mut own, "BEGIN; SELECT * FROM t").await;
         ok(&mut other, "INSERT INTO t VALUES (2, 2)").await;
         ok(&mut own, "CREATE UNIQUE INDEX tv ON t (v)").await;
@@ -67,7 +67,7 @@ async fn rows_from_after_the_snapshot_of_a_block_are_looked_at() {
     assert_eq!(rows(&mut other, "SELECT * FROM t").await, 4, "it is let go");
 }
 
-/// Until the block has committed, others do not know of its foreign key.
+/// Other sessions do not know a block's foreign key until the block commits.
 #[tokio::test]
 async fn a_parent_that_goes_before_the_commit_is_missed() {
     let (_, _, mut own) = cluster();
@@ -80,7 +80,7 @@ async fn a_parent_that_goes_before_the_commit_is_missed() {
     ok(&mut own, "INSERT INTO c VALUES (3)").await;
 }
 
-/// D1, D2: an index is built while others write, none of whom fails, and it has what the table has.
+/// D1, D2: concurrent writers do not fail while an index is built, and the index matches the table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writers_go_on_while_an_index_is_built() {
     let (_, _, mut own) = cluster();
@@ -107,9 +107,9 @@ async fn writers_go_on_while_an_index_is_built() {
                         format!("INSERT INTO t VALUES ({new}, {n}, 1)"),
                         format!("DELETE FROM t WHERE id = {}", new - 30),
                     ] {
-                        // Nothing here waits, and others have to get on.
+                        // Nothing here blocks, so yield to the other tasks.
                         tokio::time::sleep(Duration::from_millis(1)).await;
-                        // As a session does with statements that lost a race.
+                        // Retry conflicts, as a session does.
                         while let Err(error) = together(&mut session, false, &text).await {
                             let lost =
                                 [SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED];
@@ -128,7 +128,7 @@ async fn writers_go_on_while_an_index_is_built() {
     }
     fresh.abort();
     let all = rows(&mut own, "SELECT id FROM t").await;
-    // By the index, whose entries each name a row.
+    // Read through the index: each entry must refer to a row.
     assert_eq!(rows(&mut own, "SELECT v, id FROM t WHERE v > -1 ORDER BY v").await, all);
     for v in 0..12 {
         let by_index = rows(&mut own, &format!("SELECT id FROM t WHERE v = {v}")).await;

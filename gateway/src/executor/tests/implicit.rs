@@ -1,4 +1,4 @@
-//! Transactions nobody has begun: all statements of a text, or of a pipeline up to its `Sync`.
+//! Implicit transactions: all statements of a text, or of a pipeline up to its `Sync`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -124,7 +124,7 @@ async fn a_schema_change_in_a_text_is_undone_with_it() {
         assert_eq!(error.sqlstate, SqlState::UNDEFINED_TABLE, "{text}");
         assert_eq!(rows(&mut client, "SELECT k FROM a").await, 0, "{text}");
     }
-    // So is one that comes later in a pipeline.
+    // A schema change later in a pipeline is part of the transaction too.
     let text = "INSERT INTO a VALUES (1); CREATE TABLE b (k bigint PRIMARY KEY); SELECT 1 / 0";
     assert!(together(&mut client, false, text).await.is_err());
     assert_eq!(rows(&mut client, "SELECT k FROM a").await, 0);
@@ -134,7 +134,7 @@ async fn a_schema_change_in_a_text_is_undone_with_it() {
     assert_eq!(rows(&mut client, "SELECT b.k FROM a, b WHERE v = 2").await, 2);
 }
 
-/// What a text has dropped is not found again in the catalog of the others.
+/// A table dropped earlier in a text is not found again in the shared catalog.
 #[tokio::test]
 async fn what_a_text_has_dropped_is_gone_for_it() {
     let (_, _, mut client) = cluster();
@@ -199,11 +199,11 @@ async fn settings_hold_for_the_text_and_go_with_it() {
     together(&mut client, true, "SET statement_timeout = '7s'; SELECT 1").await.unwrap();
     assert!(together(&mut client, true, "RESET ALL; SELECT 1 / 0").await.is_err());
     assert_eq!(client.settings.cached().statement_timeout, Some(Duration::from_secs(7)));
-    // Alone it holds for nothing, and says so.
+    // On its own, `SET LOCAL` has no effect and warns.
     together(&mut client, false, "SET LOCAL statement_timeout = '9s'").await.unwrap();
     assert_eq!(client.take_notices().len(), 1);
     assert_eq!(client.settings.cached().statement_timeout, Some(Duration::from_secs(7)));
-    // What follows a setting in a pipeline goes by it, and is not run again without it.
+    // Statements after a `SET` in a pipeline use the setting, and are not retried without it.
     let set = client.split("SET statement_timeout = '9s'").unwrap();
     unended(&mut client, set, false).await.unwrap();
     assert!(client.settings.can_be_undone() && client.txn.is_idle());
@@ -214,14 +214,14 @@ async fn settings_hold_for_the_text_and_go_with_it() {
     assert_eq!(client.settings.cached().statement_timeout, None);
     together(&mut client, false, "SET statement_timeout = '7s'").await.unwrap();
     client.take_notices();
-    // A block takes over what came before it.
+    // A block includes the statements before it.
     let block = "SET statement_timeout = '9s'; BEGIN; SELECT 1; ROLLBACK";
     together(&mut client, true, block).await.unwrap();
     assert_eq!(client.settings.cached().statement_timeout, Some(Duration::from_secs(7)));
 }
 
-/// P8: what is committed is never told to be aborted, whatever keeps other gateways from hearing of
-/// it.
+/// P8: a committed change is never reported as aborted, even if it cannot be announced to other
+/// gateways.
 #[tokio::test]
 async fn a_committed_change_of_the_schema_is_not_told_to_have_failed() {
     let (clock, node, mut client) = cluster();

@@ -37,7 +37,7 @@ pub(super) fn session(gateway: &Arc<Gateway>) -> Executor {
     Executor::open(gateway.clone(), hello).unwrap()
 }
 
-/// Runs a text; the number of rows of its last statement.
+/// Runs SQL and returns the number of rows of the last statement.
 pub(super) async fn run(session: &mut Executor, text: &str) -> Result<usize, SqlError> {
     let mut count = 0;
     for statement in session.split(text)? {
@@ -57,8 +57,8 @@ pub(super) async fn run(session: &mut Executor, text: &str) -> Result<usize, Sql
     Ok(count)
 }
 
-/// Found by the simulator: the first client of a node that has just started was told that its
-/// tables do not exist if it began with a transaction block.
+/// Found by the simulator: on a node that had just started, the first client got "table does not
+/// exist" if it began with a transaction block.
 #[tokio::test]
 async fn a_block_on_a_gateway_that_has_just_started_knows_the_tables() {
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
@@ -72,7 +72,7 @@ async fn a_block_on_a_gateway_that_has_just_started_knows_the_tables() {
     assert_eq!(run(&mut session(&started), text).await, Ok(2));
 }
 
-/// T3: on a node whose clock is off every statement says so at once, and nothing is written.
+/// T3: on a node whose clock is off, every statement fails at once and nothing is written.
 #[tokio::test]
 async fn a_node_whose_clock_is_off_runs_no_statements_and_says_by_how_much() {
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
@@ -93,8 +93,8 @@ async fn a_node_whose_clock_is_off_runs_no_statements_and_says_by_how_much() {
     assert_eq!(run(&mut client, "SELECT k FROM t").await, Ok(0));
 }
 
-/// T3: while its clock was off, a node may have read ahead of time; what others have written since
-/// would be overlooked.
+/// T3: while its clock was off, a node may have read at a future timestamp, and would miss later
+/// writes of other transactions.
 #[tokio::test]
 async fn a_block_that_lived_through_a_wrong_clock_neither_reads_on_nor_commits() {
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
@@ -142,7 +142,8 @@ async fn value(session: &mut Executor, text: &str) -> Result<Option<String>, Sql
     Ok(found)
 }
 
-/// A transaction has an id once it has written and is asked for it; by it, others learn its fate.
+/// A transaction gets an id once it has written and asks for one. Others use the id to look up its
+/// outcome.
 #[tokio::test]
 async fn a_transaction_is_known_by_its_id() {
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
@@ -163,7 +164,7 @@ async fn a_transaction_is_known_by_its_id() {
         assert_eq!(value(&mut other, &asked).await, Ok(Some("in progress".into())));
         run(&mut one, end).await.unwrap();
         let mut said = value(&mut other, &asked).await.unwrap();
-        // A rollback gives its locks back behind the answer.
+        // A rollback releases its locks after it has answered.
         for _ in 0..10_000 {
             if said.as_deref() != Some("in progress") {
                 break;
@@ -190,7 +191,7 @@ async fn a_transaction_is_known_by_its_id() {
     assert_eq!(error.sqlstate, SqlState::ACTIVE_SQL_TRANSACTION);
 }
 
-/// Several transactions, one after the other, of one session over a table.
+/// A session with a table, for running several transactions in turn.
 async fn client_of_a_table() -> Executor {
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
     let clock = Arc::new(clock);
@@ -204,7 +205,7 @@ async fn shows(session: &mut Executor, name: &str) -> String {
     value(session, &format!("SHOW {name}")).await.unwrap().unwrap_or_default()
 }
 
-/// Runs a text that is refused; the block goes on or has failed as after any error.
+/// Runs SQL that must fail, and handles the error as a session does.
 async fn state_of(session: &mut Executor, text: &str) -> SqlState {
     let error = run(session, text).await.expect_err(text);
     session.fail();
@@ -221,7 +222,7 @@ async fn and_chain_hands_on_what_held_for_the_block() {
         assert_eq!(shows(&mut client, "transaction_deferrable").await, "on", "{end}");
         let insert = "INSERT INTO t VALUES (1)";
         assert_eq!(state_of(&mut client, insert).await, SqlState::READ_ONLY_SQL_TRANSACTION);
-        // Out of a failed block, too.
+        // Chaining also works from a failed block.
         run(&mut client, "ROLLBACK AND CHAIN").await.unwrap();
         assert_eq!(shows(&mut client, "transaction_isolation").await, "serializable", "{end}");
         assert_eq!(shows(&mut client, "transaction_read_only").await, "on", "{end}");
@@ -261,7 +262,7 @@ async fn what_holds_for_a_block_is_settled_by_its_first_query() {
         assert_eq!(insert, SqlState::READ_ONLY_SQL_TRANSACTION);
         run(&mut client, "ROLLBACK").await.unwrap();
     }
-    // What the same text did before belongs to the block, at the level it has.
+    // Earlier statements of the same text belong to the block, at their isolation level.
     let text = "SELECT k FROM t; SET default_transaction_isolation = 'serializable'; BEGIN";
     for statement in client.split(text).unwrap() {
         let ready = client.prepare(statement, &[]).await.unwrap();
@@ -273,7 +274,7 @@ async fn what_holds_for_a_block_is_settled_by_its_first_query() {
     run(&mut client, "BEGIN; SAVEPOINT a").await.unwrap();
     assert_eq!(state_of(&mut client, serializable).await, open);
     run(&mut client, "ROLLBACK").await.unwrap();
-    // The defaults are those of blocks to come.
+    // The defaults apply to later blocks.
     let defaults = "BEGIN; SET default_transaction_isolation = 'serializable'; \
                     SET default_transaction_read_only = on";
     run(&mut client, defaults).await.unwrap();
@@ -283,7 +284,7 @@ async fn what_holds_for_a_block_is_settled_by_its_first_query() {
     assert_eq!(shows(&mut client, "transaction_read_only").await, "on");
     let insert = "INSERT INTO t VALUES (2)";
     assert_eq!(state_of(&mut client, insert).await, SqlState::READ_ONLY_SQL_TRANSACTION);
-    // Outside of a block it would be of that statement alone.
+    // Outside a block the setting applies to that statement alone.
     run(&mut client, "RESET ALL; SET transaction_read_only = on").await.unwrap();
     run(&mut client, insert).await.unwrap();
 }
@@ -303,7 +304,7 @@ async fn what_is_of_one_transaction_is_not_said_of_a_session() {
     }
 }
 
-/// A node, its time, and a gateway with a table `t` that has an index and one row.
+/// A node, its clocks, and a gateway with a table `t` that has an index and one row.
 async fn indexed() -> (Arc<TestClock>, Arc<NodeClock>, Arc<FakeNode>, Arc<Gateway>) {
     let physical = TestClock::new();
     let clock = NodeClock::new(physical.clone(), Timestamp::ZERO, MAX_CLOCK_OFFSET);
@@ -316,8 +317,8 @@ async fn indexed() -> (Arc<TestClock>, Arc<NodeClock>, Arc<FakeNode>, Arc<Gatewa
     (physical, clock, node, gateway)
 }
 
-/// Changes of the schema that were acknowledged before a snapshot was taken, whenever the block
-/// began: the rows of now are seen, through the indexes that are still kept.
+/// A snapshot uses all schema changes acknowledged before it was taken, whenever the block began:
+/// it sees the current rows through the indexes that are still maintained.
 #[tokio::test]
 async fn a_block_goes_by_the_schema_that_there_is_when_it_takes_a_snapshot() {
     let (_, _, _, gateway) = indexed().await;
@@ -329,18 +330,18 @@ async fn a_block_goes_by_the_schema_that_there_is_when_it_takes_a_snapshot() {
     run(&mut reader, "COMMIT; BEGIN").await.unwrap();
     run(&mut other, "DROP INDEX i; INSERT INTO t VALUES (43, 5)").await.unwrap();
     assert_eq!(run(&mut reader, by_index).await, Ok(2));
-    // At READ COMMITTED each statement takes one.
+    // At READ COMMITTED each statement takes a snapshot.
     run(&mut reader, "COMMIT; BEGIN ISOLATION LEVEL READ COMMITTED").await.unwrap();
     assert_eq!(run(&mut reader, by_index).await, Ok(2));
     run(&mut other, "TRUNCATE t; INSERT INTO t VALUES (44, 5)").await.unwrap();
     assert_eq!(value(&mut reader, by_index).await, Ok(Some("44".into())));
-    // What has written goes by what it was written by, and neither reads on nor commits.
+    // A transaction that has written keeps its catalog, and can neither read on nor commit.
     run(&mut reader, "INSERT INTO t VALUES (45, 5)").await.unwrap();
     run(&mut other, "TRUNCATE t").await.unwrap();
     assert_eq!(state_of(&mut reader, by_index).await, SqlState::SERIALIZATION_FAILURE);
     run(&mut reader, "ROLLBACK").await.unwrap();
     assert_eq!(run(&mut reader, by_index).await, Ok(0));
-    // So does what has locked: its locks are on rows of the storage that was.
+    // The same holds after locking, because the locks are on rows of the old storage.
     run(&mut other, "INSERT INTO t VALUES (46, 5)").await.unwrap();
     run(&mut reader, "BEGIN ISOLATION LEVEL READ COMMITTED").await.unwrap();
     assert_eq!(run(&mut reader, "SELECT k FROM t FOR SHARE").await, Ok(1));
@@ -349,7 +350,7 @@ async fn a_block_goes_by_the_schema_that_there_is_when_it_takes_a_snapshot() {
     assert_eq!(state_of(&mut reader, write).await, SqlState::SERIALIZATION_FAILURE);
 }
 
-/// At REPEATABLE READ the old rows are read on: they are still stored.
+/// At REPEATABLE READ the old rows stay readable, because they are still stored.
 #[tokio::test]
 async fn a_snapshot_is_read_by_the_schema_it_was_taken_with() {
     let (_, _, _, gateway) = indexed().await;
@@ -360,8 +361,8 @@ async fn a_snapshot_is_read_by_the_schema_it_was_taken_with() {
     assert_eq!(value(&mut reader, by_index).await, Ok(Some("1".into())));
 }
 
-/// A gateway that nobody has told of a change for longer than its copy is good finds out by itself
-/// before it reads, and without that does not read.
+/// A gateway that missed a change and whose catalog lease has expired refreshes the catalog before
+/// it reads, and does not read if the refresh fails.
 #[tokio::test]
 async fn a_gateway_that_was_not_told_of_a_change_does_not_read_by_what_it_knew() {
     let (physical, clock, node, cut_off) = indexed().await;
@@ -374,7 +375,7 @@ async fn a_gateway_that_was_not_told_of_a_change_does_not_read_by_what_it_knew()
     let catalog = catalog_span();
     node.set_fault(Some(Box::new(move |body| match body {
         Body::Scan(scan) if catalog.start <= scan.start && scan.start < catalog.end => {
-            // Whoever waits for it gives up.
+            // Let the wait for the catalog time out.
             physical.advance(Duration::from_secs(60));
             FaultKind::LoseRequest
         }
@@ -383,12 +384,13 @@ async fn a_gateway_that_was_not_told_of_a_change_does_not_read_by_what_it_knew()
     assert_eq!(state_of(&mut reader, by_index).await, SqlState::CANNOT_CONNECT_NOW);
     assert_eq!(value(&mut reader, "SELECT 7").await, Ok(Some("7".into())), "no table is read");
     node.set_fault(None);
-    // The first attempt was planned by what it knew; the connection begins it once more.
+    // The first attempt was planned with the old catalog; a session would retry it.
     assert_eq!(state_of(&mut reader, by_index).await, SqlState::SERIALIZATION_FAILURE);
     assert_eq!(value(&mut reader, by_index).await, Ok(Some("42".into())));
 }
 
-/// What the same text did before belongs to the block, which hears of a duplicate at once as any.
+/// Earlier statements of the same text belong to the block, which reports a duplicate key at once
+/// like any block.
 #[tokio::test]
 async fn a_block_that_begins_behind_another_statement_is_told_of_a_duplicate_at_once() {
     let mut client = client_of_a_table().await;
@@ -401,7 +403,7 @@ async fn a_block_that_begins_behind_another_statement_is_told_of_a_duplicate_at_
     assert_eq!(state_of(&mut client, insert).await, SqlState::UNIQUE_VIOLATION);
 }
 
-/// Rule K3: what was looked at is due again when a part of the transaction is taken back.
+/// Rule K3: a key that was already checked is checked again after a partial rollback.
 #[tokio::test]
 async fn a_deferred_key_is_looked_at_again_after_rollback_to() {
     let (.., gateway) = indexed().await;
@@ -424,8 +426,8 @@ async fn a_deferred_key_is_looked_at_again_after_rollback_to() {
     assert_eq!(run(&mut client, "SELECT 1 FROM c").await, Ok(0));
 }
 
-/// Rules K1 and K2: of a child that is inserted and its parent that goes at the same time, the
-/// transaction that commits last fails, at every level, with and without an index of the child.
+/// Rules K1 and K2: if a child is inserted while its parent is deleted, the transaction that
+/// commits last fails, at every level, with and without an index on the child.
 #[tokio::test]
 async fn a_child_and_the_end_of_its_parent_never_both_commit() {
     let (.., gateway) = indexed().await;
@@ -465,7 +467,7 @@ async fn a_child_and_the_end_of_its_parent_never_both_commit() {
     }
 }
 
-/// K1: only the end of a parent counts.
+/// K1: only the removal of a parent conflicts.
 #[tokio::test]
 async fn changes_of_a_parent_do_not_refuse_its_children() {
     let (.., gateway) = indexed().await;

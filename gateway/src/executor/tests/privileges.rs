@@ -1,4 +1,4 @@
-//! Every kind of statement, said by a role without rights.
+//! Every kind of statement, issued by a role without rights.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const SET_UP: &str =
     CREATE VIEW v AS SELECT a FROM t; CREATE MATERIALIZED VIEW m AS SELECT a FROM t;
     CREATE TYPE e AS ENUM ('x')";
 
-/// One a line; the last statement of a line is the one that is denied.
+/// One case per line; the last statement of a line is the one that is denied.
 const DENIED: &str = "SELECT * FROM t
     EXPLAIN SELECT * FROM v
     INSERT INTO t VALUES (2)
@@ -73,7 +73,8 @@ const DENIED: &str = "SELECT * FROM t
 /// How many kinds [`guarded`] numbers.
 const GUARDED: usize = 33;
 
-/// A number for each kind that reaches beyond its session. A new kind has to be put on one side.
+/// Numbers each statement kind that has effects beyond its session. A new kind must be classified
+/// here.
 #[rustfmt::skip]
 fn guarded(kind: &StatementKind) -> Option<usize> {
     use {DdlOp as D, StatementKind as K};
@@ -90,7 +91,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::CreateSequence { .. } => 27, D::AlterSequence { .. } => 28,
             D::DropSequence { .. } => 29, D::Schema(_) => 30, D::Database(_) => 31,
             D::Role(_) => 32, D::Comment { .. } => GUARDED,
-            // No client can say these.
+            // Clients cannot issue these.
             D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
             D::Withdraw(_) => return None,
         },

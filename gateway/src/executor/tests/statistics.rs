@@ -1,4 +1,4 @@
-//! Statistics that a gateway gathers by itself.
+//! Automatic gathering of statistics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

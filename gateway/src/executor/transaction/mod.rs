@@ -23,7 +23,7 @@ use crate::schema::catalog::CatalogStore;
 pub(super) use modes::{Modes, on_or_off, spelled};
 pub(super) use open::Open;
 
-/// What `ReadyForQuery` says.
+/// The status in `ReadyForQuery`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     /// No transaction block.
@@ -34,15 +34,15 @@ pub enum Status {
     Failed,
 }
 
-/// The open transaction.
+/// The state of the session's transaction.
 pub(crate) enum State {
-    /// None.
+    /// No transaction is open.
     Idle,
-    /// Of one statement (or of what comes before one `Sync`).
+    /// The transaction of one statement, or of all statements before one `Sync`.
     Implicit(Open),
     /// Between `BEGIN` and its end.
     Block(Open),
-    /// A block that failed: only its end is accepted, or going back to a savepoint if it has one.
+    /// A failed block. Only its end is accepted, or `ROLLBACK TO` if it has a savepoint.
     Failed(Option<Open>),
 }
 
@@ -102,7 +102,7 @@ impl Transaction {
         matches!(self.state, State::Failed(Some(_)))
     }
 
-    /// What `ReadyForQuery` says now.
+    /// The status for `ReadyForQuery`.
     pub(crate) fn status(&self) -> Status {
         match self.state {
             State::Idle | State::Implicit(_) => Status::Idle,
@@ -111,7 +111,7 @@ impl Transaction {
         }
     }
 
-    /// Whether no transaction is open, not even one of what came before the next `Sync`.
+    /// Whether no transaction is open, not even an implicit one.
     pub(crate) fn is_idle(&self) -> bool {
         matches!(self.state, State::Idle)
     }
@@ -133,8 +133,8 @@ impl Transaction {
         Open::new(txn, pin, &self.advisory)
     }
 
-    /// Begins the open block anew: it has not run anything, as of the same `now()`. Answers whether
-    /// it could: schema changes and savepoints are not begun anew.
+    /// Restarts the open block with no work done and the same `now()`. Returns `false` if the block
+    /// has schema changes or savepoints, which cannot be restarted.
     pub(crate) fn restart_block(&mut self, keep_locks: bool) -> bool {
         let (begun, token) = match &self.state {
             State::Block(open) if open.is_plain() => (open.txn.clone(), open.token.clone()),
@@ -144,14 +144,14 @@ impl Transaction {
         true
     }
 
-    /// A block in the place of one with this transaction.
+    /// Creates the replacement for a block with the transaction `before`.
     pub(crate) fn begin_anew(&self, before: &Txn, token: Option<String>, keep_locks: bool) -> Open {
         let open =
             Open::new(before.anew(keep_locks), self.store.pin_of(&self.home), &self.advisory);
         Open { token, ..open }
     }
 
-    /// A statement begins in the open transaction.
+    /// Starts a statement in the open transaction.
     pub(crate) fn next_statement(&mut self, settings: &SessionSettings, text: &Arc<str>) {
         let info = self.statement_info(settings, text);
         if let State::Implicit(open) | State::Block(open) = &mut self.state {
@@ -172,7 +172,7 @@ impl Transaction {
         }
     }
 
-    /// In a failed block nothing runs but its end.
+    /// Rejects statements in a failed block, except those that end it or roll it back.
     ///
     /// # Errors
     /// `25P02`
@@ -186,7 +186,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// An error that has cut off a statement also tells what it was waiting for.
+    /// Adds to the error of an interrupted statement what it was waiting for.
     pub(crate) fn cut_off(&self, error: SqlError) -> SqlError {
         match &self.state {
             State::Implicit(open) | State::Block(open) => open.txn.cut_off(error),
@@ -194,7 +194,7 @@ impl Transaction {
         }
     }
 
-    /// Whether the statement shall be begun once more, at a later time.
+    /// Whether the statement must be restarted at a later timestamp; if so, prepares the restart.
     pub(crate) fn was_overtaken(&mut self) -> bool {
         let (State::Implicit(open) | State::Block(open)) = &mut self.state else { return false };
         match open.txn.again() {
@@ -206,7 +206,7 @@ impl Transaction {
         }
     }
 
-    /// The connection ends: what is open is rolled back.
+    /// Rolls back the open transaction when the connection ends.
     pub(crate) fn leave(&mut self) {
         let before = std::mem::replace(&mut self.state, State::Idle);
         if let State::Implicit(open) | State::Block(open) | State::Failed(Some(open)) = before {
@@ -229,7 +229,7 @@ impl Transaction {
         }
     }
 
-    /// Whether the next statement may go by another catalog than the one before it.
+    /// Whether the next statement may use another catalog than the previous one.
     pub(crate) fn may_change_catalog(&self) -> bool {
         match &self.state {
             State::Idle => true,
@@ -238,8 +238,8 @@ impl Transaction {
         }
     }
 
-    /// A statement that takes a snapshot goes by the newest catalog: its client may have heard of
-    /// schema changes since the transaction began.
+    /// Switches to the newest catalog if the statement takes a snapshot: the client may know of
+    /// schema changes made since the transaction began.
     pub(crate) fn use_newest_catalog(&mut self) {
         let may = self.may_change_catalog();
         let (State::Implicit(open) | State::Block(open)) = &mut self.state else { return };
@@ -250,7 +250,8 @@ impl Transaction {
         }
     }
 
-    /// Writers of a table wait outside while one of its indexes is being built (docs/limits.md).
+    /// Rejects writes to a table that is being altered, or has an index that is being built offline
+    /// (docs/limits.md).
     pub(crate) fn refuse_while_building(&self, table: TableId) -> Result<(), SqlError> {
         let catalog = self.catalog();
         let Some(table) = catalog.table_by_id(table) else {
@@ -288,7 +289,7 @@ pub(crate) struct Restrictions {
 }
 
 impl Restrictions {
-    /// Not beside other statements either, with which it would have to be taken back.
+    /// Fails with `25001` in a block, or among other statements with which it might be rolled back.
     pub(super) fn outside_a_block(self, what: &str) -> Result<(), SqlError> {
         if self.in_transaction {
             return Err(SqlError::new(

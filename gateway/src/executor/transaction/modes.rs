@@ -1,5 +1,4 @@
-//! The bounds of transactions, and what holds for each: level, read only, deferrable, the moment
-//! of the past.
+//! Transaction modes: isolation level, read-only, deferrable and `AS OF SYSTEM TIME`.
 
 use std::time::Duration;
 
@@ -14,10 +13,10 @@ use crate::executor::rows::micros;
 use crate::executor::settings::SessionSettings;
 use crate::kvclient::errors::check_own_clock;
 
-/// What holds for a transaction; `AND CHAIN` hands it on.
+/// The modes of a transaction, which `AND CHAIN` passes on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Modes {
-    /// As the setting spells it.
+    /// The level as the setting spells it.
     pub(crate) isolation: String,
     pub(crate) read_only: bool,
     pub(crate) deferrable: bool,
@@ -41,10 +40,10 @@ fn too_late(message: &str) -> SqlError {
 }
 
 impl Transaction {
-    /// What holds for the open transaction, or for the next.
+    /// The modes of the open transaction, or of the next one.
     pub(crate) fn modes(&self, settings: &SessionSettings) -> Modes {
         if let State::Failed(_) = &self.state {
-            // Its settings may have been put back already.
+            // The block's settings may have been restored already.
             return self.failed_modes.clone();
         }
         let of = |name: &str| settings.get(name).unwrap_or_default();
@@ -52,7 +51,7 @@ impl Transaction {
         let mut as_of = None;
         if let State::Implicit(open) | State::Block(open) = &self.state {
             as_of = open.txn.as_of();
-            // Of one that is under way it is settled.
+            // The level of a running transaction is fixed.
             let level = open.txn.isolation();
             if level != settings.cached().isolation {
                 isolation = spelled(level).to_owned();
@@ -66,7 +65,7 @@ impl Transaction {
         }
     }
 
-    /// They hold for the block that has just begun.
+    /// Applies modes to the block that has just begun.
     pub(crate) fn apply_modes(
         &self,
         settings: &mut SessionSettings,
@@ -81,7 +80,7 @@ impl Transaction {
         modes.as_of.map_or(Ok(()), |moment| open.txn.set_as_of(moment))
     }
 
-    /// Sets what holds for the open transaction alone. Outside of a block that is this statement.
+    /// Sets a per-transaction setting. Outside a block it applies only to this statement.
     pub(crate) fn set_own(
         &self,
         settings: &mut SessionSettings,
@@ -91,7 +90,7 @@ impl Transaction {
     ) -> Result<(), SqlError> {
         let in_block = self.in_block();
         let mut changed = settings.clone();
-        // A block does not follow the default any more.
+        // A block no longer follows the default.
         let default = changed.get(&format!("default_{name}"))?;
         let value = value.unwrap_or(&default);
         changed.set(name, Some(value), local, in_block)?;
@@ -123,8 +122,9 @@ impl Transaction {
         }
     }
 
-    /// A statement reads a moment of the past only as a transaction of its own: others that belong
-    /// to the same one would read it too, without saying so.
+    /// Applies a statement's `AS OF SYSTEM TIME`, which requires an implicit transaction. Other
+    /// statements of that transaction must have the clause too, since they would read the same
+    /// timestamp.
     pub(crate) fn apply_as_of(
         &self,
         settings: &SessionSettings,
@@ -144,8 +144,8 @@ impl Transaction {
         }
     }
 
-    /// `DEFERRABLE`: the first statement of a serializable transaction that only reads waits until
-    /// it cannot fail because of others.
+    /// `DEFERRABLE`: the first statement of a serializable read-only transaction waits until other
+    /// transactions cannot make it fail.
     pub(crate) async fn defer(&self, settings: &SessionSettings) -> Result<(), SqlError> {
         let (State::Implicit(open) | State::Block(open)) = &self.state else { return Ok(()) };
         let defers = settings.cached().read_only
@@ -158,12 +158,12 @@ impl Transaction {
         Ok(())
     }
 
-    /// Whether a statement reads a moment of the past.
+    /// Whether a statement reads a historical timestamp.
     pub(crate) fn reads_history(&self, statement: &Statement) -> bool {
         self.is_historical() || statement.as_of.is_some()
     }
 
-    /// The open transaction reads a moment of the past.
+    /// Makes the open transaction read a historical timestamp.
     pub(crate) fn set_as_of(
         &self,
         settings: &SessionSettings,
@@ -180,7 +180,7 @@ impl Transaction {
     }
 }
 
-/// Whether a block that was read only may become another.
+/// Checks that a read-only block may become read-write.
 fn may_write_again(open: &Open) -> Result<(), SqlError> {
     if !open.savepoints.is_empty() {
         return Err(too_late(

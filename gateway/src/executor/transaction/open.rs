@@ -13,31 +13,31 @@ use crate::schema::bulk_load::Filled;
 use crate::schema::catalog::Pin;
 use crate::schema::in_block::{Held, PendingSchema};
 
-/// A transaction with the catalog it goes by.
+/// A transaction with the catalog it uses.
 pub(crate) struct Open {
     pub(crate) txn: Arc<Txn>,
     pub(crate) pin: Pin,
-    /// Schema changes it has made.
+    /// The transaction's schema changes.
     pub(crate) schema: PendingSchema,
-    /// Tables that nobody else writes until it ends.
+    /// Tables that no other transaction may write until this one ends.
     pub(crate) held: Vec<Held>,
-    /// Storage it has made and filled.
+    /// Storage that the transaction has created and filled.
     pub(crate) filled: Vec<Filled>,
-    /// The oldest first.
+    /// The savepoints, oldest first.
     pub(crate) savepoints: Vec<Savepoint>,
-    /// Foreign keys that it looks at when it commits.
+    /// The constraints to check at commit.
     pub(crate) deferred: Arc<Deferred>,
-    /// Its commit token: once given it stays, whatever is rolled back or reset.
+    /// The commit token. Once set, it survives `ROLLBACK TO` and `RESET`.
     pub(crate) token: Option<String>,
-    /// What it says to other sessions when it commits.
+    /// The notifications to send at commit.
     pub(crate) notifications: Arc<PendingNotifications>,
-    /// Advisory locks that end with it.
+    /// Releases the transaction-level advisory locks when dropped.
     #[expect(dead_code, reason = "it is there to be dropped")]
     pub(crate) advisory: OfTransaction,
 }
 
 impl Open {
-    /// A transaction that goes by a pinned catalog.
+    /// Wraps a transaction that uses the pinned catalog.
     pub(crate) fn new(txn: Txn, pin: Pin, advisory: &Arc<Advisory>) -> Self {
         txn.use_catalog(pin.right());
         let (schema, savepoints) = (PendingSchema::default(), Vec::new());
@@ -59,21 +59,20 @@ impl Open {
         }
     }
 
-    /// Whether it may go by another catalog from its next statement on: what it has written or
-    /// locked is of the one it was found by, and what it reads of the one its snapshot was taken
-    /// with.
+    /// Whether the next statement may use another catalog. Writes and locks are tied to the catalog
+    /// under which they were made, and reads to the catalog of their snapshot.
     pub(crate) fn may_change_catalog(&self) -> bool {
         let own = self.schema.catalog.is_some() || self.txn.has_writes() || self.txn.has_locked();
         !own && self.txn.takes_snapshot()
     }
 
-    /// Whether it holds nothing but a transaction.
+    /// Whether the transaction has neither schema changes nor savepoints.
     pub(crate) fn is_plain(&self) -> bool {
         self.schema.catalog.is_none() && self.savepoints.is_empty()
     }
 
-    /// What is left of it when a statement has failed: something if there is a savepoint to go back
-    /// to. Row locks got since the last are not needed any more, whatever comes.
+    /// Handles a failed statement. Returns the transaction if it has a savepoint to return to. Row
+    /// locks acquired since the last savepoint are released in either case.
     pub(crate) fn after_failure(self) -> Option<Self> {
         match self.savepoints.last() {
             Some(last) => last.release_locks_since(&self.txn),
@@ -85,7 +84,7 @@ impl Open {
         Some(self)
     }
 
-    /// Whether nobody else knows the storage of a table.
+    /// Whether this transaction created the table's storage, so that no other one knows it.
     pub(crate) fn has_made_storage(&self, table: TableId) -> bool {
         let storage = |catalog: &quorate_planner::catalog::CatalogSnapshot| {
             catalog.table_by_id(table).map(|table| table.storage_id)

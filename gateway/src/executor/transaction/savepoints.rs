@@ -9,10 +9,10 @@ use crate::kvclient::Txn;
 use crate::kvclient::txn::TxnMark;
 use crate::schema::in_block::PendingSchema;
 
-/// What `ROLLBACK TO` goes back to.
+/// The state that `ROLLBACK TO` restores.
 pub(crate) struct Savepoint {
     name: String,
-    /// Which of its session it is.
+    /// The savepoint's number within the session.
     number: u64,
     mark: TxnMark,
     settings: Saved,
@@ -21,7 +21,7 @@ pub(crate) struct Savepoint {
 }
 
 impl Savepoint {
-    /// Gives up the row locks got since.
+    /// Releases the row locks acquired since the savepoint.
     pub(crate) fn release_locks_since(&self, txn: &Txn) {
         txn.release_since(&self.mark);
     }
@@ -59,7 +59,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Also out of a failed block: it goes on as if it had not run what followed the savepoint.
+    /// Undoes everything after a savepoint, and returns its number. This also resumes a failed
+    /// block.
     pub(crate) fn rollback_to(
         &mut self,
         settings: &mut SessionSettings,
@@ -96,7 +97,7 @@ impl Transaction {
         self.savepoints_set
     }
 
-    /// The savepoint that was gone back to since the last call, by its number.
+    /// The number of the savepoint that was rolled back to since the last call.
     pub fn take_undone_since(&mut self) -> Option<u64> {
         self.undone_since.take()
     }

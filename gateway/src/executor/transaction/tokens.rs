@@ -15,9 +15,9 @@ use crate::executor::settings::SessionSettings;
 use crate::kvclient::Txn;
 use crate::runtime;
 
-/// What the tokens of ids begin with.
+/// The prefix of the tokens that represent transaction ids.
 const XACT_PREFIX: &str = "xid:";
-/// The setting.
+/// The setting that holds the commit token.
 pub(crate) const TOKEN_SETTING: &str = "quorate.commit_token";
 
 fn not_now(message: &str) -> SqlError {
@@ -25,8 +25,8 @@ fn not_now(message: &str) -> SqlError {
 }
 
 impl Transaction {
-    /// The open block gets a token, for good: it is not undone by `RESET` or `ROLLBACK TO`. (What a
-    /// setting's value is trimmed to is not the token.)
+    /// Gives the open block a commit token, which neither `RESET` nor `ROLLBACK TO` removes. The
+    /// token is the value as given, not the trimmed value of the setting.
     pub(crate) async fn set_token(
         &mut self,
         settings: &SessionSettings,
@@ -58,10 +58,10 @@ impl Transaction {
         Ok(())
     }
 
-    /// A block that was begun anew: its token is locked again.
+    /// Locks the token again after a block was restarted.
     ///
     /// # Errors
-    /// As for any lock; `23505` if it was closed meanwhile.
+    /// As for any lock; `23505` if the token was closed in the meantime.
     pub async fn reopen_token(&mut self, settings: &SessionSettings) -> Result<(), SqlError> {
         let State::Block(open) = &self.state else { return Ok(()) };
         let Some(token) = &open.token else { return Ok(()) };
@@ -69,7 +69,7 @@ impl Transaction {
         open.txn.saying(info).open_token(token).await
     }
 
-    /// Adds the row of the token, if there is one, to what is about to be committed.
+    /// Adds the token's row, if there is a token, to the writes that are about to be committed.
     pub(crate) fn write_token(&self, open: &Open) -> Result<(), SqlError> {
         let Some(token) = &open.token else { return Ok(()) };
         open.txn.write_token(token)?;
@@ -77,7 +77,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// `SELECT txn_status('token')` and its kind.
+    /// Runs `SELECT txn_status('token')` and related functions.
     pub(crate) async fn txn_status(
         &mut self,
         settings: &SessionSettings,
@@ -104,8 +104,8 @@ impl Transaction {
         RowSource::of_texts(&[&call.column], rows)
     }
 
-    /// The id of the current transaction: the number in a commit token that it gets for this. One
-    /// that has written nothing has none, unless it shall get one.
+    /// The id of the current transaction, which is the number in a commit token generated for this
+    /// purpose. A transaction without writes has no id, unless `assign` is set.
     async fn xact_id(
         &mut self,
         settings: &SessionSettings,
@@ -131,7 +131,7 @@ impl Transaction {
         }
     }
 
-    /// Outside of a block the statement is a transaction, and commits.
+    /// Assigns an id outside a block, where the statement is its own transaction and commits.
     async fn standalone_xact_id(&self) -> Result<i64, SqlError> {
         let (kv, id) = (self.kv.clone(), new_xact());
         let txn = Txn::begin(kv.clone(), true);
@@ -143,7 +143,7 @@ impl Transaction {
     }
 }
 
-/// The columns of its result.
+/// The result columns of the call.
 pub(crate) fn columns(call: &TxnStatusCall) -> Arc<[OutColumn]> {
     let ty = match call.query {
         TxnStatusQuery::XactId { .. } => PgType::Int8,
@@ -152,7 +152,7 @@ pub(crate) fn columns(call: &TxnStatusCall) -> Arc<[OutColumn]> {
     columns_of(&[&call.column], ty)
 }
 
-/// The types of its parameters.
+/// The parameter types of the call.
 pub(crate) fn parameters(query: &TxnStatusQuery) -> &'static [PgType] {
     match query {
         TxnStatusQuery::TxnStatus(TokenSource::Parameter) => &[PgType::Text],
@@ -173,7 +173,7 @@ fn given(source: &TokenSource, params: &[ScalarValue]) -> Result<String, SqlErro
     }
 }
 
-/// Drawn, not counted: ids say nothing about the order of transactions.
+/// A random id: ids do not reflect the order of transactions.
 fn new_xact() -> i64 {
     i64::try_from(runtime::random_u128() >> 65).unwrap_or(i64::MAX)
 }

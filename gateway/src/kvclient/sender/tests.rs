@@ -15,7 +15,7 @@ struct Pair {
     route: Mutex<pb::RangeRoute>,
     first_is_down: AtomicBool,
     first_is_ahead: AtomicBool,
-    /// The second node, when it is asked to pass something on.
+    /// Whether the second node can relay a request to the first.
     reaches_first: AtomicBool,
     calls_to_first: AtomicU64,
 }
@@ -104,7 +104,7 @@ fn pair_led_by_the_first(replicas: &[u64]) -> (Arc<Pair>, Sender, Outgoing) {
     (pair, sender, Outgoing { key, body: range_request::Body::Heartbeat(beat) })
 }
 
-/// A call to a frozen node takes seconds to fail: only one finds that out.
+/// A call to a frozen node takes seconds to fail, so only one call probes it.
 #[tokio::test]
 async fn a_node_that_did_not_answer_is_not_asked_while_others_can_be() {
     let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
@@ -125,7 +125,7 @@ async fn a_node_that_did_not_answer_is_not_asked_while_others_can_be() {
     assert_eq!(asked(), 1);
 }
 
-/// The link to the leader is cut, and not the one between the others.
+/// The link to the leader is cut, but not the link between the other nodes.
 #[tokio::test]
 async fn a_leader_that_others_reach_answers_through_them() {
     let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
@@ -141,7 +141,7 @@ async fn a_leader_that_others_reach_answers_through_them() {
     assert_eq!(pair.calls_to_first.load(Ordering::Relaxed), before);
 }
 
-/// Who has waited for a while need not wait for longer, until the others answer again.
+/// A caller that has waited for a while gives up, until the other nodes answer again.
 #[tokio::test]
 async fn a_range_that_has_lost_its_majority_is_known_until_it_is_back() {
     let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);
@@ -158,8 +158,8 @@ async fn a_range_that_has_lost_its_majority_is_known_until_it_is_back() {
     assert_eq!(sender.health.missing_majority(MAJORITY_TIMEOUT), None);
 }
 
-/// T3: the clock of the leader jumps. A gateway that knows its own to be right goes on with
-/// whoever leads next; one that does not know answers nothing; one that is off asks nobody.
+/// T3: the leader's clock jumps. A gateway that knows its own clock is right continues with the
+/// next leader; one that does not know answers nothing; one whose clock is off sends nothing.
 #[tokio::test]
 async fn a_leader_whose_clock_is_off_is_left_by_who_agrees_with_the_others() {
     let (pair, sender, request) = pair_led_by_the_first(&[1, 2]);

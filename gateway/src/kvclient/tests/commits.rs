@@ -41,7 +41,7 @@ async fn commits_cost_one_consensus_round_and_reads_none() {
     txn.lock(vec![Bytes::from("y")], for_update()).await.unwrap();
     txn.write(WriteOp::put("c", "1")).unwrap();
     kv.clone().commit(txn.intent().unwrap()).await.unwrap();
-    // Something left to check (rule P9): the verdict is replicated before the answer.
+    // With a read left to check (rule P9), the verdict is replicated before the answer.
     assert_eq!(rounds(), 4);
 }
 
@@ -58,7 +58,7 @@ async fn a_lost_answer_is_asked_for_again_and_the_write_happens_once() {
     })));
     let txn = Txn::begin(kv.clone(), true);
     txn.write(WriteOp::insert("a", "1")).unwrap();
-    // A retry that met its own row would say 23505.
+    // A retry that met its own row would fail with 23505.
     kv.clone().commit(txn.intent().unwrap()).await.unwrap();
 }
 
@@ -101,7 +101,7 @@ async fn an_insert_over_a_row_is_23505() {
     assert_eq!(error.detail.as_deref(), Some("Key (k)=(a) already exists."));
 }
 
-/// Which of the two ranges is asked first must not decide between "try again" and "it is there".
+/// The order in which the two ranges are asked must not decide between 40001 and 23505.
 #[tokio::test]
 async fn a_row_inserted_since_its_absence_was_read_is_40001() {
     let (node, kv) = cluster();
@@ -122,7 +122,7 @@ async fn a_row_inserted_since_its_absence_was_read_is_40001() {
 async fn a_reader_finishes_the_commit_of_a_dead_coordinator() {
     let (node, kv) = cluster();
     node.split(b"m");
-    // Prepared everywhere, acknowledged, and then the coordinator is never heard of again.
+    // The transaction is prepared everywhere and acknowledged, and then its coordinator dies.
     node.set_fault(Some(Box::new(|body| match body {
         Body::Verdict(_) | Body::Resolve(_) | Body::Heartbeat(_) | Body::Hint(_) => {
             FaultKind::LoseRequest
@@ -159,7 +159,7 @@ async fn a_half_prepared_transaction_of_a_dead_coordinator_is_aborted() {
     until(|| node.locks() == 0).await;
 }
 
-/// A prepare by hand, of a coordinator that is never heard of again.
+/// Sends a prepare as a coordinator that dies right afterwards.
 async fn prepare_by_hand(kv: &Arc<KvClient>, id: u128, keys: &[&'static str]) -> Timestamp {
     let all: Vec<Bytes> = keys.iter().map(|key| Bytes::from(*key)).collect();
     let meta = pb::TxnMeta {
@@ -208,7 +208,8 @@ async fn prepares_for_one_node_share_a_call() {
     assert_eq!(node.calls.lock()[0], 2);
 }
 
-/// P3, P4, P11: a sweep finishes what a dead coordinator left, and nothing of a living one.
+/// P3, P4, P11: a sweep finishes the transactions of a dead coordinator, and not those of a live
+/// one.
 #[tokio::test]
 async fn what_a_dead_coordinator_left_is_finished_by_a_sweep() {
     let physical = TestClock::new();
@@ -225,7 +226,7 @@ async fn what_a_dead_coordinator_left_is_finished_by_a_sweep() {
     kv.clean_up(node.leftovers()).await;
     assert_eq!((node.locks(), node.leftovers()), (0, Vec::new()));
     assert_eq!(read(&kv, "z").await, Some(Bytes::from("left")));
-    // Decided, and then nobody resolved it.
+    // A decided transaction that was never resolved.
     let ts = prepare_by_hand(&kv, 8, &["b", "y"]).await;
     let meta = node.leftovers().into_iter().find_map(|left| match left {
         AbandonedTxn::Undecided { txn, .. } => Some(txn.to_pb()),

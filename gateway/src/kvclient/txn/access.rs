@@ -24,7 +24,7 @@ use crate::kvclient::sender::{Failure, Outgoing};
 use crate::runtime;
 
 impl Txn {
-    /// Deals with what stood in the way of a read, so that it can be tried again.
+    /// Resolves the cause of a failed read, so that the read can be retried.
     pub(in crate::kvclient) async fn overcome(&self, failure: Failure) -> Result<(), SqlError> {
         match failure {
             Failure::Range(pb::RangeError { kind: Some(Kind::Uncertain(event)), .. }) => {
@@ -42,7 +42,7 @@ impl Txn {
             failure => {
                 if matches!(&failure, Failure::Range(e) if matches!(e.kind, Some(Kind::TooOld(_))))
                 {
-                    // They are gone: nobody is to keep what is left of them.
+                    // The versions are gone, so stop holding back garbage collection.
                     self.own.lock().reader = None;
                 }
                 Err(self.kv.read_error(failure))
@@ -69,8 +69,8 @@ impl Txn {
         ))
     }
 
-    /// Remembers what was read at `read_ts`; `false` if that is not the timestamp any more, and it
-    /// must be read again.
+    /// Records reads made at `read_ts`. Returns `false` if the timestamp has moved and they must be
+    /// repeated.
     fn remember(&self, read_ts: Timestamp, add: impl FnOnce(&mut ReadSet)) -> bool {
         let mut times = self.snapshot.times.lock();
         let current = times.read_ts == read_ts;
@@ -80,7 +80,7 @@ impl Txn {
         current
     }
 
-    /// [`Self::stored_values`] of a key that such a read itself asks for.
+    /// [`Self::stored_values`] for one key, boxed because such a read may itself need it.
     pub(in crate::kvclient) fn stored_value(
         &self,
         key: Bytes,
@@ -88,7 +88,7 @@ impl Txn {
         Box::pin(async move { Ok(self.stored_values(&[key]).await?.pop().flatten()) })
     }
 
-    /// Values of keys that are not in the buffer, all read at one timestamp and remembered.
+    /// Reads keys that are not in the buffer, all at one timestamp, and records the reads.
     async fn stored_values(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, SqlError> {
         self.snapshot.may_be_read().await?;
         let started = self.kv.clock().monotonic();
@@ -146,7 +146,7 @@ impl Txn {
 #[async_trait]
 impl KvTxn for Txn {
     async fn get(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, SqlError> {
-        // Those of one call are of one table.
+        // All keys of one call belong to one table.
         if let Some(now) = keys.first().and_then(|key| self.for_private(key)) {
             return now.get(keys).await;
         }
@@ -219,10 +219,10 @@ impl KvTxn for Txn {
         let read_at = {
             let times = self.snapshot.times.lock();
             if times.changed.contains(&op.key) {
-                // The commit would say so too, later.
+                // The commit would report the same conflict later.
                 return Err(errors::conflict(&self.kv, &op.key));
             }
-            // What was not read cannot have changed since: only its absence is asked for.
+            // A key that was not read cannot conflict by changing; only its absence is required.
             let unread = op.must_be_absent && !times.may_hold(&op.key);
             if unread { Timestamp::ZERO } else { times.read_ts }
         };
@@ -248,7 +248,7 @@ impl KvTxn for Txn {
         let read_at = self.read_ts();
         let keys: Vec<Bytes> = {
             let own = self.own.lock();
-            // A row that it has inserted is nobody else's.
+            // No other transaction can lock a row that this one has inserted.
             keys.into_iter().filter(|key| !own.buffer.is_new(key)).collect()
         };
         let wanted = self.wanted(how, read_at);
