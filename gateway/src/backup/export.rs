@@ -177,7 +177,7 @@ impl Backups {
         history: bool,
     ) -> Result<Summary, SqlError> {
         let cluster_format = self.cluster.report().await?.format.max(OLDEST_FORMAT);
-        let moment = txn.read_ts();
+        let timestamp = txn.read_ts();
         let catalog = read(&txn).await?;
         // Reading a page compares definitions with this gateway's catalog, which must not be older.
         self.catalog.refresh().await?;
@@ -187,7 +187,7 @@ impl Backups {
         if !tables.is_empty() {
             others.only_for(&definitions.iter().collect::<Vec<_>>());
         }
-        let folder = store::name(moment);
+        let folder = store::name(timestamp);
         store.create(&folder).await?;
         let (splits, mut parts) = self.parts(&definitions, base.as_ref()).await?;
         if tables.is_empty() {
@@ -199,7 +199,7 @@ impl Backups {
             format: format_of(history, base.is_some()),
             cluster_format,
             kind: if base.is_some() { Kind::Incremental } else { Kind::Full },
-            timestamp: moment,
+            timestamp,
             tables: definitions.iter().map(without_files).collect(),
             tokens: Vec::new(),
             definitions: others,
@@ -232,7 +232,7 @@ impl Backups {
         if history {
             let rows_since = Timestamp(export.history_since.load(Ordering::Relaxed));
             let schema_since = unchanged_since(&export.txn, history_after).await?;
-            manifest.since = Some(rows_since.max(schema_since).min(moment));
+            manifest.since = Some(rows_since.max(schema_since).min(timestamp));
         }
         manifest.write(&*export.store, &export.folder).await?;
         Ok(manifest.summary())

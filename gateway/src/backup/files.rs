@@ -137,7 +137,7 @@ pub fn rows(info: &FileInfo, bytes: &[u8]) -> Result<Vec<(Bytes, Bytes)>, SqlErr
 pub fn states(
     info: &FileInfo,
     rows: Vec<(Bytes, Bytes)>,
-    moment: Timestamp,
+    timestamp: Timestamp,
 ) -> Result<Vec<State>, SqlError> {
     let broken = || damaged(&info.name);
     let mut states: Vec<State> = Vec::with_capacity(rows.len());
@@ -150,7 +150,7 @@ pub fn states(
             let (ts, rest) = value.split_first_chunk::<8>().ok_or_else(broken)?;
             let since = Timestamp(u64::from_be_bytes(*ts));
             value = value.slice_ref(rest);
-            if since > moment {
+            if since > timestamp {
                 continue;
             }
         }

@@ -22,10 +22,10 @@ pub(super) fn add_history(
     after: Timestamp,
     prefix: usize,
 ) -> Result<(), SqlError> {
-    let told: BTreeSet<&Bytes> = page.events.iter().map(|event| &event.key).collect();
+    let with_events: BTreeSet<&Bytes> = page.events.iter().map(|event| &event.key).collect();
     let unchanged = |key: &Bytes, value: Option<&Bytes>| {
         let state = || Event { key: key.clone(), ts: Timestamp::ZERO, value: value.cloned() };
-        (!told.contains(key)).then(state)
+        (!with_events.contains(key)).then(state)
     };
     let rows = page.rows.iter().filter_map(|(key, value)| unchanged(key, Some(value)));
     let deleted = page.deleted.iter().filter_map(|key| unchanged(key, None));

@@ -40,7 +40,7 @@ pub(super) struct Import {
     store: Arc<dyn Store>,
     folder: String,
     /// Versions after this timestamp are skipped.
-    pub(super) moment: Timestamp,
+    pub(super) timestamp: Timestamp,
     pub(super) marker: RestoreMarker,
     /// The number of table rows written.
     written: AtomicU64,
@@ -103,10 +103,10 @@ impl Restores {
         upto: Option<Timestamp>,
     ) -> Result<(Summary, Vec<SqlError>), SqlError> {
         let mut warnings = Vec::new();
-        let (folder, mut manifest, moment) = find(&*store, url, upto, &mut warnings).await?;
+        let (folder, mut manifest, timestamp) = find(&*store, url, upto, &mut warnings).await?;
         manifest.check_cluster(self.cluster.report().await?.format)?;
         choose(&mut manifest, names)?;
-        let mut summary = Summary { timestamp: moment, since: moment, ..manifest.summary() };
+        let mut summary = Summary { timestamp, since: timestamp, ..manifest.summary() };
         let chain = Chain::load(&*store, folder.clone(), manifest.clone()).await?;
         warnings.extend(check_origin(&*store, &chain)?);
         let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
@@ -133,7 +133,7 @@ impl Restores {
             restores: self.clone(),
             store,
             folder,
-            moment,
+            timestamp,
             marker,
             written: AtomicU64::new(0),
         });
@@ -273,7 +273,7 @@ impl Import {
         Box::pin(async move {
             self.restores.markers.check(&self.marker).await?;
             let rows = self.rows(&self.folder, &file).await?;
-            let states = states(&file, rows, self.moment)?;
+            let states = states(&file, rows, self.timestamp)?;
             let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
             self.put(&table, &rows.collect::<Vec<_>>()).await
         })
@@ -344,7 +344,7 @@ impl Import {
     async fn write_tokens(&self, file: &FileInfo) -> Result<(), SqlError> {
         let prefix = tokens::all().start;
         let now = self.restores.kv.clock().now();
-        let states = states(file, self.rows(&self.folder, file).await?, self.moment)?;
+        let states = states(file, self.rows(&self.folder, file).await?, self.timestamp)?;
         let rows = states.into_iter().filter_map(|(key, value)| Some((key, value?)));
         let rows: Vec<_> = rows.filter(|(_, value)| tokens::is_kept(value, now)).collect();
         for rows in rows.chunks(TXN_ROWS) {

@@ -65,9 +65,9 @@ pub async fn find(
     for name in before.iter().rev() {
         match Manifest::read(store, name).await {
             Ok(Some(manifest)) => {
-                let moment = manifest.timestamp;
-                warnings.extend(upto.and_then(|upto| fell_back(moment, upto)));
-                return Ok((name.clone(), manifest, moment));
+                let timestamp = manifest.timestamp;
+                warnings.extend(upto.and_then(|upto| fell_back(timestamp, upto)));
+                return Ok((name.clone(), manifest, timestamp));
             }
             Ok(None) => {}
             Err(error) if error.sqlstate != SqlState::DATA_CORRUPTED => return Err(error),

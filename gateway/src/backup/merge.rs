@@ -108,8 +108,8 @@ impl Import {
                         let inside = |(key, _): &State| {
                             *key >= from && upto.as_ref().is_none_or(|upto| key < upto)
                         };
-                        let said = states(&file, read, self.moment)?;
-                        cursor.rows = said.into_iter().filter(inside).collect();
+                        let found = states(&file, read, self.timestamp)?;
+                        cursor.rows = found.into_iter().filter(inside).collect();
                     }
                 }
                 let found = next(&mut cursors);

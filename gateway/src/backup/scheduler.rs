@@ -77,13 +77,13 @@ impl Scheduler {
     /// Retains the row versions written since the last backup.
     fn hold_history(&mut self, schedule: &Schedule) {
         let wanted = schedule.last.filter(|_| schedule.history && !schedule.paused);
-        let held = self.held.get(&schedule.id).map(|(moment, _)| *moment);
+        let held = self.held.get(&schedule.id).map(|(timestamp, _)| *timestamp);
         if wanted == held {
             return;
         }
         self.held.remove(&schedule.id);
-        if let Some(moment) = wanted {
-            self.held.insert(schedule.id, (moment, self.kv.running.enter(moment)));
+        if let Some(timestamp) = wanted {
+            self.held.insert(schedule.id, (timestamp, self.kv.running.enter(timestamp)));
         }
     }
 
@@ -105,8 +105,8 @@ impl Scheduler {
                     tracing::warn!(%error, name = schedule.name, "a scheduled backup failed");
                 }
             }
-            let moment = made.map(|(summary, _)| summary.timestamp);
-            if let Err(error) = schedules.end_scheduled(&schedule, wanted, moment).await {
+            let timestamp = made.map(|(summary, _)| summary.timestamp);
+            if let Err(error) = schedules.end_scheduled(&schedule, wanted, timestamp).await {
                 tracing::warn!(%error, name = schedule.name, "the end of a backup is not noted");
             }
         });

@@ -265,8 +265,8 @@ impl Schedules {
             };
             (new.running, new.since) = (None, now);
             match &made {
-                Ok(moment) => {
-                    (new.last, new.error) = (Some(*moment), None);
+                Ok(timestamp) => {
+                    (new.last, new.error) = (Some(*timestamp), None);
                     if !wanted.changes {
                         new.full_since = now;
                     }

@@ -102,17 +102,17 @@ pub async fn backups(store: &dyn Store) -> Result<Vec<String>, SqlError> {
 }
 
 /// The folder name of a backup with this timestamp.
-pub fn name(moment: Timestamp) -> String {
-    formatted(moment, NAME_FORMAT)
+pub fn name(timestamp: Timestamp) -> String {
+    formatted(timestamp, NAME_FORMAT)
 }
 
 /// Formats a timestamp in UTC, in a form that `AS OF SYSTEM TIME` accepts.
-pub fn shown(moment: Timestamp) -> String {
-    formatted(moment, "%Y-%m-%d %H:%M:%S%.6f+00")
+pub fn shown(timestamp: Timestamp) -> String {
+    formatted(timestamp, "%Y-%m-%d %H:%M:%S%.6f+00")
 }
 
-fn formatted(moment: Timestamp, format: &str) -> String {
-    let since_1970 = moment.to_duration();
+fn formatted(timestamp: Timestamp, format: &str) -> String {
+    let since_1970 = timestamp.to_duration();
     let seconds = i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX);
     let time = DateTime::from_timestamp(seconds, since_1970.subsec_nanos()).unwrap_or_default();
     time.format(format).to_string()

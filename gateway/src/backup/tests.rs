@@ -186,7 +186,7 @@ async fn a_backup_is_of_one_moment_whatever_comes_after_it() {
     from.ok("CREATE TABLE truncated (a int PRIMARY KEY); INSERT INTO truncated VALUES (2)").await;
     from.ok("CREATE TABLE kept (a int PRIMARY KEY, b int); INSERT INTO kept VALUES (3, 4)").await;
     let dropped = from.gateway.catalog().refresh().await.unwrap().table("dropped").unwrap().id.0;
-    let moment = from.gateway.backups.begin_snapshot().await.unwrap();
+    let timestamp = from.gateway.backups.begin_snapshot().await.unwrap();
     from.ok("DROP TABLE dropped; TRUNCATE truncated").await;
     from.ok("UPDATE kept SET b = 5; INSERT INTO kept VALUES (6, 6); CREATE INDEX ON kept (b)")
         .await;
@@ -195,7 +195,7 @@ async fn a_backup_is_of_one_moment_whatever_comes_after_it() {
         runtime::pause(Duration::from_millis(1)).await;
     }
     let place = store::open(&format!("file://{}", folder.path().display())).unwrap();
-    let done = from.gateway.backups.export(moment, &[], place, None, false).await.unwrap();
+    let done = from.gateway.backups.export(timestamp, &[], place, None, false).await.unwrap();
     assert_eq!((done.tables, done.rows), (3, 3));
     to.ok(&format!("RESTORE FROM {url}")).await;
     let all = "SELECT a, 0 FROM dropped UNION ALL SELECT a, 0 FROM truncated
@@ -239,12 +239,12 @@ async fn changes_on_top_of_a_backup_make_the_later_moments() {
     let shown = from.ok(&format!("SHOW BACKUPS FROM {url}")).await;
     let kinds: Vec<&str> = shown.iter().filter_map(|row| row.split('|').nth(1)).collect();
     assert_eq!(kinds, ["full", "incremental", "incremental", "incremental", "incremental"]);
-    for (moment, (rows, indexed)) in moments.iter().zip(&states) {
+    for (timestamp, (rows, indexed)) in moments.iter().zip(&states) {
         let to = cluster();
         to.physical.advance(Duration::from_secs(3600));
-        let moment = moment.rsplit('|').next().unwrap();
-        to.ok(&format!("RESTORE FROM {url} AS OF SYSTEM TIME '{moment}'")).await;
-        assert_eq!((&to.ok(ask).await, &to.ok(by_index).await), (rows, indexed), "{moment}");
+        let timestamp = timestamp.rsplit('|').next().unwrap();
+        to.ok(&format!("RESTORE FROM {url} AS OF SYSTEM TIME '{timestamp}'")).await;
+        assert_eq!((&to.ok(ask).await, &to.ok(by_index).await), (rows, indexed), "{timestamp}");
     }
     let to = cluster();
     to.ok(&format!("RESTORE FROM {url}")).await;
@@ -290,17 +290,17 @@ async fn moments_between_backups_are_restored() {
         }
     }
     from.ok(&latest).await;
-    for (moment, rows, round) in &moments {
+    for (timestamp, rows, round) in &moments {
         let to = cluster();
         to.physical.advance(Duration::from_secs(3600));
-        let restore = format!("RESTORE FROM {url} AS OF SYSTEM TIME '{moment}'");
+        let restore = format!("RESTORE FROM {url} AS OF SYSTEM TIME '{timestamp}'");
         let done = to.ok(&restore).await;
-        assert!(done[0].ends_with(moment), "{done:?} {moment}");
-        assert_eq!(to.ok(ask).await, *rows, "{moment}");
+        assert!(done[0].ends_with(timestamp), "{done:?} {timestamp}");
+        assert_eq!(to.ok(ask).await, *rows, "{timestamp}");
         // A transaction that was not restored may be repeated.
         let status = |round: usize| format!("SELECT txn_status('r{round}')");
-        assert_eq!(to.ok(&status(*round)).await, ["committed"], "{moment}");
-        assert_eq!(to.ok(&status(round + 1)).await, ["aborted"], "{moment}");
+        assert_eq!(to.ok(&status(*round)).await, ["committed"], "{timestamp}");
+        assert_eq!(to.ok(&status(round + 1)).await, ["aborted"], "{timestamp}");
     }
     // After the table is altered, only the previous backup has its earlier state.
     from.ok("INSERT INTO t VALUES (7, 7)").await;
@@ -309,11 +309,11 @@ async fn moments_between_backups_are_restored() {
     let altered = now().await;
     from.ok("INSERT INTO t VALUES (8, 8, 8)").await;
     from.ok(&latest).await;
-    for (moment, want) in [(lost, vec!["1|1"]), (altered, vec!["1|1", "7|7"])] {
+    for (timestamp, want) in [(lost, vec!["1|1"]), (altered, vec!["1|1", "7|7"])] {
         let to = cluster();
         to.physical.advance(Duration::from_secs(3600));
-        to.ok(&format!("RESTORE FROM {url} AS OF SYSTEM TIME '{moment}'")).await;
-        assert_eq!(to.ok(ask).await, want, "{moment}");
+        to.ok(&format!("RESTORE FROM {url} AS OF SYSTEM TIME '{timestamp}'")).await;
+        assert_eq!(to.ok(ask).await, want, "{timestamp}");
     }
     let shown = from.ok(&format!("SHOW BACKUPS FROM {url}")).await;
     assert_eq!(shown.len(), 4);
@@ -409,7 +409,7 @@ async fn a_backup_that_was_cut_off_is_gone_on_with() {
 async fn a_backup_whose_versions_are_gone_fails() {
     let (from, (folder, url)) = (cluster(), place());
     from.ok("CREATE TABLE t (a int); INSERT INTO t VALUES (1)").await;
-    let moment = from.gateway.backups.begin_snapshot().await.unwrap();
+    let timestamp = from.gateway.backups.begin_snapshot().await.unwrap();
     let rows = from.gateway.catalog().refresh().await.unwrap().table("t").unwrap().prefix();
     // The catalog is in another range.
     from.node.split(&rows);
@@ -418,7 +418,7 @@ async fn a_backup_whose_versions_are_gone_fails() {
     let request = Outgoing { key: rows, body: Body::RaiseSafePoint(raise) };
     from.gateway.kv().sender().settle(request, ATTEMPT_TIMEOUT).await.unwrap();
     let place = store::open(&format!("file://{}", folder.path().display())).unwrap();
-    let error = from.gateway.backups.export(moment, &[], place, None, false).await.unwrap_err();
+    let error = from.gateway.backups.export(timestamp, &[], place, None, false).await.unwrap_err();
     assert_eq!((error.sqlstate.code(), error.detail.is_some()), ("72000", true));
     assert!(from.ok(&format!("SHOW BACKUPS FROM {url}")).await.is_empty());
 }

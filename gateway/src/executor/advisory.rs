@@ -65,7 +65,7 @@ enum Awaited {
 #[derive(Debug, Default)]
 struct State {
     counts: BTreeMap<Bytes, Count>,
-    terms: StatementInfo,
+    info: StatementInfo,
     /// The calls that the running statement has made, with their results.
     done: Vec<(Call, bool)>,
     /// The number of those calls replayed in the current attempt.
@@ -148,9 +148,9 @@ impl Advisory {
     }
 
     /// Starts a statement that requests locks, or restarts it as a whole if `again` is set.
-    pub fn begins(&self, terms: StatementInfo, can_stop: bool, again: bool) {
+    pub fn begins(&self, info: StatementInfo, can_stop: bool, again: bool) {
         let mut state = self.state.lock();
-        (state.terms, state.can_stop, state.repeated) = (terms, can_stop, 0);
+        (state.info, state.can_stop, state.repeated) = (info, can_stop, 0);
         state.waits_for = None;
         if !again {
             state.done.clear();
@@ -194,10 +194,10 @@ impl Advisory {
     pub async fn lock_table(
         &self,
         table: TableId,
-        terms: StatementInfo,
+        info: StatementInfo,
         nowait: bool,
     ) -> Result<(), SqlError> {
-        self.begins(terms, false, false);
+        self.begins(info, false, false);
         let row = keys::advisory_key(&[&[TABLE][..], &table.0.to_be_bytes()].concat());
         let wait = if nowait { LockWait::NoWait } else { LockWait::Block };
         self.ask(row.clone(), LockStrength::Update, wait).await?;
@@ -248,12 +248,12 @@ impl Advisory {
         let mut held = self.locks.keys();
         held.retain(|key| !state.counts.contains_key(key));
         drop(state);
-        self.locks.let_go(&held);
+        self.locks.release_keys(&held);
     }
 
     /// Releases locks, and waits briefly until they are free for sessions on any node.
-    fn let_go(&self, rows: &[Bytes]) {
-        self.locks.let_go(rows);
+    fn release_keys(&self, rows: &[Bytes]) {
+        self.locks.release_keys(rows);
         // If this thread cannot wait, the locks are still released.
         let _ = waited(runtime::within(LOCK_KEEP_INTERVAL, self.kv.releases.done()));
     }
@@ -264,13 +264,13 @@ impl Advisory {
         strength: LockStrength,
         wait: LockWait,
     ) -> Result<(), SqlError> {
-        let terms = self.state.lock().terms.clone();
+        let info = self.state.lock().info.clone();
         let wanted = Wanted {
             strength,
             wait,
-            timeout: terms.lock_timeout,
+            timeout: info.lock_timeout,
             read_at: Timestamp::MAX,
-            who: self.kv.who(self.kv.clock().physical(), &terms),
+            who: self.kv.who(self.kv.clock().physical(), &info),
             held_before: false,
         };
         self.locks.lock(&[row], &wanted).await.map(drop)
@@ -287,15 +287,15 @@ impl Advisory {
             loop {
                 runtime::pause(LOCK_KEEP_INTERVAL).await;
                 let Some(own) = own.upgrade() else { return };
-                let terms = {
+                let info = {
                     let mut state = own.state.lock();
                     if state.counts.is_empty() {
                         state.watched = false;
                         return;
                     }
-                    state.terms.clone()
+                    state.info.clone()
                 };
-                let who = own.kv.who(own.kv.clock().physical(), &terms);
+                let who = own.kv.who(own.kv.clock().physical(), &info);
                 let missing = own.locks.confirm(&who).await;
                 // A single miss may be a lock that was released and reacquired.
                 if missing.is_some() && missing == missed {
@@ -399,7 +399,7 @@ impl AdvisoryAccess for Advisory {
             (had, free && had)
         };
         if free {
-            self.let_go(&[row]);
+            self.release_keys(&[row]);
         }
         Ok(self.note(call, had))
     }
@@ -414,7 +414,7 @@ impl AdvisoryAccess for Advisory {
             gone.map(|(row, _)| row).collect()
         };
         if !rows.is_empty() {
-            self.let_go(&rows);
+            self.release_keys(&rows);
         }
     }
 

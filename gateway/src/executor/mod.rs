@@ -76,7 +76,7 @@ pub struct Situation {
     /// The statement is an autocommit statement that is retried after a conflict.
     pub can_repeat: bool,
     /// The statement is being retried after a conflict, and this time locks the rows it changes.
-    pub lost_a_race: bool,
+    pub had_conflict: bool,
     /// A block whose `COMMIT` fails with `40001` stays open, to be retried or
     /// [abandoned](Executor::abandon_block).
     pub keeps_block: bool,

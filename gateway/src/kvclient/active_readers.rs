@@ -14,29 +14,29 @@ pub struct Running(Mutex<BTreeMap<Timestamp, usize>>);
 #[derive(Debug)]
 pub struct Reader {
     all: Arc<Running>,
-    moment: Timestamp,
+    timestamp: Timestamp,
 }
 
 impl Running {
     /// Registers a reader at this timestamp.
-    pub fn enter(self: &Arc<Self>, moment: Timestamp) -> Reader {
-        *self.0.lock().entry(moment).or_default() += 1;
-        Reader { all: self.clone(), moment }
+    pub fn enter(self: &Arc<Self>, timestamp: Timestamp) -> Reader {
+        *self.0.lock().entry(timestamp).or_default() += 1;
+        Reader { all: self.clone(), timestamp }
     }
 
     /// The oldest registered timestamp.
     pub fn oldest(&self) -> Option<Timestamp> {
-        self.0.lock().first_key_value().map(|(moment, _)| *moment)
+        self.0.lock().first_key_value().map(|(timestamp, _)| *timestamp)
     }
 }
 
 impl Drop for Reader {
     fn drop(&mut self) {
         let mut all = self.all.0.lock();
-        if let Some(count) = all.get_mut(&self.moment) {
+        if let Some(count) = all.get_mut(&self.timestamp) {
             *count -= 1;
             if *count == 0 {
-                all.remove(&self.moment);
+                all.remove(&self.timestamp);
             }
         }
     }

@@ -188,7 +188,7 @@ impl<M: Machine> Driver<M> {
         self.calls += u64::from(asked > 0);
         self.ranges += asked as u64;
         self.rounds += u64::from(sends.iter().any(|(_, request)| replicates(&request.body)));
-        let sends = self.hint_in_passing(sends);
+        let sends = self.attach_hints(sends);
         let (kv, began) = (self.kv.clone(), self.began);
         let (calls, requests): (Vec<CallId>, Vec<Outgoing>) = sends.into_iter().unzip();
         self.pending.push(Box::pin(async move {
@@ -216,7 +216,7 @@ impl<M: Machine> Driver<M> {
 
     /// Rule P10: hints for nodes that are called anyway join those calls. The others are sent
     /// separately without waiting, and only if the route is cached.
-    fn hint_in_passing(&mut self, sends: Vec<(CallId, Outgoing)>) -> Vec<(CallId, Outgoing)> {
+    fn attach_hints(&mut self, sends: Vec<(CallId, Outgoing)>) -> Vec<(CallId, Outgoing)> {
         if sends.iter().all(|(call, _)| *call != CallId::NOBODYS) {
             return sends;
         }
@@ -386,12 +386,12 @@ impl KvClient {
             begun.hold = None;
         }
         drop(begun);
-        add_micros(&counters.clock_wait_us, self.told(outcome).await?);
+        add_micros(&counters.clock_wait_us, self.report(outcome).await?);
         Ok(if one_range { Committed::InOneRange } else { Committed::InRanges })
     }
 
     /// Converts an outcome for the client. Returns the time spent in commit wait.
-    async fn told(&self, outcome: Outcome) -> Result<Duration, SqlError> {
+    async fn report(&self, outcome: Outcome) -> Result<Duration, SqlError> {
         match outcome {
             Outcome::Committed(ts) => {
                 self.commits.committed.fetch_add(1, Ordering::Relaxed);

@@ -36,7 +36,7 @@ pub struct LockOwners {
     /// Waits ended because of a deadlock.
     pub deadlocks: AtomicU64,
     /// A deadlock check is running.
-    looking: AtomicBool,
+    checking: AtomicBool,
     /// Nodes for which a check uses the short timeout.
     pub(super) silent: Silent,
 }
@@ -59,18 +59,18 @@ impl LockOwners {
 }
 
 /// The permit for the single running deadlock check, released on drop.
-struct Looking(Arc<KvClient>);
+struct CheckPermit(Arc<KvClient>);
 
-impl Looking {
+impl CheckPermit {
     fn begin(kv: &Arc<KvClient>) -> Option<Self> {
-        let other = kv.lock_owners.looking.swap(true, Ordering::Relaxed);
+        let other = kv.lock_owners.checking.swap(true, Ordering::Relaxed);
         (!other).then(|| Self(kv.clone()))
     }
 }
 
-impl Drop for Looking {
+impl Drop for CheckPermit {
     fn drop(&mut self) {
-        self.0.lock_owners.looking.store(false, Ordering::Relaxed);
+        self.0.lock_owners.checking.store(false, Ordering::Relaxed);
     }
 }
 
@@ -82,13 +82,13 @@ impl KvClient {
         if !std::mem::replace(&mut owners.watched, true) {
             drop(owners);
             let kv = self.clone();
-            runtime::spawn_if_running(async move { kv.look_after_owners().await });
+            runtime::spawn_if_running(async move { kv.maintain_owners().await });
         }
     }
 
     /// Runs keep-alives and deadlock checks for as long as there are owners.
-    async fn look_after_owners(self: Arc<Self>) {
-        let mut told = self.clock().monotonic();
+    async fn maintain_owners(self: Arc<Self>) {
+        let mut kept_at = self.clock().monotonic();
         loop {
             runtime::pause(LOCK_OWNER_TICK).await;
             {
@@ -99,15 +99,15 @@ impl KvClient {
                 }
             }
             let now = self.clock().monotonic();
-            if now.saturating_sub(told) >= LOCK_KEEP_INTERVAL {
-                told = now;
+            if now.saturating_sub(kept_at) >= LOCK_KEEP_INTERVAL {
+                kept_at = now;
                 self.keep_owners();
             }
             // Check in a separate task, so that an unresponsive node does not delay the keep-alives
             // to the others.
-            if let Some(looking) = Looking::begin(&self) {
+            if let Some(checking) = CheckPermit::begin(&self) {
                 runtime::spawn_if_running(async move {
-                    let kv = &looking.0;
+                    let kv = &checking.0;
                     if kv.find_deadlocks(now).await {
                         let took = kv.clock().monotonic().saturating_sub(now);
                         runtime::pause(took.saturating_mul(REST).min(DEADLOCK_CHECK_INTERVAL_MAX))
@@ -149,9 +149,9 @@ impl KvClient {
             if let Some(lock) = graph.wait_of(owner.id) {
                 owner.seen_waiting(since, lock.clone());
             }
-            if let Some(circle) = graph.circle_through(owner.id)
-                && victim_of(&circle) == Some(owner.id)
-                && owner.doom(since, circle)
+            if let Some(cycle) = graph.cycle_through(owner.id)
+                && victim_of(&cycle) == Some(owner.id)
+                && owner.doom(since, cycle)
             {
                 self.lock_owners.deadlocks.fetch_add(1, Ordering::Relaxed);
             }
@@ -172,8 +172,8 @@ fn party_of(owner: &pb::LockOwner) -> TxnId {
 }
 
 /// The youngest transaction in a cycle.
-fn victim_of(circle: &[pb::RowLock]) -> Option<TxnId> {
-    let owners = circle.iter().filter_map(|lock| lock.owner.as_ref());
+fn victim_of(cycle: &[pb::RowLock]) -> Option<TxnId> {
+    let owners = cycle.iter().filter_map(|lock| lock.owner.as_ref());
     owners.map(|who| (Timestamp(who.began), id_of(who))).max().map(|(_, id)| id)
 }
 
@@ -206,7 +206,7 @@ impl Graph {
     }
 
     /// The waits of a shortest cycle through an owner, starting with the owner's.
-    fn circle_through(&self, owner: TxnId) -> Option<Vec<pb::RowLock>> {
+    fn cycle_through(&self, owner: TxnId) -> Option<Vec<pb::RowLock>> {
         let start = *self.parties.get(&owner)?;
         // Breadth-first search: records the predecessor and the wait by which each party was
         // reached.
@@ -219,14 +219,14 @@ impl Graph {
                 for (lock, blockers) in self.waits.get(&from).into_iter().flatten() {
                     for to in blockers {
                         if *to == start {
-                            let mut circle = vec![lock.clone()];
+                            let mut cycle = vec![lock.clone()];
                             let mut at = from;
                             while let Some((before, lock)) = reached.get(&at) {
-                                circle.push((*lock).clone());
+                                cycle.push((*lock).clone());
                                 at = *before;
                             }
-                            circle.reverse();
-                            return Some(circle);
+                            cycle.reverse();
+                            return Some(cycle);
                         }
                         if seen.insert(*to) {
                             reached.insert(*to, (from, lock));
@@ -261,8 +261,8 @@ mod tests {
         }
     }
 
-    fn ids(circle: &[pb::RowLock]) -> Vec<u128> {
-        circle.iter().filter_map(|lock| Some(id_of(lock.owner.as_ref()?).0)).collect()
+    fn ids(cycle: &[pb::RowLock]) -> Vec<u128> {
+        cycle.iter().filter_map(|lock| Some(id_of(lock.owner.as_ref()?).0)).collect()
     }
 
     #[test]
@@ -270,17 +270,17 @@ mod tests {
         let waits =
             [wait(1, &[2, 5]), wait(2, &[3]), wait(3, &[4, 1]), wait(4, &[1]), wait(5, &[])];
         let graph = Graph::of(waits.to_vec());
-        let circle = graph.circle_through(TxnId(1)).expect("1 waits for 2, 3 and itself");
-        assert_eq!(ids(&circle), [1, 2, 3]);
-        assert_eq!(victim_of(&circle), Some(TxnId(3)));
-        assert_eq!(ids(&graph.circle_through(TxnId(4)).expect("by 1, 2 and 3")), [4, 1, 2, 3]);
-        assert!(graph.circle_through(TxnId(5)).is_none());
+        let cycle = graph.cycle_through(TxnId(1)).expect("1 waits for 2, 3 and itself");
+        assert_eq!(ids(&cycle), [1, 2, 3]);
+        assert_eq!(victim_of(&cycle), Some(TxnId(3)));
+        assert_eq!(ids(&graph.cycle_through(TxnId(4)).expect("by 1, 2 and 3")), [4, 1, 2, 3]);
+        assert!(graph.cycle_through(TxnId(5)).is_none());
     }
 
     #[test]
     fn who_only_waits_for_a_circle_is_in_none() {
         let graph = Graph::of(vec![wait(1, &[2]), wait(2, &[1]), wait(3, &[1])]);
-        assert!(graph.circle_through(TxnId(3)).is_none());
-        assert!(graph.circle_through(TxnId(9)).is_none());
+        assert!(graph.cycle_through(TxnId(3)).is_none());
+        assert!(graph.cycle_through(TxnId(9)).is_none());
     }
 }

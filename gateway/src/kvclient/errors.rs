@@ -32,7 +32,7 @@ pub enum Stuck {
 }
 
 /// Describes the reason for an error's detail.
-fn told(kv: &KvClient, change: &Change) -> String {
+fn describe_change(kv: &KvClient, change: &Change) -> String {
     let row = kv.name(&change.key);
     match &change.writer {
         Some(writer) => {
@@ -46,7 +46,10 @@ fn told(kv: &KvClient, change: &Change) -> String {
 fn stuck_because(kv: &KvClient, stuck: &Stuck) -> String {
     match stuck {
         Stuck::Changed(change) => {
-            format!("what it had read before is not the same any more, {}", told(kv, change))
+            format!(
+                "what it had read before is not the same any more, {}",
+                describe_change(kv, change)
+            )
         }
         Stuck::TooOften => String::from("its read timestamp was moved too often"),
     }
@@ -55,7 +58,7 @@ fn stuck_because(kv: &KvClient, stuck: &Stuck) -> String {
 /// `40001` for an event that may precede the transaction, when the read timestamp cannot advance.
 pub fn uncertain(kv: &KvClient, event: &Change, stuck: &Stuck) -> SqlError {
     let message = "could not serialize access: a row changed within the clock uncertainty window";
-    let (event, why) = (told(kv, event), stuck_because(kv, stuck));
+    let (event, why) = (describe_change(kv, event), stuck_because(kv, stuck));
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
         .with_detail(format!("{event}. The transaction cannot read at a later time: {why}."))
         .with_hint("The transaction might succeed if retried.")
@@ -136,7 +139,7 @@ fn session(who: &pb::LockOwner) -> String {
 }
 
 /// Describes the holder of a lock, or a waiter.
-fn person(who: &pb::LockOwner) -> String {
+fn describe_owner(who: &pb::LockOwner) -> String {
     // Where roles are enforced, the values in another session's statement must stay hidden.
     let statement = match quorate_proto::tls::own() {
         Some(_) => quorate_planner::syntax::fingerprint::without_values(&who.statement),
@@ -146,7 +149,7 @@ fn person(who: &pb::LockOwner) -> String {
 }
 
 fn people(who: &[pb::LockOwner]) -> String {
-    let shown: Vec<String> = who.iter().take(3).map(person).collect();
+    let shown: Vec<String> = who.iter().take(3).map(describe_owner).collect();
     match who.len().saturating_sub(shown.len()) {
         0 => shown.join("; "),
         more => format!("{}; and {more} more", shown.join("; ")),
@@ -200,13 +203,13 @@ pub fn too_many_locks() -> SqlError {
 }
 
 /// `40P01`; the first wait of the cycle is the victim's.
-pub fn deadlock(kv: &KvClient, circle: &[pb::RowLock]) -> SqlError {
+pub fn deadlock(kv: &KvClient, cycle: &[pb::RowLock]) -> SqlError {
     let line = |lock: &pb::RowLock| {
-        let waiter = lock.owner.as_ref().map(person).unwrap_or_default();
+        let waiter = lock.owner.as_ref().map(describe_owner).unwrap_or_default();
         let row = kv.name(&lock.key);
         format!("{waiter} waits since {} ms for {row}.", lock.age_ms)
     };
-    let lines: Vec<String> = circle.iter().map(line).collect();
+    let lines: Vec<String> = cycle.iter().map(line).collect();
     SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
         .with_detail(lines.join("\n"))
         .with_hint("Each waits for the next, the last for the first. Run the transaction again.")
@@ -218,8 +221,8 @@ pub fn overtaken(kv: &KvClient, row: &Change, waited: Duration, stuck: Option<&S
         let why = stuck_because(kv, stuck);
         format!(" The transaction cannot go on at a later time: {why}.")
     });
-    let (row_told, ms) = (told(kv, row), waited.as_millis());
-    conflict(kv, &row.key).with_detail(format!("{row_told}. Its lock was got after {ms} ms.{why}"))
+    let (changed, ms) = (describe_change(kv, row), waited.as_millis());
+    conflict(kv, &row.key).with_detail(format!("{changed}. Its lock was got after {ms} ms.{why}"))
 }
 
 /// `23505` found at commit.
@@ -249,7 +252,7 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
     match &error.kind {
         Some(Kind::Conflict(c)) if c.writer.is_some() => {
             let change = Change { key: c.key.clone(), writer: c.writer.clone() };
-            conflict(kv, &c.key).with_detail(format!("{}.", told(kv, &change)))
+            conflict(kv, &c.key).with_detail(format!("{}.", describe_change(kv, &change)))
         }
         Some(Kind::Conflict(c)) => conflict(kv, &c.key),
         Some(Kind::AlreadyExists(e)) => already_exists(kv, &e.key),

@@ -56,9 +56,9 @@ impl Followers {
         self.age_ms.store(ms, Ordering::Relaxed);
     }
 
-    fn may_know(&self, moment: Timestamp, clock: &NodeClock) -> bool {
+    fn may_know(&self, timestamp: Timestamp, clock: &NodeClock) -> bool {
         let age = Duration::from_millis(self.age_ms.load(Ordering::Relaxed));
-        moment <= clock.last().bound_before(age)
+        timestamp <= clock.last().bound_before(age)
     }
 
     /// Whether a node may be asked about a range again.
@@ -75,7 +75,7 @@ impl Followers {
     }
 
     /// Avoids a node that did not answer in time.
-    fn leave_alone(&self, range: u64, node: NodeId, until: Duration) {
+    fn avoid(&self, range: u64, node: NodeId, until: Duration) {
         let mut slow = self.slow_until.lock();
         if slow.len() >= REMEMBERED_MAX {
             slow.clear();
@@ -139,7 +139,7 @@ impl KvClient {
         // Address exactly this range: another one may hold the key by now.
         let ask = Ask::CloseTimestamp(pb::CloseTimestampRequest { ts: ts.0 });
         let asked = vec![addressed(route, ask)];
-        let reply = self.sender.call_in_passing(leader, asked, None, FOLLOWER_TIMEOUT).await;
+        let reply = self.sender.try_call(leader, asked, None, FOLLOWER_TIMEOUT).await;
         if let Ok(pb::Reply { responses, .. }) = reply
             && let Some(Answer::CloseTimestamp(answer)) = responses.into_iter().find_map(|r| r.body)
             && let Some(closed) = answer.closed
@@ -148,7 +148,7 @@ impl KvClient {
         }
         let closed = self.followers.closed(range, ts);
         if closed.is_none() {
-            self.followers.leave_alone(range, leader, self.clock().monotonic() + SLOW_FOLLOWER_TTL);
+            self.followers.avoid(range, leader, self.clock().monotonic() + SLOW_FOLLOWER_TTL);
         }
         (closed, true)
     }
@@ -185,7 +185,7 @@ impl KvClient {
             true => ATTEMPT_TIMEOUT,
             false => FOLLOWER_TIMEOUT,
         };
-        let reply = self.sender.call_in_passing(node, asked, None, timeout).await;
+        let reply = self.sender.try_call(node, asked, None, timeout).await;
         let answer = reply.ok().and_then(|reply| reply.responses.into_iter().next()?.body);
         match answer {
             Some(answer @ (Answer::Read(_) | Answer::Scan(_))) => return Some(answer),
@@ -195,7 +195,7 @@ impl KvClient {
             _ => {
                 let range = route.range.range_id;
                 let until = self.clock().monotonic() + SLOW_FOLLOWER_TTL;
-                self.followers.leave_alone(range, node, until);
+                self.followers.avoid(range, node, until);
                 tracing::debug!(%node, range, "a follower lags behind");
             }
         }
@@ -233,10 +233,10 @@ impl Txn {
         };
         let Some(past) = snapshot.past else { return Ok(by_leaders(requests).await) };
         self.check_past(requests.iter().map(key_read), past).await?;
-        if !kv.followers.may_know(past.moment, kv.clock()) {
+        if !kv.followers.may_know(past.timestamp, kv.clock()) {
             return Ok(by_leaders(requests).await);
         }
-        let asked = requests.iter().map(|request| kv.by_follower(request, past.moment));
+        let asked = requests.iter().map(|request| kv.by_follower(request, past.timestamp));
         let (answers, asked): (Vec<_>, Vec<_>) =
             futures::future::join_all(asked).await.into_iter().unzip();
         let found = answers.iter().flatten().count() as u64;
@@ -289,7 +289,7 @@ mod tests {
         let (followers, secs) = (Followers::default(), Duration::from_secs);
         let (one, other) = (NodeId(1), NodeId(2));
         assert!(followers.may_answer(1, one, secs(0)));
-        followers.leave_alone(1, one, secs(5));
+        followers.avoid(1, one, secs(5));
         assert!(!followers.may_answer(1, one, secs(4)));
         assert!(followers.may_answer(2, one, secs(4)) && followers.may_answer(1, other, secs(4)));
         assert!(followers.may_answer(1, one, secs(5)) && followers.may_answer(1, one, secs(4)));

@@ -69,13 +69,13 @@ impl KvClient {
         let answer = self.ask_for_locks(node, true, limit).await;
         if answer.is_none() {
             silent.note(node);
-            self.listen_for(node);
+            self.probe(node);
         }
         answer.unwrap_or_default()
     }
 
     /// Probes a silent node with the full timeout, one probe at a time.
-    fn listen_for(self: &Arc<Self>, node: NodeId) {
+    fn probe(self: &Arc<Self>, node: NodeId) {
         if !self.lock_owners.silent.begins(node) {
             return;
         }
@@ -173,12 +173,12 @@ mod tests {
         }
         pair.stands_still.store(false, Ordering::SeqCst);
         pair.goes_on.notify_waiters();
-        let heard_again = async {
+        let listed_again = async {
             while kv.list_waits().await.len() < 2 || kv.lock_owners.silent.is(NodeId(2)) {
                 runtime::pause(Duration::from_millis(1)).await;
             }
         };
-        runtime::within(Duration::from_secs(30), heard_again).await.expect("it goes on");
+        runtime::within(Duration::from_secs(30), listed_again).await.expect("it goes on");
     }
 
     #[test]

@@ -76,6 +76,6 @@ async fn a_lock_that_somebody_else_has_got_is_missed() {
     forget().await;
     other.lock(&keys, &wanted).await.unwrap();
     assert_eq!(own.confirm(&wanted.who).await, Some(keys[0].clone()));
-    own.let_go(&keys);
+    own.release_keys(&keys);
     assert_eq!(own.confirm(&wanted.who).await, None, "it has nothing to miss");
 }

@@ -67,8 +67,8 @@ pub struct Locked {
 
 /// The signal that ends a wait which is part of a deadlock.
 #[derive(Debug, Default)]
-struct Doom {
-    circle: Mutex<Option<Vec<pb::RowLock>>>,
+struct VictimSignal {
+    cycle: Mutex<Option<Vec<pb::RowLock>>>,
     notify: Notify,
 }
 
@@ -78,7 +78,7 @@ pub struct Owner {
     /// The owner id, which is the same for all attempts of the transaction.
     pub id: TxnId,
     state: Mutex<State>,
-    doom: Doom,
+    doom: VictimSignal,
 }
 
 #[derive(Debug, Default)]
@@ -130,17 +130,17 @@ impl Owner {
     async fn doomed(&self) -> Vec<pb::RowLock> {
         loop {
             self.doom.notify.notified().await;
-            if let Some(circle) = self.doom.circle.lock().take() {
-                return circle;
+            if let Some(cycle) = self.doom.cycle.lock().take() {
+                return cycle;
             }
         }
     }
 
     /// Ends the wait that began at `since`, if it is still pending.
-    pub fn doom(&self, since: Duration, circle: Vec<pb::RowLock>) -> bool {
+    pub fn doom(&self, since: Duration, cycle: Vec<pb::RowLock>) -> bool {
         let waits = self.waits_since() == Some(since);
         if waits {
-            *self.doom.circle.lock() = Some(circle);
+            *self.doom.cycle.lock() = Some(cycle);
             self.doom.notify.notify_one();
         }
         waits
@@ -195,7 +195,7 @@ impl Locks {
     /// Creates an empty set of locks.
     pub fn new(kv: &Arc<KvClient>) -> Self {
         let id = TxnId(runtime::random_u128());
-        let owner = Owner { id, state: Mutex::default(), doom: Doom::default() };
+        let owner = Owner { id, state: Mutex::default(), doom: VictimSignal::default() };
         Self { kv: kv.clone(), owner: Arc::new(owner) }
     }
 
@@ -264,7 +264,7 @@ impl Locks {
     }
 
     /// Releases these locks.
-    pub fn let_go(&self, keys: &[Bytes]) {
+    pub fn release_keys(&self, keys: &[Bytes]) {
         let mut state = self.owner.state.lock();
         state.held.retain(|key, _| !keys.contains(key));
         state.order.retain(|key| !keys.contains(key));
@@ -398,7 +398,7 @@ impl Locks {
             state.asked.clone_from(&keys);
             state.waits_since = (wanted.wait == LockWait::Block).then_some(since);
             (state.waits_for, state.cut_off) = (None, None);
-            *self.owner.doom.circle.lock() = None;
+            *self.owner.doom.cycle.lock() = None;
         }
         let mut left = keys;
         let mut failing_since = None;
@@ -419,7 +419,7 @@ impl Locks {
                     }
                     Ok(_) => return Err(SqlError::internal("a lock was answered wrongly")),
                     Err(failure) => {
-                        self.overcome(failure, wanted, &asking, &mut failing_since).await?;
+                        self.handle_failure(failure, wanted, &asking, &mut failing_since).await?;
                         left.extend(keys);
                     }
                 }
@@ -472,7 +472,7 @@ impl Locks {
         }
         let answers = tokio::select! {
             answers = self.kv.sender().round(requests, ATTEMPT_TIMEOUT) => answers,
-            circle = self.owner.doomed() => return Err(errors::deadlock(&self.kv, &circle)),
+            cycle = self.owner.doomed() => return Err(errors::deadlock(&self.kv, &cycle)),
         };
         Ok(rows.into_iter().zip(answers).collect())
     }
@@ -505,7 +505,7 @@ impl Locks {
     }
 
     /// Handles a failed lock request. Returns `Ok` if it should be retried.
-    async fn overcome(
+    async fn handle_failure(
         &self,
         failure: Failure,
         wanted: &Wanted,
@@ -528,7 +528,7 @@ impl Locks {
             Failure::Range(pb::RangeError { kind: Some(Kind::Locked(locked)), .. }) => {
                 tokio::select! {
                     cleared = self.kv.clear_lock(&locked) => cleared,
-                    circle = self.owner.doomed() => Err(errors::deadlock(&self.kv, &circle)),
+                    cycle = self.owner.doomed() => Err(errors::deadlock(&self.kv, &cycle)),
                     () = until(wanted.timeout, waited) => {
                         let busy = pb::Busy { key: locked.key.clone(), blockers: Vec::new() };
                         Err(errors::not_available(&self.kv, &busy, wanted.timeout))

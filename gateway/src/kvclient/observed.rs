@@ -51,7 +51,7 @@ mod tests {
         observed.note(NodeId(1), Timestamp(20));
         observed.note(NodeId(2), Timestamp(30));
         observed.note(NodeId(2), Timestamp(40));
-        let told = |node| {
+        let sent = |node| {
             let mut request = Body::Read(pb::ReadRequest::default());
             observed.put_into(NodeId(node), &mut request);
             match request {
@@ -59,6 +59,6 @@ mod tests {
                 _ => unreachable!("it was a read"),
             }
         };
-        assert_eq!((told(1), told(2), told(3)), (10, 30, 0));
+        assert_eq!((sent(1), sent(2), sent(3)), (10, 30, 0));
     }
 }

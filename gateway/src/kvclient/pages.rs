@@ -59,7 +59,7 @@ pub fn progress(
 
 impl Txn {
     /// Reads a page of each scan, each in its own task. No task outlives the call.
-    pub(super) async fn side_by_side(
+    pub(super) async fn scan_in_parallel(
         self: Arc<Self>,
         scans: Vec<ScanRequest>,
     ) -> Vec<Result<ScanPage, SqlError>> {
@@ -116,7 +116,7 @@ impl Txn {
                 Err(SqlError::internal("a scan was answered with something else"))
             }
             Some(Err(failure)) => {
-                Box::pin(self.overcome(failure)).await?;
+                Box::pin(self.handle_failure(failure)).await?;
                 Ok(None)
             }
         }

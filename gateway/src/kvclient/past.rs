@@ -27,18 +27,18 @@ pub(super) struct Storages(Mutex<BTreeMap<TableId, Timestamp>>);
 
 impl Storages {
     /// Whether the storage is known to have belonged to its table at this timestamp.
-    fn is_known(&self, storage: TableId, moment: Timestamp) -> bool {
-        self.0.lock().get(&storage).is_some_and(|since| *since <= moment)
+    fn is_known(&self, storage: TableId, timestamp: Timestamp) -> bool {
+        self.0.lock().get(&storage).is_some_and(|since| *since <= timestamp)
     }
 
     /// Records that the storage belonged to its table at this timestamp, and still does.
-    fn remember(&self, storage: TableId, moment: Timestamp) {
+    fn remember(&self, storage: TableId, timestamp: Timestamp) {
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED_MAX {
             known.clear();
         }
-        let since = known.entry(storage).or_insert(moment);
-        *since = moment.min(*since);
+        let since = known.entry(storage).or_insert(timestamp);
+        *since = timestamp.min(*since);
     }
 }
 
@@ -58,9 +58,9 @@ impl Txn {
         for (_, history) in &found {
             check_window(history, past)?;
         }
-        self.hold_versions(past.moment);
+        self.hold_versions(past.timestamp);
         for (key, history) in &found {
-            self.check_storage(key, history, past.moment).await?;
+            self.check_storage(key, history, past.timestamp).await?;
         }
         Ok(())
     }
@@ -69,10 +69,10 @@ impl Txn {
         &self,
         key: &[u8],
         history: &History,
-        moment: Timestamp,
+        timestamp: Timestamp,
     ) -> Result<(), SqlError> {
         let KvClient { storages, sql, .. } = &*self.kv;
-        if storages.is_known(history.storage, moment) {
+        if storages.is_known(history.storage, timestamp) {
             return Ok(());
         }
         let definition = self.stored_value(history.definition.clone()).await?;
@@ -82,7 +82,7 @@ impl Txn {
                 too_old().with_detail(format!("Table \"{table}\" was created or truncated later."))
             );
         }
-        storages.remember(history.storage, moment);
+        storages.remember(history.storage, timestamp);
         Ok(())
     }
 }
@@ -90,14 +90,14 @@ impl Txn {
 /// The checks that need no request.
 fn check_window(history: &History, past: Past) -> Result<(), SqlError> {
     let History { table, window, since, .. } = history;
-    if past.moment < past.begun.bound_before(*window) {
+    if past.timestamp < past.begun.bound_before(*window) {
         let kept = window.as_secs();
         return Err(too_old()
             .with_detail(format!("Old versions of table \"{table}\" are kept for {kept} seconds."))
             .with_hint("ALTER TABLE … SET (gc_window = …) changes that for versions to come."));
     }
-    if past.moment < *since {
-        let later = (since.to_duration() - past.moment.to_duration()).as_secs_f64();
+    if past.timestamp < *since {
+        let later = (since.to_duration() - past.timestamp.to_duration()).as_secs_f64();
         return Err(too_old().with_detail(format!(
             "Table \"{table}\" was created or truncated {later:.3} seconds after that moment."
         )));

@@ -62,7 +62,7 @@ impl Txn {
         // A clock that refuses it reports its own error.
         clock.observe(event).map_err(|e| errors::clock(&e))?;
         let new_ts = clock.now();
-        self.snapshot.right_stands().await?;
+        self.snapshot.check_right().await?;
         // Rule T4, also for a read timestamp that moved.
         add_micros(&self.counters.clock_wait_us, self.kv.commit_wait(new_ts).await);
         self.counters.moves.fetch_add(1, Ordering::Relaxed);

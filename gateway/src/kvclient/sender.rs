@@ -110,7 +110,7 @@ impl Sender {
 
     async fn send(&self, node: NodeId, call: pb::Call) -> Result<pb::Reply, CallError> {
         let known = self.connector.node(node).is_some();
-        let reply = self.send_in_passing(node, call).await;
+        let reply = self.try_send(node, call).await;
         if known && reply.is_err() {
             self.health.call_failed(node);
         }
@@ -119,14 +119,14 @@ impl Sender {
 
     /// Like [`Self::call`], for requests that another node can also answer. The timeout may be
     /// short, so a missing answer does not make the node suspect.
-    pub(super) async fn call_in_passing(
+    pub(super) async fn try_call(
         &self,
         node: NodeId,
         requests: Vec<pb::RangeRequest>,
         to_node: Option<node_request::Body>,
         timeout: Duration,
     ) -> Result<pb::Reply, CallError> {
-        self.send_in_passing(node, self.call_of(requests, to_node, timeout)).await
+        self.try_send(node, self.call_of(requests, to_node, timeout)).await
     }
 
     fn call_of(
@@ -147,7 +147,7 @@ impl Sender {
         }
     }
 
-    async fn send_in_passing(&self, node: NodeId, call: pb::Call) -> Result<pb::Reply, CallError> {
+    async fn try_send(&self, node: NodeId, call: pb::Call) -> Result<pb::Reply, CallError> {
         let service = self.connector.node(node).ok_or_else(|| CallError::Unreachable {
             node: node.to_string(),
             why: String::from("its address is not known"),

@@ -40,7 +40,7 @@ pub struct Snapshot {
 #[derive(Debug, Clone, Copy)]
 pub struct Past {
     /// The timestamp.
-    pub moment: Timestamp,
+    pub timestamp: Timestamp,
     /// The clock when reading began: whatever was readable then stays readable.
     pub begun: Timestamp,
 }
@@ -87,17 +87,17 @@ impl Times {
 
 impl Snapshot {
     /// A historical snapshot, which has no uncertainty.
-    pub fn of_the_past(moment: Timestamp, clock: &NodeClock) -> Self {
+    pub fn historical(timestamp: Timestamp, clock: &NodeClock) -> Self {
         Self {
             times: Mutex::new(Times {
-                read_ts: moment,
-                uncertain_upto: moment,
+                read_ts: timestamp,
+                uncertain_upto: timestamp,
                 earlier: ReadSet::default(),
                 reads: ReadSet::default(),
                 changed: BTreeSet::new(),
             }),
             observed: Observed::default(),
-            past: Some(Past { moment, begun: clock.last() }),
+            past: Some(Past { timestamp, begun: clock.last() }),
             right: None,
             stood: AtomicBool::new(false),
         }
@@ -118,7 +118,7 @@ impl Snapshot {
     /// `40001` if a change may be missing, or the error that prevented the check.
     pub async fn may_be_read(&self) -> Result<(), SqlError> {
         if !self.stood.load(Ordering::Relaxed) {
-            self.right_stands().await?;
+            self.check_right().await?;
             self.stood.store(true, Ordering::Relaxed);
         }
         Ok(())
@@ -128,9 +128,9 @@ impl Snapshot {
     ///
     /// # Errors
     /// As for [`Self::may_be_read`].
-    pub async fn right_stands(&self) -> Result<(), SqlError> {
+    pub async fn check_right(&self) -> Result<(), SqlError> {
         match &self.right {
-            Some(right) => right.stands().await,
+            Some(right) => right.check().await,
             None => Ok(()),
         }
     }

@@ -22,13 +22,13 @@ pub struct StatementInfo {
 
 impl KvClient {
     /// Describes the owner of a statement's locks for other sessions.
-    pub(crate) fn who(&self, began: Timestamp, terms: &StatementInfo) -> pb::LockOwner {
+    pub(crate) fn who(&self, began: Timestamp, info: &StatementInfo) -> pb::LockOwner {
         pb::LockOwner {
             node_id: self.sender().connector().own().map_or(0, |node| node.0),
             began: began.0,
-            application: errors::shortened(&terms.application),
-            statement: errors::shortened(&terms.statement),
-            session: terms.session,
+            application: errors::shortened(&info.application),
+            statement: errors::shortened(&info.statement),
+            session: info.session,
             ..pb::LockOwner::default()
         }
     }

@@ -134,8 +134,8 @@ async fn a_read_that_cannot_move_is_40001() {
 
 /// Writes a row after locking it, so that the leader knows the writer.
 async fn write_locked(kv: &Arc<KvClient>, key: &'static str, statement: &str) {
-    let terms = StatementInfo { statement: statement.into(), ..StatementInfo::default() };
-    let txn = Txn::begin(kv.clone(), true).statement(terms);
+    let info = StatementInfo { statement: statement.into(), ..StatementInfo::default() };
+    let txn = Txn::begin(kv.clone(), true).statement(info);
     txn.write(WriteOp::put(key, "x")).unwrap();
     txn.lock_written().await.unwrap();
     kv.clone().commit(txn.intent().unwrap()).await.unwrap();

@@ -34,7 +34,7 @@ const SWEEP_ONE_IN: u128 = 64;
 /// The number of rows that one sweep reads.
 const SWEEP_ROWS: u64 = 1_000;
 /// How often the status is read when other transactions write it concurrently.
-const LOOKS_MAX: usize = 20;
+const STATUS_ATTEMPTS_MAX: usize = 20;
 
 /// How the transaction of a token ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,7 +151,7 @@ impl KvClient {
     /// Any error of a read or write.
     pub async fn token_status(self: &Arc<Self>, token: &str) -> Result<TokenStatus, SqlError> {
         let key = key_of(token)?;
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..STATUS_ATTEMPTS_MAX {
             let txn = Txn::begin_at(self.clone(), true, IsolationLevel::ReadCommitted);
             let txn = txn.statement(StatementInfo::default());
             let row = txn.get(vec![key.clone()]).await?.pop().flatten();

@@ -58,7 +58,7 @@ pub struct Txn {
 /// The current statement.
 #[derive(Debug, Default)]
 pub(super) struct Current {
-    pub(super) terms: StatementInfo,
+    pub(super) info: StatementInfo,
     /// The statement must be restarted at a later timestamp, because a row changed before it was
     /// locked.
     pub(super) overtaken: AtomicBool,
@@ -183,7 +183,7 @@ impl Txn {
     /// The handle for the next statement. The first statement takes a new snapshot, and under READ
     /// COMMITTED every statement does.
     #[must_use]
-    pub fn statement(&self, terms: StatementInfo) -> Self {
+    pub fn statement(&self, info: StatementInfo) -> Self {
         // Read before the clock, as when the transaction begins.
         let times_off = self.kv.clock().times_off();
         let mut own = self.own.lock();
@@ -192,7 +192,7 @@ impl Txn {
         let each = own.isolation == IsolationLevel::ReadCommitted && own.as_of.is_none();
         let snapshot = if first || each {
             let snapshot = match own.as_of {
-                Some(moment) => Snapshot::of_the_past(moment, self.kv.clock()),
+                Some(timestamp) => Snapshot::historical(timestamp, self.kv.clock()),
                 None => Snapshot::now(self.kv.clock(), self.kv.sender().connector().own()),
             };
             Arc::new(snapshot.read_by(own.right.clone()))
@@ -213,7 +213,7 @@ impl Txn {
             locks: self.locks.clone(),
             snapshot,
             current: Arc::new(Current {
-                terms,
+                info,
                 row_locks_before: self.locks.mark(),
                 ..Current::default()
             }),
@@ -226,13 +226,13 @@ impl Txn {
 
     /// A copy of this handle with another description, for work that is not a statement.
     #[must_use]
-    pub fn saying(&self, terms: StatementInfo) -> Self {
+    pub fn with_info(&self, info: StatementInfo) -> Self {
         Self {
             kv: self.kv.clone(),
             own: self.own.clone(),
             locks: self.locks.clone(),
             snapshot: self.snapshot.clone(),
-            current: Arc::new(Current { terms, ..Current::default() }),
+            current: Arc::new(Current { info, ..Current::default() }),
             counters: self.counters.clone(),
             frozen: None,
             ..*self
@@ -256,7 +256,7 @@ impl Txn {
         let overtaken = self.current.overtaken.load(Ordering::Relaxed);
         overtaken.then(|| {
             self.counters.begun_again.fetch_add(1, Ordering::Relaxed);
-            let mut again = self.statement(self.current.terms.clone());
+            let mut again = self.statement(self.current.info.clone());
             if let Some(current) = Arc::get_mut(&mut again.current) {
                 current.row_locks_before = self.current.row_locks_before;
             }
@@ -266,7 +266,7 @@ impl Txn {
 
     /// Marks the statement as having returned results, so it cannot be restarted. Releases the
     /// locks that only earlier attempts needed.
-    pub fn gives_out(&self) {
+    pub fn mark_returned(&self) {
         self.current.given.store(true, Ordering::Relaxed);
         let kept = std::mem::take(&mut *self.current.locked_rows.lock());
         self.locks.keep_since(self.current.row_locks_before, &kept);
@@ -305,13 +305,13 @@ impl Txn {
     }
 
     fn wanted(&self, how: RowLock, read_at: Timestamp) -> Wanted {
-        let terms = &self.current.terms;
+        let info = &self.current.info;
         Wanted {
             strength: how.strength,
             wait: how.wait,
-            timeout: terms.lock_timeout,
+            timeout: info.lock_timeout,
             read_at,
-            who: self.kv.who(self.begun, terms),
+            who: self.kv.who(self.begun, info),
             held_before: false,
         }
     }
@@ -320,18 +320,18 @@ impl Txn {
     /// snapshot. It inherits the row locks so that it makes progress, unless they were part of a
     /// deadlock.
     #[must_use]
-    pub fn anew(&self, keep_locks: bool) -> Self {
+    pub fn replacement(&self, keep_locks: bool) -> Self {
         let (isolation, as_of, in_block) = {
             let own = self.own.lock();
             (own.isolation, own.as_of, own.in_block)
         };
-        let anew = Self::begin_at(self.kv.clone(), in_block, isolation);
-        anew.own.lock().as_of = as_of;
+        let replacement = Self::begin_at(self.kv.clone(), in_block, isolation);
+        replacement.own.lock().as_of = as_of;
         match keep_locks {
             true => self.locks.doubt(),
             false => self.locks.release(),
         }
-        Self { begun: self.begun, locks: self.locks.clone(), ..anew }
+        Self { begun: self.begun, locks: self.locks.clone(), ..replacement }
     }
 
     /// Sets the level of a transaction that has not run a statement.
@@ -362,13 +362,13 @@ impl Txn {
     ///
     /// # Errors
     /// `25001` if a statement has already run.
-    pub fn set_as_of(&self, moment: Timestamp) -> Result<(), SqlError> {
+    pub fn set_as_of(&self, timestamp: Timestamp) -> Result<(), SqlError> {
         let mut own = self.own.lock();
-        if own.begun && own.as_of != Some(moment) {
+        if own.begun && own.as_of != Some(timestamp) {
             let message = "AS OF SYSTEM TIME must be set before any query of the transaction";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
-        own.as_of = Some(moment);
+        own.as_of = Some(timestamp);
         Ok(())
     }
 
@@ -469,8 +469,8 @@ impl Txn {
             start: None,
             lock_owner: self.locks.owner(),
             who: own.writer.as_ref().and_then(|statement| {
-                let terms = &statement.terms;
-                (!terms.statement.is_empty()).then(|| self.kv.who(self.begun, terms))
+                let info = &statement.info;
+                (!info.statement.is_empty()).then(|| self.kv.who(self.begun, info))
             }),
             times_off: self.times_off,
             counters: self.counters.clone(),
@@ -491,10 +491,10 @@ impl Txn {
     }
 
     /// Retains the versions at this timestamp from now on, if they still exist.
-    pub(super) fn hold_versions(&self, moment: Timestamp) {
+    pub(super) fn hold_versions(&self, timestamp: Timestamp) {
         let mut own = self.own.lock();
         if own.reader.is_none() {
-            own.reader = Some(self.kv.running.enter(moment));
+            own.reader = Some(self.kv.running.enter(timestamp));
         }
     }
 

@@ -14,7 +14,7 @@ impl Txn {
     pub fn seeing_now(&self) -> Self {
         let right = self.own.lock().right.clone();
         let snapshot = Snapshot::now(self.kv.clock(), self.kv.sender().connector().own());
-        let same = self.saying(self.current.terms.clone());
+        let same = self.with_info(self.current.info.clone());
         Self { snapshot: Arc::new(snapshot.read_by(right)), sees_now: true, ..same }
     }
 

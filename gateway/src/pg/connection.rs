@@ -49,7 +49,7 @@ impl Connection {
         self.wire.flush().await?;
         loop {
             if self.stopping.has_reached(Stage::Ending) {
-                return self.say_goodbye(&node_stops()).await;
+                return self.terminate(&node_stops()).await;
             }
             let (idle, too_long) = self.session.idle_timeout().unzip();
             let ends_at = match self.session.has_transaction() {
@@ -61,7 +61,7 @@ impl Connection {
             let message = tokio::select! {
                 biased;
                 () = activity.ended() => {
-                    return self.say_goodbye(&ended_by_another()).await;
+                    return self.terminate(&ended_by_another()).await;
                 }
                 message = self.wire.next(Phase::Running) => message,
                 () = notified(listener) => {
@@ -70,17 +70,17 @@ impl Connection {
                     continue;
                 }
                 () = passed(idle) => {
-                    return self.say_goodbye(&too_long.unwrap_or_else(node_stops)).await;
+                    return self.terminate(&too_long.unwrap_or_else(node_stops)).await;
                 }
                 () = self.stopping.reached(ends_at) => {
-                    return self.say_goodbye(&node_stops()).await;
+                    return self.terminate(&node_stops()).await;
                 }
             };
             let message = match message {
                 Ok(message) => message,
                 Err(WireError::Closed) => return Ok(()),
                 Err(WireError::Protocol(text)) => {
-                    return self.say_goodbye(&violation(text)).await;
+                    return self.terminate(&violation(text)).await;
                 }
                 Err(other) => return Err(other),
             };
@@ -96,7 +96,7 @@ impl Connection {
                     }
                 }
                 Err(Failure::Output(e)) => return Err(e.into()),
-                Err(Failure::Sql(e)) if ends_session(&e) => return self.say_goodbye(&e).await,
+                Err(Failure::Sql(e)) if ends_session(&e) => return self.terminate(&e).await,
                 Err(Failure::Sql(e)) => {
                     self.session.report(&e, &mut self.wire)?;
                     // A later `Flush` is skipped, while the client waits for this answer.
@@ -106,7 +106,7 @@ impl Connection {
         }
     }
 
-    async fn say_goodbye(&mut self, why: &SqlError) -> Result<(), WireError> {
+    async fn terminate(&mut self, why: &SqlError) -> Result<(), WireError> {
         Ok(self.session.end(why, &mut self.wire).await?)
     }
 

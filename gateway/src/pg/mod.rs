@@ -125,7 +125,7 @@ async fn serve_one(
     if seat.is_none() && !gateway.is_open() {
         let error =
             SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "too many clients are logging in");
-        return startup::turn_away(&mut Wire::new(Link::Plain(socket)), &error).await;
+        return startup::reject(&mut Wire::new(Link::Plain(socket)), &error).await;
     }
     let mut stopping = gateway.stop.stopping();
     let late = stopping.has_reached(Stage::Draining);
@@ -140,22 +140,22 @@ async fn serve_one(
         None | Some(Ok(None)) => return Ok(()),
         Some(Ok(Some(begun))) => begun,
         Some(Err((Some(mut wire), WireError::Protocol(text)))) => {
-            return startup::turn_away(&mut wire, &violation(text)).await;
+            return startup::reject(&mut wire, &violation(text)).await;
         }
         Some(Err((_, e))) => return Err(e),
     };
     if stopping.has_reached(Stage::Draining) {
-        return startup::turn_away(&mut wire, &startup::shutting_down()).await;
+        return startup::reject(&mut wire, &startup::shutting_down()).await;
     }
     if hello.user.is_empty() {
-        return startup::turn_away(&mut wire, &startup::no_user()).await;
+        return startup::reject(&mut wire, &startup::no_user()).await;
     }
     if gateway.cancels.len() >= SESSIONS_MAX {
         let error = SqlError::new(
             SqlState::TOO_MANY_CONNECTIONS,
             format!("this node already serves {SESSIONS_MAX} sessions"),
         );
-        return startup::turn_away(&mut wire, &error).await;
+        return startup::reject(&mut wire, &error).await;
     }
     let login = login::check(&gateway, &mut wire, &hello, address.map(|from| from.ip()));
     let (user, database) = (&hello.user.clone(), &hello.database.clone());
@@ -171,7 +171,7 @@ async fn serve_one(
         .record(gateway.kv().clock().physical());
     let mut session = match opened {
         Ok(session) => session,
-        Err(e) => return startup::turn_away(&mut wire, &e).await,
+        Err(e) => return startup::reject(&mut wire, &e).await,
     };
     let statuses = session.reported_settings();
     let registration = startup::welcome(&mut wire, &gateway.cancels, &statuses)?;

@@ -98,11 +98,11 @@ pub fn message(answer: Answer<'_>) -> PgWireBackendMessage {
             Message::CopyInResponse(CopyInResponse::new(format, columns, formats))
         }
         Answer::CopyDone => Message::CopyDone(CopyDone::new()),
-        Answer::Notice(told) => notice(told),
-        Answer::Notification(said) => Message::NotificationResponse(NotificationResponse::new(
-            said.pid,
-            said.channel.clone(),
-            said.payload.clone(),
+        Answer::Notice(raised) => notice(raised),
+        Answer::Notification(sent) => Message::NotificationResponse(NotificationResponse::new(
+            sent.pid,
+            sent.channel.clone(),
+            sent.payload.clone(),
         )),
         Answer::Setting(name, value) => Message::ParameterStatus(ParameterStatus::new(name, value)),
         Answer::Error(why) => error(why, false),

@@ -137,7 +137,7 @@ pub fn welcome(
 }
 
 /// Rejects the client with an error.
-pub async fn turn_away(wire: &mut Wire, error: &SqlError) -> Result<(), WireError> {
+pub async fn reject(wire: &mut Wire, error: &SqlError) -> Result<(), WireError> {
     wire.put(&reply::error(error, true))?;
     wire.flush().await
 }

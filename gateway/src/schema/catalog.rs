@@ -172,7 +172,7 @@ impl ReadRight {
     ///
     /// # Errors
     /// `40001` if there may be one, or the error of a failed refresh.
-    pub async fn stands(&self) -> Result<(), SqlError> {
+    pub async fn check(&self) -> Result<(), SqlError> {
         let revoked = || self.state.revoked.load(Ordering::Relaxed);
         if self.is_good() && !revoked() {
             return Ok(());
@@ -290,13 +290,13 @@ impl CatalogStore {
         let mut last = self.refreshing.lock().await;
         if last.began <= asked {
             let began = self.kv.clock().monotonic();
-            let failed = self.read_anew(began).await.err();
+            let failed = self.reload(began).await.err();
             *last = Refreshed { began, failed };
         }
         last.failed.clone().map_or_else(|| Ok(self.current()), Err)
     }
 
-    async fn read_anew(&self, asked: Duration) -> Result<(), SqlError> {
+    async fn reload(&self, asked: Duration) -> Result<(), SqlError> {
         let catalog = loop {
             let txn = Txn::begin(self.kv.clone(), true);
             let catalog = read(&txn).await?;

@@ -29,7 +29,7 @@ impl Session {
         let statement = statements.pop().ok_or_else(|| SqlError::syntax("no statement"))?;
         let prepared = self.prepare(statement, types).await?;
         self.portals.put_statement(name, prepared);
-        self.put_asides(out)?;
+        self.put_notices(out)?;
         Ok(out.put(Answer::Parsed)?)
     }
 
@@ -139,7 +139,7 @@ impl Session {
             Outcome::Rows(rows) => portal.rows = Some(rows),
             Outcome::Copy(copying) => portal.tag = Some(Box::pin(self.copy(copying, out)).await?),
         }
-        self.put_asides(out)?;
+        self.put_notices(out)?;
         self.forget_statements();
         Ok(true)
     }

@@ -101,7 +101,7 @@ pub struct Session {
     /// The running statement is an autocommit statement that is retried after a conflict.
     can_repeat: bool,
     /// The running statement has had a conflict.
-    lost_a_race: bool,
+    had_conflict: bool,
     /// A simple query is running.
     is_text: bool,
     /// The simple query has several statements.
@@ -127,7 +127,7 @@ impl Session {
             replay: None,
             block: None,
             can_repeat: false,
-            lost_a_race: false,
+            had_conflict: false,
             is_text: false,
             in_list: false,
             keeps_deadline: false,
@@ -265,7 +265,7 @@ impl Session {
     }
 
     /// Sends pending notices and changed settings.
-    fn put_asides(&mut self, out: &mut impl Output) -> io::Result<()> {
+    fn put_notices(&mut self, out: &mut impl Output) -> io::Result<()> {
         for notice in self.executor.take_notices() {
             out.put(Answer::Notice(&notice))?;
         }
@@ -300,7 +300,7 @@ impl Session {
         if !self.executor.txn.in_block() {
             self.portals.drop_portals();
         }
-        self.put_asides(out)?;
+        self.put_notices(out)?;
         self.executor.client.set_idle(self.executor.txn.status());
         if !self.executor.txn.in_block() {
             self.put_notifications(out)?;
@@ -371,7 +371,7 @@ impl Session {
     /// Resets the state of the previous statement: a late cancel request, its deadline and its
     /// retry flags.
     fn forget_last(&mut self) -> Result<(), SqlError> {
-        (self.keeps_deadline, self.can_repeat, self.lost_a_race) = (false, false, false);
+        (self.keeps_deadline, self.can_repeat, self.had_conflict) = (false, false, false);
         self.activity().set_cancelled(false);
         let _ = futures::FutureExt::now_or_never(self.cancelled.notified());
         // The discarded wake-up may have been for a shutdown.
@@ -393,7 +393,7 @@ impl Session {
         let situation = Situation {
             in_list: self.in_list,
             can_repeat: self.can_repeat,
-            lost_a_race: std::mem::take(&mut self.lost_a_race) && self.can_repeat,
+            had_conflict: std::mem::take(&mut self.had_conflict) && self.can_repeat,
             keeps_block: self.block.is_some(),
             in_portions,
             is_last: self.is_text && !self.in_list,

@@ -58,7 +58,7 @@ impl Session {
     ) -> Result<(), Failure> {
         let idle = self.executor.txn.is_idle();
         let outcome = self.run(prepared, Vec::new(), false, out).await?;
-        self.put_asides(out)?;
+        self.put_notices(out)?;
         self.forget_statements();
         let (tag, rows) = match outcome {
             Outcome::Empty => return Ok(out.put(Answer::Empty)?),

@@ -72,7 +72,7 @@ impl Session {
 
     /// Handles an error. Returns `Ok` if the statement should be retried, after retracting its
     /// output.
-    pub(super) async fn once_more<O: Output>(
+    pub(super) async fn retry_after<O: Output>(
         &mut self,
         failure: Failure,
         before: Mark,
@@ -90,7 +90,7 @@ impl Session {
         self.held = None;
         self.executor.fail();
         self.executor.recorder.count_repeated();
-        self.lost_a_race = true;
+        self.had_conflict = true;
         self.keeps_deadline = true;
         self.pause(pause, out).await
     }
@@ -127,7 +127,7 @@ impl Session {
             self.can_repeat = all.len() == 1;
             match self.run_all(all.to_vec(), out).await {
                 Ok(()) => return Ok(()),
-                Err(failure) => self.once_more(failure, before, &mut retry, out).await?,
+                Err(failure) => self.retry_after(failure, before, &mut retry, out).await?,
             }
         }
     }
@@ -157,7 +157,7 @@ impl Session {
     ) -> Result<(), Failure> {
         self.can_repeat = true;
         while let Err(failure) = self.execute_portal(name.to_owned(), usize::MAX, out).await {
-            self.once_more(failure, before, retry, out).await?;
+            self.retry_after(failure, before, retry, out).await?;
             self.portals.put_portal(name.to_owned(), bound.portal());
         }
         Ok(())
@@ -171,7 +171,7 @@ impl Session {
             let Some(Replay { name, bound, before, retry, .. }) = &mut replay else {
                 return Err(failure);
             };
-            self.once_more(failure, *before, retry, out).await?;
+            self.retry_after(failure, *before, retry, out).await?;
             self.portals.put_portal(name.clone(), bound.portal());
             self.execute_until_done(name, bound, *before, retry, out).await?;
         }

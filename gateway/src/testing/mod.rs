@@ -188,10 +188,10 @@ impl FakeNode {
         let elsewhere = keys.iter().find(|key| !covers(&range.descriptor, key));
         if asked.map(|e| e.version) != now.map(|e| e.version) || elsewhere.is_some() {
             // Like a real node, return this range and those that hold the first keys.
-            let told = |d: &pb::RangeDescriptor| {
+            let is_relevant = |d: &pb::RangeDescriptor| {
                 d.range_id == reference.range_id || keys.first().is_none_or(|key| covers(d, key))
             };
-            let descriptors = known.into_iter().filter(told).collect();
+            let descriptors = known.into_iter().filter(is_relevant).collect();
             let stale = pb::StaleRoute { descriptors };
             return Err(pb::RangeError::new(range_error::Kind::StaleRoute(stale), "stale epoch"));
         }

@@ -243,15 +243,15 @@ async fn a_restore_to_an_earlier_time_than_requested_warns() {
     let after_drop = from.now().await;
     from.ok(&latest).await;
     let after_all = from.now().await;
-    for (moment, rows, warns) in [
+    for (timestamp, rows, warns) in [
         (first.rsplit('|').next().unwrap(), 2, false),
         (&before_drop, 2, true),
         (&after_drop, 3, false),
         (&after_all, 3, true),
     ] {
-        let (found, warnings) = restored(&format!("{url} AS OF SYSTEM TIME '{moment}'")).await;
+        let (found, warnings) = restored(&format!("{url} AS OF SYSTEM TIME '{timestamp}'")).await;
         let warned = warnings.iter().any(|text| text.contains("earlier than the requested"));
-        assert_eq!((found.len(), warned), (rows, warns), "{moment}: {warnings:?}");
+        assert_eq!((found.len(), warned), (rows, warns), "{timestamp}: {warnings:?}");
     }
 }
 

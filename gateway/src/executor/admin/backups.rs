@@ -93,8 +93,8 @@ impl Admin<'_> {
     /// microseconds.
     fn timestamp_of(&self, as_of: &AsOf) -> Result<Timestamp, SqlError> {
         let now = micros(self.gateway.kv().clock().physical());
-        let moment = style::with(self.settings.style(), || as_of.moment(now))?;
-        let since_1970 = Duration::from_micros(u64::try_from(moment).unwrap_or(0));
+        let timestamp = style::with(self.settings.style(), || as_of.moment(now))?;
+        let since_1970 = Duration::from_micros(u64::try_from(timestamp).unwrap_or(0));
         Ok(Timestamp::from_duration(since_1970 + Duration::from_nanos(999)))
     }
 }

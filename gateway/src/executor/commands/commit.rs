@@ -27,7 +27,7 @@ impl Executor {
                     State::Block(open)
                 }
                 _ => {
-                    self.recorder.begin_transaction(self.situation.lost_a_race);
+                    self.recorder.begin_transaction(self.situation.had_conflict);
                     State::Block(self.txn.begin_txn(&self.settings, true))
                 }
             };
@@ -59,7 +59,7 @@ impl Executor {
                     && self.situation.keeps_block
                     && plain
                 {
-                    self.txn.state = State::Block(self.txn.begin_anew(&before, token, true));
+                    self.txn.state = State::Block(self.txn.replace_block(&before, token, true));
                     return Err(error.clone());
                 }
                 // Release the row locks even if something, such as a portal, still refers to the
@@ -111,7 +111,7 @@ impl Executor {
     /// `AND CHAIN`: begins a new block with the modes of the previous one.
     fn chained(&mut self, modes: Option<Modes>) -> Result<(), SqlError> {
         let Some(modes) = modes else { return Ok(()) };
-        self.recorder.begin_transaction(self.situation.lost_a_race);
+        self.recorder.begin_transaction(self.situation.had_conflict);
         self.txn.state = State::Block(self.txn.begin_txn(&self.settings, true));
         self.txn.apply_modes(&mut self.settings, &modes)
     }
@@ -126,7 +126,7 @@ impl Executor {
     }
 
     pub(crate) fn begin_implicit(&mut self) {
-        self.recorder.begin_transaction(self.situation.lost_a_race);
+        self.recorder.begin_transaction(self.situation.had_conflict);
         self.txn.state = State::Implicit(self.txn.begin_txn(&self.settings, false));
     }
 

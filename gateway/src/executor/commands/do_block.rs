@@ -70,12 +70,12 @@ impl Executor {
                         }
                     }
                     Step::Raise(state, text) => {
-                        let said = SqlError::new(*state, text.clone());
+                        let raised = SqlError::new(*state, text.clone());
                         match *state {
                             SqlState::SUCCESSFUL_COMPLETION | SqlState::WARNING => {
-                                self.notices.note(&said)
+                                self.notices.note(&raised)
                             }
-                            _ => return Err(said),
+                            _ => return Err(raised),
                         }
                     }
                 }

@@ -558,8 +558,8 @@ mod tests {
         let mut s = settings();
         assert!(s.reported().contains(&("session_authorization", String::from("u"))));
         s.set("application_name", Some("x"), false, false).unwrap();
-        let told = (String::from("application_name"), String::from("x"));
-        assert_eq!(s.take_changes(), [told]);
+        let change = (String::from("application_name"), String::from("x"));
+        assert_eq!(s.take_changes(), [change]);
         assert!(s.take_changes().is_empty());
     }
 

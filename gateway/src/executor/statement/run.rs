@@ -120,7 +120,7 @@ impl Executor {
     /// An autocommit statement locks no rows: its commit follows at once, and after a conflict it
     /// is retried with locks. A statement that cannot be retried locks from the start.
     async fn lock_if_contended(&mut self, plan: &Prepared) -> Result<(), SqlError> {
-        let Situation { can_repeat, lost_a_race, .. } = self.situation;
+        let Situation { can_repeat, had_conflict, .. } = self.situation;
         let State::Implicit(open) = &self.txn.state else { return Ok(()) };
         if !can_repeat {
             if open.txn.locks_before_writing() {
@@ -131,7 +131,7 @@ impl Executor {
         for table in plan.writes_tables() {
             let contended = &self.gateway.contended;
             let now = self.gateway.kv().clock().monotonic();
-            if lost_a_race {
+            if had_conflict {
                 contended.note(table, now);
             }
             if contended.is(table, now) {
@@ -160,7 +160,7 @@ impl Executor {
         if locks {
             let can_stop = plan.writes_by().is_none();
             let info = self.txn.statement_info(&self.settings, &statement.text);
-            self.advisory.begins(info, can_stop, self.situation.lost_a_race);
+            self.advisory.begins(info, can_stop, self.situation.had_conflict);
         } else {
             self.advisory.cannot_stop();
         }
@@ -181,7 +181,7 @@ impl Executor {
                 }
                 Ok(outcome) => {
                     if let State::Implicit(open) | State::Block(open) = &self.txn.state {
-                        open.txn.gives_out();
+                        open.txn.mark_returned();
                     }
                     self.advisory.cannot_stop();
                     return Ok(outcome);

@@ -140,14 +140,22 @@ impl Transaction {
             State::Block(open) if open.is_plain() => (open.txn.clone(), open.token.clone()),
             _ => return false,
         };
-        self.state = State::Block(self.begin_anew(&begun, token, keep_locks));
+        self.state = State::Block(self.replace_block(&begun, token, keep_locks));
         true
     }
 
     /// Creates the replacement for a block with the transaction `before`.
-    pub(crate) fn begin_anew(&self, before: &Txn, token: Option<String>, keep_locks: bool) -> Open {
-        let open =
-            Open::new(before.anew(keep_locks), self.store.pin_of(&self.home), &self.advisory);
+    pub(crate) fn replace_block(
+        &self,
+        before: &Txn,
+        token: Option<String>,
+        keep_locks: bool,
+    ) -> Open {
+        let open = Open::new(
+            before.replacement(keep_locks),
+            self.store.pin_of(&self.home),
+            &self.advisory,
+        );
         Open { token, ..open }
     }
 

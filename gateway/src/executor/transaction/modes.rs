@@ -77,7 +77,7 @@ impl Transaction {
         set("transaction_deferrable", on_or_off(modes.deferrable))?;
         let State::Block(open) = &self.state else { return Ok(()) };
         open.txn.set_isolation(settings.cached().isolation)?;
-        modes.as_of.map_or(Ok(()), |moment| open.txn.set_as_of(moment))
+        modes.as_of.map_or(Ok(()), |timestamp| open.txn.set_as_of(timestamp))
     }
 
     /// Sets a per-transaction setting. Outside a block it applies only to this statement.
@@ -174,8 +174,8 @@ impl Transaction {
             return Err(too_late("AS OF SYSTEM TIME must be set before the first savepoint"));
         }
         let now = micros(self.kv.clock().physical());
-        let moment = style::with(settings.style(), || as_of.moment(now))?;
-        let since_1970 = u64::try_from(moment).unwrap_or(0);
+        let timestamp = style::with(settings.style(), || as_of.moment(now))?;
+        let since_1970 = u64::try_from(timestamp).unwrap_or(0);
         open.txn.set_as_of(Timestamp::from_duration(Duration::from_micros(since_1970)))
     }
 }

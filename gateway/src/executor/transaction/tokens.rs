@@ -51,7 +51,7 @@ impl Transaction {
             return Err(not_now("a commit token is set before the first savepoint"));
         }
         let info = self.statement_info(settings, &"SET LOCAL quorate.commit_token".into());
-        open.txn.saying(info).open_token(&token).await?;
+        open.txn.with_info(info).open_token(&token).await?;
         if let State::Block(open) = &mut self.state {
             open.token = Some(token);
         }
@@ -66,7 +66,7 @@ impl Transaction {
         let State::Block(open) = &self.state else { return Ok(()) };
         let Some(token) = &open.token else { return Ok(()) };
         let info = self.statement_info(settings, &"SET LOCAL quorate.commit_token".into());
-        open.txn.saying(info).open_token(token).await
+        open.txn.with_info(info).open_token(token).await
     }
 
     /// Adds the token's row, if there is a token, to the writes that are about to be committed.

@@ -25,7 +25,10 @@ use crate::runtime;
 
 impl Txn {
     /// Resolves the cause of a failed read, so that the read can be retried.
-    pub(in crate::kvclient) async fn overcome(&self, failure: Failure) -> Result<(), SqlError> {
+    pub(in crate::kvclient) async fn handle_failure(
+        &self,
+        failure: Failure,
+    ) -> Result<(), SqlError> {
         match failure {
             Failure::Range(pb::RangeError { kind: Some(Kind::Uncertain(event)), .. }) => {
                 let change = Change { key: event.key, writer: event.writer };
@@ -135,7 +138,7 @@ impl Txn {
                         }
                     }
                     Ok(_) => return Err(SqlError::internal("a read was answered wrongly")),
-                    Err(failure) => Box::pin(self.overcome(failure)).await?,
+                    Err(failure) => Box::pin(self.handle_failure(failure)).await?,
                 }
             }
             self.check_timeout(started, "reading")?;
@@ -211,7 +214,7 @@ impl KvTxn for Txn {
     }
 
     async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
-        self.side_by_side(scans).await
+        self.scan_in_parallel(scans).await
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {
