@@ -18,7 +18,6 @@ use super::admin::Admin;
 use super::outcome::{Outcome, tag};
 use super::statement::prepared::PreparedStatement;
 use super::transaction::State;
-use super::transaction::tokens::TOKEN_SETTING;
 
 impl Executor {
     fn admin(&mut self) -> Admin<'_> {
@@ -59,23 +58,13 @@ impl Executor {
             }
             Kind::RollbackTo(name) => self.rollback_to(name).map(|()| tag("ROLLBACK")),
             Kind::Release(name) => self.txn.release(name).map(|()| tag("RELEASE")),
-            Kind::SetTransaction(modes) => {
-                if !self.warn_outside_a_block("SET TRANSACTION") {
-                    self.set_modes(modes, "transaction", true)?;
-                }
-                Ok(tag("SET"))
-            }
+            Kind::SetTransaction(modes) => self.set_transaction(modes),
             Kind::SetCharacteristics(modes) => {
                 self.set_modes(modes, "default_transaction", false)?;
                 Ok(tag("SET"))
             }
             Kind::TxnStatus(_) => Err(SqlError::internal("it is no command")),
-            Kind::Set(name, value, local) => {
-                if name.eq_ignore_ascii_case(TOKEN_SETTING) {
-                    self.txn.set_token(&self.settings, value, *local).await?;
-                }
-                self.set(name, value, *local)
-            }
+            Kind::Set(name, value, local) => self.set(name, value, *local).await,
             Kind::Show(name) => self.admin().show(name.as_deref()).await,
             Kind::Reset(name) => {
                 match name {

@@ -8,15 +8,28 @@ use crate::executor::outcome::{Outcome, tag};
 use crate::executor::settings::defs::NO_ROLE;
 use crate::executor::settings::in_use::Change;
 use crate::executor::settings::joined;
+use crate::executor::transaction::tokens::TOKEN_SETTING;
 use crate::executor::transaction::{on_or_off, spelled};
 
 impl Executor {
-    pub(crate) fn set(
+    /// Runs `SET TRANSACTION`.
+    pub(crate) fn set_transaction(&mut self, modes: &TxnModes) -> Result<Outcome, SqlError> {
+        if !self.warn_outside_a_block("SET TRANSACTION") {
+            self.set_modes(modes, "transaction", true)?;
+        }
+        Ok(tag("SET"))
+    }
+
+    /// Runs `SET`.
+    pub(crate) async fn set(
         &mut self,
         name: &str,
         value: &SetValue,
         local: bool,
     ) -> Result<Outcome, SqlError> {
+        if name.eq_ignore_ascii_case(TOKEN_SETTING) {
+            self.txn.set_token(&self.settings, value, local).await?;
+        }
         let value = match value {
             SetValue::Default => None,
             SetValue::Values(values) => Some(joined(name, values)?),
