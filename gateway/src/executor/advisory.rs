@@ -26,9 +26,9 @@ use quorate_planner::exec::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
 use quorate_planner::kv::{LockStrength, LockWait};
 use quorate_proto::Timestamp;
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
-use quorate_txn::keys;
 
 use crate::kvclient::KvClient;
+use crate::kvclient::advisory_keys::{row_of, row_of_table};
 use crate::kvclient::locks::{Locks, Wanted};
 use crate::kvclient::statement_info::StatementInfo;
 use crate::runtime;
@@ -94,39 +94,6 @@ pub struct Advisory {
 impl fmt::Debug for Advisory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Advisory")
-    }
-}
-
-/// The first key byte of a lock identified by two numbers.
-const TWO: u8 = 0;
-/// The first key byte of a table lock.
-const TABLE: u8 = 1;
-
-/// The key of a lock.
-fn row_of(key: AdvisoryKey) -> Bytes {
-    match key {
-        AdvisoryKey::One(key) => keys::advisory_key(&key.to_be_bytes()),
-        AdvisoryKey::Two(first, second) => {
-            let halves = [first.to_be_bytes(), second.to_be_bytes()].concat();
-            keys::advisory_key(&[&[TWO][..], &halves].concat())
-        }
-    }
-}
-
-/// Formats a lock for messages.
-pub fn described(lock: &[u8]) -> String {
-    let number = |bytes: &[u8]| bytes.try_into().map(i32::from_be_bytes).unwrap_or_default();
-    match lock {
-        [TWO, halves @ ..] if halves.len() == 8 => {
-            AdvisoryKey::Two(number(&halves[..4]), number(&halves[4..])).to_string()
-        }
-        [TABLE, table @ ..] if table.len() == 8 => {
-            format!("of the table with oid {}", number(&table[4..]))
-        }
-        _ => match lock.try_into() {
-            Ok(key) => AdvisoryKey::One(i64::from_be_bytes(key)).to_string(),
-            Err(_) => hex::encode(lock),
-        },
     }
 }
 
@@ -198,7 +165,7 @@ impl Advisory {
         nowait: bool,
     ) -> Result<(), SqlError> {
         self.begins(info, false, false);
-        let row = keys::advisory_key(&[&[TABLE][..], &table.0.to_be_bytes()].concat());
+        let row = row_of_table(table);
         let wait = if nowait { LockWait::NoWait } else { LockWait::Block };
         self.ask(row.clone(), LockStrength::Update, wait).await?;
         self.state.lock().counts.entry(row).or_default().in_txn = true;

@@ -10,7 +10,7 @@
 //!    before success is reported to the client.
 
 mod admin;
-pub(crate) mod advisory;
+mod advisory;
 mod channels;
 mod client;
 mod commands;

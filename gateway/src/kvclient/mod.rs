@@ -18,6 +18,7 @@
 //! * [`errors`]: the errors that clients receive.
 
 pub mod active_readers;
+pub(crate) mod advisory_keys;
 pub mod buffer;
 pub mod changes;
 pub mod commit;
@@ -183,7 +184,7 @@ impl KvClient {
             return format!("Commit token \"{token}\"");
         }
         if let Some(lock) = keys::advisory_lock(key) {
-            return format!("Advisory lock {}", crate::executor::advisory::described(lock));
+            return format!("Advisory lock {}", advisory_keys::described(lock));
         }
         match self.sql.describe(key) {
             Some(names) => {
