@@ -11,6 +11,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use quorate_proto::{NodeService, RemoteNode, pb};
+use tokio::net::TcpSocket;
 
 use crate::process::{pause, signal, wait_until_async};
 
@@ -116,6 +117,8 @@ pub struct Node {
     child: Option<Child>,
     sql: String,
     rpc: String,
+    /// Sockets that keep the ports of a stopped node for its restart.
+    reserved: Vec<TcpSocket>,
 }
 
 /// Nodes in temporary folders; killed when dropped.
@@ -155,6 +158,7 @@ impl Cluster {
             child: None,
             sql: "127.0.0.1:0".into(),
             rpc: "127.0.0.1:0".into(),
+            reserved: Vec::new(),
         };
         let role = match self.nodes.first() {
             None => vec!["--bootstrap".to_owned()],
@@ -200,6 +204,7 @@ impl Cluster {
     /// Kills a node with SIGKILL and waits until it is gone.
     pub fn kill(&mut self, index: usize) {
         self.nodes[index].kill();
+        self.nodes[index].reserve_ports();
     }
 
     /// Starts a node again in the same folder, on the same ports.
@@ -259,8 +264,11 @@ impl Cluster {
         let pid = self.pid(index);
         assert!(signal(pid, "TERM"), "node {} is gone", index + 1);
         let mut child = self.nodes[index].child.take().expect("it has a pid, so it runs");
-        wait_for_exit(&mut child, STOP_LIMIT)
-            .unwrap_or_else(|| panic!("node {} did not exit within {STOP_LIMIT:?}", index + 1))
+        let status = wait_for_exit(&mut child, STOP_LIMIT);
+        self.nodes[index].child = Some(child);
+        // Ends a node that hangs; in any case it reserves the ports.
+        self.kill(index);
+        status.unwrap_or_else(|| panic!("node {} did not exit within {STOP_LIMIT:?}", index + 1))
     }
 
     /// Indexes of the nodes that run.
@@ -429,6 +437,18 @@ impl Node {
             }
             pause();
         }
+    }
+
+    /// Keeps the system from giving the ports to another test. The sockets do not listen, so
+    /// connections are refused, and with `SO_REUSEADDR` the restarted node can bind beside them.
+    fn reserve_ports(&mut self) {
+        let reserve = |addr: &String| {
+            let socket = TcpSocket::new_v4().ok()?;
+            socket.set_reuseaddr(true).ok()?;
+            socket.bind(addr.parse().ok()?).ok()?;
+            Some(socket)
+        };
+        self.reserved = [&self.sql, &self.rpc].into_iter().filter_map(reserve).collect();
     }
 
     fn kill(&mut self) {
