@@ -67,13 +67,6 @@ fn build() -> PathBuf {
     profile.join("quorate")
 }
 
-/// A test that starts nodes holds this as long as it runs: several clusters at once would starve
-/// each other on a small machine, and starved nodes miss their deadlines.
-pub async fn alone() -> tokio::sync::MutexGuard<'static, ()> {
-    static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    ALONE.lock().await
-}
-
 /// What a cluster is made of.
 #[derive(Clone, Debug)]
 pub struct Options {

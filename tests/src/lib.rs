@@ -15,6 +15,7 @@ pub mod cluster;
 pub mod drivers;
 pub mod fuzz;
 pub mod generator;
+pub mod permit;
 pub mod postgres;
 pub mod process;
 pub mod sim;

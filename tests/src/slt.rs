@@ -248,27 +248,32 @@ const TEXT_ONLY: &str = "# text only";
 /// `engine_name` (`postgresql` or `quorate`) is what `onlyif` and `skipif` look at. The database
 /// should be empty: a file's tables are dropped before and after it.
 pub async fn run_all(url: &str, engine_name: &str) -> io::Result<Outcome> {
+    run_files(&files()?, url, engine_name).await
+}
+
+/// Like [`run_all`], for the given files only.
+pub async fn run_files(paths: &[PathBuf], url: &str, engine_name: &str) -> io::Result<Outcome> {
     let mut outcome = Outcome::default();
-    for path in files()? {
+    for path in paths {
         let (mut records, mut failed) = (0, 0);
-        let text_only = std::fs::read_to_string(&path)?.starts_with(TEXT_ONLY);
+        let text_only = std::fs::read_to_string(path)?.starts_with(TEXT_ONLY);
         for mode in Mode::ALL {
             if text_only && mode == Mode::ExtendedBinary {
                 continue;
             }
-            let (ran, failures) = run_file(&path, url, engine_name, mode).await?;
+            let (ran, failures) = run_file(path, url, engine_name, mode).await?;
             records += ran;
             failed += failures.len();
             let more = failures.len().saturating_sub(FAILURES_SHOWN_MAX);
             outcome.failures.extend(failures.into_iter().take(FAILURES_SHOWN_MAX));
             if more > 0 {
-                outcome.failures.push(format!("… and {more} more in {}", name_of(&path)));
+                outcome.failures.push(format!("… and {more} more in {}", name_of(path)));
             }
         }
-        eprintln!("{failed:4} of {records:4} records failed: {}", name_of(&path));
+        eprintln!("{failed:4} of {records:4} records failed: {}", name_of(path));
         outcome.records += records;
         outcome.failed += failed;
-        outcome.files.push((name_of(&path), records, failed));
+        outcome.files.push((name_of(path), records, failed));
     }
     Ok(outcome)
 }

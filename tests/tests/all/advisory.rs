@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use tokio_postgres::Client;
 
@@ -16,7 +17,7 @@ async fn ask(client: &Client, sql: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_session_at_a_time_has_a_lock() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let one = bank::connect(&cluster.url(0)).await.expect("it answers");
     let other = bank::connect(&cluster.url(1)).await.expect("it answers");
@@ -90,7 +91,7 @@ async fn one_session_at_a_time_has_a_lock() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_outlives_the_node_that_keeps_it() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::three().await;
     // One of them leads the range that the locks belong to.
     for (victim, at) in [(0, [1, 2]), (1, [2, 0]), (2, [0, 1])] {

@@ -2,7 +2,8 @@
 //! showed.
 
 use quorate_tests::anomalies::{self, Engine, Findings, Script, Server, Table};
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::root;
 
@@ -26,7 +27,7 @@ async fn run(server: Server, scripts: &[Script]) -> Findings {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_prevents_and_permits_what_the_page_says() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let scripts = anomalies::all();
     let cluster = Cluster::three().await;
     let urls = cluster.urls();
@@ -43,6 +44,7 @@ async fn a_cluster_prevents_and_permits_what_the_page_says() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_prevents_and_permits_what_the_page_says() {
+    let _permit = permit::light().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };

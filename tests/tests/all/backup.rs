@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_tests::bank::{self, Bank, History, sqlstate};
 use quorate_tests::bucket::Bucket;
 use quorate_tests::cluster::{self, Cluster, Demo, Options};
+use quorate_tests::permit;
 use tokio_postgres::Client;
 
 const ACCOUNTS: i64 = 40;
@@ -21,7 +22,7 @@ async fn transfers(client: &Client) -> BTreeSet<i64> {
 /// nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bank_at_work_is_backed_up_and_restored_by_another_cluster() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let folder = tempfile::tempdir().expect("a folder for backups");
     let url = format!("'file://{}'", folder.path().display());
     let from = Demo::start(&[]).expect("the first cluster starts");
@@ -69,7 +70,7 @@ async fn a_bank_at_work_is_backed_up_and_restored_by_another_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bucket_holds_backups_as_a_folder_does() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let bucket = Bucket::serve().await;
     let options = Options { env: bucket.env(), ..Options::replicated(1, 1) };
     let cluster = Cluster::start(options).await;

@@ -14,6 +14,7 @@ use quorate_proto::tls::certs::parse_file;
 use quorate_proto::tls::x509::Certificate;
 use quorate_proto::tls::{Certs, link};
 use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::permit;
 use quorate_tests::process::wait_until;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use tempfile::TempDir;
@@ -126,7 +127,7 @@ fn all_files_are_made_when_nobody_reads_the_output() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_user_passes_as_a_node() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = one_node(certs()).await;
     // What `cert create --user node` used to make, under the name that `admin` looks for.
     let folder = own_folder();
@@ -169,7 +170,7 @@ async fn no_user_passes_as_a_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expiry_and_rejected_renewals_are_reported() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let folder = own_folder();
     let dir = folder.path();
     let mut cluster = one_node(dir).await;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 
 /// How long anything may take.
@@ -40,7 +41,7 @@ fn admin_status(cluster: &Cluster) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_clock_jumps_refuses_statements_while_the_others_go_on() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let (cluster, file) = three_nodes(folder.path()).await;
     let first = bank::connect(&cluster.url(0)).await.expect("the first node answers");

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_tests::cluster::{self, Demo};
+use quorate_tests::cluster::Demo;
 use quorate_tests::generator::fresh_seed;
 use quorate_tests::generator::run::{Setup, run};
 use quorate_tests::generator::verdict::Kind;
+use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
 
@@ -24,10 +25,10 @@ const STATEMENTS_MIN: usize = 50;
 
 #[tokio::test]
 async fn generated_statements_are_compared_with_postgresql() {
+    let _permit = permit::heavy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };
-    let _alone = cluster::alone().await;
     let demo = Demo::start(&[]).expect("the demo starts");
     for seed in [SEED, fresh_seed()] {
         println!("seed {seed}");

@@ -1,23 +1,24 @@
 //! Data that earlier releases have written opens whole: `tests/compat` has a folder of each format
 //! (`docs/storage-format.md`), with questions and the answers that were right then.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_tests::cluster::{self, Demo};
+use quorate_tests::permit;
 use quorate_tests::root;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_every_released_format_opens_and_answers_as_before() {
-    let _alone = cluster::alone().await;
     let formats = std::fs::read_dir(root().join("tests/compat")).expect("it is there");
-    let mut opened = 0;
-    for format in formats {
-        let format = format.expect("it can be read").path();
-        opens_and_answers(&format);
-        opened += 1;
-    }
-    assert!(opened > 0, "no format is kept");
+    let formats = formats.map(|format| format.expect("it can be read").path());
+    let open = async |format: PathBuf| {
+        let _permit = permit::light().await;
+        tokio::task::spawn_blocking(move || opens_and_answers(&format)).await.is_ok()
+    };
+    let opened = futures::future::join_all(formats.map(open)).await;
+    assert!(!opened.is_empty(), "no format is kept");
+    assert!(!opened.contains(&false), "a format failed, see above");
 }
 
 fn opens_and_answers(format: &Path) {

@@ -1,12 +1,18 @@
 //! A demo cluster beside PostgreSQL: the same files, the same drivers, the same psql session.
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use quorate_tests::cluster::{self, Demo};
+use quorate_tests::cluster::Demo;
+use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::{bank, drivers, fuzz, slt};
+use tokio::runtime::Handle;
+
+/// The sqllogictest files run in parts of this size, side by side, each on a cluster of its own.
+const SLT_FILES_PER_DEMO: usize = 20;
 
 /// Messages that the fuzzer sends.
 const FUZZ_MESSAGES: usize = 10_000;
@@ -49,15 +55,26 @@ DROP TABLE ps;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_sqllogictest_files_give_the_same_results() {
-    let _alone = cluster::alone().await;
-    let demo = Demo::start(&[]).expect("the demo starts");
-    let outcome = slt::run_all(demo.url(), "quorate").await.expect("the files can be run");
-    assert_eq!(outcome.failed, 0, "{}", outcome.report());
+    let run = async |files: &[PathBuf]| {
+        let _permit = permit::busy().await;
+        let files = files.to_vec();
+        // On a thread of its own, so that starting one demo does not stall the other parts.
+        let part = tokio::task::spawn_blocking(move || {
+            let demo = Demo::start(&[]).expect("the demo starts");
+            let outcome = Handle::current().block_on(slt::run_files(&files, demo.url(), "quorate"));
+            let outcome = outcome.expect("the files can be run");
+            assert_eq!(outcome.failed, 0, "{}", outcome.report());
+        });
+        part.await.is_ok()
+    };
+    let files = slt::files().expect("the files can be listed");
+    let passed = futures::future::join_all(files.chunks(SLT_FILES_PER_DEMO).map(run)).await;
+    assert!(!passed.contains(&false), "records failed, see above");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drivers_find_what_they_rely_on() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let demo = Demo::start(&[]).expect("the demo starts");
     drivers::all(demo.url()).await;
     // Better than PostgreSQL, which refuses these.
@@ -69,7 +86,7 @@ async fn drivers_find_what_they_rely_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn psql_prints_what_it_prints_on_postgresql() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };
@@ -104,7 +121,7 @@ fn psql(url: &str, script: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_rubbish_messages_leave_the_server_answering() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut demo = Demo::start(&[]).expect("the demo starts");
     let corpus = fuzz::corpus().expect("the corpus can be read");
     let sent = fuzz::run(demo.url(), 1, FUZZ_MESSAGES, &corpus).await.expect("it still answers");
@@ -116,7 +133,7 @@ async fn ten_thousand_rubbish_messages_leave_the_server_answering() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn thousands_of_idle_sessions_cost_little() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let demo = Demo::start(&[]).expect("the demo starts");
     let mut warm = Vec::new();
     for _ in 0..50 {
@@ -138,7 +155,7 @@ async fn thousands_of_idle_sessions_cost_little() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_reader_does_not_make_the_server_hold_its_whole_result() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let demo = Demo::start(&[]).expect("the demo starts");
     let client = bank::connect(demo.url()).await.expect("the server answers");
     client.batch_execute("CREATE TABLE wide (id int4 PRIMARY KEY, t text)").await.expect("made");

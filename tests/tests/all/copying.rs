@@ -5,7 +5,8 @@ use std::pin::pin;
 use bytes::Bytes;
 use futures::{SinkExt as _, TryStreamExt as _};
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
@@ -36,7 +37,7 @@ async fn count(client: &Client, table: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_go_in_and_out() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     client.batch_execute("CREATE TABLE t (id int PRIMARY KEY, v text)").await.expect("made");
@@ -99,7 +100,7 @@ fn wide(from: i64, rows: i64) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_than_a_transaction_can_have_is_copied_whole_or_not_at_all() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let cluster = Cluster::three().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let other = bank::connect(&cluster.url(1)).await.expect("it answers");

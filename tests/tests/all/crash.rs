@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_tests::bank::{self, Bank};
 use quorate_tests::cluster::{self, Cluster, START_LIMIT};
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 
 /// How long the cluster may stand still after one node is gone.
@@ -26,7 +27,7 @@ pub async fn audited(cluster: &Cluster, bank: Bank, node: usize) -> bank::Histor
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_busiest_leader_is_killed_and_work_goes_on_within_ten_seconds() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::three().await;
     bank::open(&cluster.url(0), ACCOUNTS, false).await;
     let bank = Bank::run(&cluster.urls(), ACCOUNTS, CLIENTS, 1);
@@ -45,7 +46,7 @@ async fn the_busiest_leader_is_killed_and_work_goes_on_within_ten_seconds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_node_is_killed_in_turn_while_transfers_span_ranges() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::three().await;
     bank::open(&cluster.url(0), ACCOUNTS, true).await;
     let bank = Bank::run(&cluster.urls(), ACCOUNTS, CLIENTS, 2);
@@ -63,7 +64,7 @@ async fn each_node_is_killed_in_turn_while_transfers_span_ranges() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_are_killed_at_once_and_everything_acknowledged_is_there() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::three().await;
     bank::open(&cluster.url(0), ACCOUNTS, true).await;
     let bank = Bank::run(&cluster.urls(), ACCOUNTS, CLIENTS, 3);
@@ -82,7 +83,7 @@ async fn all_nodes_are_killed_at_once_and_everything_acknowledged_is_there() {
 /// somebody else must bring each to an end, and never to half an end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_killed_in_the_middle_of_a_commit_leaves_no_lock_and_no_half() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::three().await;
     bank::open(&cluster.url(0), ACCOUNTS, true).await;
     for round in 0..5 {
@@ -111,7 +112,7 @@ async fn a_coordinator_killed_in_the_middle_of_a_commit_leaves_no_lock_and_no_ha
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_leader_wakes_up_and_answers_nothing_stale() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let cluster = Cluster::three().await;
     bank::open(&cluster.url(0), ACCOUNTS, false).await;
     let bank = Bank::run(&cluster.urls(), ACCOUNTS, CLIENTS, 4);
@@ -131,7 +132,7 @@ async fn a_frozen_leader_wakes_up_and_answers_nothing_stale() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_was_away_for_long_catches_up_and_can_carry_the_data() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::three().await;
     let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
     client
@@ -168,7 +169,7 @@ async fn a_replica_that_was_away_for_long_catches_up_and_can_carry_the_data() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_nothing_is_answered_wrongly_and_it_heals() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::three().await;
     bank::open(&cluster.url(0), ACCOUNTS, false).await;
     let bank = Bank::run(&cluster.urls(), ACCOUNTS, CLIENTS, 5);

@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use quorate_tests::bank;
-use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::permit;
 
 use super::startup::refusal;
 
@@ -57,7 +58,7 @@ fn log_file(data: &Path) -> (PathBuf, usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bit_flipped_in_the_log_is_refused_by_name_and_nothing_is_forgotten() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::start(Options::replicated(1, 1)).await;
     fill(&cluster.url(0)).await;
     let all = i64::from(CLIENTS * ROWS_OF_EACH);

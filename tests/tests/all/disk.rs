@@ -6,7 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 
 /// Size of the disk.
@@ -74,7 +75,7 @@ impl Drop for Disk {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let Some(disk) = Disk::mount() else { return };
     let reserve = RESERVE_BYTES.to_string();
     let args = ["--replicas", "1", "--disk-reserve", &reserve].map(str::to_owned).to_vec();
@@ -120,7 +121,7 @@ async fn state_of_third(client: &tokio_postgres::Client) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_below_its_reserve_says_so_while_the_cluster_takes_writes() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::three().await;
     // No disk has this much room, so the test needs no file system of its own.
     let with_reserve = |bytes: u64| vec!["--disk-reserve".to_owned(), bytes.to_string()];

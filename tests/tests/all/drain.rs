@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, Bank, connect, sqlstate};
-use quorate_tests::cluster::{self, Cluster, Demo};
+use quorate_tests::cluster::{Cluster, Demo};
+use quorate_tests::permit;
 use quorate_tests::process::{signal, wait_until_async};
 use quorate_tests::wire::{Mode, Url, WireClient, message, put_cstr};
 
@@ -61,7 +62,7 @@ async fn with_table() -> Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_open_transaction_may_end_and_an_idle_one_leaves_no_lock() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = with_table().await;
     let other = connect(&cluster.url(0)).await.expect("node 1 answers");
     let mut ends = wire(&cluster.url(2)).await;
@@ -89,7 +90,7 @@ async fn an_open_transaction_may_end_and_an_idle_one_leaves_no_lock() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_holds_up_a_node_that_stops() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = with_table().await;
     let (here, there) = (cluster.url(2), cluster.url(0));
     let mut holds = wire(&there).await;
@@ -121,7 +122,7 @@ async fn nobody_holds_up_a_node_that_stops() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_node_is_drained_in_turn_and_no_commit_is_unknown() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::three().await;
     bank::open(&cluster.url(0), ACCOUNTS, true).await;
     let bank = Bank::run(&cluster.urls(), ACCOUNTS, CLIENTS, 1);
@@ -138,6 +139,7 @@ async fn each_node_is_drained_in_turn_and_no_commit_is_unknown() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_demo_with_an_open_transaction_ends() {
+    let _permit = permit::light().await;
     let mut demo = Demo::start(&[]).expect("the demo starts");
     let mut idles = wire(demo.url()).await;
     run(&mut idles, "CREATE TABLE t (k int4 PRIMARY KEY)").await;

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use quorate_tests::bank;
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use quorate_tests::postgres::{Postgres, program};
 
 /// A little of everything that a dump has to order and to name.
@@ -61,7 +62,7 @@ pub fn restore(psql: &Path, url: &str, dump: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let (Some(pg_dump), Some(psql)) = (program("pg_dump"), program("psql")) else {
         assert!(std::env::var_os("CI").is_none(), "pg_dump and psql are missing");
         return;

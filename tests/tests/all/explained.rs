@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_tests::bank;
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use tokio_postgres::error::DbError;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow};
@@ -53,7 +54,7 @@ async fn somebody_waits(client: &Client) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     three_rows(&cluster).await;
     let client = session(&cluster, 0, "").await;
@@ -69,7 +70,7 @@ async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_lost_is_told_the_row_and_against_whom() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     three_rows(&cluster).await;
     let (one, other) = (session(&cluster, 0, "one").await, session(&cluster, 1, "other").await);
@@ -110,7 +111,7 @@ async fn who_lost_is_told_the_row_and_against_whom() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_is_told_for_what_and_others_can_see_it() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     three_rows(&cluster).await;
     let (one, other) = (session(&cluster, 0, "one").await, session(&cluster, 1, "other").await);
@@ -168,7 +169,7 @@ async fn who_waits_is_told_for_what_and_others_can_see_it() {
 /// `DEFERRABLE` waits for the clock before the first statement, whichever that is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deferrable_transaction_waits_for_the_clock() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     three_rows(&cluster).await;
     let client = session(&cluster, 0, "").await;
@@ -192,7 +193,7 @@ async fn a_deferrable_transaction_waits_for_the_clock() {
 /// The younger one hears of it, with all who wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_victim_of_a_deadlock_is_told_the_circle() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     three_rows(&cluster).await;
     let (one, other) = (session(&cluster, 0, "one").await, session(&cluster, 1, "other").await);
@@ -216,7 +217,7 @@ async fn the_victim_of_a_deadlock_is_told_the_circle() {
 /// Whoever has gone holds nothing, also while it queues for more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_is_gone_holds_nothing_while_it_waits() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     three_rows(&cluster).await;
     let (one, other) = (session(&cluster, 0, "one").await, session(&cluster, 1, "other").await);

@@ -1,7 +1,8 @@
 //! The table of functions in `docs/compatibility.md`; `UPDATE_GOLDENFILES=1` writes it.
 
 use quorate_tests::bank;
-use quorate_tests::cluster::{self, Demo};
+use quorate_tests::cluster::Demo;
+use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use tokio_postgres::Client;
 
@@ -76,8 +77,8 @@ async fn planned(name: &str, theirs: &Client, ours: &Client) -> Vec<bool> {
 
 #[tokio::test]
 async fn the_page_says_which_functions_there_are() {
+    let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
-    let _alone = cluster::alone().await;
     let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
     let theirs = bank::connect(&server.url()).await.expect("it answers");
     let ours = bank::connect(demo.url()).await.expect("it answers");

@@ -4,11 +4,13 @@
 use std::time::{Duration, Instant};
 
 use quorate_tests::bank::{self, Bank};
+use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::{drivers, fuzz};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_gives_drivers_what_we_ask_for() {
+    let _permit = permit::light().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };
@@ -18,6 +20,7 @@ async fn postgresql_gives_drivers_what_we_ask_for() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_survives_the_fuzzer() {
+    let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };
@@ -28,6 +31,7 @@ async fn postgresql_survives_the_fuzzer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_bank_balances_on_postgresql_and_the_audit_notices_theft() {
+    let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };

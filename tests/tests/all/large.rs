@@ -1,7 +1,8 @@
 //! Transactions of many rows: committed whole over several ranges, or refused whole.
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 
 /// Times that a commit may be aborted because it took too long, as on a machine that is busy.
 const TRIES_MAX: usize = 10;
@@ -23,7 +24,7 @@ async fn in_time(client: &tokio_postgres::Client, text: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tens_of_thousands_of_rows_commit_in_two_ranges_and_too_many_bytes_are_refused() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::exclusive().await;
     let cluster = Cluster::three().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let create = "CREATE TABLE big (id int PRIMARY KEY, v text)";

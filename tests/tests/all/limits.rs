@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::permit;
 use tokio_postgres::{Client, NoTls};
 
 /// How long the test waits for an answer. Each statement here would take many minutes.
@@ -38,7 +39,7 @@ fn nested(around: &str, depth: usize) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn planning_and_computing_obey_timeouts_and_cancel_requests() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let (cluster, client) = node(1 << 30).await;
     let values: Vec<String> = (0..100_000).map(|n| n.to_string()).collect();
     let long_list = format!("SELECT 1 FROM w WHERE id IN ({})", values.join(", "));
@@ -76,7 +77,7 @@ async fn planning_and_computing_obey_timeouts_and_cancel_requests() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_that_would_exhaust_the_memory_fail_alone() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let (cluster, client) = node(256 << 20).await;
     let rows = "FROM generate_series(1, 10000) g";
     for sql in [
@@ -120,7 +121,7 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sorts_spill_into_the_data_folder_which_a_restart_cleans() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let (mut cluster, client) = node(32 << 20).await;
     let files = |cluster: &Cluster| {
         let folders = std::fs::read_dir(cluster.data_dir(0).join("spill")).expect("it is there");

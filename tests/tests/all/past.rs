@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
@@ -40,7 +41,7 @@ async fn refused(client: &Client, text: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_answer_for_the_past_and_go_on_when_the_leader_is_killed() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::three().await;
     let mut clients = Vec::new();
     for url in cluster.urls() {
@@ -83,7 +84,7 @@ async fn followers_answer_for_the_past_and_go_on_when_the_leader_is_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_says_how_far_back_it_can_be_read() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let create =
@@ -141,7 +142,7 @@ fn assert_starts(text: &str, start: &str) {
 /// Rows from before a `TRUNCATE` are not given as if there had been none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_before_a_truncate_is_refused() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     client.batch_execute("CREATE TABLE t (v int)").await.expect("made");
@@ -161,7 +162,7 @@ async fn what_was_before_a_truncate_is_refused() {
 /// commit is before them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_before_the_commit_of_a_truncate_is_refused() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let client = bank::connect(&cluster.url(0)).await.expect("it answers");
     let other = bank::connect(&cluster.url(1)).await.expect("it answers");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_tests::bank::{self, Bank, sqlstate};
 use quorate_tests::cluster::{self, Cluster, Demo, Options};
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use tokio_postgres::Client;
 
@@ -31,7 +32,7 @@ async fn wait_for_replicas_on(client: &Client, nodes: &[i64]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_leave_join_and_are_lost_while_clients_work() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let env = vec![("QUORATE_REPLACE_AFTER".to_owned(), "10s".to_owned())];
     let options = Options { env, ..Options::replicated(4, 3) };
     let mut cluster = Cluster::start(options.clone()).await;
@@ -71,7 +72,7 @@ async fn cuts(client: &Client) -> Vec<String> {
 /// That somebody has cut them comes back with a backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_ranges_are_merged_but_where_somebody_has_cut_them() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let folder = tempfile::tempdir().expect("a folder for backups");
     let demo = Demo::start(&["--nodes", "1"]).expect("it starts");
     let client = bank::connect(demo.url()).await.expect("it answers");
@@ -111,7 +112,7 @@ async fn replicas_of(client: &Client, table: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_says_how_many_replicas_it_has_and_where() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::start(Options {
         env: vec![("QUORATE_LOCALITY".to_owned(), "region=eu".to_owned())],
         ..Options::replicated(3, 1)
@@ -149,7 +150,7 @@ fn warnings(url: &str, statement: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_repair() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let in_zone = |zone: &str, nodes| {
         let env = vec![("QUORATE_LOCALITY".to_owned(), format!("zone={zone}"))];
         Options { env, ..Options::replicated(nodes, 3) }
@@ -187,7 +188,7 @@ async fn statements_that_give_up_safety_warn_and_unmet_constraints_do_not_stop_r
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_may_have_other_addresses_when_they_come_back() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::three().await;
     bank::open(&cluster.url(0), ACCOUNTS, true).await;
     for index in 0..3 {
@@ -217,7 +218,7 @@ async fn newest_job(client: &Client, state: &str) -> (i64, i64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_is_paused_canceled_and_resumed_from_another_node() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let builder = bank::connect(&cluster.url(0)).await.expect("it answers");
     let operator = bank::connect(&cluster.url(1)).await.expect("it answers");

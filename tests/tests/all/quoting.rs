@@ -2,7 +2,8 @@
 //! statement and stored definition, and PostgreSQL says what must come out.
 
 use quorate_tests::bank;
-use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::permit;
 use quorate_tests::postgres::{Postgres, program};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -109,7 +110,7 @@ async fn database(url: &str, name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn literals_and_names_are_data_in_statements_definitions_and_dumps() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else { return };
     let [pg_dump, psql] = ["pg_dump", "psql"].map(|name| program(name).expect("it is installed"));
     let cluster = Cluster::start(Options::replicated(1, 1)).await;

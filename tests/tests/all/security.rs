@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_proto::tls::{self, Certs};
 use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::permit;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -137,7 +138,7 @@ pub(crate) fn http_addr(cluster: &Cluster) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_closed_cluster_lets_in_who_proves_who_it_is() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut args = closing();
     args.extend(["--password-file".into(), certs().join("password").display().to_string()]);
     args.extend(["--http-addr".into(), "127.0.0.1:0".into()]);
@@ -216,7 +217,7 @@ async fn a_closed_cluster_lets_in_who_proves_who_it_is() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_open_cluster_is_closed_node_by_node() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::three().await;
     let plain = |cluster: &Cluster, node: usize| cluster.url(node);
     let setup = "CREATE TABLE kept (a int PRIMARY KEY); INSERT INTO kept VALUES (1), (2);
@@ -246,7 +247,7 @@ async fn an_open_cluster_is_closed_node_by_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rules_decide_who_logs_in_and_the_audit_log_tells() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let folder = tempfile::tempdir().expect("a folder");
     let log = folder.path().join("audit.json");
     let args = [closing(), vec!["--audit-log".into(), log.display().to_string()]].concat();

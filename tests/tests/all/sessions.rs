@@ -3,11 +3,12 @@
 use std::future::poll_fn;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_are_seen_cancelled_and_ended() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let url = cluster.url(0);
     let (watcher, worker) = (bank::connect(&url).await, bank::connect(&url).await);
@@ -78,7 +79,7 @@ fn texts(heard: &Heard) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_listens_hears_commits_of_all_nodes_in_their_order() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let (here, heard) = listener(&cluster.url(0)).await;
     let there = bank::connect(&cluster.url(1)).await.expect("it answers");

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures::future::join_all;
+use quorate_tests::permit;
 use quorate_tests::process::{signal, wait_until};
 use quorate_tests::sim::options::USAGE;
 use quorate_tests::sim::plants::{HARMLESS, PLANTS, Plant};
@@ -14,12 +15,10 @@ const SECONDS: &str = "15";
 /// and what must be among them.
 const FAULTS: [&str; 3] =
     ["ranges split all the time", "ranges are merged all the time", "syncs of m"];
-/// Plants looked for at the same time.
-const THREADS: usize = 2;
 
-fn simulate(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
-    command.args(arguments).output().expect("the simulator starts")
+async fn simulate(arguments: &[&str]) -> Output {
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_simulate"));
+    command.args(arguments).kill_on_drop(true).output().await.expect("the simulator starts")
 }
 
 /// The line of a seed: the hash of its trace and its figures.
@@ -31,11 +30,12 @@ fn line_of(seed: &str, output: &Output) -> String {
 }
 
 /// X1: two processes with one seed do the same, event by event; another seed does something else.
-#[test]
-fn the_same_seed_gives_the_same_trace_twice() {
-    let run = |seed: &str| {
+#[tokio::test]
+async fn the_same_seed_gives_the_same_trace_twice() {
+    let run = async |seed: &str| {
+        let _permit = permit::busy().await;
         let output =
-            simulate(&["--seed", seed, "--seconds", SECONDS, "--trace", "--tail", "100000"]);
+            simulate(&["--seed", seed, "--seconds", SECONDS, "--trace", "--tail", "100000"]).await;
         let trace = [&output.stdout[..], &output.stderr[..]].concat();
         let trace = String::from_utf8_lossy(&trace);
         assert!(output.status.success(), "{trace}");
@@ -44,16 +44,18 @@ fn the_same_seed_gives_the_same_trace_twice() {
         }
         line_of(seed, &output)
     };
-    let (first, again, other) = (run("18"), run("18"), run("22"));
+    let (first, again, other) = tokio::join!(run("18"), run("18"), run("22"));
     assert_eq!(first, again);
     let hash = |line: &str| line.split_whitespace().nth(3).map(str::to_owned);
     assert_ne!(hash(&first), hash(&other));
 }
 
 /// S5: replicas that were left out for their full disks catch up, and nothing is lost.
-#[test]
-fn full_disks_lose_nothing() {
-    let output = simulate(&["--seed", "31", "--seconds", SECONDS, "--trace", "--tail", "100000"]);
+#[tokio::test]
+async fn full_disks_lose_nothing() {
+    let _permit = permit::busy().await;
+    let output =
+        simulate(&["--seed", "31", "--seconds", SECONDS, "--trace", "--tail", "100000"]).await;
     let trace = [&output.stdout[..], &output.stderr[..]].concat();
     let trace = String::from_utf8_lossy(&trace);
     assert!(output.status.success(), "{trace}");
@@ -85,77 +87,66 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("thawed-unasked", 6),
 ];
 
-/// A seed with which the harm of a planted mistake is found, and how.
-fn found(plant: &Plant) -> Option<(u64, String)> {
+/// Whether some seed finds the harm of a planted mistake.
+async fn is_found(plant: &Plant) -> bool {
+    let _permit = permit::busy().await;
     let mut seeds: Vec<u64> = (1..=plant.seeds).collect();
     seeds.sort_by_key(|seed| !LIKELY_SEEDS.contains(&(plant.name, *seed)));
-    seeds.into_iter().find_map(|seed| {
-        let seed_text = seed.to_string();
-        let output = simulate(&["--seed", &seed_text, "--plant", plant.name, "--seconds", "30"]);
+    for (misses, seed) in seeds.iter().map(u64::to_string).enumerate() {
+        let output = simulate(&["--seed", &seed, "--plant", plant.name, "--seconds", "30"]).await;
         let error = String::from_utf8_lossy(&output.stderr);
-        let violation = error.lines().find(|line| line.contains("VIOLATION"))?;
+        let Some(violation) = error.lines().find(|line| line.contains("VIOLATION")) else {
+            continue;
+        };
         if !shows_harm(plant, violation) {
             println!("{}: seed {seed} shows no harm: {violation}", plant.name);
-            return None;
+            continue;
         }
         let text = String::from_utf8_lossy(&output.stdout);
         let again = format!("make simulate SEED={seed} ARGS=\"--plant {}\"\n", plant.name);
         assert!(text.contains(&again), "{again} is not in {text}");
-        Some((seed, violation.to_owned()))
-    })
-}
-
-/// Each rule that can be taken away is missed, within the number of seeds that its plant states.
-#[test]
-fn planted_mistakes_are_found() {
-    let (next, unseen) = (AtomicUsize::new(0), parking_lot::Mutex::new(Vec::new()));
-    std::thread::scope(|scope| {
-        for _ in 0..THREADS {
-            scope.spawn(|| {
-                while let Some(plant) = PLANTS.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    match found(plant) {
-                        Some((seed, how)) => println!("{}: seed {seed}: {how}", plant.name),
-                        None => unseen.lock().push(plant.name),
-                    }
-                }
-            });
+        println!("{}: seed {seed}: {violation}", plant.name);
+        if misses > 0 {
+            println!("hint: (\"{}\", {seed}) in LIKELY_SEEDS saves {misses} runs", plant.name);
         }
-    });
-    assert_eq!(*unseen.lock(), Vec::<&str>::new(), "not found within the seeds stated");
-}
-
-/// Row locks are a courtesy: without them transactions run into each other, and that is all.
-#[test]
-fn safety_does_not_lean_on_row_locks() {
-    for plant in HARMLESS {
-        let seeds = plant.seeds.to_string();
-        let output = simulate(&[
-            "--from",
-            "1",
-            "--count",
-            &seeds,
-            "--jobs",
-            "2",
-            "--plant",
-            plant.name,
-            "--seconds",
-            "30",
-        ]);
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{}: {error}", plant.name);
+        return true;
     }
+    false
 }
 
-#[test]
-fn help_goes_to_standard_output_and_refusals_have_status_2() {
-    let help = simulate(&["--help"]);
+/// Removing any rule causes a violation, within the number of seeds that its plant states.
+#[tokio::test]
+async fn planted_mistakes_are_found() {
+    let search = async |plant: &Plant| (!is_found(plant).await).then_some(plant.name);
+    let unseen: Vec<&str> =
+        join_all(PLANTS.iter().map(search)).await.into_iter().flatten().collect();
+    assert!(unseen.is_empty(), "not found within the seeds stated: {unseen:?}");
+}
+
+/// Row locks only reduce conflicts: without them transactions abort more often, and stay correct.
+#[tokio::test]
+async fn safety_does_not_lean_on_row_locks() {
+    let run = async |(name, seed): (&str, u64)| {
+        let _permit = permit::busy().await;
+        let seed = seed.to_string();
+        let output = simulate(&["--seed", &seed, "--plant", name, "--seconds", "30"]).await;
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{name}: {error}");
+    };
+    let runs = HARMLESS.iter().flat_map(|plant| (1..=plant.seeds).map(|seed| (plant.name, seed)));
+    join_all(runs.map(run)).await;
+}
+
+#[tokio::test]
+async fn help_goes_to_standard_output_and_refusals_have_status_2() {
+    let help = simulate(&["--help"]).await;
     assert!(help.status.success());
     assert_eq!(String::from_utf8_lossy(&help.stdout).trim_end(), USAGE);
     let last = u64::MAX.to_string();
     let refused: [&[&str]; 4] =
         [&["--from", &last, "--count", "2"], &["--from", "7"], &["--log"], &["--log", "loud"]];
     for arguments in refused {
-        let output = simulate(arguments);
+        let output = simulate(arguments).await;
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {error}");
         assert!(error.contains(USAGE) && !error.contains("panicked"), "{arguments:?}: {error}");

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, Bank};
-use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::cluster::{Cluster, Options};
+use quorate_tests::permit;
 
 /// How long anything may take.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -33,7 +34,7 @@ async fn works(cluster: &Cluster, replicas: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_alone_is_a_cluster() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::start(Options::replicated(1, 1)).await;
     works(&cluster, 1).await;
     cluster.kill(0);
@@ -45,14 +46,14 @@ async fn one_node_alone_is_a_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_nodes_share_three_replicas_of_each_range() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let cluster = Cluster::start(Options::replicated(5, 3)).await;
     works(&cluster, 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_replicas_survive_the_loss_of_two_nodes() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let mut cluster = Cluster::start(Options::replicated(5, 5)).await;
     works(&cluster, 5).await;
     cluster.kill(3);

@@ -1,5 +1,6 @@
 //! The sqllogictest files against PostgreSQL, where their expected results come from.
 
+use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::slt;
 
@@ -8,6 +9,7 @@ const RECORDS_MIN: usize = 1500;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expected_results_are_those_of_postgresql() {
+    let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_tests::bank;
 use quorate_tests::cluster::{self, Cluster, Demo, Options, wait_for_exit};
+use quorate_tests::permit;
 use quorate_tests::process::{signal, wait_until};
 
 /// How long a node may take to find out that it cannot start.
@@ -45,7 +46,7 @@ fn single() -> Options {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sigterm_drains_and_exits_with_zero() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::start(single()).await;
     let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
     client.batch_execute("CREATE TABLE kept (id int PRIMARY KEY)").await.expect("made");
@@ -61,7 +62,7 @@ async fn sigterm_drains_and_exits_with_zero() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sighup_is_told_in_the_log_and_the_node_goes_on() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::start(single()).await;
     let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
     assert!(signal(cluster.pid(0), "HUP"));
@@ -73,7 +74,7 @@ async fn sighup_is_told_in_the_log_and_the_node_goes_on() {
 /// The folder of a node is copied, and the copy started on other ports beside it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_a_running_node_is_refused() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = Cluster::three().await;
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let copy = folder.path().join("copy");
@@ -90,7 +91,7 @@ async fn a_copy_of_a_running_node_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_prints_its_url_serves_and_ends_with_zero() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut demo = Demo::start(&[]).expect("the demo starts");
     let client = bank::connect(demo.url()).await.expect("the server answers");
     let row = client.query_one("SELECT 1 + 1", &[]).await.expect("it runs");
@@ -100,7 +101,7 @@ async fn the_demo_prints_its_url_serves_and_ends_with_zero() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_serves_only_when_its_ranges_have_three_replicas() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let demo = Demo::start(&[]).expect("the demo starts");
     let client = bank::connect(demo.url()).await.expect("the server answers");
     let ranges = client.query("SHOW RANGES", &[]).await.expect("it runs");
@@ -110,7 +111,7 @@ async fn the_demo_serves_only_when_its_ranges_have_three_replicas() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_keeps_its_data_where_it_is_told_to() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let path = folder.path().join("data").display().to_string();
     for round in 0..2_i64 {
@@ -186,7 +187,7 @@ fn a_new_folder_needs_bootstrap_or_join() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_folder_of_another_cluster_is_refused() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let first = Cluster::start(single()).await;
     let mut second = Cluster::start(single()).await;
     second.kill(0);
@@ -199,7 +200,7 @@ async fn a_folder_of_another_cluster_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_folder_in_use_is_refused() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::start(single()).await;
     let data = cluster.data_dir(0).display().to_string();
     let said =
@@ -211,7 +212,7 @@ async fn a_folder_in_use_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_clock_offset_than_the_clusters_is_refused_with_both_named() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut options = single();
     options.args.extend(["--max-clock-offset".to_owned(), "80ms".to_owned()]);
     let mut cluster = Cluster::start(options).await;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use tokio_postgres::Client;
 
 async fn count(client: &Client, table: &str) -> i64 {
@@ -20,7 +21,7 @@ async fn refused(client: &Client, text: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_text_of_several_statements_is_one_transaction() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let mut clients = Vec::new();
     for url in cluster.urls() {
@@ -48,7 +49,7 @@ async fn a_text_of_several_statements_is_one_transaction() {
 /// Those that change the schema meet each other, and are run again as those that do not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn texts_that_change_the_schema_at_once_are_all_carried_out() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = Cluster::three().await;
     let text = |i: usize| {
         format!(

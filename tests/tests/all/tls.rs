@@ -10,6 +10,7 @@ use quorate_gateway::session::output::Output as _;
 use quorate_proto::tls::Certs;
 use quorate_proto::tls::link::encrypt_for_client;
 use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::permit;
 use quorate_tests::process::wait_until;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -100,7 +101,7 @@ fn has_keepalive(server: SocketAddr, client: SocketAddr) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_have_keepalive_and_end_with_close_notify() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let mut cluster = one_node().await;
     let addr = sql_addr(&cluster);
     let in_session = |more: Vec<u8>| [startup("quorate"), more].concat();
@@ -130,7 +131,7 @@ async fn connections_have_keepalive_and_end_with_close_notify() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn passwords_are_normalized_bound_and_not_guessed_quickly() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = one_node().await;
     let first = superuser(&cluster);
     let url = |who: &str| cluster.url(0).replace("quorate@", &format!("{who}@"));
@@ -173,7 +174,7 @@ fn quorate(args: &[&str]) -> (Option<i32>, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bench_and_verify_work_with_a_closed_cluster() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = one_node().await;
     sql(&superuser(&cluster), "CREATE USER bob SUPERUSER PASSWORD 'pwᵃ'").expect("made");
     let url = cluster.url(0);
@@ -189,7 +190,7 @@ async fn bench_and_verify_work_with_a_closed_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drill_compares_every_schema_and_database_of_a_closed_cluster() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::light().await;
     let cluster = one_node().await;
     let first = superuser(&cluster);
     let shop = first.replace("/quorate?", "/My%20%22shop%22?");

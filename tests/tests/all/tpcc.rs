@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_tests::bank;
 use quorate_tests::cluster::{self, Cluster, wait_for_exit};
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 
 /// How long loading, running and checking may take together.
@@ -83,7 +84,7 @@ async fn orders(url: &str) -> Option<i64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conditions_hold_when_a_leader_is_killed_on_the_way() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::heavy().await;
     let mut cluster = Cluster::three().await;
     let victim = cluster.leader_of_the_busiest_range().await;
     let said = tpcc(&mut cluster, &[], victim).await;
@@ -92,7 +93,7 @@ async fn conditions_hold_when_a_leader_is_killed_on_the_way() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conditions_hold_when_split_by_warehouse_and_a_node_is_killed() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::heavy().await;
     let mut cluster = Cluster::three().await;
     let said = tpcc(&mut cluster, &["--split"], 1).await;
     assert!(said.contains("tpmC"), "{said}");

@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 
 use quorate_benches::history::{Op, Outcome, file};
 use quorate_tests::cluster::{self, Cluster};
+use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
@@ -59,7 +60,7 @@ fn falsify(path: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_keeps_what_each_level_promises_and_a_lost_append_is_found() {
-    let _alone = cluster::alone().await;
+    let _permit = permit::busy().await;
     let cluster = Cluster::three().await;
     let urls = cluster.urls();
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
@@ -79,6 +80,7 @@ async fn a_cluster_keeps_what_each_level_promises_and_a_lost_append_is_found() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_keeps_what_each_level_promises() {
+    let _permit = permit::busy().await;
     let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
         return;
     };
