@@ -165,7 +165,12 @@ impl Cluster {
 
     /// Connection URL of a node.
     pub fn url(&self, index: usize) -> String {
-        format!("postgres://quorate@{}/quorate", self.nodes[index].sql)
+        self.database_url(index, "quorate")
+    }
+
+    /// Connection URL of a database at a node.
+    pub fn database_url(&self, index: usize, database: &str) -> String {
+        format!("postgres://quorate@{}/{database}", self.nodes[index].sql)
     }
 
     /// Connection URLs of all nodes.

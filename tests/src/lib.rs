@@ -18,6 +18,7 @@ pub mod generator;
 pub mod permit;
 pub mod postgres;
 pub mod process;
+pub mod shared;
 pub mod sim;
 pub mod slt;
 pub mod wire;

@@ -6,6 +6,7 @@ use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::Cluster;
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
+use quorate_tests::shared::Database;
 use tokio_postgres::Client;
 
 /// How long anything may take.
@@ -17,10 +18,9 @@ async fn ask(client: &Client, sql: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_session_at_a_time_has_a_lock() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    let one = bank::connect(&cluster.url(0)).await.expect("it answers");
-    let other = bank::connect(&cluster.url(1)).await.expect("it answers");
+    let database = Database::create().await;
+    let one = bank::connect(&database.url(0)).await.expect("it answers");
+    let other = bank::connect(&database.url(1)).await.expect("it answers");
 
     // As often as it was got it must be given up.
     one.batch_execute("SELECT pg_advisory_lock(5); SELECT pg_advisory_lock(5)")

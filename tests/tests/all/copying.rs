@@ -7,6 +7,7 @@ use futures::{SinkExt as _, TryStreamExt as _};
 use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::Cluster;
 use quorate_tests::permit;
+use quorate_tests::shared::Database;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
@@ -37,9 +38,8 @@ async fn count(client: &Client, table: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_go_in_and_out() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
     client.batch_execute("CREATE TABLE t (id int PRIMARY KEY, v text)").await.expect("made");
     let lines = vec!["1\ta\n2\t\\".into(), "N\n3\tx\\ty".into()];
     assert_eq!(copy(&client, "COPY t FROM STDIN", lines).await.expect("copied"), 3);
@@ -69,7 +69,7 @@ async fn files_go_in_and_out() {
         let sink = client.copy_in::<_, Bytes>("COPY t FROM STDIN").await.expect("begun");
         let mut sink = pin!(sink);
         sink.send(Bytes::from("7\tg\n")).await.expect("sent");
-        let other = bank::connect(&cluster.url(0)).await.expect("it answers");
+        let other = bank::connect(&database.url(0)).await.expect("it answers");
         let told = "pg_stat_progress_copy WHERE relid = 't'::regclass AND bytes_processed = 4";
         let seen = async { while count(&other, told).await == 0 {} };
         tokio::time::timeout(std::time::Duration::from_secs(60), seen).await.expect("it is shown");

@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use quorate_tests::bank;
-use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
+use quorate_tests::shared::Database;
 use tokio_postgres::error::DbError;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-async fn session(cluster: &Cluster, node: usize, name: &str) -> Client {
-    let client = bank::connect(&cluster.url(node)).await.expect("it answers");
+async fn session(database: &Database, node: usize, name: &str) -> Client {
+    let client = bank::connect(&database.url(node)).await.expect("it answers");
     client.batch_execute(&format!("SET application_name = '{name}'")).await.expect("it is set");
     client
 }
@@ -30,8 +29,8 @@ fn assert_told(error: &DbError, state: &str, parts: &[&str]) {
     }
 }
 
-async fn three_rows(cluster: &Cluster) {
-    let client = session(cluster, 0, "").await;
+async fn three_rows(database: &Database) {
+    let client = session(database, 0, "").await;
     let text =
         "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (3, 0), (4, 0)";
     client.batch_execute(text).await.expect("made");
@@ -54,10 +53,9 @@ async fn somebody_waits(client: &Client) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    three_rows(&cluster).await;
-    let client = session(&cluster, 0, "").await;
+    let database = Database::create().await;
+    three_rows(&database).await;
+    let client = session(&database, 0, "").await;
     let last = async |text: &str| {
         let rows = shown(&client, &format!("EXPLAIN ANALYZE {text}")).await;
         rows.last().and_then(|row| row.get(0)).expect("a line").trim().to_owned()
@@ -70,10 +68,9 @@ async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_lost_is_told_the_row_and_against_whom() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    three_rows(&cluster).await;
-    let (one, other) = (session(&cluster, 0, "one").await, session(&cluster, 1, "other").await);
+    let database = Database::create().await;
+    three_rows(&database).await;
+    let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
     let row = "Key (id)=(1) of table \"t\"";
 
     // A wait that a time ends.
@@ -111,11 +108,10 @@ async fn who_lost_is_told_the_row_and_against_whom() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_is_told_for_what_and_others_can_see_it() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    three_rows(&cluster).await;
-    let (one, other) = (session(&cluster, 0, "one").await, session(&cluster, 1, "other").await);
-    let onlooker = session(&cluster, 2, "onlooker").await;
+    let database = Database::create().await;
+    three_rows(&database).await;
+    let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
+    let onlooker = session(&database, 2, "onlooker").await;
     let row = "Key (id)=(1) of table \"t\"";
     let holder = ["\"one\" of node 1", "SET v = 11", " ms"];
 
@@ -169,10 +165,9 @@ async fn who_waits_is_told_for_what_and_others_can_see_it() {
 /// `DEFERRABLE` waits for the clock before the first statement, whichever that is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deferrable_transaction_waits_for_the_clock() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    three_rows(&cluster).await;
-    let client = session(&cluster, 0, "").await;
+    let database = Database::create().await;
+    three_rows(&database).await;
+    let client = session(&database, 0, "").await;
     client.batch_execute("PREPARE p (int) AS SELECT * FROM t WHERE id > $1").await.expect("made");
     let clock_wait_ms = async |begin: &str, first: &str| {
         client.batch_execute(&format!("{begin}; {first}; COMMIT")).await.expect("read");
@@ -193,10 +188,9 @@ async fn a_deferrable_transaction_waits_for_the_clock() {
 /// The younger one hears of it, with all who wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_victim_of_a_deadlock_is_told_the_circle() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    three_rows(&cluster).await;
-    let (one, other) = (session(&cluster, 0, "one").await, session(&cluster, 1, "other").await);
+    let database = Database::create().await;
+    three_rows(&database).await;
+    let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
     for (client, id) in [(&one, 1), (&other, 3)] {
         client.batch_execute("SET quorate.repeat_transactions = off").await.expect("set");
         let text = format!("BEGIN; UPDATE t SET v = 1 WHERE id = {id}");
@@ -217,13 +211,12 @@ async fn the_victim_of_a_deadlock_is_told_the_circle() {
 /// Whoever has gone holds nothing, also while it queues for more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_is_gone_holds_nothing_while_it_waits() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    three_rows(&cluster).await;
-    let (one, other) = (session(&cluster, 0, "one").await, session(&cluster, 1, "other").await);
+    let database = Database::create().await;
+    three_rows(&database).await;
+    let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
     one.batch_execute("BEGIN; UPDATE t SET v = 1 WHERE id = 4").await.expect("locked");
     let (gone, connection) =
-        tokio_postgres::connect(&cluster.url(2), NoTls).await.expect("it answers");
+        tokio_postgres::connect(&database.url(2), NoTls).await.expect("it answers");
     let connection = tokio::spawn(connection);
     gone.batch_execute("BEGIN; UPDATE t SET v = 2 WHERE id = 3").await.expect("locked");
     let waiting =

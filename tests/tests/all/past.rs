@@ -6,6 +6,7 @@ use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::Cluster;
 use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
+use quorate_tests::shared::Database;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -142,9 +143,8 @@ fn assert_starts(text: &str, start: &str) {
 /// Rows from before a `TRUNCATE` are not given as if there had been none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_before_a_truncate_is_refused() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
     client.batch_execute("CREATE TABLE t (v int)").await.expect("made");
     client.batch_execute("INSERT INTO t VALUES (1)").await.expect("filled");
     let full = one(&client, "SELECT now()::text").await.expect("a moment");
@@ -152,7 +152,7 @@ async fn what_was_before_a_truncate_is_refused() {
     let empty = one(&client, "SELECT now()::text").await.expect("a moment");
     let count = |moment: &str| format!("SELECT count(*) FROM t AS OF SYSTEM TIME '{moment}'");
     for node in 0..3 {
-        let client = bank::connect(&cluster.url(node)).await.expect("it answers");
+        let client = bank::connect(&database.url(node)).await.expect("it answers");
         assert_eq!(refused(&client, &count(&full)).await, "72000");
         assert_eq!(one(&client, &count(&empty)).await.expect("it is read"), "0");
     }
@@ -162,10 +162,9 @@ async fn what_was_before_a_truncate_is_refused() {
 /// commit is before them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_before_the_commit_of_a_truncate_is_refused() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
-    let other = bank::connect(&cluster.url(1)).await.expect("it answers");
+    let database = Database::create().await;
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
+    let other = bank::connect(&database.url(1)).await.expect("it answers");
     client.batch_execute("CREATE TABLE t (v int)").await.expect("made");
     client.batch_execute("INSERT INTO t VALUES (1)").await.expect("filled");
     client
@@ -176,7 +175,7 @@ async fn what_was_before_the_commit_of_a_truncate_is_refused() {
     client.batch_execute("COMMIT").await.expect("committed");
     let after = one(&client, "SELECT clock_timestamp()::text").await.expect("a moment");
     for node in 0..3 {
-        let client = bank::connect(&cluster.url(node)).await.expect("it answers");
+        let client = bank::connect(&database.url(node)).await.expect("it answers");
         for (table, rows) in [("t", "0"), ("u", "1")] {
             let count = |at: &str| format!("SELECT count(*) FROM {table} AS OF SYSTEM TIME '{at}'");
             assert_eq!(one(&client, &count(&after)).await.expect("it is read"), rows);

@@ -3,14 +3,12 @@
 use std::future::poll_fn;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
+use quorate_tests::shared::Database;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_are_seen_cancelled_and_ended() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    let url = cluster.url(0);
+    let database = Database::create().await;
+    let url = database.url(0);
     let (watcher, worker) = (bank::connect(&url).await, bank::connect(&url).await);
     let (watcher, worker) = (watcher.expect("it answers"), worker.expect("it answers"));
     worker.batch_execute("SET application_name = 'night shift'").await.expect("set");
@@ -79,10 +77,9 @@ fn texts(heard: &Heard) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_listens_hears_commits_of_all_nodes_in_their_order() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
-    let (here, heard) = listener(&cluster.url(0)).await;
-    let there = bank::connect(&cluster.url(1)).await.expect("it answers");
+    let database = Database::create().await;
+    let (here, heard) = listener(&database.url(0)).await;
+    let there = bank::connect(&database.url(1)).await.expect("it answers");
     there.batch_execute("NOTIFY jobs, 'too early'").await.expect("said");
     here.batch_execute("LISTEN jobs; LISTEN \"Others\"").await.expect("heard");
     there.batch_execute("CREATE TABLE t (a int)").await.expect("made");
@@ -95,7 +92,7 @@ async fn who_listens_hears_commits_of_all_nodes_in_their_order() {
         .await
         .expect("said");
     there.batch_execute("BEGIN; NOTIFY jobs, 'never'; ROLLBACK").await.expect("undone");
-    let third = bank::connect(&cluster.url(2)).await.expect("it answers");
+    let third = bank::connect(&database.url(2)).await.expect("it answers");
     third.batch_execute("NOTIFY jobs, 'two'; NOTIFY nobody, 'x'").await.expect("said");
     let own = "BEGIN; NOTIFY jobs, 'own'; COMMIT";
     here.batch_execute(own).await.expect("said");

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
-use quorate_tests::cluster::Cluster;
-use quorate_tests::permit;
+use quorate_tests::shared::Database;
 use tokio_postgres::Client;
 
 async fn count(client: &Client, table: &str) -> i64 {
@@ -21,10 +20,9 @@ async fn refused(client: &Client, text: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_text_of_several_statements_is_one_transaction() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
+    let database = Database::create().await;
     let mut clients = Vec::new();
-    for url in cluster.urls() {
+    for url in database.urls() {
         clients.push(bank::connect(&url).await.expect("every node answers"));
     }
     let client = &clients[0];
@@ -49,8 +47,7 @@ async fn a_text_of_several_statements_is_one_transaction() {
 /// Those that change the schema meet each other, and are run again as those that do not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn texts_that_change_the_schema_at_once_are_all_carried_out() {
-    let _permit = permit::light().await;
-    let cluster = Cluster::three().await;
+    let database = Database::create().await;
     let text = |i: usize| {
         format!(
             "CREATE TABLE IF NOT EXISTS c (k int PRIMARY KEY); INSERT INTO c VALUES ({i}); \
@@ -62,12 +59,12 @@ async fn texts_that_change_the_schema_at_once_are_all_carried_out() {
         let client = bank::connect(&url).await.expect("it answers");
         client.batch_execute(&text(i)).await
     };
-    let urls = cluster.urls().into_iter().enumerate();
+    let urls = database.urls().into_iter().enumerate();
     let done = futures::future::join_all(urls.map(|(i, url)| one(i, url))).await;
     for (i, done) in done.into_iter().enumerate() {
         done.unwrap_or_else(|error| panic!("{i}: {error:?}"));
     }
-    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
+    let client = bank::connect(&database.url(0)).await.expect("it answers");
     assert_eq!(count(&client, "c").await, 3);
     for i in 0..3 {
         assert_eq!(count(&client, &format!("own_{i}")).await, 0);
