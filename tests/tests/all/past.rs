@@ -53,18 +53,12 @@ async fn followers_answer_for_the_past_and_go_on_when_the_leader_is_killed() {
     let moment = one(&clients[0], "SELECT now()::text").await.expect("the time");
     clients[0].batch_execute("UPDATE t SET v = v + 1").await.expect("written");
     let text = format!("SELECT sum(v) FROM t AS OF SYSTEM TIME '{moment}'");
-    // All nodes but the leader, once the moment is over for a while.
-    let mut leader = 0;
-    wait_until_async("two nodes answer from their own replicas", PATIENCE, async || {
-        let mut followers = 0;
-        for (node, client) in clients.iter().enumerate() {
-            assert_eq!(one(client, &text).await.expect("it is read"), "30");
-            match by_followers(client).await {
-                0 => leader = node,
-                pages => followers += pages,
-            }
-        }
-        followers == 2
+    // A gateway caches a range's route before its node has a replica, and updates the route only
+    // when a request is refused. Until the lead has left the first node, no follower is asked.
+    let range = &rows(&clients[0], "SHOW RANGES FROM TABLE t").await.expect("shown")[0][0];
+    let transfer = format!("ALTER RANGE {range} TRANSFER LEADER TO 3");
+    wait_until_async("the third node leads", PATIENCE, async || {
+        clients[0].batch_execute(&transfer).await.is_ok()
     })
     .await;
     let lately = "SELECT sum(v) FROM t AS OF SYSTEM TIME follower_read_timestamp()";
@@ -75,12 +69,53 @@ async fn followers_answer_for_the_past_and_go_on_when_the_leader_is_killed() {
         })
         .await;
     }
-    // Nobody leads for a while now, and the past is there at once.
+    // Leads move for balance, so the leader is determined last, after they have spread.
+    let (mut leader, mut seen) = (0, None);
+    wait_until_async("two nodes answer from their own replicas", PATIENCE, async || {
+        let spread = leads_are_spread(&cluster).await;
+        let mut pages = [0; 3];
+        for (client, pages) in clients.iter().zip(&mut pages) {
+            assert_eq!(one(client, &text).await.expect("it is read"), "30");
+            *pages = by_followers(client).await;
+        }
+        if seen.replace((spread, pages)) != Some((spread, pages)) {
+            eprintln!("leads are spread: {spread}; reads by followers: {pages:?}");
+        }
+        leader = pages.iter().position(|pages| *pages == 0).unwrap_or(0);
+        pages.sort_unstable();
+        spread && pages == [0, 1, 1]
+    })
+    .await;
+    // One follower is frozen while the other reads, so no new leader can be elected and answer.
+    let [first, second] = [1, 2].map(|step| (leader + step) % 3);
+    cluster.freeze(second);
     cluster.kill(leader);
-    for client in (0..3).filter(|node| *node != leader).map(|node| &clients[node]) {
-        assert_eq!(one(client, &text).await.expect("it is read"), "30");
-        assert_eq!(by_followers(client).await, 1);
+    read_from_follower(&clients[first], &text).await;
+    cluster.freeze(first);
+    cluster.thaw(second);
+    read_from_follower(&clients[second], &text).await;
+}
+
+/// Whether every range has a leader, and no node leads two more than another.
+async fn leads_are_spread(cluster: &Cluster) -> bool {
+    let (mut leads, mut ranges) = ([0; 3], 0);
+    for (node, count) in leads.iter_mut().enumerate() {
+        let Ok(status) = cluster.status(node).await else { return false };
+        *count = status.ranges.iter().filter(|range| range.leader).count();
+        ranges = ranges.max(status.ranges.len());
     }
+    leads.sort_unstable();
+    leads.iter().sum::<usize>() == ranges && leads[2] <= leads[0] + 1
+}
+
+/// Repeats a read that fails: a gateway skips its own replica for a while if that was slow once.
+async fn read_from_follower(client: &Client, text: &str) {
+    wait_until_async("a follower answers without a leader", PATIENCE, async || {
+        let sum = one(client, text).await.inspect_err(|error| eprintln!("{error:?}"));
+        sum.inspect(|sum| assert_eq!(sum, "30")).is_ok()
+    })
+    .await;
+    assert_eq!(by_followers(client).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
