@@ -445,7 +445,9 @@ impl EngineSnapshot for Torn<'_> {
 #[test]
 fn a_torn_snapshot_is_found() {
     crate::planted::assert_found("R1", Bug::SnapshotTorn, || {
-        let config = Config { failure_persistence: None, ..Config::with_cases(150) };
+        // The failure is expected, so shrinking it would be wasted.
+        let config =
+            Config { failure_persistence: None, max_shrink_iters: 0, ..Config::with_cases(150) };
         let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(ChaCha));
         let outcome = runner.run(&(ops(), looks()), |(ops, looks)| {
             run(&ops, &looks, &MemEngine::new());
