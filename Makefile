@@ -147,6 +147,6 @@ clients: build setup-postgres setup-python
 simulation: build
 	$(STEP) "simulation" $(TARGET_DIR)/debug/simulate --from 1 --count 10 --fresh 10 --jobs 2 --seconds 15
 
-tests: build setup-postgres
-	$(STEP) "tests" env QUORATE_BIN=$(abspath $(TARGET_DIR))/debug/quorate \
-		$(CARGO) test --locked --workspace
+# What `cargo test --workspace` runs, side by side; leaves the time of each test in test-logs.
+tests: build setup-postgres setup-python
+	$(STEP) "tests" env QUORATE_BIN=$(abspath $(TARGET_DIR))/debug/quorate scripts/tests
