@@ -1,9 +1,9 @@
-//! A bank: clients that move money while the cluster is maltreated, and the audit afterwards.
+//! A bank: clients that move money while faults are injected, and the audit afterwards.
 //!
-//! Each transfer writes its number into a ledger in the same transaction. What the client was told
-//! sorts the numbers into acknowledged, refused and unknown; afterwards the first must all be in
-//! the ledger, the second must not, and the balances must be what the ledger says they are. An
-//! auditor reads the sum of all balances all the time: under snapshot isolation it never changes.
+//! Each transfer writes its number into a ledger in the same transaction. The client classifies it
+//! as acknowledged, refused or unknown. Afterwards the ledger must have all acknowledged transfers
+//! and no refused one, and the balances must match the ledger. An auditor keeps reading the sum of
+//! all balances, which never changes under snapshot isolation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use rand::{Rng, SeedableRng};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Error, NoTls};
 
-/// What every account begins with.
+/// The initial balance of every account.
 const BALANCE_INITIAL: i64 = 1_000;
 
 /// Transfers of one seed have numbers of their own.
@@ -27,18 +27,18 @@ const STEP_LIMIT: Duration = Duration::from_secs(20);
 /// A client waits this long after a failure, so that a dead server is not hammered.
 const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
-/// What the clients were told.
+/// The outcomes that the clients received.
 #[derive(Debug, Default)]
 pub struct History {
     /// Transfers whose commit was acknowledged, with the time.
     pub acknowledged: BTreeMap<i64, Instant>,
     /// Transfers that certainly did not happen.
     pub refused: BTreeSet<i64>,
-    /// Transfers of which nobody can tell.
+    /// Transfers whose outcome is unknown.
     pub unknown: BTreeSet<i64>,
     /// Wrong sums the auditor saw.
     pub wrong_sums: Vec<i64>,
-    /// How often the auditor looked.
+    /// How often the auditor read the sum.
     pub audits: usize,
     /// How often each SQLSTATE was the reason of a refusal.
     pub reasons: BTreeMap<String, usize>,
@@ -101,7 +101,8 @@ pub async fn open(url: &str, accounts: i64, split: bool) {
 }
 
 impl Bank {
-    /// Lets clients loose; client `n` prefers the `n`-th URL and goes on to the next when it fails.
+    /// Starts the clients. Client `n` begins with the `n`-th URL and moves to the next after a
+    /// failure.
     pub fn run(urls: &[String], accounts: i64, clients: usize, seed: u64) -> Bank {
         // Rounds on the same ledger must not share numbers.
         let first = i64::try_from(seed).unwrap_or(0) * TRANSFERS_PER_SEED_MAX;
@@ -140,7 +141,7 @@ impl Bank {
         self.commits.load(Ordering::Relaxed)
     }
 
-    /// Waits until this many further transfers were acknowledged; how long it took.
+    /// Waits until this many further transfers were acknowledged; returns how long that took.
     pub async fn wait_for_commits(&self, more: u64, limit: Duration) -> Duration {
         let (began, wanted) = (Instant::now(), self.commits() + more);
         let what = format!("{more} more transfers were acknowledged");
@@ -148,7 +149,7 @@ impl Bank {
         began.elapsed()
     }
 
-    /// Stops the clients and returns what they were told.
+    /// Stops the clients and returns the outcomes that they received.
     pub async fn stop(mut self) -> History {
         self.stop.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
@@ -246,8 +247,7 @@ impl Worker {
     }
 }
 
-/// One transfer. An error before COMMIT was sent is a refusal; after that only a SQLSTATE that
-/// says so is.
+/// One transfer. Any error before COMMIT is a refusal; for COMMIT, the SQLSTATE decides.
 async fn transfer(client: &Client, id: i64, src: i64, dst: i64, amount: i64) -> Outcome {
     let steps = [
         "BEGIN ISOLATION LEVEL REPEATABLE READ".to_owned(),
@@ -264,9 +264,9 @@ async fn transfer(client: &Client, id: i64, src: i64, dst: i64, amount: i64) -> 
     match client.batch_execute("COMMIT").await {
         Ok(()) => Outcome::Acknowledged,
         Err(error) => match sqlstate(&error).as_str() {
-            // A node that stops says so instead of committing, never in the middle of it.
+            // A stopping node returns this instead of committing, never during a commit.
             "57P01" => Outcome::Refused(String::from("57P01")),
-            // 40003 is "completion unknown"; the 08 and 57P classes are a connection that goes.
+            // 40003 is "completion unknown"; classes 08 and 57P mean a lost connection.
             "" | "40003" => Outcome::Unknown,
             state if state.starts_with("08") || state.starts_with("57P") => Outcome::Unknown,
             state => {
@@ -277,7 +277,7 @@ async fn transfer(client: &Client, id: i64, src: i64, dst: i64, amount: i64) -> 
     }
 }
 
-/// Reads the sum of all balances until told to stop, and notes every wrong one.
+/// Reads the sum of all balances until `stop` is set, and records every wrong sum.
 async fn audit_all_the_time(
     urls: Vec<String>,
     expected: i64,
@@ -307,7 +307,7 @@ async fn sum_of_balances(url: &str) -> Result<i64, Error> {
     row.try_get(0)
 }
 
-/// Compares what is stored with what the clients were told; panics where it contradicts.
+/// Compares the stored data with the clients' outcomes; panics on a contradiction.
 pub async fn audit(url: &str, accounts: i64, history: &History) {
     let stored = audit_balances(url, accounts, history).await;
     let invented: Vec<_> = stored
@@ -317,7 +317,7 @@ pub async fn audit(url: &str, accounts: i64, history: &History) {
     assert!(invented.is_empty(), "transfers nobody asked for: {invented:?}");
 }
 
-/// The same, when other clients wrote to the ledger too; what the ledger holds.
+/// Like [`audit`], but allows transfers of other clients; returns the ids in the ledger.
 pub async fn audit_balances(url: &str, accounts: i64, history: &History) -> BTreeSet<i64> {
     let client = connect(url).await.expect("the server answers");
     client

@@ -1,6 +1,6 @@
 //! Binary values of the wire protocol, rendered as PostgreSQL would send them as text.
 //!
-//! With it one set of expected results checks both formats. The rendering assumes the settings
+//! This lets one set of expected results check both formats. The rendering assumes the settings
 //! that [`crate::wire::WireClient`] asks for: `DateStyle` ISO, `TimeZone` UTC, hex bytea.
 
 use std::fmt::Write as _;

@@ -23,7 +23,7 @@ impl Bucket {
     /// The name of the bucket.
     pub const NAME: &str = "backups";
 
-    /// Serves it on a port of the system's choice.
+    /// Serves the bucket on a port of the system's choice.
     pub async fn serve() -> Bucket {
         let root = tempfile::tempdir().expect("a temporary folder can be made");
         std::fs::create_dir(root.path().join(Self::NAME)).expect("a bucket is a folder");
@@ -42,7 +42,7 @@ impl Bucket {
         Bucket { root, endpoint, server }
     }
 
-    /// The environment of a node that may use it.
+    /// The environment that gives a node access to the bucket.
     pub fn env(&self) -> Vec<(String, String)> {
         let env = [
             ("AWS_ACCESS_KEY_ID", KEY_ID),
@@ -52,7 +52,7 @@ impl Bucket {
         env.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
     }
 
-    /// Where its objects lie, each a file.
+    /// The folder that has a file for each object.
     pub fn folder(&self) -> PathBuf {
         self.root.path().join(Self::NAME)
     }

@@ -1,7 +1,8 @@
-//! A cluster of real `quorate start` processes on loopback, and the ways to maltreat it.
+//! A cluster of real `quorate start` processes on loopback, and ways to inject faults.
 //!
-//! Ports are chosen by the system at the first start and kept by a restart. What the processes
-//! say goes to files; if the test fails, their ends are printed. Nothing outlives a [`Cluster`].
+//! The system chooses the ports at the first start, and a restart keeps them. The output of the
+//! processes goes to files, whose ends are printed if the test fails. Nothing outlives a
+//! [`Cluster`].
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -27,8 +28,7 @@ const REPLICAS_DEFAULT: usize = 3;
 /// How far replicas may lie apart, in entries, while clients write.
 const ENTRIES_APART_MAX: u64 = 200;
 
-/// Kept free of a disk that other work may have filled: the default, a twentieth, may be more than
-/// is left.
+/// The disk reserve of a node. The default, 5 % of the disk, may be more than is free.
 const RESERVE_BYTES: &str = "268435456";
 
 /// Lines of each log that a failed test prints.
@@ -87,13 +87,13 @@ impl Default for Options {
 }
 
 impl Options {
-    /// So many nodes, ranges having so many replicas.
+    /// A cluster of `nodes` nodes with `replicas` replicas of each range.
     pub fn replicated(nodes: usize, replicas: usize) -> Options {
         let args = vec!["--replicas".to_owned(), replicas.to_string()];
         Options { nodes, args, ..Options::default() }
     }
 
-    /// What the arguments say of replicas.
+    /// The replication factor that the arguments set.
     fn replicas(&self) -> usize {
         let flag = self.args.iter().position(|arg| arg == "--replicas");
         let value = flag.and_then(|at| self.args.get(at + 1)?.parse().ok());
@@ -101,7 +101,7 @@ impl Options {
     }
 }
 
-/// One `quorate start` process, or the memory of one.
+/// One `quorate start` process, running or stopped.
 pub struct Node {
     name: String,
     folder: PathBuf,
@@ -140,7 +140,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts one more node, which joins the first; its index.
+    /// Starts one more node, which joins the first; returns its index.
     pub fn add_node(&mut self, options: &Options) -> usize {
         let index = self.nodes.len();
         let mut node = Node {
@@ -188,7 +188,7 @@ impl Cluster {
         self.nodes[index].data_dir()
     }
 
-    /// Everything a node has said, in all its lives.
+    /// The output of a node, across restarts.
     pub fn said(&self, index: usize) -> String {
         std::fs::read_to_string(self.nodes[index].log()).unwrap_or_default()
     }
@@ -211,19 +211,19 @@ impl Cluster {
         started.unwrap_or_else(|error| panic!("node {} does not restart: {error}", index + 1));
     }
 
-    /// The same with other arguments.
+    /// Restarts a node with other arguments.
     pub fn restart_with(&mut self, index: usize, args: Vec<String>) {
         self.nodes[index].args = args;
         self.restart(index);
     }
 
-    /// Starts several nodes at once, as after a power cut, then waits for all of them: alone none
-    /// of them may be able to serve.
+    /// Starts several nodes at once, as after a power cut, then waits for all of them: a single
+    /// node may be unable to serve without the others.
     pub fn restart_together(&mut self, indexes: &[usize]) {
         self.spawn_together(indexes, |_| Vec::new());
     }
 
-    /// Starts all nodes again, each at another address, and names the next one to it.
+    /// Restarts all nodes at new addresses; each gets the address of the next in `--join`.
     pub fn restart_elsewhere(&mut self) {
         for node in &mut self.nodes {
             node.sql = String::from("127.0.0.2:0");
@@ -247,7 +247,7 @@ impl Cluster {
         }
     }
 
-    /// Stops a node's process in its tracks (SIGSTOP).
+    /// Suspends a node's process (SIGSTOP).
     pub fn freeze(&self, index: usize) {
         assert!(signal(self.pid(index), "STOP"), "node {} is gone", index + 1);
     }
@@ -274,7 +274,7 @@ impl Cluster {
         (0..self.nodes.len()).filter(|index| self.nodes[*index].child.is_some()).collect()
     }
 
-    /// What a node says of itself and, as far as it has replicas of them, of its ranges.
+    /// The status of a node and of its replicas.
     pub async fn status(&self, index: usize) -> Result<pb::StatusResponse, String> {
         status(&self.nodes[index].rpc).await
     }
@@ -285,7 +285,7 @@ impl Cluster {
         self.wait_for_replicas(limit, 0).await;
     }
 
-    /// The same while clients write: the replicas may lie a little apart.
+    /// Like [`Cluster::wait_until_replicated`], but lets replicas lag a little while clients write.
     pub async fn wait_until_replicated_under_load(&self, limit: Duration) {
         self.wait_for_replicas(limit, ENTRIES_APART_MAX).await;
     }
@@ -363,7 +363,7 @@ pub fn resident_bytes(pid: u32) -> u64 {
     memory_bytes(pid, "VmRSS:")
 }
 
-/// The most that it has had.
+/// Peak resident memory of a process, in bytes.
 pub fn peak_resident_bytes(pid: u32) -> u64 {
     memory_bytes(pid, "VmHWM:")
 }
@@ -400,7 +400,7 @@ impl Node {
         self.wait_until_serving(offset)
     }
 
-    /// Starts the process; where in the log its words begin.
+    /// Starts the process; returns the offset in the log at which its output begins.
     fn spawn(&mut self, role: &[String]) -> io::Result<usize> {
         let log = OpenOptions::new().create(true).append(true).open(self.log())?;
         let offset = log.metadata()?.len() as usize;
@@ -501,7 +501,7 @@ pub struct Demo {
 }
 
 impl Demo {
-    /// Starts it with further arguments and waits for its connection URL.
+    /// Starts the demo with further arguments and waits for its connection URL.
     pub fn start(args: &[&str]) -> io::Result<Demo> {
         let folder = tempfile::Builder::new().prefix("quorate-demo-").tempdir()?;
         let log_path = folder.path().join("log");
@@ -527,7 +527,7 @@ impl Demo {
         }
     }
 
-    /// Connection URL that it printed.
+    /// The connection URL that the demo printed.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -537,7 +537,7 @@ impl Demo {
         self.child.id()
     }
 
-    /// Everything it said.
+    /// The output of the demo.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }

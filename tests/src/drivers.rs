@@ -1,4 +1,4 @@
-//! What drivers rely on, asked through tokio-postgres and through raw messages.
+//! Behaviour that drivers rely on, checked through tokio-postgres and through raw messages.
 //!
 //! Each function takes a connection URL and panics where the server differs from PostgreSQL, so
 //! that PostgreSQL itself can be asked first. Tables are dropped before they are made.
@@ -201,7 +201,7 @@ pub async fn portals_hand_out_rows_in_portions(url: &str) {
     transaction.commit().await.expect("it commits");
 }
 
-/// What is written between the portions of a portal is not in them, whether it stays or is undone.
+/// Writes between two fetches of a portal do not show in its rows, even if they are kept.
 pub async fn a_portal_does_not_see_what_is_written_later(url: &str) {
     let mut client = session(url).await;
     fresh_table(&client, "later", "id int4 PRIMARY KEY, filler text").await;
@@ -363,7 +363,7 @@ pub async fn statements_in_one_text_are_one_transaction(url: &str) {
     run(&client, "-- nothing but a comment").await;
 }
 
-/// What a driver gets wrong is refused, and the session goes on.
+/// Protocol mistakes of a driver are refused, and the session goes on.
 pub async fn protocol_mistakes_are_refused(url: &str) {
     let url = Url::parse(url).expect("a URL");
     let mut client = WireClient::connect(&url).await.expect("the server answers");
@@ -467,7 +467,7 @@ pub async fn a_cancel_request_ends_the_statement(url: &str) {
     assert!(answers.contains(&true), "the session is dead");
 }
 
-/// Hundreds of sessions may sit there; each still works afterwards.
+/// Each of many idle sessions still works afterwards.
 pub async fn many_idle_sessions_all_work(url: &str, count: usize) {
     let mut clients = Vec::with_capacity(count);
     for _ in 0..count {
@@ -477,8 +477,8 @@ pub async fn many_idle_sessions_all_work(url: &str, count: usize) {
     assert!(answers.iter().all(Result::is_ok), "{:?}", answers.iter().find(|it| it.is_err()));
 }
 
-/// Statements outside a block that meet at one row: nobody is refused, and none is lost.
-/// (PostgreSQL promises that below REPEATABLE READ only.)
+/// Concurrent single statements on one row all succeed, and no update is lost. (PostgreSQL promises
+/// that only below REPEATABLE READ.)
 pub async fn statements_on_one_row_all_succeed(url: &str, level: &str) {
     const CLIENTS: usize = 8;
     const EACH: usize = 20;
@@ -504,8 +504,8 @@ pub async fn statements_on_one_row_all_succeed(url: &str, level: &str) {
     assert_eq!(row.get::<_, i32>(0), i32::try_from(CLIENTS * EACH).expect("it is small"));
 }
 
-/// Blocks that meet at one row, whose clients were shown nothing that is different when they are
-/// run again: nobody is refused, and none is lost.
+/// Concurrent blocks on one row all succeed if a retry returns the same results to their clients,
+/// and no update is lost.
 pub async fn blocks_on_one_row_all_succeed(url: &str, level: &str) {
     const CLIENTS: usize = 6;
     const EACH: usize = 15;
@@ -541,7 +541,7 @@ pub async fn blocks_on_one_row_all_succeed(url: &str, level: &str) {
     assert_eq!((row.get::<_, i32>(0), row.get::<_, i64>(1)), (all, i64::from(all) + 1));
 }
 
-/// A client that was shown what is not so any more is told.
+/// A client receives an error if a retry would change a result that it has seen.
 pub async fn a_block_that_would_show_something_else_is_refused(url: &str) {
     let (client, other) = (session(url).await, session(url).await);
     fresh_table(&client, "shown", "id int primary key, v int").await;
@@ -559,8 +559,7 @@ pub async fn a_block_that_would_show_something_else_is_refused(url: &str) {
     assert_eq!(row.expect("the row is there").get::<_, i32>(0), 20);
 }
 
-/// Whatever began a block, and whatever began it twice: it commits all that its client was told, or
-/// nothing.
+/// However a block began, even if twice, it commits all its acknowledged statements or none.
 pub async fn a_block_run_again_is_whole(url: &str) {
     let (client, other) = (session(url).await, session(url).await);
     fresh_table(&client, "whole", "id int primary key, v int").await;
@@ -609,7 +608,7 @@ pub async fn a_statement_that_takes_too_long_is_cancelled(url: &str) {
     run(&client, "SET statement_timeout = 0").await;
 }
 
-/// The same while its rows are on their way, to a client that takes them slowly.
+/// `statement_timeout` also applies while rows are being sent to a slow client.
 pub async fn a_statement_is_cancelled_while_its_rows_are_sent(url: &str) {
     let url = Url::parse(url).expect("a URL");
     let mut client = WireClient::connect(&url).await.expect("the server answers");
@@ -635,7 +634,7 @@ pub async fn a_statement_is_cancelled_while_its_rows_are_sent(url: &str) {
     assert!(error.contains("57014"), "{error}");
 }
 
-/// What a client still sends when a `COPY` has failed is no mistake.
+/// Data that a client sends after a `COPY` has failed is ignored.
 pub async fn stray_copy_messages_are_ignored(url: &str) {
     let url = Url::parse(url).expect("a URL");
     let mut client = WireClient::connect(&url).await.expect("the server answers");
@@ -649,7 +648,7 @@ pub async fn stray_copy_messages_are_ignored(url: &str) {
     }
 }
 
-/// What pools send when a connection comes back to them.
+/// The statements that pools send when a connection is returned to them.
 pub async fn sessions_are_reset(url: &str) {
     let client = session(url).await;
     for reset in [

@@ -1,8 +1,8 @@
 //! Random and mutated wire messages and SQL texts, thrown at a server that must survive them.
 //!
-//! Everything that is sent is drawn from a seed, each connection's rubbish by itself, so that
-//! several can be at it at a time. Nothing is asked of the answers; afterwards, and every now and
-//! then, a well-behaved client must get a right answer.
+//! All input is drawn from a seed, separately for each connection, so that several connections can
+//! run at once. The replies are not checked; periodically and at the end, a well-behaved client
+//! must get a right answer.
 
 use std::io;
 use std::time::Duration;
@@ -22,14 +22,14 @@ const MESSAGES_PER_CONNECTION: usize = 20;
 /// Connections at a time.
 const CONNECTIONS_AT_ONCE: usize = 8;
 
-/// How long an answer is waited for. A server that says nothing waits itself, for the rest of a
-/// message whose length was mutated; what else the connection sends is then sent without waiting.
+/// How long to wait for a reply. A silent server is waiting for the rest of a message whose length
+/// was mutated; the connection then sends its remaining messages without waiting.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(300);
 
 /// How long a well-behaved client waits for its answer.
 const HEALTH_LIMIT: Duration = Duration::from_secs(20);
 
-/// Connections between two looks at the server's health.
+/// Connections between two health checks.
 const CONNECTIONS_PER_LOOK: usize = 25;
 
 /// A random body is at most this long.
@@ -56,7 +56,7 @@ const NASTY: [&str; 14] = [
     "VALUES (1), (2, 3)",
 ];
 
-/// What can be put around an expression again and again.
+/// Wrappers that can be nested around an expression.
 const NESTS: [(&str, &str); 9] = [
     ("(", ")"),
     ("- ", ""),
@@ -98,12 +98,12 @@ pub async fn run(url: &str, seed: u64, count: usize, corpus: &[String]) -> io::R
     Ok(sent)
 }
 
-/// The chance of one connection.
+/// The random number generator of one connection.
 fn rng_of(seed: u64, connection: usize) -> StdRng {
     StdRng::seed_from_u64(seed ^ (connection as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-/// One connection's worth; how many messages were made.
+/// Sends the messages of one connection; returns how many were generated.
 async fn torment(url: &Url, mut rng: StdRng, corpus: &[String]) -> usize {
     let rng = &mut rng;
     if rng.random_ratio(1, 8) {
@@ -158,7 +158,7 @@ fn start_up_rubbish(rng: &mut StdRng) -> Vec<u8> {
     let body = random_bytes(rng);
     let mut head = Vec::new();
     match rng.random_range(0..4) {
-        // A length that lies.
+        // A wrong length.
         0 => head.extend(rng.random::<i32>().to_be_bytes()),
         // A right length, and any protocol version.
         1 => head.extend((body.len() as i32 + 4).to_be_bytes()),
@@ -283,7 +283,7 @@ fn random_bytes(rng: &mut StdRng) -> Vec<u8> {
     (0..length).map(|_| rng.random()).collect()
 }
 
-/// The statements of the sqllogictest files that end by themselves however they are mutated.
+/// The statements of the sqllogictest files that terminate however they are mutated.
 pub fn corpus() -> io::Result<Vec<String>> {
     let mut statements = Vec::new();
     for path in crate::slt::files()? {

@@ -1,6 +1,6 @@
 //! A PostgreSQL server of our own, in a temporary folder on a free port.
 //!
-//! It is the judge of what SQL means: the same files run against it and against Quorate.
+//! PostgreSQL defines the expected results: the same files run against it and against Quorate.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -15,10 +15,10 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 /// How long a fast shutdown may take before the server is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
-/// What letters are, as Quorate has it, too; strings are ordered by their bytes.
+/// The character classes that Quorate uses, too; strings are ordered by their bytes.
 const LOCALE: &str = "C.UTF-8";
 
-/// Ports tried before giving up: another process may take one between our look and the start.
+/// Ports tried before giving up: another process may take a free port before the server binds it.
 const PORT_ATTEMPTS: usize = 5;
 
 /// A running server; stopped and its folder removed when dropped.
@@ -29,7 +29,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Starts a server, or returns `None`, saying so loudly, where PostgreSQL 15 is not installed.
+    /// Starts a server. Prints a message and returns `None` if PostgreSQL 15 is not installed.
     ///
     /// Where `CI` is set a missing PostgreSQL is an error.
     pub fn start() -> io::Result<Option<Postgres>> {
@@ -71,7 +71,7 @@ impl Drop for Postgres {
         let deadline = Instant::now() + STOP_LIMIT;
         while matches!(self.server.try_wait(), Ok(None)) {
             if Instant::now() > deadline {
-                // Its children notice and exit by themselves.
+                // The server's children notice and exit by themselves.
                 self.server.kill().ok();
                 self.server.wait().ok();
                 return;
@@ -81,7 +81,6 @@ impl Drop for Postgres {
     }
 }
 
-/// The folder of `initdb` and `postgres`.
 /// One of PostgreSQL's programs, if it is installed.
 pub fn program(name: &str) -> Option<PathBuf> {
     let installed = programs().map(|folder| folder.join(name)).filter(|program| program.exists());
@@ -89,6 +88,7 @@ pub fn program(name: &str) -> Option<PathBuf> {
     installed.or_else(|| Some(PathBuf::from("/usr/bin").join(name)).filter(|own| own.exists()))
 }
 
+/// The folder of `initdb` and `postgres`.
 fn programs() -> Option<PathBuf> {
     if let Some(folder) = std::env::var_os("POSTGRES_BIN") {
         return Some(folder.into());
@@ -159,7 +159,7 @@ fn serve(
         .spawn()
 }
 
-/// True once the server says that it is ready; false if it exited first.
+/// Returns true when the server is ready, and false if it exits or times out first.
 fn wait_until_ready(server: &mut Child, data: &Path) -> io::Result<bool> {
     let deadline = Instant::now() + START_LIMIT;
     while Instant::now() < deadline {

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How often a condition is looked at while waiting for it.
+/// How often a wait checks its condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Sends a signal, by name without `SIG`, to one process; false if it is gone.
@@ -15,7 +15,7 @@ pub fn signal(pid: u32, name: &str) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Lets a moment pass between two looks at a condition.
+/// Sleeps between two checks of a condition.
 pub fn pause() {
     std::thread::sleep(POLL_INTERVAL);
 }
@@ -29,7 +29,7 @@ pub fn wait_until(what: &str, limit: Duration, mut condition: impl FnMut() -> bo
     }
 }
 
-/// The same for a condition that awaits; one that hangs is given up at the limit too.
+/// Like [`wait_until`], for an async condition. The limit also ends a condition that hangs.
 pub async fn wait_until_async<F>(what: &str, limit: Duration, mut condition: F)
 where
     F: AsyncFnMut() -> bool,

@@ -1,9 +1,9 @@
 //! sqllogictest files, run the same way against PostgreSQL and against Quorate.
 //!
-//! The expected results come from PostgreSQL; `UPDATE_GOLDENFILES=1` asks it again. Each file runs
-//! three times: through the simple protocol, through the extended one with text values, and with
-//! binary values. Column types are compared too, by the letters of [`PgColumn`]; of an error only
-//! the SQLSTATE is.
+//! The expected results come from PostgreSQL; `UPDATE_GOLDENFILES=1` regenerates them. Each file
+//! runs three times: through the simple protocol, through the extended one with text values, and
+//! with binary values. Column types are compared too, by the letters of [`PgColumn`]. For an error
+//! only the SQLSTATE is compared.
 //!
 //! One line of a file is one row, its values separated by `|`. SQL NULL is `NULL`; a value that is
 //! empty, has spaces at its ends or would read as something else stands in single quotes; a line
@@ -74,10 +74,10 @@ impl ColumnType for PgColumn {
     }
 }
 
-/// What a statement ended with when not with a result.
+/// Why a statement returned no result.
 #[derive(Debug, thiserror::Error)]
 pub enum SltError {
-    /// The server refused it.
+    /// The server returned an error.
     #[error("{sqlstate} {message}")]
     Server {
         /// SQLSTATE.
@@ -88,7 +88,7 @@ pub enum SltError {
     /// The connection broke, or bytes arrived that make no sense.
     #[error("connection: {0}")]
     Connection(#[from] io::Error),
-    /// The server kept silent.
+    /// The server did not answer in time.
     #[error("no answer within {STATEMENT_LIMIT:?}")]
     Hung,
 }
@@ -211,7 +211,7 @@ fn name_of(path: &Path) -> String {
     path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-/// What running the files found.
+/// The result of running the files.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Records run.
@@ -243,7 +243,7 @@ impl Outcome {
 /// carries no session time zone, so only text can show it.
 const TEXT_ONLY: &str = "# text only";
 
-/// Runs every file in every mode against the server at `url` and says what failed.
+/// Runs every file in every mode against the server at `url` and returns the failures.
 ///
 /// `engine_name` (`postgresql` or `quorate`) is what `onlyif` and `skipif` look at. The database
 /// should be empty: a file's tables are dropped before and after it.
@@ -303,7 +303,7 @@ pub async fn run_file(
             let told = error.kind().display(false).to_string();
             breaks += usize::from(is_break(&error.kind()));
             let failure = format!("{place} ({mode:?})\n{told}");
-            // At once: a run that is cut short should have said what it found.
+            // Printed at once, in case the run is interrupted.
             eprintln!("{failure}");
             failures.push(failure);
             if breaks == BREAKS_MAX {
@@ -436,7 +436,7 @@ fn rewritten(
     };
     let anything_goes = matches!(record, Record::Statement { expected: StatementExpect::Ok, .. });
     Ok(match output {
-        // `statement ok` stays: whoever wrote it does not care about the rows.
+        // `statement ok` stays: its author does not care about the rows.
         RecordOutput::Query { error: None, .. } if anything_goes => record.clone(),
         RecordOutput::Query { error: None, types, rows } => {
             let results = rows.iter().map(|row| row.join("|")).collect();

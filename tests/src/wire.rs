@@ -105,7 +105,7 @@ impl ServerError {
     }
 }
 
-/// Everything a server said about one statement (the last one, if the text held several).
+/// The server's whole reply to one statement (the last one, if the text held several).
 #[derive(Clone, Debug, Default)]
 pub struct Reply {
     /// Types of the parameters, if a prepared statement was described.

@@ -22,7 +22,7 @@ async fn one_session_at_a_time_has_a_lock() {
     let one = bank::connect(&database.url(0)).await.expect("it answers");
     let other = bank::connect(&database.url(1)).await.expect("it answers");
 
-    // As often as it was got it must be given up.
+    // A lock must be released as often as it was acquired.
     one.batch_execute("SELECT pg_advisory_lock(5); SELECT pg_advisory_lock(5)")
         .await
         .expect("free");
@@ -31,7 +31,7 @@ async fn one_session_at_a_time_has_a_lock() {
     assert!(ask(&one, "SELECT pg_advisory_unlock(5)").await);
     assert!(!ask(&other, "SELECT pg_try_advisory_lock(5)").await);
 
-    // Who waits can be stopped, and gets it in the end.
+    // Timeouts end a wait; without them the waiter gets the lock.
     let stopped = "SET statement_timeout = 300; SELECT pg_advisory_lock(6), pg_advisory_lock(5)";
     let stopped = other.batch_execute(stopped).await.expect_err("it is held");
     assert_eq!(sqlstate(&stopped), "57014");
@@ -50,7 +50,7 @@ async fn one_session_at_a_time_has_a_lock() {
     assert!(ask(&one, "SELECT pg_try_advisory_lock_shared(5)").await);
     assert!(ask(&other, "SELECT pg_try_advisory_lock_shared(5)").await);
 
-    // One of a transaction ends with it.
+    // A transaction's lock ends with the transaction.
     one.batch_execute("BEGIN; SELECT pg_advisory_xact_lock(7)").await.expect("free");
     assert!(!ask(&other, "SELECT pg_try_advisory_xact_lock(7)").await);
     one.batch_execute("COMMIT").await.expect("committed");
@@ -59,12 +59,12 @@ async fn one_session_at_a_time_has_a_lock() {
     })
     .await;
 
-    // Rows and advisory locks can make one circle.
+    // Row locks and advisory locks can form one deadlock.
     let make = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
     one.batch_execute(make).await.expect("made");
     one.batch_execute("BEGIN; SELECT * FROM t FOR UPDATE").await.expect("locked");
     other.batch_execute("BEGIN; SELECT pg_advisory_xact_lock(8)").await.expect("free");
-    // The victim hears of it, or is run again when the other is done.
+    // The victim receives 40P01, or is retried when the other session is done.
     let ends = async |client: &Client, sql: &str| {
         let done = client.batch_execute(sql).await;
         client.batch_execute("ROLLBACK").await.expect("over");
@@ -79,7 +79,7 @@ async fn one_session_at_a_time_has_a_lock() {
     );
     assert_eq!((first, second), (Ok(()), Ok(())));
 
-    // All that a session has ends with it.
+    // A session's locks end with the session.
     one.batch_execute("SELECT pg_advisory_lock(9)").await.expect("free");
     assert!(!ask(&other, "SELECT pg_try_advisory_lock(9)").await);
     drop(one);
@@ -93,13 +93,13 @@ async fn one_session_at_a_time_has_a_lock() {
 async fn a_lock_outlives_the_node_that_keeps_it() {
     let _permit = permit::light().await;
     let mut cluster = Cluster::three().await;
-    // One of them leads the range that the locks belong to.
+    // One of the three victims leads the range that holds the locks.
     for (victim, at) in [(0, [1, 2]), (1, [2, 0]), (2, [0, 1])] {
         let holder = bank::connect(&cluster.url(at[0])).await.expect("it answers");
         let other = bank::connect(&cluster.url(at[1])).await.expect("it answers");
         holder.batch_execute("SELECT pg_advisory_lock(1)").await.expect("it is free");
         cluster.kill(victim);
-        // A new leader gives nobody else a lock before the holder could say that it has one.
+        // A new leader grants no locks until the holders have had time to register theirs.
         other.batch_execute("SELECT pg_advisory_lock(2)").await.expect("it is free in the end");
         assert!(!ask(&other, "SELECT pg_try_advisory_lock(1)").await, "victim {victim}");
         assert!(ask(&holder, "SELECT pg_advisory_unlock(1)").await);

@@ -1,5 +1,5 @@
-//! The anomaly scripts against a cluster and against PostgreSQL; `docs/isolation.md` says what they
-//! showed.
+//! The anomaly scripts against a cluster and against PostgreSQL, compared with the table in
+//! `docs/isolation.md`.
 
 use quorate_tests::anomalies::{self, Engine, Findings, Script, Server, Table};
 use quorate_tests::cluster::Cluster;
@@ -7,7 +7,7 @@ use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::root;
 
-/// Fewer scenarios than this, each level counted, and files were lost.
+/// Fewer runs than this (scenarios times levels) mean that files were lost.
 const RUNS_MIN: usize = 60;
 
 fn page() -> String {

@@ -1,4 +1,4 @@
-//! Backups of a cluster that works, restored by another one.
+//! Backups of a cluster under load, restored by another cluster.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -18,8 +18,7 @@ async fn transfers(client: &Client) -> BTreeSet<i64> {
     rows.iter().map(|row| row.get(0)).collect()
 }
 
-/// Rule Z1: the backup has all that was acknowledged before it, and of each transfer all or
-/// nothing.
+/// Rule Z1: a backup has every transfer acknowledged before it began, and no partial transfer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bank_at_work_is_backed_up_and_restored_by_another_cluster() {
     let _permit = permit::busy().await;
@@ -37,7 +36,7 @@ async fn a_bank_at_work_is_backed_up_and_restored_by_another_cluster() {
     bank.wait_for_commits(1, PATIENCE).await;
     assert!(bank.stop().await.wrong_sums.is_empty());
     assert!(done.get::<_, i64>("rows") >= ACCOUNTS + before.len() as i64 && written > 0);
-    // What was changed since, and both of them tried.
+    // An incremental backup, then a drill of both backups.
     let before = transfers(&client).await;
     let latest = format!("BACKUP INTO LATEST IN {url}");
     client.query_one(&latest, &[]).await.expect("the changes are backed up");
@@ -57,12 +56,12 @@ async fn a_bank_at_work_is_backed_up_and_restored_by_another_cluster() {
     let balances = "SELECT sum(balance)::int8 FROM account";
     let sum: i64 = client.query_one(balances, &[]).await.expect("it is read").get(0);
     assert_eq!(sum, ACCOUNTS * 1_000);
-    // Each balance is what the transfers that came along make of it.
+    // Each balance matches the restored ledger.
     let after = bank::audit_balances(to.url(), ACCOUNTS, &History::default()).await;
     assert!(after.is_superset(&before), "acknowledged transfers are missing");
     let taken = client.batch_execute(&restore).await.expect_err("its names are taken");
     assert_eq!(sqlstate(&taken), "42P07");
-    // It goes on where the other one was.
+    // The restored cluster accepts new transfers.
     let bank = Bank::run(&[to.url().to_owned()], ACCOUNTS, 2, 2);
     bank.wait_for_commits(10, PATIENCE).await;
     assert!(bank.stop().await.wrong_sums.is_empty());

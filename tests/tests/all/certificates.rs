@@ -129,7 +129,8 @@ fn all_files_are_made_when_nobody_reads_the_output() {
 async fn no_user_passes_as_a_node() {
     let _permit = permit::light().await;
     let cluster = one_node(certs()).await;
-    // What `cert create --user node` used to make, under the name that `admin` looks for.
+    // The certificate that `cert create --user node` used to make, under the file name that `admin`
+    // reads.
     let folder = own_folder();
     let mut params = CertificateParams::default();
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -144,7 +145,7 @@ async fn no_user_passes_as_a_node() {
     let refused = Certs::of_node(folder.path()).err().expect("no node starts with it");
     assert!(refused.to_string().contains("a user's certificate"), "{refused}");
 
-    // The first user may ask for the status, and nothing else that nodes ask each other.
+    // The first user may ask for the status, but may make no other call between nodes.
     let first = Arc::new(Certs::of_user(certs(), "quorate").expect("its certificate"));
     let addr = cluster.rpc_addr(0).to_owned();
     let connector = tower::service_fn(move |_| {

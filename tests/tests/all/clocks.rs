@@ -1,4 +1,4 @@
-//! A real node whose wall clock jumps: it gives its leads up, says so, and the others go on.
+//! A real node whose wall clock jumps gives up its leads and reports the offset; the others go on.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +11,7 @@ use quorate_tests::process::wait_until_async;
 
 /// How long anything may take.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a client of the node may wait for the word that its clock is off.
+/// How long it may take until the node's clients receive the clock error.
 const ERROR_LIMIT: Duration = Duration::from_secs(10);
 /// The node whose clock jumps.
 const VICTIM: usize = 2;
@@ -20,7 +20,7 @@ fn shift(file: &Path, ms: i64) {
     std::fs::write(file, ms.to_string()).expect("the file can be written");
 }
 
-/// Three nodes; where the last one reads how wrong its clock is.
+/// Three nodes, and the file from which the last one reads the offset of its clock.
 async fn three_nodes(folder: &Path) -> (Cluster, PathBuf) {
     let plain = Options { nodes: 1, ..Options::default() };
     let mut cluster = Cluster::start(plain.clone()).await;

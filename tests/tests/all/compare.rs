@@ -1,4 +1,4 @@
-//! Generated statements, asked PostgreSQL and a demo cluster.
+//! Generated statements, run on PostgreSQL and on a demo cluster.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
 
-/// Differences that fail the test. Others are printed: some of them are still found in any minute.
+/// Differences that fail the test. Other kinds are only printed, because any run still finds some.
 /// The list only grows, in the order of [`Kind`].
 const FORBIDDEN: &[Kind] = &[Kind::Broken, Kind::Rows, Kind::Internal];
 
-/// A seed that always runs, so that a difference is seen by whoever causes it.
+/// A fixed seed, so that a change that causes a difference fails its own test run.
 const SEED: u64 = 18;
 
 /// How long each seed runs.
@@ -45,8 +45,8 @@ async fn generated_statements_are_compared_with_postgresql() {
         let report = run(setup).await.expect("both servers answer");
         println!("{}seed {seed}, {}", report.overview(), report.summary());
         assert!(report.statements >= STATEMENTS_MIN, "only {}", report.summary());
-        // On a busy machine a slow statement looks like one that hangs: what a fresh seed finds is
-        // printed, and fails the test once its seed is the fixed one.
+        // On a busy machine a slow statement looks like a hang, so the findings of a fresh seed are
+        // only printed.
         if seed == SEED {
             assert_eq!(report.count_of(FORBIDDEN), 0, "seed {seed}:\n{}", report.scripts());
         }

@@ -1,5 +1,5 @@
-//! Data that earlier releases have written opens whole: `tests/compat` has a folder of each format
-//! (`docs/storage-format.md`), with questions and the answers that were right then.
+//! Data of earlier releases opens without loss: `tests/compat` has a data folder of each format
+//! (`docs/storage-format.md`), with queries and their results.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -47,7 +47,7 @@ fn opens_and_answers(format: &Path) {
     assert!(demo.terminate().success());
 }
 
-/// The lines with errors, without the name of the program, or all that do not belong to one.
+/// The lines of errors, without the program's name, or else all other lines.
 fn lines(text: &str, errors: bool) -> Vec<&str> {
     let of_error = |line: &&str| {
         ["ERROR: ", "DETAIL: ", "LINE "].iter().any(|word| line.contains(word))

@@ -14,7 +14,7 @@ use tokio_postgres::{Client, Error};
 
 /// Bytes of one row of the large table.
 const WIDE: usize = 60_000;
-/// More than a transaction can have.
+/// Rows that exceed the size limit of a transaction.
 const MANY: i64 = 1_100;
 
 async fn copy(client: &Client, sql: &str, pieces: Vec<String>) -> Result<u64, Error> {
@@ -47,7 +47,7 @@ async fn files_go_in_and_out() {
     assert_eq!(csv, "1,a\n2,\n3,x\ty\n");
     assert_eq!(file(&client, "COPY t TO STDOUT").await, "1\ta\n2\t\\N\n3\tx\\ty\n");
 
-    // A row that cannot be: nothing of the file stays, and the session goes on.
+    // After an invalid row nothing of the file stays, and the session goes on.
     for (lines, state) in [("4\tb\n1\tc\n", "23505"), ("4\tb\nx\tc\n", "22P02"), ("4\n", "22P04")] {
         let wrong = copy(&client, "COPY t FROM STDIN", vec![lines.into()]).await.expect_err(lines);
         assert_eq!(sqlstate(&wrong), state);
@@ -64,7 +64,7 @@ async fn files_go_in_and_out() {
         assert!(wrong.as_db_error().and_then(|e| e.hint()).expect(lines).contains(hint));
     }
 
-    // Given up by the client.
+    // The client aborts the copy.
     {
         let sink = client.copy_in::<_, Bytes>("COPY t FROM STDIN").await.expect("begun");
         let mut sink = pin!(sink);
@@ -92,7 +92,7 @@ async fn files_go_in_and_out() {
     assert_eq!(count(&client, "t").await, 5);
 }
 
-/// Rows with ids from this one on.
+/// Rows with consecutive ids, starting at `from`.
 fn wide(from: i64, rows: i64) -> Vec<String> {
     let row = |id| format!("{id}\t{}\n", "x".repeat(WIDE));
     (from..from + rows).map(row).collect()
@@ -121,7 +121,7 @@ async fn more_than_a_transaction_can_have_is_copied_whole_or_not_at_all() {
     assert_eq!(count(&other, "t").await, MANY + 1);
     client.batch_execute("INSERT INTO t VALUES (-1, 'free again')").await.expect("written");
 
-    // Into what a block has made, and a table of a query.
+    // Into a table truncated in the same block; then `CREATE TABLE AS`.
     client.batch_execute("BEGIN; TRUNCATE t").await.expect("emptied");
     copy(&client, "COPY t FROM STDIN", wide(1, MANY)).await.expect("copied");
     assert_eq!(count(&client, "t").await, MANY);
@@ -131,7 +131,8 @@ async fn more_than_a_transaction_can_have_is_copied_whole_or_not_at_all() {
     client.batch_execute("CREATE TABLE u AS SELECT * FROM t").await.expect("made");
     assert_eq!(count(&other, "u").await, MANY + 2);
 
-    // Into an empty table from before the block, as drivers do it that always begin one.
+    // Into an empty table created before the block, as with drivers that always begin a
+    // transaction.
     client.batch_execute("TRUNCATE t").await.expect("emptied");
     client.batch_execute("BEGIN; INSERT INTO t VALUES (0, 'own')").await.expect("written");
     copy(&client, "COPY t FROM STDIN", wide(1, MANY)).await.expect("copied");

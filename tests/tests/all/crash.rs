@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const ACCOUNTS: i64 = 40;
 const CLIENTS: usize = 6;
 
-/// Stops the clients and holds what they were told against what is stored.
+/// Stops the clients and compares the outcomes they received with the stored data.
 pub async fn audited(cluster: &Cluster, bank: Bank, node: usize) -> bank::History {
     let (accounts, history) = (bank.accounts(), bank.stop().await);
     bank::audit(&cluster.url(node), accounts, &history).await;
@@ -79,8 +79,8 @@ async fn all_nodes_are_killed_at_once_and_everything_acknowledged_is_there() {
     audited(&cluster, bank, 2).await;
 }
 
-/// The gateway of every transfer is killed again and again in the middle of many-range commits;
-/// somebody else must bring each to an end, and never to half an end.
+/// The gateway of all transfers is killed repeatedly during commits over several ranges. Other
+/// nodes must commit or abort each of them atomically.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_killed_in_the_middle_of_a_commit_leaves_no_lock_and_no_half() {
     let _permit = permit::busy().await;
@@ -126,7 +126,7 @@ async fn a_frozen_leader_wakes_up_and_answers_nothing_stale() {
         assert!(pause < PATIENCE);
         bank.wait_for_commits(30, PATIENCE).await;
     }
-    // The auditor asked the woken leaders too: every sum it saw was right.
+    // The auditor also read through the thawed leaders, and every sum was right.
     audited(&cluster, bank, 0).await;
 }
 
@@ -140,7 +140,7 @@ async fn a_replica_that_was_away_for_long_catches_up_and_can_carry_the_data() {
         .await
         .expect("made");
     cluster.kill(2);
-    // Enough that the log it would need is gone: only a snapshot helps.
+    // Enough data to truncate the log that the node needs, so that it must get a snapshot.
     let filler = "x".repeat(1_000);
     for block in 0..200 {
         let rows: Vec<String> =
@@ -176,10 +176,10 @@ async fn without_a_majority_nothing_is_answered_wrongly_and_it_heals() {
     bank.wait_for_commits(30, PATIENCE).await;
     cluster.kill(1);
     cluster.kill(2);
-    // What was under way may still be acknowledged; after that, nothing.
+    // Commits in flight may still be acknowledged, but no later ones.
     let lone = cluster::status(cluster.rpc_addr(0)).await;
     assert!(lone.is_ok(), "a node without a majority still says how it is");
-    // Who asks is told so, long before the usual patience is over.
+    // A client receives this error long before the usual timeout.
     let told = match bank::connect(&cluster.url(0)).await {
         Ok(client) => client.batch_execute("SELECT * FROM account").await,
         Err(error) => Err(error),

@@ -1,5 +1,5 @@
-//! What a disk does to a stopped node's Raft log: the node serves everything it acknowledged, or
-//! refuses to start and says which file is damaged.
+//! Damage to a stopped node's Raft log: the node serves everything it acknowledged, or refuses to
+//! start and names the damaged file.
 
 use std::path::{Path, PathBuf};
 

@@ -13,7 +13,7 @@ use quorate_tests::process::wait_until_async;
 /// Size of the disk.
 const DISK_BYTES: u64 = 512 << 20;
 
-/// What the node keeps free.
+/// The bytes that the node keeps free.
 const RESERVE_BYTES: u64 = 128 << 20;
 
 /// How long the node may take to notice.
@@ -26,7 +26,7 @@ struct Disk {
 }
 
 impl Disk {
-    /// `None`, saying so, where this process may not mount.
+    /// Returns `None`, with a message, if this process may not mount.
     fn mount() -> Option<Disk> {
         let folder = tempfile::tempdir().expect("a temporary folder can be made");
         let path = folder.path().join("disk");
@@ -101,7 +101,7 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     client.batch_execute("DELETE FROM full WHERE id = 1").await.expect("a delete makes room");
     assert!(disk.free() > 0, "the reserve is gone");
 
-    // Even killed and started again on the full disk it serves reads.
+    // The node serves reads even after a kill and a restart on the full disk.
     cluster.kill(0);
     cluster.restart(0);
     let client = bank::connect(&cluster.url(0)).await.expect("the server answers");
@@ -139,7 +139,7 @@ async fn a_follower_below_its_reserve_says_so_while_the_cluster_takes_writes() {
     let third = bank::connect(&cluster.url(2)).await.expect("the full node serves clients");
     third.batch_execute("INSERT INTO t VALUES (0)").await.expect("other nodes store the row");
 
-    // With room it catches up, and can then stand in for another node.
+    // With free space the node catches up, and can then replace another node in the majority.
     assert!(cluster.terminate(2).success());
     cluster.restart_with(2, with_reserve(1 << 20));
     wait_until_async("it is up", PATIENCE, async || state_of_third(&client).await == "up").await;

@@ -1,5 +1,5 @@
-//! Nodes that are told to stop (SIGTERM) while clients work: what is open may end, nothing is left
-//! for others to wait for, and nobody can hold them up.
+//! SIGTERM while clients work: open transactions may finish, no locks remain, and no client can
+//! delay the shutdown.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn run(client: &mut WireClient, sql: &str) {
     assert_eq!(reply.error, None, "{sql}");
 }
 
-/// Sends a statement without waiting for what it says.
+/// Sends a statement without waiting for the reply.
 async fn send(client: &mut WireClient, sql: &str) {
     client.send(&message(b'Q', |body| put_cstr(body, sql))).await.expect("it is sent");
 }
@@ -43,7 +43,7 @@ async fn is_told_to_go(client: &mut WireClient) -> bool {
     fields.contains(&b"SFATAL".as_slice()) && fields.contains(&b"C57P01".as_slice())
 }
 
-/// SIGTERM; returns when nobody is let in any more.
+/// Sends SIGTERM and waits until the node refuses new connections.
 async fn told_to_stop(cluster: &Cluster, node: usize) {
     assert!(signal(cluster.pid(node), "TERM"));
     wait_until_async("new clients are told that the node stops", PATIENCE, async || {
@@ -79,7 +79,7 @@ async fn an_open_transaction_may_end_and_an_idle_one_leaves_no_lock() {
     }
     assert!(cluster.terminate(2).success(), "it ends by itself");
 
-    // Nothing waits for the dead: their locks were given up.
+    // The stopped node has released the locks of its sessions.
     let locks = other.query("SHOW LOCKS", &[]).await.expect("node 1 answers");
     let locks: Vec<String> = locks.iter().map(|row| format!("{row:?}")).collect();
     assert_eq!(locks, Vec::<String>::new());
@@ -95,15 +95,15 @@ async fn nobody_holds_up_a_node_that_stops() {
     let (here, there) = (cluster.url(2), cluster.url(0));
     let mut holds = wire(&there).await;
     run(&mut holds, "BEGIN; UPDATE t SET v = 1 WHERE k = 1").await;
-    // One waits for a row that nobody gives it,
+    // The first client waits for a row lock that is never released.
     let mut waits = wire(&here).await;
     run(&mut waits, "BEGIN; UPDATE t SET v = 1 WHERE k = 2").await;
     send(&mut waits, "UPDATE t SET v = 1 WHERE k = 1").await;
-    // one has a row and does not read what it has asked for,
+    // The second holds a row lock and does not read its result.
     let mut deaf = wire(&here).await;
     run(&mut deaf, "BEGIN; UPDATE t SET v = 1 WHERE k = 3").await;
     send(&mut deaf, "SELECT repeat('x', 1000) FROM generate_series(1, 10000000)").await;
-    // and one says nothing at all.
+    // The third connects and sends nothing.
     let url = Url::parse(&here).expect("a cluster's URL");
     let _mute = WireClient::open(&url).await.expect("the node listens");
     let other = connect(&there).await.expect("node 1 answers");

@@ -1,5 +1,5 @@
-//! `pg_dump` and `psql`, as PostgreSQL ships them: what one database has goes to another, and from
-//! PostgreSQL to Quorate and back.
+//! Unmodified `pg_dump` and `psql`: a database is copied to another one, and to PostgreSQL and
+//! back.
 
 use std::path::Path;
 use std::process::Command;
@@ -41,7 +41,7 @@ const SHOP: &str = "
     SELECT nextval('orders');
     ";
 
-/// What a dump has, without the lines that are new each time.
+/// A dump, without the lines that differ in each run.
 pub fn dump(pg_dump: &Path, url: &str) -> String {
     let done = Command::new(pg_dump).arg(url).output().expect("pg_dump starts");
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
@@ -80,7 +80,8 @@ async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
 
     let first = dump(&pg_dump, &own);
     restore(&psql, &of("copied"), &first);
-    // The parser writes conditions a little otherwise; what is dumped again stays as it is.
+    // Conditions are printed slightly differently after a restore, so only the lengths are
+    // compared.
     let copied = dump(&pg_dump, &of("copied"));
     assert_eq!(copied.lines().count(), first.lines().count());
 

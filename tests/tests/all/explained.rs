@@ -1,4 +1,4 @@
-//! What those are told who lost: of which row, against whom, and after how long.
+//! Errors and reports about conflicts name the row, the other transaction and the time waited.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn shown(client: &Client, report: &str) -> Vec<SimpleQueryRow> {
     rows.collect()
 }
 
-/// Whether anybody waits for a row.
+/// Whether any transaction waits for a row lock.
 async fn somebody_waits(client: &Client) -> bool {
     shown(client, "SHOW LOCKS").await.iter().any(|row| row.get("state") == Some("waits"))
 }
@@ -73,7 +73,7 @@ async fn who_lost_is_told_the_row_and_against_whom() {
     let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
     let row = "Key (id)=(1) of table \"t\"";
 
-    // A wait that a time ends.
+    // A timeout ends the wait.
     one.batch_execute("BEGIN; UPDATE t SET v = 11 WHERE id = 1").await.expect("locked");
     other.batch_execute("SET statement_timeout = '3s'").await.expect("set");
     let error = refused(&other, "UPDATE t SET v = 12 WHERE id = 1").await;
@@ -81,7 +81,7 @@ async fn who_lost_is_told_the_row_and_against_whom() {
     one.batch_execute("ROLLBACK").await.expect("over");
     other.batch_execute("RESET statement_timeout").await.expect("set");
 
-    // The other was a statement of its own, that locked nothing.
+    // The winner was a single statement that took no row lock.
     one.batch_execute("SET quorate.repeat_transactions = off").await.expect("set");
     one.batch_execute("BEGIN; SELECT * FROM t").await.expect("read");
     other.batch_execute("UPDATE t SET v = 21 WHERE id = 1").await.expect("written");
@@ -89,7 +89,7 @@ async fn who_lost_is_told_the_row_and_against_whom() {
     assert_told(&error, "40001", &[row, "\"other\" of node 2", "SET v = 21"]);
     one.batch_execute("ROLLBACK").await.expect("over");
 
-    // What is named has written, not only locked.
+    // The error names the statement that wrote the row, not the one that locked it.
     one.batch_execute("BEGIN; SELECT * FROM t").await.expect("read");
     for text in ["BEGIN", "SELECT * FROM t WHERE id = 1 FOR UPDATE", "DELETE FROM t WHERE id = 1"] {
         other.batch_execute(text).await.expect(text);
@@ -185,7 +185,7 @@ async fn a_deferrable_transaction_waits_for_the_clock() {
     }
 }
 
-/// The younger one hears of it, with all who wait.
+/// The younger transaction receives the error, which lists every wait of the cycle.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_victim_of_a_deadlock_is_told_the_circle() {
     let database = Database::create().await;
@@ -208,7 +208,7 @@ async fn the_victim_of_a_deadlock_is_told_the_circle() {
     first.await.expect("it ends");
 }
 
-/// Whoever has gone holds nothing, also while it queues for more.
+/// A disconnected client loses its locks, even while it waits for another lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_is_gone_holds_nothing_while_it_waits() {
     let database = Database::create().await;
@@ -224,7 +224,7 @@ async fn a_client_that_is_gone_holds_nothing_while_it_waits() {
     wait_until_async("it waits", PATIENCE, async || somebody_waits(&other).await).await;
     connection.abort();
     assert!(connection.await.is_err_and(|e| e.is_cancelled()), "its socket is closed");
-    // The first is still open.
+    // The transaction of `one` is still open.
     other.batch_execute("UPDATE t SET v = 3 WHERE id = 3").await.expect("nobody holds it");
     assert!(waiting.await.expect("it ends").is_err());
     one.batch_execute("COMMIT").await.expect("written");

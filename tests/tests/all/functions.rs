@@ -54,7 +54,7 @@ fn by_syntax(name: &str) -> Option<String> {
     Some(format!("{name}{rest}"))
 }
 
-/// For each form that can be asked for, whether it is planned.
+/// For each form whose arguments can be written, whether Quorate plans the call.
 async fn planned(name: &str, theirs: &Client, ours: &Client) -> Vec<bool> {
     let plans = async |rest: String| ours.prepare(&format!("SELECT {rest}")).await.is_ok();
     if let Some(call) = by_syntax(name) {

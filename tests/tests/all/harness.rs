@@ -1,5 +1,4 @@
-//! The harness itself, tried on PostgreSQL: what the end-to-end tests ask of Quorate, PostgreSQL
-//! must give, or the question is wrong.
+//! The harness, run against PostgreSQL: a check that PostgreSQL fails is a wrong check.
 
 use std::time::{Duration, Instant};
 

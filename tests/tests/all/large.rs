@@ -4,12 +4,12 @@ use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::Cluster;
 use quorate_tests::permit;
 
-/// Times that a commit may be aborted because it took too long, as on a machine that is busy.
+/// How often a commit may abort by timeout, as happens on a busy machine.
 const TRIES_MAX: usize = 10;
 /// Enough that work which grows with the square of it takes minutes in a debug build.
 const ROWS: i64 = 40_000;
 
-/// Runs it until it is not told that it took too long and was undone, for which it may be repeated.
+/// Runs the statements, and retries them if the commit was aborted by a timeout.
 async fn in_time(client: &tokio_postgres::Client, text: &str) {
     for _ in 0..TRIES_MAX {
         match client.batch_execute(text).await {

@@ -1,4 +1,4 @@
-//! The past: read at any node, also while a leader is gone, as far back as its table says.
+//! `AS OF SYSTEM TIME`: reads at any node, without a leader, and within a table's `gc_window`.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ async fn followers_answer_for_the_past_and_go_on_when_the_leader_is_killed() {
     let lately = "SELECT sum(v) FROM t AS OF SYSTEM TIME follower_read_timestamp()";
     for client in &clients {
         wait_until_async("lately it is 32", PATIENCE, async || {
-            // At first there was no such table then.
+            // Fails until the timestamp is later than the creation of the table.
             one(client, lately).await.is_ok_and(|sum| sum == "32")
         })
         .await;
@@ -151,7 +151,7 @@ async fn a_table_says_how_far_back_it_can_be_read() {
     assert_eq!(read("61 minutes").await, outside(3600));
     client.batch_execute("ALTER TABLE t RESET (gc_window)").await.expect("reset");
     assert_eq!(one(&client, options).await.expect("shown"), "");
-    // That of the cluster, before any of its ranges has given up anything.
+    // The cluster's window applies, although no range has collected garbage yet.
     assert_starts(&read("9 minutes").await, younger);
     assert_eq!(read("11 minutes").await, outside(600));
     for (text, state) in [
@@ -175,7 +175,7 @@ fn assert_starts(text: &str, start: &str) {
     assert!(text.starts_with(start), "{text:?}");
 }
 
-/// Rows from before a `TRUNCATE` are not given as if there had been none.
+/// A read from before a `TRUNCATE` is refused, not answered with an empty table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_before_a_truncate_is_refused() {
     let database = Database::create().await;
@@ -193,8 +193,8 @@ async fn what_was_before_a_truncate_is_refused() {
     }
 }
 
-/// A block's `TRUNCATE` and `CREATE TABLE` count from its `COMMIT`: what lies between statement and
-/// commit is before them.
+/// `TRUNCATE` and `CREATE TABLE` in a block take effect at its `COMMIT`, so a timestamp between the
+/// statement and the commit is too old.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_before_the_commit_of_a_truncate_is_refused() {
     let database = Database::create().await;

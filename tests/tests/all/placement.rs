@@ -63,13 +63,13 @@ async fn nodes_leave_join_and_are_lost_while_clients_work() {
     bank::audit(&cluster.url(0), ACCOUNTS, &history).await;
 }
 
-/// Where ranges of the table begin, the first one aside.
+/// The start keys of the table's ranges, except the first.
 async fn cuts(client: &Client) -> Vec<String> {
     let ranges = client.query("SHOW RANGES FROM TABLE t", &[]).await.unwrap_or_default();
     ranges.iter().skip(1).filter_map(|range| range.get("start")).collect()
 }
 
-/// That somebody has cut them comes back with a backup.
+/// Manual split points survive backup and restore.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_ranges_are_merged_but_where_somebody_has_cut_them() {
     let _permit = permit::light().await;
@@ -139,7 +139,7 @@ async fn a_table_says_how_many_replicas_it_has_and_where() {
     .await;
 }
 
-/// Runs a statement; its warnings.
+/// Runs a statement and returns its warnings.
 fn warnings(url: &str, statement: &str) -> String {
     let mut shell = std::process::Command::new(cluster::binary());
     let output = shell.args(["sql", url, "-c", statement]).output().expect("the shell runs");
@@ -202,7 +202,7 @@ async fn all_nodes_may_have_other_addresses_when_they_come_back() {
     cluster.wait_until_replicated(PATIENCE).await;
 }
 
-/// The number of the newest job and the rows it has gone through, once it is in this state.
+/// Waits until the newest job is in this state; returns its id and the rows it has processed.
 async fn newest_job(client: &Client, state: &str) -> (i64, i64) {
     let mut found = None;
     wait_until_async(state, PATIENCE, async || {

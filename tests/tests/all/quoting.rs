@@ -1,5 +1,5 @@
 //! A literal or a name is always data. `quoting.sql` sends arbitrary ones through each kind of
-//! statement and stored definition, and PostgreSQL says what must come out.
+//! statement and stored definition, and the results must equal PostgreSQL's.
 
 use quorate_tests::bank;
 use quorate_tests::cluster::{Cluster, Options};

@@ -1,5 +1,5 @@
-//! Who gets in, and what each kind of client may reach: the table of `docs/security.md` is made
-//! here.
+//! Authentication, and what each kind of client may access. These tests check the table in
+//! `docs/security.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ pub(crate) fn closing() -> Vec<String> {
     vec![String::from("--certs-dir"), certs().display().to_string()]
 }
 
-/// A folder with a certificate of `from` alone, under the name of the first user's.
+/// A folder with only the certificate `from`, under the file name of the first user's.
 fn folder_with(from: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a folder");
     let copy = |file: &str, to: &str| {
@@ -53,7 +53,7 @@ fn folder_with(from: &str) -> tempfile::TempDir {
     folder
 }
 
-/// What the shell says.
+/// Runs a query with `quorate sql`; returns its output or its error.
 pub(crate) fn sql(url: &str, query: &str) -> Result<String, String> {
     let asked = Command::new(cluster::binary())
         .args(["sql", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", url, "-c", query])
@@ -121,7 +121,7 @@ pub(crate) async fn http_answer(addr: &str, path: &str, how: Shown<'_>) -> Optio
     Some(answer)
 }
 
-/// What a client shows of itself.
+/// The credentials that a client presents.
 #[derive(Clone, Copy)]
 pub(crate) enum Shown<'a> {
     Plain,

@@ -55,7 +55,7 @@ async fn sessions_are_seen_cancelled_and_ended() {
 
 type Heard = std::sync::mpsc::Receiver<(String, String)>;
 
-/// A client, and what it hears.
+/// A client, and the notifications that it receives.
 async fn listener(url: &str) -> (tokio_postgres::Client, Heard) {
     let (client, mut connection) =
         tokio_postgres::connect(url, tokio_postgres::NoTls).await.expect("it answers");

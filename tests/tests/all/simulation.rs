@@ -10,9 +10,9 @@ use quorate_tests::process::{signal, wait_until};
 use quorate_tests::sim::options::USAGE;
 use quorate_tests::sim::plants::{HARMLESS, PLANTS, Plant};
 
-/// How long things go wrong where a seed is compared with itself,
+/// Seconds of fault injection in the runs that check a trace.
 const SECONDS: &str = "15";
-/// and what must be among them.
+/// Faults that must occur when a seed is compared with itself.
 const FAULTS: [&str; 3] =
     ["ranges split all the time", "ranges are merged all the time", "syncs of m"];
 
@@ -50,7 +50,7 @@ async fn the_same_seed_gives_the_same_trace_twice() {
     assert_ne!(hash(&first), hash(&other));
 }
 
-/// S5: replicas that were left out for their full disks catch up, and nothing is lost.
+/// S5: replicas that fell behind because of full disks catch up, and nothing is lost.
 #[tokio::test]
 async fn full_disks_lose_nothing() {
     let _permit = permit::busy().await;
@@ -62,9 +62,9 @@ async fn full_disks_lose_nothing() {
     assert!(trace.contains("the disk of m"), "no disk ran full");
 }
 
-/// What a rule taken away is not found by: that something takes long, or a panic,
+/// Violations that do not count as finding a plant: delays and panics.
 const NO_HARM: [&str; 4] = [" is stuck", "waited too long", "does not answer", "panicked at"];
-/// unless Raft itself misses entries that were forgotten.
+/// The exception: for this plant, a panic of Raft about lost entries counts.
 const LOST_ENTRIES: (&str, &str) = ("log-without-sync", "raft_log.rs");
 
 fn shows_harm(plant: &Plant, violation: &str) -> bool {
@@ -171,7 +171,7 @@ fn a_simulator_that_is_told_to_stop_leaves_nothing_behind() {
         child.is_some()
     });
     let child = child.expect("it was waited for");
-    // As the process does when it first puts a snapshot together.
+    // The folder that the process creates when it first assembles a snapshot.
     std::fs::create_dir_all(folder.path().join(format!("quorate-sim-{child:010}")))
         .expect("a folder can be made");
 

@@ -11,7 +11,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 const ACCOUNTS: i64 = 20;
 
-/// Two-range transfers through every node, an audit, and whether every range has its replicas.
+/// Runs two-range transfers through every node, audits them, and checks every range's replicas.
 async fn works(cluster: &Cluster, replicas: usize) {
     bank::open(&cluster.url(0), ACCOUNTS, true).await;
     let nodes = cluster.urls().len();

@@ -4,7 +4,7 @@ use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::slt;
 
-/// Fewer records than this, and files were lost rather than fixed.
+/// Fewer records than this mean that files were lost.
 const RECORDS_MIN: usize = 1500;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

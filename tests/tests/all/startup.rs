@@ -1,4 +1,4 @@
-//! Starting, stopping and refusing to start: what `quorate start` says and how it exits.
+//! Starting, stopping and refusing to start: the messages and exit codes of `quorate start`.
 
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -9,15 +9,15 @@ use quorate_tests::cluster::{self, Cluster, Demo, Options, wait_for_exit};
 use quorate_tests::permit;
 use quorate_tests::process::{signal, wait_until};
 
-/// How long a node may take to find out that it cannot start.
+/// How long a node may take to refuse to start.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(60);
 
-/// Runs `quorate start` with these arguments, expecting it to refuse; what it says.
+/// Runs `quorate start` with these arguments, expects exit code 1, and returns the output.
 pub fn refusal(args: &[&str]) -> String {
     refusal_with(1, args)
 }
 
-/// The same with another exit code: 2 is for wrong settings.
+/// Like [`refusal`], with another exit code: 2 means wrong settings.
 fn refusal_with(code: i32, args: &[&str]) -> String {
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let log_path = folder.path().join("log");
@@ -142,7 +142,7 @@ fn a_taken_port_is_named() {
 
 #[test]
 fn an_unreachable_seed_is_named() {
-    // Nobody listens there, and the system cannot give the port to the node itself.
+    // The port is bound but does not listen, so the system cannot give it to the node itself.
     let unused = tokio::net::TcpSocket::new_v4().expect("a socket can be had");
     unused.bind(([127, 0, 0, 1], 0).into()).expect("a port can be had");
     let addr = unused.local_addr().expect("it has an address").to_string();
@@ -227,7 +227,7 @@ async fn another_clock_offset_than_the_clusters_is_refused_with_both_named() {
     let restarts = refusal_with(2, &[&["--data-dir", &data], &differs[..]].concat());
     for said in [joins, restarts] {
         assert!(said.contains("100ms") && said.contains("80ms"), "{said}");
-        // A log that a kill has cut off may be told of, too.
+        // The node may also log that the kill truncated its Raft log.
         let own = said.lines().filter(|line| line.starts_with("quorate: "));
         assert_eq!(own.count(), 1, "{said}");
     }

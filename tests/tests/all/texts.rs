@@ -36,7 +36,7 @@ async fn a_text_of_several_statements_is_one_transaction() {
     assert_eq!(count(client, "t").await, 0);
     client.batch_execute("INSERT INTO t VALUES (1, 'a')").await.expect("written");
 
-    // What it sets holds for it.
+    // `SET LOCAL` applies to the rest of the text.
     clients[1].batch_execute("BEGIN; SELECT 1 FROM t WHERE id = 1 FOR UPDATE").await.expect("held");
     let impatient = "SET LOCAL lock_timeout = '300ms'; UPDATE t SET u = 'b' WHERE id = 1";
     let answer = tokio::time::timeout(Duration::from_secs(60), refused(client, impatient)).await;
@@ -44,7 +44,7 @@ async fn a_text_of_several_statements_is_one_transaction() {
     clients[1].batch_execute("ROLLBACK").await.expect("given up");
 }
 
-/// Those that change the schema meet each other, and are run again as those that do not.
+/// Texts that change the schema conflict with each other, and are retried like other texts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn texts_that_change_the_schema_at_once_are_all_carried_out() {
     let database = Database::create().await;

@@ -165,7 +165,7 @@ async fn passwords_are_normalized_bound_and_not_guessed_quickly() {
     });
 }
 
-/// Runs `quorate` as the README does, with `QUORATE_CERTS_DIR`; its exit code and its output.
+/// Runs `quorate` with `QUORATE_CERTS_DIR`, as the README does; returns its exit code and output.
 fn quorate(args: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(cluster::binary());
     let ran = command.args(args).env("QUORATE_CERTS_DIR", certs()).output().expect("it runs");

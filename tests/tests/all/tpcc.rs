@@ -20,7 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Orders entered between two steps of the test.
 const ORDERS: i64 = 30;
 
-/// Runs TPC-C on a small scale and kills the node while it runs. What it printed.
+/// Runs a small TPC-C, kills the node meanwhile, and returns the benchmark's output.
 async fn tpcc(cluster: &mut Cluster, more: &[&str], victim: usize) -> String {
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let log_path = folder.path().join("log");
@@ -55,7 +55,7 @@ async fn kill_on_the_way(cluster: &mut Cluster, child: &mut Child, victim: usize
     })
     .await;
     if ended() {
-        // Whoever called says why.
+        // The caller reports why the benchmark ended.
         return;
     }
     let before = orders(&watched).await;

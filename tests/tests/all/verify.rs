@@ -1,5 +1,5 @@
-//! `quorate verify` against a cluster and against PostgreSQL: clean at each level; and a history in
-//! which an acknowledged append is missing is not.
+//! `quorate verify` finds no anomaly on a cluster or on PostgreSQL at any level, and does find an
+//! acknowledged append that was removed from a history.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -23,7 +23,7 @@ fn verify(urls: &[String], args: &[&str]) -> Output {
     command.output().expect("quorate can be run")
 }
 
-/// Expects this exit status; what it said.
+/// Checks the exit status and returns the output.
 fn said(output: &Output, status: i32) -> String {
     let said = String::from_utf8_lossy(&output.stdout).into_owned()
         + &String::from_utf8_lossy(&output.stderr);
