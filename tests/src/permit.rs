@@ -43,7 +43,7 @@ pub async fn busy() -> Permit {
     Permit::take(&BUSY, 1).await
 }
 
-/// For a workload that runs for a fixed time, and would check less with less CPU.
+/// For a test that needs more CPU to meet a deadline, or to do enough work in a fixed time.
 pub async fn heavy() -> Permit {
     Permit::take(&BUSY, 2).await
 }

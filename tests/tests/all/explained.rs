@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use quorate_tests::bank;
+use quorate_tests::cluster::Cluster;
+use quorate_tests::permit;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
 use tokio_postgres::error::DbError;
@@ -10,8 +12,8 @@ use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-async fn session(database: &Database, node: usize, name: &str) -> Client {
-    let client = bank::connect(&database.url(node)).await.expect("it answers");
+async fn session(urls: &[String], node: usize, name: &str) -> Client {
+    let client = bank::connect(&urls[node]).await.expect("it answers");
     client.batch_execute(&format!("SET application_name = '{name}'")).await.expect("it is set");
     client
 }
@@ -29,8 +31,8 @@ fn assert_told(error: &DbError, state: &str, parts: &[&str]) {
     }
 }
 
-async fn three_rows(database: &Database) {
-    let client = session(database, 0, "").await;
+async fn three_rows(urls: &[String]) {
+    let client = session(urls, 0, "").await;
     let text =
         "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (3, 0), (4, 0)";
     client.batch_execute(text).await.expect("made");
@@ -54,8 +56,9 @@ async fn somebody_waits(client: &Client) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
     let database = Database::create().await;
-    three_rows(&database).await;
-    let client = session(&database, 0, "").await;
+    let urls = database.urls();
+    three_rows(&urls).await;
+    let client = session(&urls, 0, "").await;
     let last = async |text: &str| {
         let rows = shown(&client, &format!("EXPLAIN ANALYZE {text}")).await;
         rows.last().and_then(|row| row.get(0)).expect("a line").trim().to_owned()
@@ -69,8 +72,9 @@ async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_lost_is_told_the_row_and_against_whom() {
     let database = Database::create().await;
-    three_rows(&database).await;
-    let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
+    let urls = database.urls();
+    three_rows(&urls).await;
+    let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
     let row = "Key (id)=(1) of table \"t\"";
 
     // A timeout ends the wait.
@@ -108,10 +112,13 @@ async fn who_lost_is_told_the_row_and_against_whom() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_is_told_for_what_and_others_can_see_it() {
-    let database = Database::create().await;
-    three_rows(&database).await;
-    let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
-    let onlooker = session(&database, 2, "onlooker").await;
+    // Not on the shared cluster: `SHOW LOCKS` qualifies the tables of all but the first database.
+    let _permit = permit::light().await;
+    let cluster = Cluster::three().await;
+    let urls = cluster.urls();
+    three_rows(&urls).await;
+    let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
+    let onlooker = session(&urls, 2, "onlooker").await;
     let row = "Key (id)=(1) of table \"t\"";
     let holder = ["\"one\" of node 1", "SET v = 11", " ms"];
 
@@ -166,8 +173,9 @@ async fn who_waits_is_told_for_what_and_others_can_see_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deferrable_transaction_waits_for_the_clock() {
     let database = Database::create().await;
-    three_rows(&database).await;
-    let client = session(&database, 0, "").await;
+    let urls = database.urls();
+    three_rows(&urls).await;
+    let client = session(&urls, 0, "").await;
     client.batch_execute("PREPARE p (int) AS SELECT * FROM t WHERE id > $1").await.expect("made");
     let clock_wait_ms = async |begin: &str, first: &str| {
         client.batch_execute(&format!("{begin}; {first}; COMMIT")).await.expect("read");
@@ -189,8 +197,9 @@ async fn a_deferrable_transaction_waits_for_the_clock() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_victim_of_a_deadlock_is_told_the_circle() {
     let database = Database::create().await;
-    three_rows(&database).await;
-    let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
+    let urls = database.urls();
+    three_rows(&urls).await;
+    let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
     for (client, id) in [(&one, 1), (&other, 3)] {
         client.batch_execute("SET quorate.repeat_transactions = off").await.expect("set");
         let text = format!("BEGIN; UPDATE t SET v = 1 WHERE id = {id}");
@@ -212,11 +221,11 @@ async fn the_victim_of_a_deadlock_is_told_the_circle() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_is_gone_holds_nothing_while_it_waits() {
     let database = Database::create().await;
-    three_rows(&database).await;
-    let (one, other) = (session(&database, 0, "one").await, session(&database, 1, "other").await);
+    let urls = database.urls();
+    three_rows(&urls).await;
+    let (one, other) = (session(&urls, 0, "one").await, session(&urls, 1, "other").await);
     one.batch_execute("BEGIN; UPDATE t SET v = 1 WHERE id = 4").await.expect("locked");
-    let (gone, connection) =
-        tokio_postgres::connect(&database.url(2), NoTls).await.expect("it answers");
+    let (gone, connection) = tokio_postgres::connect(&urls[2], NoTls).await.expect("it answers");
     let connection = tokio::spawn(connection);
     gone.batch_execute("BEGIN; UPDATE t SET v = 2 WHERE id = 3").await.expect("locked");
     let waiting =
