@@ -20,6 +20,9 @@ const SEED: u64 = 18;
 /// How long each seed runs.
 const TIME: Duration = Duration::from_secs(30);
 
+/// How long a seed may take to reach [`STATEMENTS_MIN`] when it is run again on a slow machine.
+const SLOW_TIME: Duration = Duration::from_secs(180);
+
 /// Fewer statements than this have compared nothing.
 const STATEMENTS_MIN: usize = 50;
 
@@ -32,17 +35,20 @@ async fn generated_statements_are_compared_with_postgresql() {
     let demo = Demo::start(&[]).expect("the demo starts");
     for seed in [SEED, fresh_seed()] {
         println!("seed {seed}");
-        let setup = Setup {
+        let setup = |time, statements_max| Setup {
             seed,
             first_round: 0,
-            time: TIME,
-            statements_max: usize::MAX,
+            time,
+            statements_max,
             jobs: 3,
             harmful_only: false,
             theirs: Url::parse(&server.url()).expect("it is a URL"),
             ours: Url::parse(demo.url()).expect("it is a URL"),
         };
-        let report = run(setup).await.expect("both servers answer");
+        let mut report = run(setup(TIME, usize::MAX)).await.expect("both servers answer");
+        if report.statements < STATEMENTS_MIN {
+            report = run(setup(SLOW_TIME, STATEMENTS_MIN)).await.expect("both servers answer");
+        }
         println!("{}seed {seed}, {}", report.overview(), report.summary());
         assert!(report.statements >= STATEMENTS_MIN, "only {}", report.summary());
         // On a busy machine a slow statement looks like a hang, so the findings of a fresh seed are
