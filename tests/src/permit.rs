@@ -17,14 +17,13 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 /// Names a file to which each permit appends its test and the seconds for which it was held.
 const TIMES_VARIABLE: &str = "QUORATE_TEST_TIMES";
 
-/// Permits of each kind: one more than there are cores, because busy tests wait at times, too.
-static COUNT: LazyLock<u32> = LazyLock::new(|| {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    u32::try_from(cores).expect("a machine has few cores") + 1
-});
+static CORES: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
-static LIGHT: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*COUNT as usize));
-static BUSY: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*COUNT as usize));
+static LIGHT: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*CORES));
+
+/// One more permit than there are cores, because busy tests wait at times, too.
+static BUSY: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*CORES + 1));
 
 /// A share of the machine, returned on drop.
 #[must_use = "the share is returned when the permit is dropped"]
@@ -50,7 +49,7 @@ pub async fn heavy() -> Permit {
 
 /// For much work within one of the product's own deadlines. Only light tests run beside it.
 pub async fn exclusive() -> Permit {
-    Permit::take(&BUSY, *COUNT).await
+    Permit::take(&BUSY, u32::try_from(*CORES + 1).expect("a machine has few cores")).await
 }
 
 impl Permit {
