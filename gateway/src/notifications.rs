@@ -20,7 +20,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quorate_planner::catalog::defs::Home;
+use quorate_planner::catalog::defs::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::run::NotifyAccess;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
@@ -124,7 +124,7 @@ impl PendingNotifications {
     ///
     /// # Errors
     /// The rows exceed the transaction's size limit.
-    pub fn write(&self, txn: &Txn, home: &Home, pid: i32) -> Result<(), SqlError> {
+    pub fn write(&self, txn: &Txn, home: &DatabaseName, pid: i32) -> Result<(), SqlError> {
         let queued = self.0.lock().queued.clone();
         let mut prefix = txn.kv().clock().now().0.to_be_bytes().to_vec();
         prefix.extend_from_slice(&runtime::random_i32().to_be_bytes());
@@ -146,7 +146,7 @@ impl PendingNotifications {
 /// A listening session.
 #[derive(Debug)]
 pub struct Listener {
-    home: Home,
+    home: DatabaseName,
     activity: Arc<Activity>,
     channels: Mutex<BTreeSet<String>>,
     waiting: Mutex<VecDeque<Notification>>,
@@ -155,7 +155,7 @@ pub struct Listener {
 
 impl Listener {
     /// Creates a listener without channels.
-    pub fn new(home: Home, activity: Arc<Activity>) -> Arc<Self> {
+    pub fn new(home: DatabaseName, activity: Arc<Activity>) -> Arc<Self> {
         let (channels, waiting, woken) = (Mutex::default(), Mutex::default(), Notify::new());
         Arc::new(Self { home, activity, channels, waiting, woken })
     }

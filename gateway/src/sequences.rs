@@ -16,7 +16,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_planner::catalog::roles::{On, Rights, Sort, denied};
 use quorate_planner::catalog::{
-    CatalogSnapshot, SequenceDef, SequenceState, TableDef, TableId, object_named,
+    CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, object_named,
 };
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::sequences::{SequenceAccess, SequenceName};
@@ -49,7 +49,7 @@ struct Block {
 /// The blocks of sequence values that this gateway has reserved.
 pub struct Sequences {
     kv: Arc<KvClient>,
-    blocks: Mutex<HashMap<TableId, Block>>,
+    blocks: Mutex<HashMap<ObjectId, Block>>,
     /// Serializes the reservation of blocks.
     taking: tokio::sync::Mutex<()>,
 }
@@ -64,7 +64,7 @@ impl Sequences {
     }
 
     /// The next reserved value, if the block has one left.
-    fn next(&self, id: TableId) -> Option<i64> {
+    fn next(&self, id: ObjectId) -> Option<i64> {
         let mut blocks = self.blocks.lock();
         let block = blocks.get_mut(&id).filter(|block| block.left > 0)?;
         let value = block.next;
@@ -74,7 +74,7 @@ impl Sequences {
     }
 
     /// The value that this gateway returned last.
-    fn last(&self, id: TableId) -> Option<i64> {
+    fn last(&self, id: ObjectId) -> Option<i64> {
         let blocks = self.blocks.lock();
         blocks.get(&id).map(|block| block.next.wrapping_sub(block.increment))
     }
@@ -150,7 +150,7 @@ impl Sequences {
     }
 
     /// Makes every reachable gateway discard its blocks of these sequences.
-    pub(crate) async fn invalidate_everywhere(&self, ids: &[TableId]) {
+    pub(crate) async fn invalidate_everywhere(&self, ids: &[ObjectId]) {
         if ids.is_empty() {
             return;
         }
@@ -181,8 +181,8 @@ pub struct SessionSequences(Mutex<Last>);
 
 #[derive(Debug, Default)]
 struct Last {
-    of: Option<TableId>,
-    values: HashMap<TableId, i64>,
+    of: Option<ObjectId>,
+    values: HashMap<ObjectId, i64>,
 }
 
 /// A statement's access to the sequences of its catalog.
@@ -192,9 +192,9 @@ pub struct Access {
     /// The node's catalog, if it is newer.
     newer: Option<Arc<CatalogSnapshot>>,
     session: Arc<SessionSequences>,
-    role: TableId,
+    role: ObjectId,
     /// The statement's transaction, and the sequences that it has restarted.
-    restarted: Option<(Arc<Txn>, Vec<TableId>)>,
+    restarted: Option<(Arc<Txn>, Vec<ObjectId>)>,
 }
 
 impl fmt::Debug for Access {
@@ -209,7 +209,7 @@ impl Access {
         sequences: Arc<Sequences>,
         catalog: Arc<CatalogSnapshot>,
         session: Arc<SessionSequences>,
-        role: TableId,
+        role: ObjectId,
     ) -> Self {
         Self { sequences, catalog, newer: None, session, role, restarted: None }
     }
@@ -220,7 +220,7 @@ impl Access {
     }
 
     /// Uses the writes of a transaction for the sequences that it has restarted.
-    pub fn after_restarts(self, txn: &Arc<Txn>, ids: &[TableId]) -> Self {
+    pub fn after_restarts(self, txn: &Arc<Txn>, ids: &[ObjectId]) -> Self {
         Self { restarted: (!ids.is_empty()).then(|| (txn.clone(), ids.to_vec())), ..self }
     }
 

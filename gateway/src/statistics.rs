@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_planner::catalog::{TableDef, TableId};
+use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::Planner;
 use quorate_planner::statistics::sample::Sample;
@@ -46,12 +46,12 @@ impl Analyzer {
     }
 
     /// Gathers the statistics that are wanted and due. `due` holds the due time of each storage.
-    pub(crate) async fn analyze_due(&self, due: &mut BTreeMap<TableId, Duration>) {
+    pub(crate) async fn analyze_due(&self, due: &mut BTreeMap<ObjectId, Duration>) {
         let catalog = self.catalog.current();
         let find = |id| catalog.table_by_id(id).cloned();
         let wanted = self.planner.statistics().wanted(find);
         let now = || self.kv.clock().monotonic();
-        let is_wanted = |storage: &TableId| wanted.iter().any(|own| own.storage_id == *storage);
+        let is_wanted = |storage: &ObjectId| wanted.iter().any(|own| own.storage_id == *storage);
         due.retain(|storage, at| *at > now() || is_wanted(storage));
         for table in &wanted {
             let began = now();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::Span;
 use quorate_proto::Timestamp;
@@ -30,7 +30,7 @@ pub struct Base {
     /// The base was interrupted, or is still running and may get more files.
     pub partial: bool,
     /// The covered spans of each table storage; `None` means all keys.
-    known: BTreeMap<TableId, Option<Known>>,
+    known: BTreeMap<ObjectId, Option<Known>>,
 }
 
 impl Base {
@@ -103,7 +103,7 @@ impl Base {
 
     /// Splits a span of a storage with this prefix at the bounds of what the base covers. Returns
     /// each part with the timestamp after which its changes suffice.
-    pub fn cut(&self, storage: TableId, prefix: &[u8], span: Span) -> Vec<(Span, Timestamp)> {
+    pub fn cut(&self, storage: ObjectId, prefix: &[u8], span: Span) -> Vec<(Span, Timestamp)> {
         let known = match self.known.get(&storage) {
             None => return vec![(span, Timestamp::ZERO)],
             Some(None) => return vec![(span, self.timestamp)],
@@ -226,7 +226,7 @@ impl Chain {
     ///
     /// # Errors
     /// `XX001`
-    pub fn layers(&self, storage: TableId) -> Result<Vec<Layer>, SqlError> {
+    pub fn layers(&self, storage: ObjectId) -> Result<Vec<Layer>, SqlError> {
         let mut layers = Vec::new();
         for (folder, manifest) in &self.0 {
             let mut tables = manifest.tables.iter();
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn what_a_cut_off_backup_has_is_read_for_changes_alone() {
-        let known = [(TableId(1), None), (TableId(2), Some(vec![("b".into(), "d".into())]))];
+        let known = [(ObjectId(1), None), (ObjectId(2), Some(vec![("b".into(), "d".into())]))];
         let base = Base {
             folder: String::new(),
             timestamp: Timestamp(7),
@@ -257,7 +257,7 @@ mod tests {
             known: known.into_iter().collect(),
         };
         let cut = |table, start: &'static str, end: &'static str| {
-            let parts = base.cut(TableId(table), b"p", Span::new(start, end));
+            let parts = base.cut(ObjectId(table), b"p", Span::new(start, end));
             let text = |key: Bytes| String::from_utf8(key.to_vec()).unwrap();
             let part = |(span, ts): (Span, Timestamp)| {
                 format!("{}-{}@{}", text(span.start), text(span.end), ts.0)

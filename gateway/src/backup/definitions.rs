@@ -10,7 +10,7 @@ use quorate_planner::catalog::roles::{
 };
 use quorate_planner::catalog::sequences::asks;
 use quorate_planner::catalog::{
-    CatalogSnapshot, SequenceDef, SequenceState, TableDef, TableId, TypeDef, codec,
+    CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, TypeDef, codec,
 };
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
@@ -72,7 +72,7 @@ pub(super) fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String
 }
 
 /// The roles that an object's owner and privileges refer to.
-fn roles_in(def: &AccessDef) -> Vec<TableId> {
+fn roles_in(def: &AccessDef) -> Vec<ObjectId> {
     let columns = def.columns.iter().flat_map(|(_, grants)| grants);
     let grants = def.grants.iter().flatten().chain(columns);
     std::iter::once(def.owner).chain(grants.flat_map(|g| g.to.into_iter().chain([g.by]))).collect()
@@ -101,11 +101,11 @@ impl Definitions {
             tables.iter().any(owned) || defaults().any(|default| asks(&default.sql, &def.name))
         });
         // Keep the views that depend only on these tables and on such views.
-        let mut there: Vec<TableId> = tables.iter().map(|table| table.id).collect();
+        let mut there: Vec<ObjectId> = tables.iter().map(|table| table.id).collect();
         loop {
             let reads_only = |view: &&ViewDef| view.reads.iter().all(|(id, _)| there.contains(id));
             let new = self.views.iter().filter(|view| !there.contains(&view.id));
-            let new: Vec<TableId> = new.filter(reads_only).map(|view| view.id).collect();
+            let new: Vec<ObjectId> = new.filter(reads_only).map(|view| view.id).collect();
             if new.is_empty() {
                 break;
             }
@@ -123,7 +123,7 @@ impl Definitions {
         there.extend(types.chain(sequences).chain(schemas));
         self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
         // Drop memberships in roles that are not kept.
-        let named: Vec<TableId> = self.access.iter().flat_map(roles_in).collect();
+        let named: Vec<ObjectId> = self.access.iter().flat_map(roles_in).collect();
         self.roles.retain(|role| named.contains(&role.id));
         self.disarm_roles();
         self.system = SystemSettings::default();
@@ -145,7 +145,7 @@ impl Definitions {
         &self,
         catalog: &CatalogSnapshot,
         first: u64,
-        before: &[TableId],
+        before: &[ObjectId],
         tables: &mut [TableDef],
     ) -> Result<Self, SqlError> {
         let mut ids = first..;
@@ -157,21 +157,21 @@ impl Definitions {
                 let message = format!("relation \"{}\" already exists", own.definition.name);
                 return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
             }
-            own.definition.id = TableId(ids.next().unwrap_or(first));
+            own.definition.id = ObjectId(ids.next().unwrap_or(first));
             own.definition.owner = own.definition.owner.and_then(|(table, column)| {
                 let at = before.iter().position(|id| *id == table)?;
                 Some((tables[at].id, column))
             });
             new.sequences.push(own);
         }
-        let mut now: BTreeMap<TableId, TableId> =
+        let mut now: BTreeMap<ObjectId, ObjectId> =
             before.iter().copied().zip(tables.iter().map(|table| table.id)).collect();
         for view in &self.views {
             if catalog.is_taken(&view.name) {
                 let message = format!("relation \"{}\" already exists", view.name);
                 return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
             }
-            now.insert(view.id, TableId(ids.next().unwrap_or(first)));
+            now.insert(view.id, ObjectId(ids.next().unwrap_or(first)));
         }
         let moved = |reads: &Reads| -> Reads {
             reads.iter().filter_map(|(id, limit)| Some((*now.get(id)?, *limit))).collect()
@@ -220,7 +220,7 @@ impl Definitions {
                         .with_detail("It is not the one of the backup."));
                 }
                 None => {
-                    let own = own.with_id(TableId(id));
+                    let own = own.with_id(ObjectId(id));
                     new.types.push(own.clone());
                     own
                 }
@@ -247,7 +247,7 @@ impl Definitions {
         &self,
         catalog: &CatalogSnapshot,
         ids: &mut impl Iterator<Item = u64>,
-        objects: &BTreeMap<TableId, TableId>,
+        objects: &BTreeMap<ObjectId, ObjectId>,
         new: &mut Self,
     ) {
         if !self.system.is_empty() {
@@ -261,7 +261,7 @@ impl Definitions {
             match catalog.access().role_named(&role.name) {
                 Some(there) => drop(now.insert(role.id, there.id)),
                 None => {
-                    now.insert(role.id, TableId(id));
+                    now.insert(role.id, ObjectId(id));
                     missing.push(role);
                 }
             }
@@ -312,7 +312,7 @@ impl Definitions {
     ) -> Vec<SchemaDef> {
         let settled = self.schemas.iter().zip(ids);
         let missing = settled.filter(|(def, _)| catalog.schema(&def.name).is_none());
-        missing.map(|(def, id)| SchemaDef { id: TableId(id), ..def.clone() }).collect()
+        missing.map(|(def, id)| SchemaDef { id: ObjectId(id), ..def.clone() }).collect()
     }
 
     /// Fails if a name has been taken in the meantime.

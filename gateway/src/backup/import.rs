@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
-use quorate_planner::catalog::{TableDef, TableId};
+use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::plan::Planner;
@@ -116,14 +116,14 @@ impl Restores {
             .iter()
             .zip(first..)
             .map(|(table, id)| TableDef {
-                id: TableId(id),
-                storage_id: TableId(id),
+                id: ObjectId(id),
+                storage_id: ObjectId(id),
                 ..table.definition.clone()
             })
             .collect();
         let catalog = self.catalog.refresh().await?;
         check_names(&catalog, &definitions)?;
-        let before: Vec<TableId> = tables.iter().map(|table| table.definition.id).collect();
+        let before: Vec<ObjectId> = tables.iter().map(|table| table.definition.id).collect();
         let other_ids = first + count.max(1);
         refer_to_new(&mut definitions, &before, first);
         let others = others.settle(&catalog, other_ids, &before, &mut definitions)?;
@@ -167,17 +167,17 @@ impl Restores {
 }
 
 /// Points foreign keys and partitions at the restored tables, whose ids begin with `first`.
-fn refer_to_new(definitions: &mut [TableDef], before: &[TableId], first: u64) {
+fn refer_to_new(definitions: &mut [TableDef], before: &[ObjectId], first: u64) {
     for table in definitions {
         // Drop references to tables that are not restored.
         table.foreign_keys.retain(|key| before.contains(&key.parent));
         for key in &mut table.foreign_keys {
             let at = before.iter().position(|id| *id == key.parent).unwrap_or(0);
-            key.parent = TableId(first + at as u64);
+            key.parent = ObjectId(first + at as u64);
         }
         table.partition_of = table.partition_of.take().and_then(|mut of| {
             let at = before.iter().position(|id| *id == of.parent)?;
-            of.parent = TableId(first + at as u64);
+            of.parent = ObjectId(first + at as u64);
             Some(of)
         });
     }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_txn::keys::{self, SystemClass};
@@ -109,7 +109,7 @@ impl RestoreMarkers {
 
     /// Stores the marker. The restore counts as running until the guard is dropped.
     pub(super) async fn create(&self, marker: &RestoreMarker) -> Result<BuildGuard, SqlError> {
-        let building = self.builds.begin(TableId(marker.first));
+        let building = self.builds.begin(ObjectId(marker.first));
         self.store_marker(marker).await?;
         Ok(building)
     }
@@ -144,12 +144,12 @@ impl RestoreMarkers {
         for marker in restores {
             let since = dead.entry(marker).or_insert(now);
             let too_early = marker.given_up > 0 && now.saturating_sub(*since) < LATE_COMMIT_WINDOW;
-            if too_early || !self.builds.is_abandoned(TableId(marker.first), since).await {
+            if too_early || !self.builds.is_abandoned(ObjectId(marker.first), since).await {
                 continue;
             }
             let markers = self.clone();
             // Other gateways now see that the clean-up is in progress.
-            let building = self.builds.begin(TableId(marker.first));
+            let building = self.builds.begin(ObjectId(marker.first));
             runtime::spawn(async move {
                 let _building = building;
                 if let Err(error) = markers.give_up(marker).await {

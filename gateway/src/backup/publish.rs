@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::{CatalogSnapshot, TableDef, TableId, codec};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 
@@ -70,7 +70,7 @@ impl Restores {
     ) -> Result<u64, SqlError> {
         let txn = Txn::begin(self.kv.clone(), true);
         let catalog = read(&txn).await?;
-        if catalog.table_by_id(TableId(marker.first)).is_some() {
+        if catalog.table_by_id(ObjectId(marker.first)).is_some() {
             return Ok(catalog.version());
         }
         check_names(&catalog, tables)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlError;
 use quorate_proto::Timestamp;
 
@@ -60,7 +60,7 @@ impl Scheduler {
             if schedule.running.is_some() {
                 let monotonic = self.kv.clock().monotonic();
                 let since = self.orphans.entry(schedule.id).or_insert(monotonic);
-                if !self.builds.is_abandoned(TableId(schedule.id), since).await {
+                if !self.builds.is_abandoned(ObjectId(schedule.id), since).await {
                     continue;
                 }
             }
@@ -89,7 +89,7 @@ impl Scheduler {
 
     /// Runs a backup in the background and records its outcome.
     fn make_scheduled(&self, schedule: Schedule, wanted: Wanted) {
-        let building = self.builds.begin(TableId(schedule.id));
+        let building = self.builds.begin(ObjectId(schedule.id));
         let (backups, schedules) = (self.backups.clone(), self.schedules.clone());
         runtime::spawn(async move {
             let _building = building;

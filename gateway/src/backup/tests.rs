@@ -8,7 +8,7 @@ use bytes::Bytes;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::util::display::array_value_to_string;
 use parking_lot::Mutex;
-use quorate_planner::catalog::{TableDef, TableId};
+use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span};
 use quorate_proto::pb::range_request::Body;
@@ -99,8 +99,8 @@ impl Cluster {
     async fn tables(&self) -> Vec<TableDef> {
         let catalog = self.gateway.catalog().refresh().await.unwrap();
         let of_none = |table: &Arc<TableDef>| TableDef {
-            id: TableId(0),
-            storage_id: TableId(0),
+            id: ObjectId(0),
+            storage_id: ObjectId(0),
             storage_since: Timestamp::ZERO,
             ..TableDef::clone(table)
         };
@@ -544,7 +544,7 @@ async fn a_restore_that_died_is_given_up() {
     to.node.set_fault(None);
     let (id, mut dead) = (marker[0].first, DeadRestores::new());
     let idle = async || {
-        while to.gateway.builds.tables().contains(&TableId(id)) {
+        while to.gateway.builds.tables().contains(&ObjectId(id)) {
             runtime::pause(Duration::from_millis(1)).await;
         }
     };

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
 use quorate_planner::kv::{LockStrength, LockWait};
@@ -160,7 +160,7 @@ impl Advisory {
     /// As for any lock.
     pub async fn lock_table(
         &self,
-        table: TableId,
+        table: ObjectId,
         info: StatementInfo,
         nowait: bool,
     ) -> Result<(), SqlError> {

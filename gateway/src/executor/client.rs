@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use quorate_planner::catalog::databases::Home;
+use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::in_database;
 use quorate_planner::parse::{Statement, StatementKind};
@@ -36,7 +36,7 @@ pub(crate) struct Client {
     pub(super) user: String,
     pub(super) database: String,
     /// The database as the catalog names it.
-    pub(super) home: Home,
+    pub(super) home: DatabaseName,
     pub(super) backend_pid: i32,
     /// The session's row of `pg_stat_activity`.
     pub(crate) activity: Arc<Activity>,
@@ -50,7 +50,7 @@ fn interrupts(gateway: &Gateway, activity: &Arc<Activity>) -> Arc<Interrupts> {
 
 impl Client {
     /// A client that other sessions do not see yet.
-    pub(super) fn new(gateway: &Gateway, user: String, home: Home) -> Self {
+    pub(super) fn new(gateway: &Gateway, user: String, home: DatabaseName) -> Self {
         Self {
             clock: gateway.kv().clock().clone(),
             user,

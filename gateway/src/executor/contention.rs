@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::ObjectId;
 
 use crate::config::CONTENTION_TTL;
 
@@ -15,18 +15,18 @@ use crate::config::CONTENTION_TTL;
 #[derive(Debug, Default)]
 pub struct Contention {
     any: AtomicBool,
-    until: Mutex<HashMap<TableId, Duration>>,
+    until: Mutex<HashMap<ObjectId, Duration>>,
 }
 
 impl Contention {
     /// Records a conflict on a table.
-    pub fn note(&self, table: TableId, now: Duration) {
+    pub fn note(&self, table: ObjectId, now: Duration) {
         self.until.lock().insert(table, now + CONTENTION_TTL);
         self.any.store(true, Ordering::Relaxed);
     }
 
     /// Whether the table had a conflict recently.
-    pub fn is(&self, table: TableId, now: Duration) -> bool {
+    pub fn is(&self, table: ObjectId, now: Duration) -> bool {
         if !self.any.load(Ordering::Relaxed) {
             return false;
         }
@@ -45,9 +45,9 @@ mod tests {
     fn a_table_is_contended_for_a_moment() {
         let contended = Contention::default();
         let start = Duration::from_secs(9);
-        assert!(!contended.is(TableId(1), start));
-        contended.note(TableId(1), start);
-        assert!(contended.is(TableId(1), start) && !contended.is(TableId(2), start));
-        assert!(!contended.is(TableId(1), start + CONTENTION_TTL));
+        assert!(!contended.is(ObjectId(1), start));
+        contended.note(ObjectId(1), start);
+        assert!(contended.is(ObjectId(1), start) && !contended.is(ObjectId(2), start));
+        assert!(!contended.is(ObjectId(1), start + CONTENTION_TTL));
     }
 }

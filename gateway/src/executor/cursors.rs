@@ -10,7 +10,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use parking_lot::Mutex;
 use quorate_planner::batch::error::OrSql as _;
-use quorate_planner::catalog::{TableDef, TableId};
+use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::settings::CursorRow;
 use quorate_planner::full_name::local;
@@ -30,7 +30,7 @@ struct Cursor {
     kept: Option<Vec<RecordBatch>>,
     kept_bytes: usize,
     /// The table whose primary key follows the columns.
-    keyed_by: Option<TableId>,
+    keyed_by: Option<ObjectId>,
     /// The current row, if the cursor is not scrollable.
     last: Option<RecordBatch>,
     /// The number of the current row; 0 is before the first.
@@ -65,7 +65,7 @@ impl Cursors {
         &mut self,
         shown: CursorRow,
         rows: RowSource,
-        keyed_by: Option<TableId>,
+        keyed_by: Option<ObjectId>,
         savepoints: u64,
     ) {
         let cursor = Cursor {

@@ -35,7 +35,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_planner::catalog::databases::Home;
+use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::names_of;
 use quorate_planner::plan::Settings;
@@ -124,7 +124,7 @@ impl Executor {
     /// # Errors
     /// `3D000` for a database that does not exist, `22023` and others for invalid settings.
     pub fn open(gateway: Arc<Gateway>, hello: Hello) -> Result<Self, SqlError> {
-        let home: Home = match hello.database.as_str() {
+        let home: DatabaseName = match hello.database.as_str() {
             name if name == gateway.database() || name == "postgres" => None,
             name if gateway.catalog().current().databases().any(|known| known == name) => {
                 Some(Arc::from(name))

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use quorate_planner::catalog::grants::Issuer;
 use quorate_planner::catalog::hba::{HBA, Rules};
-use quorate_planner::catalog::may::{Need, check_needs, check_superuser};
+use quorate_planner::catalog::privileges::{Need, check_needs, check_superuser};
 use quorate_planner::catalog::role_ops::{NewPassword, RoleOp};
 use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableDef, TableId};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, ObjectId, TableDef};
 use quorate_planner::copy::{Copy, Of};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
@@ -23,10 +23,10 @@ use super::transaction::Transaction;
 use crate::Gateway;
 
 /// A role id without any rights.
-const NOBODY: TableId = TableId(u64::MAX);
+const NOBODY: ObjectId = ObjectId(u64::MAX);
 
 /// The role with this name. In an open cluster an unknown name maps to the first role.
-pub(crate) fn role_id(catalog: &CatalogSnapshot, name: &str, is_open: bool) -> TableId {
+pub(crate) fn role_id(catalog: &CatalogSnapshot, name: &str, is_open: bool) -> ObjectId {
     match catalog.access().role_named(name) {
         Some(role) => role.id,
         None if is_open => FIRST,
@@ -93,9 +93,9 @@ pub(crate) struct Privileges {
     /// The node's catalog, if it is newer. A right that it lacks has been revoked.
     pub(super) newer: Option<Arc<CatalogSnapshot>>,
     /// The role that the session logged in as.
-    own: TableId,
+    own: ObjectId,
     /// The role that the session acts as.
-    pub(super) role: TableId,
+    pub(super) role: ObjectId,
     /// Whether the cluster runs without authentication.
     is_open: bool,
 }
@@ -147,7 +147,7 @@ impl Privileges {
     /// the next statement of a transaction that is already open.
     fn check(
         &self,
-        right: impl Fn(&CatalogSnapshot, TableId) -> Result<(), SqlError>,
+        right: impl Fn(&CatalogSnapshot, ObjectId) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
         right(&self.catalog, self.role)?;
         self.newer.as_ref().map_or(Ok(()), |newer| right(newer, self.role))

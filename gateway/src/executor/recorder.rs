@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::Statement;
-use quorate_planner::parse::fingerprint::without_values;
+use quorate_planner::syntax::fingerprint::without_values;
 
 use super::client::Client;
 use super::settings::SessionSettings;

@@ -14,7 +14,7 @@ use quorate_planner::batch::error::OrSql as _;
 use quorate_planner::batch::memory::KeptRows;
 use quorate_planner::error::SqlError;
 use quorate_planner::types::relations::{self, Names};
-use quorate_planner::types::{PgType, Style, style};
+use quorate_planner::types::{FormatSettings, PgType, style};
 use quorate_proto::Timestamp;
 
 use super::OutColumn;
@@ -200,7 +200,7 @@ pub fn typed_columns(columns: &[(&str, PgType)]) -> Arc<[OutColumn]> {
 
 /// The settings for formatting values as text.
 pub struct TextFormat {
-    pub(super) style: Style,
+    pub(super) style: FormatSettings,
     /// The names of relations, if a column needs them.
     pub(super) names: Option<Names>,
 }

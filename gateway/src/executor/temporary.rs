@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::databases::Home;
+use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::named::Path;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, OnCommit};
@@ -20,7 +20,7 @@ pub(crate) struct Temporary {
     changer: Arc<SchemaChanger>,
     builds: Arc<Builds>,
     /// The database of the session.
-    home: Home,
+    home: DatabaseName,
     /// The name of the temporary schema.
     pub(super) schema: String,
     /// The running statement creates a temporary object.
@@ -33,7 +33,7 @@ pub(crate) struct Temporary {
 
 impl Temporary {
     /// Creates the state without objects. `session` is a number unique to the session.
-    pub(super) fn new(gateway: &Gateway, session: u64, home: Home) -> Self {
+    pub(super) fn new(gateway: &Gateway, session: u64, home: DatabaseName) -> Self {
         let schema = format!("pg_temp_{session:x}");
         Self {
             changer: gateway.schema.clone(),

@@ -1,7 +1,7 @@
 //! The keys of advisory and table locks, and their names in messages.
 
 use bytes::Bytes;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::exec::advisory::AdvisoryKey;
 use quorate_txn::keys;
 
@@ -40,6 +40,6 @@ pub fn described(lock: &[u8]) -> String {
 }
 
 /// The key of a table lock.
-pub fn row_of_table(table: TableId) -> Bytes {
+pub fn row_of_table(table: ObjectId) -> Bytes {
     keys::advisory_key(&[&[TABLE][..], &table.0.to_be_bytes()].concat())
 }

@@ -53,7 +53,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_planner::catalog::{KeyDescription, TableId};
+use quorate_planner::catalog::{KeyDescription, ObjectId};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::ScanProgram;
 use quorate_proto::{Timestamp, pb};
@@ -96,7 +96,7 @@ pub struct History {
     /// How long old versions stay readable.
     pub window: Duration,
     /// The storage id, with which the table's keys begin.
-    pub storage: TableId,
+    pub storage: ObjectId,
     /// The table has had this storage since this timestamp, or since the commit shortly after it.
     pub since: Timestamp,
     /// The catalog key of the table's definition.

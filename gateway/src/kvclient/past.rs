@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlError;
 use quorate_proto::Timestamp;
 
@@ -23,16 +23,16 @@ const REMEMBERED_MAX: usize = 10_000;
 
 /// For each storage, a timestamp from which it is known to belong to its table.
 #[derive(Debug, Default)]
-pub(super) struct Storages(Mutex<BTreeMap<TableId, Timestamp>>);
+pub(super) struct Storages(Mutex<BTreeMap<ObjectId, Timestamp>>);
 
 impl Storages {
     /// Whether the storage is known to have belonged to its table at this timestamp.
-    fn is_known(&self, storage: TableId, timestamp: Timestamp) -> bool {
+    fn is_known(&self, storage: ObjectId, timestamp: Timestamp) -> bool {
         self.0.lock().get(&storage).is_some_and(|since| *since <= timestamp)
     }
 
     /// Records that the storage belonged to its table at this timestamp, and still does.
-    fn remember(&self, storage: TableId, timestamp: Timestamp) {
+    fn remember(&self, storage: ObjectId, timestamp: Timestamp) {
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED_MAX {
             known.clear();
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_storage_that_was_found_is_there_from_then_on() {
-        let (storages, storage) = (Storages::default(), TableId(7));
+        let (storages, storage) = (Storages::default(), ObjectId(7));
         assert!(!storages.is_known(storage, Timestamp(u64::MAX)));
         storages.remember(storage, Timestamp(20));
         assert!(storages.is_known(storage, Timestamp(20)));
@@ -120,6 +120,6 @@ mod tests {
         assert!(storages.is_known(storage, Timestamp(20)), "it does not become younger");
         storages.remember(storage, Timestamp(10));
         assert!(storages.is_known(storage, Timestamp(10)));
-        assert!(!storages.is_known(TableId(8), Timestamp(30)));
+        assert!(!storages.is_known(ObjectId(8), Timestamp(30)));
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::schemas::SchemaOp;
-use quorate_planner::catalog::{DdlOp, IndexState, TableDef, TableId, Work};
+use quorate_planner::catalog::{DdlOp, IndexState, ObjectId, TableDef, Work};
 
 use super::changer::SchemaChanger;
 use crate::config::ABANDONED_AFTER;
@@ -78,7 +78,7 @@ impl SchemaChanger {
     /// schema has been seen without its session.
     pub(crate) async fn check_dead_sessions(
         self: &Arc<Self>,
-        seen: &mut BTreeMap<TableId, Duration>,
+        seen: &mut BTreeMap<ObjectId, Duration>,
     ) {
         let catalog = self.catalog.current();
         let schemas: Vec<_> = catalog.schemas().filter(|def| is_temporary(&def.name)).collect();

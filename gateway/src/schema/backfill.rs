@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::after::finished;
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{
-    CatalogSnapshot, IndexDef, IndexId, IndexState, TableDef, TableId, Work,
+    CatalogSnapshot, IndexDef, IndexId, IndexState, ObjectId, TableDef, Work,
 };
 use quorate_planner::dml::backfill::{Backfill, Copying, violation};
 use quorate_planner::error::{SqlError, SqlState};
@@ -91,7 +91,7 @@ impl Backfiller {
     }
 
     /// The session values for evaluating expressions over rows, with the rights of a role.
-    fn values(&self, catalog: &Arc<CatalogSnapshot>, role: TableId) -> SessionValues {
+    fn values(&self, catalog: &Arc<CatalogSnapshot>, role: ObjectId) -> SessionValues {
         let access =
             sequences::Access::new(self.sequences.clone(), catalog.clone(), Arc::default(), role);
         SessionValues { sequences: Some(Arc::new(access)), ..SessionValues::default() }
@@ -111,7 +111,7 @@ impl Backfiller {
 
     /// Does the pending work of a change with the rights of the role that requested it, or of the
     /// table's owner if that role is unknown.
-    pub(crate) async fn run(&self, work: Work, role: Option<TableId>) -> Result<(), SqlError> {
+    pub(crate) async fn run(&self, work: Work, role: Option<ObjectId>) -> Result<(), SqlError> {
         let catalog = self.catalog.current().around(work.table());
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?.clone();
         let txn = || -> Arc<dyn KvTxn> { Arc::new(Txn::begin(self.kv.clone(), true)) };
@@ -270,7 +270,7 @@ impl Backfiller {
         txn: &Arc<Txn>,
         catalog: &Arc<CatalogSnapshot>,
         work: Work,
-        role: TableId,
+        role: ObjectId,
     ) -> Result<(), SqlError> {
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
         let reads: Arc<dyn KvTxn> = txn.clone();
@@ -316,7 +316,7 @@ impl Backfiller {
         table: &TableDef,
     ) -> Result<(), SqlError> {
         let new = table.foreign_keys.iter().filter(|key| table.valid_then.contains(&key.name));
-        let mut parents: Vec<TableId> = new.map(|key| key.parent).collect();
+        let mut parents: Vec<ObjectId> = new.map(|key| key.parent).collect();
         parents.sort_unstable();
         parents.dedup();
         for parent in parents.iter().filter_map(|id| catalog.table_by_id(*id)) {

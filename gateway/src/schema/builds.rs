@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_planner::catalog::TableId;
+use quorate_planner::catalog::ObjectId;
 
 use crate::cluster::Cluster;
 use crate::config::{ABANDONED_AFTER, BUILDER_TIMEOUT};
@@ -15,8 +15,8 @@ use crate::kvclient::KvClient;
 /// Marks work as in progress until dropped.
 #[derive(Debug)]
 pub struct BuildGuard {
-    builds: Arc<Mutex<BTreeMap<TableId, usize>>>,
-    table: TableId,
+    builds: Arc<Mutex<BTreeMap<ObjectId, usize>>>,
+    table: ObjectId,
 }
 
 impl Drop for BuildGuard {
@@ -36,7 +36,7 @@ pub struct Builds {
     kv: Arc<KvClient>,
     cluster: Arc<Cluster>,
     /// The number of live guards for each id.
-    running: Arc<Mutex<BTreeMap<TableId, usize>>>,
+    running: Arc<Mutex<BTreeMap<ObjectId, usize>>>,
 }
 
 impl Builds {
@@ -45,19 +45,19 @@ impl Builds {
     }
 
     /// Registers work on a table until the guard is dropped.
-    pub fn begin(&self, table: TableId) -> BuildGuard {
+    pub fn begin(&self, table: ObjectId) -> BuildGuard {
         *self.running.lock().entry(table).or_default() += 1;
         BuildGuard { builds: self.running.clone(), table }
     }
 
     /// The ids with work in progress on this gateway.
-    pub fn tables(&self) -> Vec<TableId> {
+    pub fn tables(&self) -> Vec<ObjectId> {
         self.running.lock().keys().copied().collect()
     }
 
     /// Whether no gateway works on this id any more. `since` is the time from which it has been
     /// seen without a builder.
-    pub(crate) async fn is_abandoned(&self, table: TableId, since: &mut Duration) -> bool {
+    pub(crate) async fn is_abandoned(&self, table: ObjectId, since: &mut Duration) -> bool {
         let now = self.kv.clock().monotonic();
         let seen_for = now.saturating_sub(*since);
         if seen_for < ABANDONED_AFTER {
@@ -74,7 +74,7 @@ impl Builds {
     }
 
     /// Whether any gateway works on this id; `None` if none reports it but some do not answer.
-    pub(crate) async fn is_built(&self, table: TableId) -> Option<bool> {
+    pub(crate) async fn is_built(&self, table: ObjectId) -> Option<bool> {
         let nodes = self.cluster.members().await.ok()?;
         let asked = nodes.into_iter().map(|node| self.cluster.ask_barrier(node, 0));
         let answers = futures::future::join_all(asked).await;

@@ -8,7 +8,7 @@
 use std::sync::{Arc, Weak};
 
 use quorate_planner::catalog::after::finished;
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableId, Work};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, ObjectId, Work};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::Span;
 
@@ -22,7 +22,7 @@ use crate::runtime;
 /// A load into new storage. If it is dropped unfinished, the table stays unchanged.
 pub struct Load {
     changer: Arc<SchemaChanger>,
-    table: TableId,
+    table: ObjectId,
     /// The catalog as it will be after the load.
     pub done: Arc<CatalogSnapshot>,
     releases: Arc<Releases>,
@@ -84,7 +84,7 @@ impl SchemaChanger {
     /// `55006` while another session alters the table.
     pub async fn begin_load(
         self: &Arc<Self>,
-        table: TableId,
+        table: ObjectId,
         releases: &Arc<Releases>,
     ) -> Result<Load, SqlError> {
         let op = DdlOp::Load(table);

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use quorate_planner::catalog::databases::Home;
-use quorate_planner::catalog::{CatalogSnapshot, TableDef, TableId, catalog_span, decode_catalog};
+use quorate_planner::catalog::databases::DatabaseName;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, catalog_span, decode_catalog};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_proto::{Locality, NodeId, Timestamp};
@@ -209,7 +209,7 @@ pub fn overtaken() -> SqlError {
 /// [`overtaken`], with the changed tables as detail.
 fn overtaken_by(newer: &Arc<CatalogSnapshot>, older: &CatalogSnapshot) -> SqlError {
     let error = overtaken();
-    let tables = |catalog: &CatalogSnapshot| -> BTreeMap<TableId, (u64, String)> {
+    let tables = |catalog: &CatalogSnapshot| -> BTreeMap<ObjectId, (u64, String)> {
         let version = |table: &Arc<TableDef>| (table.id, (table.version, table.name.clone()));
         catalog.tables().map(version).collect()
     };
@@ -263,7 +263,7 @@ impl CatalogStore {
     }
 
     /// Like [`Self::pin`], for a transaction in the given database.
-    pub fn pin_of(self: &Arc<Self>, home: &Home) -> Pin {
+    pub fn pin_of(self: &Arc<Self>, home: &DatabaseName) -> Pin {
         let mut pins = self.pins.lock();
         let catalog = self.current.read().of(home);
         let id = pins.next;

@@ -21,11 +21,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_planner::catalog::databases::{DatabaseOp, Home, kept_in};
+use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
 use quorate_planner::catalog::grants::settle;
 use quorate_planner::catalog::operations::ROUNDED_FORMAT;
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, TableId, Work};
+use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, ObjectId, Work};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, Span};
@@ -122,8 +122,8 @@ impl SchemaChanger {
     pub async fn change_as(
         self: &Arc<Self>,
         op: DdlOp,
-        home: Option<&Home>,
-        role: TableId,
+        home: Option<&DatabaseName>,
+        role: ObjectId,
     ) -> Result<Vec<SqlError>, SqlError> {
         let mut op = op;
         if let DdlOp::CreateIndex(new) = &mut op {
@@ -153,8 +153,8 @@ impl SchemaChanger {
         &self,
         op: &DdlOp,
         step: DdlOp,
-        home: Option<&Home>,
-        role: TableId,
+        home: Option<&DatabaseName>,
+        role: ObjectId,
     ) -> Result<(), SqlError> {
         let whole = self.catalog.refresh().await?;
         let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
@@ -171,7 +171,7 @@ impl SchemaChanger {
         self: &Arc<Self>,
         version: u64,
         work: Work,
-        role: Option<TableId>,
+        role: Option<ObjectId>,
     ) -> Result<Option<SqlError>, SqlError> {
         let _building = self.builds.begin(work.table());
         let mut unfinished = Unfinished(Some((self.clone(), work)));
@@ -192,7 +192,7 @@ impl SchemaChanger {
         self: &Arc<Self>,
         version: u64,
         work: Work,
-        role: Option<TableId>,
+        role: Option<ObjectId>,
     ) -> Result<Option<SqlError>, SqlError> {
         // Read before the barrier: another builder may take the step in the meantime.
         let state = self.index_state(work);
@@ -221,8 +221,8 @@ impl SchemaChanger {
     async fn commit_change_of(
         &self,
         op: &DdlOp,
-        home: Option<&Home>,
-        role: TableId,
+        home: Option<&DatabaseName>,
+        role: ObjectId,
     ) -> Result<CatalogChange, SqlError> {
         let mut last = None;
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
@@ -257,7 +257,7 @@ impl SchemaChanger {
         &self,
         op: &DdlOp,
         catalog: &CatalogSnapshot,
-        role: TableId,
+        role: ObjectId,
     ) -> Result<CatalogChange, SqlError> {
         // Since planning, a name may have come to refer to another object.
         op.check_rights(catalog, role)?;

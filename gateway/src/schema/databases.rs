@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_planner::catalog::databases::{Home, MAIN, kept_in, missing};
+use quorate_planner::catalog::databases::{DatabaseName, MAIN, kept_in, missing};
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::{CatalogSnapshot, TableDef, TableId, codec};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec};
 use quorate_planner::error::SqlError;
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
@@ -27,7 +27,7 @@ impl SchemaChanger {
         whole: &Arc<CatalogSnapshot>,
         (from, to): (&str, &str),
     ) -> Result<Vec<WriteOp>, SqlError> {
-        let home: Home = match from {
+        let home: DatabaseName = match from {
             MAIN | "postgres" => None,
             name if whole.databases().any(|known| known == name) => Some(Arc::from(name)),
             name => return Err(missing(name)),
@@ -39,8 +39,8 @@ impl SchemaChanger {
         let others = read_definitions(txn, &catalog).await?;
         let count = before.len() as u64;
         let first = self.cluster.allocate_ids(count + others.ids() + 1).await?;
-        let ids: BTreeMap<TableId, TableId> =
-            before.iter().map(|table| table.id).zip((first..).map(TableId)).collect();
+        let ids: BTreeMap<ObjectId, ObjectId> =
+            before.iter().map(|table| table.id).zip((first..).map(ObjectId)).collect();
         let storage_since = self.kv.clock().now();
         let new = |table: &TableDef| {
             let id = ids.get(&table.id).copied().unwrap_or(table.id);
@@ -51,7 +51,7 @@ impl SchemaChanger {
             new
         };
         let mut tables: Vec<TableDef> = before.iter().map(new).collect();
-        let old_ids: Vec<TableId> = before.iter().map(|table| table.id).collect();
+        let old_ids: Vec<ObjectId> = before.iter().map(|table| table.id).collect();
         let empty = CatalogSnapshot::default().with_access(whole.access().clone());
         let others = others.settle(&empty, first + count, &old_ids, &mut tables)?;
         let mut definitions = others.writes()?;

@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use quorate_planner::catalog::databases::Home;
+use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::{
-    CatalogChange, CatalogSnapshot, DdlOp, IndexId, TableId, Work, catalog_span,
+    CatalogChange, CatalogSnapshot, DdlOp, IndexId, ObjectId, Work, catalog_span,
 };
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, Span};
@@ -42,15 +42,15 @@ pub struct PendingSchema {
     pub(crate) version: Option<u64>,
     pub(crate) garbage: Vec<Span>,
     /// Sequences whose reserved values become invalid.
-    pub(crate) sequences: Vec<TableId>,
+    pub(crate) sequences: Vec<ObjectId>,
     /// The sequences among them that the transaction restarted. Until it ends, their values are
     /// kept in its own writes.
-    pub(crate) restarted: Vec<TableId>,
+    pub(crate) restarted: Vec<ObjectId>,
     /// Tables that the transaction created, which no other one can write.
-    made: BTreeSet<TableId>,
+    made: BTreeSet<ObjectId>,
     /// Indexes with entries for rows that the snapshot may not show, so the transaction does not
     /// read through them.
-    unread: Vec<(TableId, IndexId)>,
+    unread: Vec<(ObjectId, IndexId)>,
 }
 
 /// The pending releases of tables that a session has held.
@@ -82,7 +82,7 @@ impl Releases {
 /// Keeps other transactions from writing a table until dropped.
 pub struct Held {
     changer: Weak<SchemaChanger>,
-    table: TableId,
+    table: ObjectId,
     releases: Arc<Releases>,
     _building: BuildGuard,
 }
@@ -126,7 +126,7 @@ impl SchemaChanger {
         self: &Arc<Self>,
         mut block: Block<'_>,
         op: &DdlOp,
-        role: TableId,
+        role: ObjectId,
     ) -> Result<(Vec<SqlError>, bool), SqlError> {
         let mut txn = block.txn.clone();
         let home = block.pin.catalog().home().clone();
@@ -142,7 +142,7 @@ impl SchemaChanger {
         }
         let (change, catalog) = change;
         let pending = block.pending;
-        let is_new = |table: &&TableId| catalog.table_by_id(**table).is_none();
+        let is_new = |table: &&ObjectId| catalog.table_by_id(**table).is_none();
         pending.made.extend(change.tables.iter().filter(is_new));
         for write in &change.writes {
             txn.write(write.clone())?;
@@ -185,9 +185,9 @@ impl SchemaChanger {
     async fn apply_in_block(
         &self,
         txn: &Txn,
-        (op, role): (&DdlOp, TableId),
+        (op, role): (&DdlOp, ObjectId),
 
-        home: &Home,
+        home: &DatabaseName,
     ) -> Result<(CatalogChange, Arc<CatalogSnapshot>), SqlError> {
         let catalog = Arc::new(read(txn).await?).of(home);
         Ok((self.apply(op, &catalog, role).await?, catalog))
@@ -198,7 +198,7 @@ impl SchemaChanger {
     async fn hold(
         self: &Arc<Self>,
         block: &mut Block<'_>,
-        table: TableId,
+        table: ObjectId,
     ) -> Result<Arc<Txn>, SqlError> {
         let hold = DdlOp::Hold(table);
         // Nodes of older releases would keep writing.

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_planner::catalog::{KeyDescription, TableId, decode_table, describe_key, table_key};
+use quorate_planner::catalog::{KeyDescription, ObjectId, decode_table, describe_key, table_key};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::ScanProgram;
 use quorate_planner::program::ProgramEngine;
@@ -39,7 +39,7 @@ impl SqlSide for CatalogNames {
     fn history(&self, key: &[u8]) -> Option<History> {
         let (storage, _) = quorate_txn::keys::table_and_index(key)?;
         let catalog = self.catalog.get()?.upgrade()?.current();
-        let table = catalog.table_of_storage(TableId(storage))?;
+        let table = catalog.table_of_storage(ObjectId(storage))?;
         let window = table.gc_window_s.map_or(self.gc_window, Duration::from_secs);
         Some(History {
             table: table.name.clone(),
@@ -53,7 +53,7 @@ impl SqlSide for CatalogNames {
     fn had_storage(&self, key: &[u8], definition: Option<&[u8]>) -> Result<bool, SqlError> {
         let Some(definition) = definition else { return Ok(false) };
         let then = decode_table(definition)?;
-        let storage = quorate_txn::keys::table_and_index(key).map(|(storage, _)| TableId(storage));
+        let storage = quorate_txn::keys::table_and_index(key).map(|(storage, _)| ObjectId(storage));
         let catalog = self.catalog.get().and_then(Weak::upgrade).map(|catalog| catalog.current());
         match catalog.as_ref().and_then(|catalog| catalog.table_by_id(then.id)) {
             Some(now) if now.version >= then.version => Ok(Some(then.storage_id) == storage),

@@ -8,8 +8,9 @@ use quorate_planner::kv::ScanProgram;
 use quorate_proto::pb::range_response::Body;
 use quorate_proto::pb::{self, range_error, range_request};
 use quorate_proto::{Timestamp, TxnId};
-use quorate_txn::apply::{Span, StateView};
+use quorate_txn::apply::StateView;
 use quorate_txn::clock::NodeClock;
+use quorate_txn::keys::KeySpan;
 use quorate_txn::leader::row_lock_requests::{Locking, Progress};
 use quorate_txn::leader::{Admission, DecidedLock, LeaderState, ReadSet, ReadStart, Window};
 use quorate_txn::state::TxnMeta;
@@ -172,7 +173,7 @@ impl Range {
     }
 
     /// Checks for uncertain events. A row's local time here equals its commit timestamp.
-    fn certain(&self, span: &Span, asked: Window) -> Result<(), pb::RangeError> {
+    fn certain(&self, span: &KeySpan, asked: Window) -> Result<(), pb::RangeError> {
         let window = self.leader.window(asked);
         let upto = window.upto.min(window.observed);
         let event = self.view.first_event_after(span, window.read_ts, upto);
@@ -199,9 +200,9 @@ impl Range {
         let decided = self.begin(what, asked, &read.txn_id)?;
         let mut values = Vec::new();
         for key in &read.keys {
-            self.certain(&Span::key(key), asked)?;
+            self.certain(&KeySpan::key(key), asked)?;
             let value = self.view.read_through(key, Timestamp(read.read_ts), &decided);
-            let (span, read_ts) = (Span::key(key), Timestamp(read.read_ts));
+            let (span, read_ts) = (KeySpan::key(key), Timestamp(read.read_ts));
             let event = self.view.first_event_after(&span, read_ts, Timestamp::MAX);
             let event = event.map_err(|e| invalid(&e.to_string()))?;
             values.push(pb::ReadValue {
@@ -220,7 +221,7 @@ impl Range {
             && scan.history_after > 0
         {
             let end = if page.done { scan.end.clone() } else { page.resume.clone() };
-            let span = Span { start: scan.start.clone(), end };
+            let span = KeySpan { start: scan.start.clone(), end };
             let since = Timestamp(scan.history_after).max(self.view.floors.safe_point);
             page.events = self.events(&span, since, Timestamp(scan.read_ts));
             page.history_since = since.0;
@@ -229,7 +230,7 @@ impl Range {
     }
 
     /// The versions of unlocked keys between two timestamps.
-    fn events(&self, span: &Span, since: Timestamp, upto: Timestamp) -> Vec<pb::RowEvent> {
+    fn events(&self, span: &KeySpan, since: Timestamp, upto: Timestamp) -> Vec<pb::RowEvent> {
         let current = self.view.latest.iter().map(|(key, version)| (key, version.commit_ts));
         let old = self.view.history.iter();
         let old = old.flat_map(|((key, end), old)| [(key, old.start), (key, *end)]);
@@ -245,7 +246,7 @@ impl Range {
     }
 
     fn page(&mut self, scan: &pb::ScanRequest, sql: &dyn SqlSide) -> Result<Body, pb::RangeError> {
-        let span = Span { start: scan.start.clone(), end: scan.end.clone() };
+        let span = KeySpan { start: scan.start.clone(), end: scan.end.clone() };
         let asked = Window::asked(scan.read_ts, scan.uncertain_upto, scan.observed);
         let decided = self.begin(ReadSet::Span(&span), asked, &scan.txn_id)?;
         self.certain(&span, asked)?;

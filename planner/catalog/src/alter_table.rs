@@ -14,7 +14,7 @@ use quorate_types::{DIGITS_MAX, PgType};
 
 use crate::change::{CatalogChange, Work};
 use crate::ddl::{add_hidden_key, changed, column_def, count_by, short_name};
-use crate::defs::{ColumnDef, ColumnId, IndexDef, IndexId, IndexState, TableDef, TableId};
+use crate::defs::{ColumnDef, ColumnId, IndexDef, IndexId, IndexState, ObjectId, TableDef};
 use crate::expressions::{columns_of, with_column_renamed};
 use crate::foreign_keys::{self, NewForeignKey};
 use crate::indexes::{add_constraint, check_type};
@@ -43,14 +43,14 @@ pub(super) fn alter(
         }
         match alteration {
             Alteration::AddIdentity(column, sequence) => {
-                add_identity(catalog, &mut table, column, sequence, TableId(ids()), change)?;
+                add_identity(catalog, &mut table, column, sequence, ObjectId(ids()), change)?;
             }
             Alteration::AddColumn { column, .. } if column.sequence.is_some() => {
                 let known = table.next_column_id;
                 alteration.apply(catalog, &mut table, change)?;
                 let sequence = column.sequence.clone().unwrap_or_default();
                 if table.next_column_id > known {
-                    let (name, id) = (&column.name, TableId(ids()));
+                    let (name, id) = (&column.name, ObjectId(ids()));
                     count_by(catalog, &mut table, name, &sequence, id, change)?;
                     let def = table.columns[expect_column(&table, &short_name(name))?].clone();
                     let default = def.default.map(|default| default.sql);
@@ -64,7 +64,7 @@ pub(super) fn alter(
         return Ok(());
     }
     if must_copy(before, &table) {
-        table.storage_id = TableId(ids());
+        table.storage_id = ObjectId(ids());
     }
     if needs_work(before, &table) {
         if table.storage_id == before.storage_id {
@@ -333,7 +333,7 @@ fn add_identity(
     table: &mut TableDef,
     column: &str,
     sequence: &NewSequence,
-    id: TableId,
+    id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let found = &table.columns[expect_column(table, column)?];

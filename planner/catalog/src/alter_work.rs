@@ -6,7 +6,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use crate::alter_table::{gone_indexes, under_way};
 use crate::change::{CatalogChange, Work};
 use crate::ddl::{changed, table_of};
-use crate::defs::{CheckDef, IndexDef, IndexState, TableDef, TableId};
+use crate::defs::{CheckDef, IndexDef, IndexState, ObjectId, TableDef};
 use crate::indexes;
 use crate::snapshot::CatalogSnapshot;
 
@@ -17,7 +17,7 @@ fn taken_back() -> SqlError {
 /// Reserves writes to the table for one transaction block.
 pub(super) fn hold(
     catalog: &CatalogSnapshot,
-    id: TableId,
+    id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let mut table = table_of(catalog, id)?;
@@ -32,8 +32,8 @@ pub(super) fn hold(
 /// The table gets new storage, into which its rows are copied and others are added.
 pub(super) fn load(
     catalog: &CatalogSnapshot,
-    id: TableId,
-    storage: TableId,
+    id: ObjectId,
+    storage: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let before = table_of(catalog, id)?;

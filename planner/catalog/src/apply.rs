@@ -5,7 +5,7 @@ use quorate_types::error::{SqlError, SqlResult};
 
 use crate::change::CatalogChange;
 use crate::ddl::{create_table, drop_table, restart_sequences, set_options, truncate};
-use crate::defs::TableId;
+use crate::defs::ObjectId;
 use crate::operations::DdlOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::{
@@ -40,7 +40,7 @@ impl DdlOp {
             DdlOp::Finish(work) => alter_work::finish(catalog, *work, now, &mut change)?,
             DdlOp::Hold(table) => alter_work::hold(catalog, *table, &mut change)?,
             DdlOp::Load(table) => {
-                alter_work::load(catalog, *table, TableId(ids()), &mut change)?;
+                alter_work::load(catalog, *table, ObjectId(ids()), &mut change)?;
             }
             DdlOp::TakeBack(work) => alter_work::take_back(catalog, *work, &mut change)?,
             DdlOp::DropIndex { names, if_exists } => {
@@ -54,7 +54,7 @@ impl DdlOp {
                     if let Some(table) = catalog.table(name).filter(|_| *restart) {
                         restart_sequences(catalog, table.id, &mut change);
                     }
-                    truncate(catalog, name, (TableId(ids()), now), &mut change)?;
+                    truncate(catalog, name, (ObjectId(ids()), now), &mut change)?;
                 }
             }
             DdlOp::SetOptions { table, if_exists, options } => {
@@ -70,13 +70,13 @@ impl DdlOp {
             }
             DdlOp::CreateOf(new) => new.create(catalog, ids, now, &mut change)?,
             DdlOp::Refresh { name, concurrently, with_data } => {
-                let (how, storage) = ((*concurrently, *with_data), (TableId(ids()), now));
+                let (how, storage) = ((*concurrently, *with_data), (ObjectId(ids()), now));
                 views::refresh(catalog, name, how, storage, &mut change)?;
             }
             other => other.apply_beside_tables(catalog, ids, &mut change)?,
         }
         if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
-            schemas::for_temporary(catalog, name, TableId(ids()), &mut change)?;
+            schemas::for_temporary(catalog, name, ObjectId(ids()), &mut change)?;
         }
         self.leave_altered_alone(catalog, &change)?;
         if !change.writes.is_empty() && self.changes_meaning() {
@@ -113,7 +113,7 @@ impl DdlOp {
         match self {
             DdlOp::CreateType { name, kind } => {
                 // The second id is that of its arrays.
-                let (id, _) = (TableId(ids()), ids());
+                let (id, _) = (ObjectId(ids()), ids());
                 type_ddl::create(catalog, name, kind, id, change)?;
             }
             DdlOp::AlterType { name, alteration, domain } => {
@@ -125,7 +125,7 @@ impl DdlOp {
                 }
             }
             DdlOp::CreateSequence { name, if_not_exists, options } => {
-                let id = TableId(ids());
+                let id = ObjectId(ids());
                 sequences::create(catalog, name, *if_not_exists, options, id, change)?;
             }
             DdlOp::AlterSequence { name, if_exists, options } => {
@@ -140,9 +140,9 @@ impl DdlOp {
                 views::drop(catalog, names, (*if_exists, *cascade, *materialized), change)?;
             }
             DdlOp::Withdraw(names) => alter_work::withdraw(catalog, names, change)?,
-            DdlOp::Schema(op) => op.apply(catalog, TableId(ids()), change)?,
-            DdlOp::Database(op) => op.apply(catalog, TableId(ids()), change)?,
-            DdlOp::Role(op) => op.apply(catalog, TableId(ids()), change)?,
+            DdlOp::Schema(op) => op.apply(catalog, ObjectId(ids()), change)?,
+            DdlOp::Database(op) => op.apply(catalog, ObjectId(ids()), change)?,
+            DdlOp::Role(op) => op.apply(catalog, ObjectId(ids()), change)?,
             DdlOp::Access(op) => op.apply(catalog, change)?,
             DdlOp::Comment { on, text } => {
                 comments::comment(catalog, on, text.as_deref(), change)?;

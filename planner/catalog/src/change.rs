@@ -3,23 +3,23 @@
 use quorate_types::error::SqlError;
 use serde::{Deserialize, Serialize};
 
-use crate::defs::{IndexId, TableId};
+use crate::defs::{IndexId, ObjectId};
 use crate::kv::{Span, WriteOp};
 
 /// A scan of a table's rows that must finish before a change is complete. The table's writers wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Work {
     /// `CREATE INDEX`
-    Index(TableId, IndexId),
+    Index(ObjectId, IndexId),
     /// `ALTER TABLE`
-    Table(TableId),
+    Table(ObjectId),
     /// An index build or alteration in a transaction block.
-    Held(TableId),
+    Held(ObjectId),
 }
 
 impl Work {
     /// The table.
-    pub fn table(self) -> TableId {
+    pub fn table(self) -> ObjectId {
         match self {
             Self::Index(table, _) | Self::Table(table) | Self::Held(table) => table,
         }
@@ -38,9 +38,9 @@ pub struct CatalogChange {
     /// What must be done with the table's rows before [`DdlOp::Finish`](crate::DdlOp::Finish).
     pub work: Option<Work>,
     /// Sequences that restart at another value.
-    pub sequences: Vec<TableId>,
+    pub sequences: Vec<ObjectId>,
     /// Tables that are written, dropped or changed.
-    pub tables: Vec<TableId>,
+    pub tables: Vec<ObjectId>,
     /// `NOTICE`s for the client.
     pub notices: Vec<SqlError>,
 }

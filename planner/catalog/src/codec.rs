@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::decoded::Decoded;
-use crate::defs::{SchemaDef, SequenceDef, TableDef, TableId, ViewDef};
+use crate::defs::{ObjectId, SchemaDef, SequenceDef, TableDef, ViewDef};
 use crate::kv::{Span, WriteOp};
 use crate::roles::{Access, AccessDef, On, RoleDef, SystemSettings};
 use crate::snapshot::CatalogSnapshot;
@@ -52,24 +52,24 @@ pub fn version_key() -> Bytes {
     keys::system_key(SystemClass::Catalog, &[VERSION_TAG])
 }
 
-fn key_of(tag: u8, id: TableId) -> Bytes {
+fn key_of(tag: u8, id: ObjectId) -> Bytes {
     let mut rest = vec![tag];
     rest.extend_from_slice(&id.0.to_be_bytes());
     keys::system_key(SystemClass::Catalog, &rest)
 }
 
 /// The row of a table.
-pub fn table_key(id: TableId) -> Bytes {
+pub fn table_key(id: ObjectId) -> Bytes {
     key_of(TABLE_TAG, id)
 }
 
 /// The row of a type.
-pub fn type_key(id: TableId) -> Bytes {
+pub fn type_key(id: ObjectId) -> Bytes {
     key_of(TYPE_TAG, id)
 }
 
 /// The row of a view.
-pub fn view_key(id: TableId) -> Bytes {
+pub fn view_key(id: ObjectId) -> Bytes {
     key_of(VIEW_TAG, id)
 }
 
@@ -79,7 +79,7 @@ pub fn put_view(view: &ViewDef) -> SqlResult<WriteOp> {
 }
 
 /// The row of a schema.
-pub fn schema_key(id: TableId) -> Bytes {
+pub fn schema_key(id: ObjectId) -> Bytes {
     key_of(SCHEMA_TAG, id)
 }
 
@@ -96,12 +96,12 @@ pub fn put_version(version: u64) -> WriteOp {
 }
 
 /// The row of a sequence.
-pub fn sequence_key(id: TableId) -> Bytes {
+pub fn sequence_key(id: ObjectId) -> Bytes {
     key_of(SEQUENCE_TAG, id)
 }
 
 /// The row of a role.
-pub fn role_key(id: TableId) -> Bytes {
+pub fn role_key(id: ObjectId) -> Bytes {
     key_of(ROLE_TAG, id)
 }
 
@@ -133,18 +133,18 @@ pub fn put_access(def: &AccessDef) -> SqlResult<WriteOp> {
 }
 
 /// The object whose definition is in a row; `None` if it is another row.
-pub fn object_in(key: &[u8]) -> Option<TableId> {
+pub fn object_in(key: &[u8]) -> Option<ObjectId> {
     let prefix = keys::system_prefix(SystemClass::Catalog);
     let (tag, id) = key.strip_prefix(prefix.as_ref())?.split_first()?;
     let defines = [TABLE_TAG, TYPE_TAG, SEQUENCE_TAG, VIEW_TAG, SCHEMA_TAG].contains(tag);
-    defines.then(|| id.try_into().ok().map(|id| TableId(u64::from_be_bytes(id)))).flatten()
+    defines.then(|| id.try_into().ok().map(|id| ObjectId(u64::from_be_bytes(id)))).flatten()
 }
 
 /// The object whose rights are in a row; `None` if it is another row.
-pub fn rights_in(key: &[u8]) -> Option<TableId> {
+pub fn rights_in(key: &[u8]) -> Option<ObjectId> {
     let rest = key.strip_prefix(keys::system_prefix(SystemClass::Catalog).as_ref())?;
     let id = rest.strip_prefix(&[ACCESS_TAG, OF_OBJECT])?;
-    id.try_into().ok().map(|id| TableId(u64::from_be_bytes(id)))
+    id.try_into().ok().map(|id| ObjectId(u64::from_be_bytes(id)))
 }
 
 fn definition(def: &impl Serialize) -> SqlResult<Vec<u8>> {
@@ -244,7 +244,7 @@ pub fn decode_catalog<'a>(
         let rest = key
             .strip_prefix(prefix.as_ref())
             .ok_or_else(|| SqlError::corrupt("a row that is not of the catalog"))?;
-        let id = TableId(rest.last_chunk().map_or(0, |id| u64::from_be_bytes(*id)));
+        let id = ObjectId(rest.last_chunk().map_or(0, |id| u64::from_be_bytes(*id)));
         match rest.first() {
             Some(&VERSION_TAG) => version = decode_version(Some(value))?,
             Some(&TABLE_TAG) => tables.push(TABLES.of(id, value, sound_table)?),

@@ -15,13 +15,13 @@ use quorate_types::full_name::{
 
 use crate::change::CatalogChange;
 use crate::codec::{self, Definition};
-use crate::defs::{SchemaDef, TableDef, TableId, ViewDef};
+use crate::defs::{ObjectId, SchemaDef, TableDef, ViewDef};
 use crate::kv::WriteOp;
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::{SequenceDef, TypeDef};
 
-pub use crate::defs::{Home, MAIN};
+pub use crate::defs::{DatabaseName, MAIN};
 
 /// `pg_database.oid` of the session's own database.
 pub const DATABASE_OID: u32 = 5;
@@ -68,7 +68,7 @@ impl DatabaseOp {
     pub(super) fn apply(
         &self,
         whole: &CatalogSnapshot,
-        id: TableId,
+        id: ObjectId,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         match self {
@@ -128,7 +128,7 @@ fn renamed(definition: Definition, name: &dyn Fn(&str) -> String) -> Definition 
 ///
 /// # Errors
 /// `XX001` for a malformed definition.
-pub fn kept_in(home: &Home, writes: Vec<WriteOp>) -> SqlResult<Vec<WriteOp>> {
+pub fn kept_in(home: &DatabaseName, writes: Vec<WriteOp>) -> SqlResult<Vec<WriteOp>> {
     let Some(database) = home else { return Ok(writes) };
     let kept = |write: WriteOp| match codec::definition_in(&write)? {
         Some(definition) => renamed(definition, &|name| in_database(database, name)).put(),
@@ -154,13 +154,13 @@ impl CatalogSnapshot {
     }
 
     /// The database that this catalog belongs to.
-    pub fn home(&self) -> &Home {
+    pub fn home(&self) -> &DatabaseName {
         &self.home
     }
 
     /// Extracts the catalog of one database from the whole. It is empty if the database does not
     /// exist.
-    pub fn of(self: &Arc<Self>, home: &Home) -> Arc<Self> {
+    pub fn of(self: &Arc<Self>, home: &DatabaseName) -> Arc<Self> {
         let mixed = self.kept_schemas().any(|def| database_of(&def.name).is_some());
         if !mixed && home.is_none() {
             return Arc::clone(self);
@@ -182,7 +182,7 @@ impl CatalogSnapshot {
         seen
     }
 
-    fn seen(&self, home: &Home) -> SqlResult<Self> {
+    fn seen(&self, home: &DatabaseName) -> SqlResult<Self> {
         let is_own = |name: &str| database_of(full_name::parts(name).0) == home.as_deref();
         let own = |name: &str| full_name::without_database(name);
         let tables = self.tables().filter(|def| is_own(&def.name)).map(|def| match home {
@@ -211,13 +211,13 @@ impl CatalogSnapshot {
     }
 
     /// The id of a database: that of its schema `public`.
-    pub fn database_id(&self, name: Option<&str>) -> TableId {
+    pub fn database_id(&self, name: Option<&str>) -> ObjectId {
         if let Some((_, id)) = self.other_databases.iter().find(|(own, _)| Some(&**own) == name) {
             return *id;
         }
         let public = name.map(|name| schema_in_database(name, PUBLIC));
         let found = public.and_then(|public| self.schemas().find(|def| def.name == public));
-        found.map_or(TableId(0), |def| def.id)
+        found.map_or(ObjectId(0), |def| def.id)
     }
 
     /// The catalog that an object of the whole one is seen in, and its name there.
@@ -227,7 +227,7 @@ impl CatalogSnapshot {
     }
 
     /// The catalog of the database that contains a table.
-    pub fn around(self: &Arc<Self>, table: TableId) -> Arc<Self> {
+    pub fn around(self: &Arc<Self>, table: ObjectId) -> Arc<Self> {
         match self.table_by_id(table) {
             Some(def) => self.beside(&def.name).0,
             None => Arc::clone(self),

@@ -7,7 +7,7 @@ use quorate_types::{PgType, full_name};
 
 use crate::change::CatalogChange;
 use crate::defs::{
-    ColumnDef, ColumnId, DefaultExpr, IndexColumn, IndexDef, IndexId, TableDef, TableId,
+    ColumnDef, ColumnId, DefaultExpr, IndexColumn, IndexDef, IndexId, ObjectId, TableDef,
 };
 use crate::indexes::add_constraint;
 use crate::kv::{Span, WriteOp};
@@ -60,13 +60,13 @@ pub(super) fn create_table(
         let own = (columns.as_slice(), primary_key.as_ref(), uniques.as_slice());
         let (columns, primary_key, uniques) = like::parts(catalog, likes, own)?;
         let keys = (primary_key.as_ref(), uniques.as_slice());
-        let mut table = new_table(catalog, &name, &columns, keys, TableId(ids()))?;
+        let mut table = new_table(catalog, &name, &columns, keys, ObjectId(ids()))?;
         for like in likes {
             like.complete(catalog, &mut table)?;
         }
         for column in &columns {
             if let Some(sequence) = &column.sequence {
-                count_by(catalog, &mut table, &column.name, sequence, TableId(ids()), change)?;
+                count_by(catalog, &mut table, &column.name, sequence, ObjectId(ids()), change)?;
             }
         }
         for check in checks {
@@ -106,7 +106,7 @@ pub(super) fn exists(name: &str, allowed: bool, change: &mut CatalogChange) -> S
     Ok(())
 }
 
-pub(super) fn table_of(catalog: &CatalogSnapshot, id: TableId) -> SqlResult<TableDef> {
+pub(super) fn table_of(catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<TableDef> {
     let table = catalog.table_by_id(id);
     table
         .map(|t| TableDef::clone(t))
@@ -149,7 +149,7 @@ pub(super) fn new_table(
     name: &str,
     columns: &[NewColumn],
     (primary_key, uniques): (Option<&NewKey>, &[NewKey]),
-    id: TableId,
+    id: ObjectId,
 ) -> SqlResult<TableDef> {
     if columns.len() > COLUMNS_MAX {
         return Err(SqlError::new(
@@ -264,7 +264,7 @@ pub(super) fn count_by(
     table: &mut TableDef,
     column: &str,
     new: &NewSequence,
-    id: TableId,
+    id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let column = short_name(column);
@@ -291,7 +291,7 @@ pub(super) fn count_by(
 /// `TRUNCATE … RESTART IDENTITY`
 pub(super) fn restart_sequences(
     catalog: &CatalogSnapshot,
-    table: TableId,
+    table: ObjectId,
     change: &mut CatalogChange,
 ) {
     for def in sequences::owned(catalog, table, None) {
@@ -392,7 +392,7 @@ pub(super) fn remove(catalog: &CatalogSnapshot, table: &TableDef, change: &mut C
 /// New storage from a time on, for a table that keeps its definition.
 pub(super) fn empty(
     table: &mut TableDef,
-    (storage, since): (TableId, Timestamp),
+    (storage, since): (ObjectId, Timestamp),
     change: &mut CatalogChange,
 ) {
     let prefix = table.prefix();
@@ -405,7 +405,7 @@ pub(super) fn empty(
 pub(super) fn truncate(
     catalog: &CatalogSnapshot,
     name: &str,
-    (storage, since): (TableId, Timestamp),
+    (storage, since): (ObjectId, Timestamp),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let mut table = TableDef::clone(catalog.expect_table(name)?);

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use quorate_types::error::SqlResult;
 
-use crate::defs::TableId;
+use crate::defs::ObjectId;
 
 /// The least number of cached rows at which unused ones are swept.
 const SWEPT_MIN: usize = 64;
@@ -19,7 +19,7 @@ pub(super) struct Decoded<T>(Mutex<Known<T>>);
 
 struct Known<T> {
     /// The row that was decoded last for each id.
-    rows: BTreeMap<TableId, (Box<[u8]>, Weak<T>)>,
+    rows: BTreeMap<ObjectId, (Box<[u8]>, Weak<T>)>,
     /// How many there may be before the unused ones are forgotten.
     limit: usize,
 }
@@ -32,7 +32,7 @@ impl<T> Decoded<T> {
     /// The definition in a row.
     pub fn of(
         &self,
-        id: TableId,
+        id: ObjectId,
         row: &[u8],
         decode: fn(&[u8]) -> SqlResult<T>,
     ) -> SqlResult<Arc<T>> {
@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn a_row_is_decoded_once_and_anew_when_it_differs() {
         let decoded = Decoded::new();
-        let of = |row: &[u8]| decoded.of(TableId(1), row, |row| Ok(row.to_vec())).unwrap();
+        let of = |row: &[u8]| decoded.of(ObjectId(1), row, |row| Ok(row.to_vec())).unwrap();
         let first = of(b"a");
         assert!(Arc::ptr_eq(&first, &of(b"a")));
         assert_eq!(*of(b"b"), b"b");

@@ -14,7 +14,7 @@ use crate::bounds::{Bound, KeySpan, Partitioning};
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
-pub struct TableId(pub u64);
+pub struct ObjectId(pub u64);
 
 /// An index of a table; the primary key is index [`IndexId::PRIMARY`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ impl IndexId {
     pub const PRIMARY: Self = Self(1);
 }
 
-impl TableId {
+impl ObjectId {
     /// `pg_class.oid` of a table, and the oid of whatever else has such an id: above PostgreSQL's.
     pub fn oid(self) -> u32 {
         const FIRST_USER_OID: u32 = 16_384;
@@ -37,7 +37,7 @@ impl TableId {
     }
 }
 
-impl fmt::Display for TableId {
+impl fmt::Display for ObjectId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
     }
@@ -105,7 +105,7 @@ pub struct ForeignKeyDef {
     /// The columns that refer.
     pub columns: Vec<ColumnId>,
     /// The table that is referred to.
-    pub parent: TableId,
+    pub parent: ObjectId,
     /// The referenced columns, in the order of `columns`.
     pub parent_columns: Vec<ColumnId>,
     /// `ON DELETE`
@@ -304,13 +304,13 @@ impl IndexDef {
 
 /// The tables and views that a query reads; a table with the id its next column would have had, a
 /// view with the number of its columns.
-pub type Reads = Vec<(TableId, u32)>;
+pub type Reads = Vec<(ObjectId, u32)>;
 
 /// A view.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ViewDef {
     /// The view's id.
-    pub id: TableId,
+    pub id: ObjectId,
     /// The view's name.
     pub name: String,
     /// The view's columns.
@@ -331,7 +331,7 @@ pub struct ViewDef {
 impl ViewDef {
     /// A view without a comment or options.
     pub fn of(
-        id: TableId,
+        id: ObjectId,
         name: String,
         columns: Vec<ColumnDef>,
         sql: String,
@@ -345,7 +345,7 @@ impl ViewDef {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PartitionOf {
     /// The table.
-    pub parent: TableId,
+    pub parent: ObjectId,
     /// The rows.
     pub bound: Bound,
     /// The bound's key spans, in the encoding of indexes; none for the default partition.
@@ -358,7 +358,7 @@ pub struct PartitionOf {
 pub const MAIN: &str = "quorate";
 
 /// The database of a session; `None`: the first.
-pub type Home = Option<std::sync::Arc<str>>;
+pub type DatabaseName = Option<std::sync::Arc<str>>;
 
 /// What a materialized view is made of.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -381,13 +381,13 @@ pub struct Materialized {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableDef {
     /// The table's id: what `pg_class.oid` is derived from.
-    pub id: TableId,
+    pub id: ObjectId,
     /// The table's name.
     pub name: String,
     /// Raised by every change of the definition.
     pub version: u64,
     /// The id its keys carry; a new one with each `TRUNCATE`.
-    pub storage_id: TableId,
+    pub storage_id: ObjectId,
     /// The columns, hidden ones last.
     pub columns: Vec<ColumnDef>,
     /// The primary key, then the others in the order they were made.
@@ -591,7 +591,7 @@ impl TableDef {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SchemaDef {
     /// The schema's id.
-    pub id: TableId,
+    pub id: ObjectId,
     /// The schema's name.
     pub name: String,
     /// `COMMENT ON SCHEMA`
@@ -606,7 +606,7 @@ pub const SYSTEM_SCHEMAS: [&str; 2] = ["pg_catalog", "information_schema"];
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SequenceDef {
     /// The sequence's id, of the same kind as a table's.
-    pub id: TableId,
+    pub id: ObjectId,
     /// The sequence's name, distinct from those of tables and indexes.
     pub name: String,
     /// The type of its values.
@@ -624,5 +624,5 @@ pub struct SequenceDef {
     /// How many values a gateway takes at once; 1: as many as it sees fit.
     pub cache: i64,
     /// The column that owns the sequence.
-    pub owner: Option<(TableId, ColumnId)>,
+    pub owner: Option<(ObjectId, ColumnId)>,
 }

@@ -4,7 +4,7 @@ use quorate_txn::keys;
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::{full_name, keyenc, text};
 
-use crate::defs::{IndexId, TableId};
+use crate::defs::{IndexId, ObjectId};
 use crate::snapshot::CatalogSnapshot;
 
 /// A decoded key.
@@ -69,7 +69,7 @@ pub fn describe_bound(catalog: &CatalogSnapshot, key: &[u8]) -> Option<KeyDescri
 
 fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDescription> {
     let (storage, index) = keys::table_and_index(key)?;
-    let table = catalog.table_of_storage(TableId(storage))?;
+    let table = catalog.table_of_storage(ObjectId(storage))?;
     let index = table.index(IndexId(index))?;
     let mut rest = key.strip_prefix(table.index_prefix(index.id).as_ref())?;
     let mut columns = Vec::new();

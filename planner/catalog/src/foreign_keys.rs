@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::ddl::{changed, constraint_name, short_name};
-use crate::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, TableDef, TableId};
+use crate::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, ObjectId, TableDef};
 use crate::snapshot::CatalogSnapshot;
 
 /// A foreign key of a `CREATE` or `ALTER TABLE`.
@@ -184,7 +184,7 @@ pub(super) fn still_fit(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResul
 /// The foreign keys that refer to a table.
 pub fn referring(
     catalog: &CatalogSnapshot,
-    parent: TableId,
+    parent: ObjectId,
 ) -> impl Iterator<Item = (&std::sync::Arc<TableDef>, &ForeignKeyDef)> {
     let keys =
         catalog.tables().flat_map(|table| table.foreign_keys.iter().map(move |k| (table, k)));
@@ -222,7 +222,7 @@ pub(super) fn before_drop(
     if !cascade {
         return Ok(());
     }
-    let gone: Vec<TableId> = names.iter().filter_map(|n| catalog.table(n)).map(|t| t.id).collect();
+    let gone: Vec<ObjectId> = names.iter().filter_map(|n| catalog.table(n)).map(|t| t.id).collect();
     for table in catalog.tables().filter(|table| !gone.contains(&table.id)) {
         let mut left = TableDef::clone(table);
         left.foreign_keys.retain(|key| !gone.contains(&key.parent));

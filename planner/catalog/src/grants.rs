@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::codec::{self, Definition};
-use crate::defs::{ColumnId, MAIN, TableDef, TableId};
+use crate::defs::{ColumnId, MAIN, ObjectId, TableDef};
 use crate::kv::WriteOp;
 use crate::roles::{
     Access, AccessDef, DefaultGrant, FIRST, Grant, On, RIGHTS, Rights, RoleDef, Sort, denied,
@@ -17,7 +17,7 @@ use crate::snapshot::CatalogSnapshot;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Issuer {
     /// The role.
-    pub role: Option<TableId>,
+    pub role: Option<ObjectId>,
     /// Whether roles that do not exist are skipped. An open cluster does so, because dumps of other
     /// clusters name their own roles.
     pub skips_missing: bool,
@@ -183,14 +183,14 @@ impl AccessOp {
     fn grant(
         &self,
         catalog: &CatalogSnapshot,
-        to: &[Option<TableId>],
+        to: &[Option<ObjectId>],
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         let Self::Grant { what, on, revoke, cascade, option, issuer, .. } = self else {
             return Ok(());
         };
         let by = issuer.role.unwrap_or(FIRST);
-        let how = |by: TableId, to: &Option<TableId>, rights| {
+        let how = |by: ObjectId, to: &Option<ObjectId>, rights| {
             let options = if *option { rights } else { Rights::default() };
             Grant { to: *to, by, rights, options }
         };
@@ -249,7 +249,7 @@ fn skipped(missing: &SqlError, change: &mut CatalogChange) {
 
 /// In whose name a role grants: the owner's if it has the owner's rights, else that of the role it
 /// has the grant option by.
-fn grantor(access: &Access, def: &AccessDef, by: TableId, rights: Rights) -> TableId {
+fn grantor(access: &Access, def: &AccessDef, by: ObjectId, rights: Rights) -> ObjectId {
     if access.has_rights_of(by, def.owner) {
         return def.owner;
     }
@@ -275,7 +275,7 @@ fn add_grant(grants: &mut Vec<Grant>, new: &Grant) {
 /// an error without.
 fn take_grant(
     grants: &mut Vec<Grant>,
-    owner: TableId,
+    owner: ObjectId,
     old: &Grant,
     cascade: bool,
 ) -> SqlResult<()> {
@@ -343,7 +343,7 @@ fn revoke_from(
 /// `ALTER DEFAULT PRIVILEGES`
 fn later(
     catalog: &CatalogSnapshot,
-    (sort, by): (Sort, TableId),
+    (sort, by): (Sort, ObjectId),
     (makers, schemas): (&[String], &[String]),
     (grants, revoke): (&[Grant], bool),
     change: &mut CatalogChange,
@@ -386,7 +386,7 @@ fn later(
 }
 
 /// Transfers an object to a new owner. The old owner's grants remain, in the new owner's name.
-fn give(access: &Access, on: On, owner: TableId, change: &mut CatalogChange) -> SqlResult<()> {
+fn give(access: &Access, on: On, owner: ObjectId, change: &mut CatalogChange) -> SqlResult<()> {
     let mut def = match access.of(on) {
         Some(def) => AccessDef::clone(def),
         None => AccessDef { on, owner: access.owner(on), grants: None, columns: Vec::new() },
@@ -544,7 +544,7 @@ impl CatalogSnapshot {
     }
 }
 
-fn first_grants(owner: TableId, on: On, sort: Sort) -> Vec<Grant> {
+fn first_grants(owner: ObjectId, on: On, sort: Sort) -> Vec<Grant> {
     let grant = |to, rights| Grant { to, by: owner, rights, options: Rights::default() };
     let everybody = match on {
         On::Public(_) => Rights::USAGE,
@@ -561,7 +561,7 @@ pub fn shown(access: &Access, on: On) -> Option<Vec<String>> {
 }
 
 fn grant_shown(access: &Access, grant: &Grant) -> String {
-    let name = |id: TableId| {
+    let name = |id: ObjectId| {
         let name = access.name_of(id);
         let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         if plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
@@ -581,7 +581,7 @@ fn grant_shown(access: &Access, grant: &Grant) -> String {
 /// A definition cannot be decoded.
 pub fn settle(
     catalog: &CatalogSnapshot,
-    maker: TableId,
+    maker: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let access = catalog.access();
@@ -610,7 +610,7 @@ pub fn settle(
 
 fn new_access(
     catalog: &CatalogSnapshot,
-    maker: TableId,
+    maker: ObjectId,
     definition: &Definition,
 ) -> SqlResult<Option<AccessDef>> {
     let (id, sort, name) = match definition {

@@ -21,7 +21,7 @@
 //! * [`partitions`]: partitioned tables, with `bounds`, `partition_keys` and `attach`.
 //! * [`databases`]: databases other than the first.
 //! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
-//!   [`may`]: privilege checks; `hba`: authentication rules.
+//!   [`privileges`]: privilege checks; `hba`: authentication rules.
 //! * [`schemas`]: schemas; [`named`]: name resolution along the search path.
 //! * [`user_types`]: enumerated types, domains and composite types; [`type_ddl`]: the statements
 //!   that change them.
@@ -53,12 +53,12 @@ mod index_parse;
 pub mod indexes;
 pub mod kv;
 pub mod like;
-pub mod may;
 pub mod named;
 pub mod operations;
 pub mod options;
 mod partition_keys;
 pub mod partitions;
+pub mod privileges;
 mod renames;
 pub mod role_ops;
 pub mod roles;
@@ -80,7 +80,7 @@ pub use codec::{
 pub use ddl_parse::{ddl_op, object_name, object_named, pg_type, type_named, type_oid};
 pub use defs::{
     CheckDef, ColumnDef, ColumnId, DefaultExpr, DomainUse, IndexColumn, IndexDef, IndexId,
-    IndexState, SequenceDef, TableDef, TableId,
+    IndexState, ObjectId, SequenceDef, TableDef,
 };
 pub use describe::{KeyDescription, describe_bound, describe_key};
 pub use named::with_types_of;

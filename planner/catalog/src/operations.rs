@@ -9,7 +9,7 @@ pub use crate::change::{CatalogChange, Work};
 use crate::codec::{Definition, definition_in};
 use crate::databases::DatabaseOp;
 use crate::ddl::{constraint_name, short_name};
-use crate::defs::{CheckDef, ColumnId, DefaultExpr, TableId};
+use crate::defs::{CheckDef, ColumnId, DefaultExpr, ObjectId};
 use crate::foreign_keys::NewForeignKey;
 use crate::grants::AccessOp;
 use crate::indexes::NewIndex;
@@ -320,10 +320,10 @@ pub enum DdlOp {
     TakeBack(Work),
     /// Reserves the table for a transaction block that alters it: other writers are blocked until
     /// the block ends.
-    Hold(TableId),
+    Hold(ObjectId),
     /// Begins a load too large for one transaction. The table gets new storage, which readers see
     /// once all rows are written.
-    Load(TableId),
+    Load(ObjectId),
     /// `DROP INDEX`
     DropIndex {
         /// Names of the indexes.
@@ -696,7 +696,7 @@ impl DdlOp {
     ///
     /// # Errors
     /// `42704` if it names a role that does not exist.
-    pub fn maker(&self, catalog: &CatalogSnapshot, by: TableId) -> SqlResult<TableId> {
+    pub fn maker(&self, catalog: &CatalogSnapshot, by: ObjectId) -> SqlResult<ObjectId> {
         match self {
             Self::Schema(SchemaOp::Create { owner: Some(owner), .. })
             | Self::Database(DatabaseOp::Create { owner: Some(owner), .. }) => {

@@ -8,7 +8,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 
 use crate::bounds::{BOUND, Bound, NewBound, Partitioning, overlap};
-use crate::defs::{ColumnId, ForeignKeyDef, PartitionOf, TableDef, TableId};
+use crate::defs::{ColumnId, ForeignKeyDef, ObjectId, PartitionOf, TableDef};
 use crate::expressions::quoted;
 use crate::snapshot::CatalogSnapshot;
 
@@ -52,7 +52,7 @@ impl Partitioning {
 
 impl CatalogSnapshot {
     /// The partitions of a table, in the order they were made.
-    pub fn partitions(&self, parent: TableId) -> impl Iterator<Item = &Arc<TableDef>> {
+    pub fn partitions(&self, parent: ObjectId) -> impl Iterator<Item = &Arc<TableDef>> {
         self.tables()
             .filter(move |table| table.partition_of.as_ref().is_some_and(|of| of.parent == parent))
     }

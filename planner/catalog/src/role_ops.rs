@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::codec;
-use crate::defs::TableId;
+use crate::defs::ObjectId;
 use crate::hba::HBA;
 use crate::kv::WriteOp;
 use crate::roles::{Access, Attributes, FIRST, Membership, RoleDef};
@@ -201,7 +201,7 @@ impl RoleOp {
     pub(super) fn apply(
         &self,
         catalog: &CatalogSnapshot,
-        id: TableId,
+        id: ObjectId,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         let access = catalog.access();
@@ -280,7 +280,7 @@ type New<'a> = (&'a RoleOptions, &'a [String], &'a [(String, bool)]);
 fn create(
     access: &Access,
     name: &str,
-    id: TableId,
+    id: ObjectId,
     (options, member_of, members): New<'_>,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
@@ -323,7 +323,7 @@ fn create(
 fn join(
     access: &Access,
     role: &mut RoleDef,
-    of: TableId,
+    of: ObjectId,
     (how, option_alone): (Option<bool>, bool),
 ) -> SqlResult<()> {
     let Some(admin) = how else {
@@ -394,7 +394,7 @@ fn drop_role(
     for member in access.roles().filter(stays).filter(is_member) {
         let mut member = RoleDef::clone(member);
         let gone = dropped.iter().filter_map(|name| access.role_named(name)).map(|role| role.id);
-        let gone: Vec<TableId> = gone.collect();
+        let gone: Vec<ObjectId> = gone.collect();
         member.member_of.retain(|of| !gone.contains(&of.of));
         put(&member, change)?;
     }

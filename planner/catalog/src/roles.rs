@@ -9,10 +9,10 @@ use std::sync::{Arc, LazyLock};
 use quorate_types::error::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
-use crate::defs::{ColumnId, TableId};
+use crate::defs::{ColumnId, ObjectId};
 
 /// The id of the first role.
-pub const FIRST: TableId = TableId(0);
+pub const FIRST: ObjectId = ObjectId(0);
 /// The name of the first role.
 pub const FIRST_NAME: &str = "quorate";
 
@@ -137,20 +137,20 @@ impl Sort {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum On {
     /// A table, view, sequence, type or schema.
-    Object(TableId),
+    Object(ObjectId),
     /// A database.
-    Database(TableId),
+    Database(ObjectId),
     /// A database's schema `public`.
-    Public(TableId),
+    Public(ObjectId),
 }
 
 /// Rights that were given.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Grant {
     /// The grantee; `None`: `PUBLIC`.
-    pub to: Option<TableId>,
+    pub to: Option<ObjectId>,
     /// The grantor.
-    pub by: TableId,
+    pub by: ObjectId,
     /// The privileges.
     pub rights: Rights,
     /// The privileges held with grant option.
@@ -164,7 +164,7 @@ pub struct AccessDef {
     /// The object.
     pub on: On,
     /// The owner.
-    pub owner: TableId,
+    pub owner: ObjectId,
     /// `None`: the owner may do everything, and others what they may with any new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grants: Option<Vec<Grant>>,
@@ -197,7 +197,7 @@ pub struct Attributes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Membership {
     /// The role that the member belongs to.
-    pub of: TableId,
+    pub of: ObjectId,
     /// Whether the member may add other members.
     pub admin: bool,
 }
@@ -206,7 +206,7 @@ pub struct Membership {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DefaultGrant {
     /// In this schema alone.
-    pub schema: Option<TableId>,
+    pub schema: Option<ObjectId>,
     /// Objects of this sort.
     pub sort: Sort,
     /// The grant.
@@ -217,7 +217,7 @@ pub struct DefaultGrant {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleDef {
     /// The role's id.
-    pub id: TableId,
+    pub id: ObjectId,
     /// The role's name.
     pub name: String,
     /// The role's attributes.
@@ -250,7 +250,7 @@ impl RoleDef {
 }
 
 /// `pg_roles.oid` of a role.
-pub fn role_oid(role: TableId) -> u32 {
+pub fn role_oid(role: ObjectId) -> u32 {
     const FIRST_OID: u32 = 10;
     if role == FIRST { FIRST_OID } else { role.oid() }
 }
@@ -295,8 +295,8 @@ impl SystemSettings {
 /// * The first role is among them.
 #[derive(Debug, Clone)]
 pub struct Access {
-    roles: BTreeMap<TableId, Arc<RoleDef>>,
-    names: HashMap<String, TableId>,
+    roles: BTreeMap<ObjectId, Arc<RoleDef>>,
+    names: HashMap<String, ObjectId>,
     objects: BTreeMap<On, Arc<AccessDef>>,
     /// The settings for all roles.
     pub system: SystemSettings,
@@ -329,7 +329,7 @@ impl Access {
     }
 
     /// A role.
-    pub fn role(&self, id: TableId) -> Option<&Arc<RoleDef>> {
+    pub fn role(&self, id: ObjectId) -> Option<&Arc<RoleDef>> {
         self.roles.get(&id)
     }
 
@@ -350,7 +350,7 @@ impl Access {
     }
 
     /// What a role is called.
-    pub fn name_of(&self, id: TableId) -> &str {
+    pub fn name_of(&self, id: ObjectId) -> &str {
         self.role(id).map_or("?", |role| &role.name)
     }
 
@@ -360,7 +360,7 @@ impl Access {
     }
 
     /// The owner of an object.
-    pub fn owner(&self, on: On) -> TableId {
+    pub fn owner(&self, on: On) -> ObjectId {
         match (self.of(on), on) {
             (Some(def), _) => def.owner,
             (None, On::Public(database)) => self.owner(On::Database(database)),
@@ -369,13 +369,13 @@ impl Access {
     }
 
     /// Whether nothing is denied to a role.
-    pub fn is_superuser(&self, who: TableId) -> bool {
+    pub fn is_superuser(&self, who: ObjectId) -> bool {
         self.role(who).is_some_and(|role| role.can.superuser)
     }
 
     /// The role and those it is a direct or indirect member of. With `inherited`, only those whose
     /// privileges it inherits.
-    fn with_memberships(&self, who: TableId, inherited: bool) -> BTreeSet<TableId> {
+    fn with_memberships(&self, who: ObjectId, inherited: bool) -> BTreeSet<ObjectId> {
         let (mut found, mut left) = (BTreeSet::new(), vec![who]);
         while let Some(id) = left.pop() {
             if !found.insert(id) {
@@ -388,23 +388,23 @@ impl Access {
     }
 
     /// Whether a role may become another.
-    pub fn may_become(&self, who: TableId, other: TableId) -> bool {
+    pub fn may_become(&self, who: ObjectId, other: ObjectId) -> bool {
         self.is_superuser(who) || self.is_member(who, other)
     }
 
     /// Whether a role is another, or a member of it.
-    pub fn is_member(&self, who: TableId, other: TableId) -> bool {
+    pub fn is_member(&self, who: ObjectId, other: ObjectId) -> bool {
         self.with_memberships(who, false).contains(&other)
     }
 
     /// Whether a role has all rights of another.
-    pub fn has_rights_of(&self, who: TableId, other: TableId) -> bool {
+    pub fn has_rights_of(&self, who: ObjectId, other: ObjectId) -> bool {
         self.is_superuser(who) || self.with_memberships(who, true).contains(&other)
     }
 
     /// Whether a role may make others members of another.
-    pub fn administers(&self, who: TableId, other: TableId) -> bool {
-        let admin = |id: &TableId| {
+    pub fn administers(&self, who: ObjectId, other: ObjectId) -> bool {
+        let admin = |id: &ObjectId| {
             let role = self.role(*id);
             role.is_some_and(|role| role.member_of.iter().any(|m| m.of == other && m.admin))
         };
@@ -412,7 +412,7 @@ impl Access {
     }
 
     /// What a role may do with an object.
-    pub fn rights(&self, who: TableId, on: On, sort: Sort) -> Rights {
+    pub fn rights(&self, who: ObjectId, on: On, sort: Sort) -> Rights {
         if self.is_superuser(who) {
             return sort.all();
         }
@@ -426,7 +426,7 @@ impl Access {
     }
 
     /// What a role may grant on an object.
-    pub fn options(&self, who: TableId, on: On, sort: Sort) -> Rights {
+    pub fn options(&self, who: ObjectId, on: On, sort: Sort) -> Rights {
         let roles = self.with_memberships(who, true);
         if self.is_superuser(who) || roles.contains(&self.owner(on)) {
             return sort.all();
@@ -436,7 +436,7 @@ impl Access {
     }
 
     /// What a role may do with a column, beside what it may with the whole table.
-    pub fn column_rights(&self, who: TableId, table: TableId, column: ColumnId) -> Rights {
+    pub fn column_rights(&self, who: ObjectId, table: ObjectId, column: ColumnId) -> Rights {
         let def = self.of(On::Object(table));
         let own = def.and_then(|def| def.columns.iter().find(|(id, _)| *id == column));
         let roles = self.with_memberships(who, true);
@@ -446,7 +446,7 @@ impl Access {
 
 fn granted(
     grants: &[Grant],
-    roles: &BTreeSet<TableId>,
+    roles: &BTreeSet<ObjectId>,
     which: impl Fn(&Grant) -> Rights,
 ) -> Rights {
     let own = grants.iter().filter(|grant| grant.to.is_none_or(|to| roles.contains(&to)));
@@ -471,32 +471,38 @@ mod tests {
 
     fn role(id: u64, member_of: &[u64], inherit: bool) -> RoleDef {
         let can = Attributes { superuser: false, inherit, ..BEGINNING.can };
-        let member = |of: &u64| Membership { of: TableId(*of), admin: false };
+        let member = |of: &u64| Membership { of: ObjectId(*of), admin: false };
         let member_of = member_of.iter().map(member).collect();
-        RoleDef { id: TableId(id), name: format!("r{id}"), can, member_of, ..(**BEGINNING).clone() }
+        RoleDef {
+            id: ObjectId(id),
+            name: format!("r{id}"),
+            can,
+            member_of,
+            ..(**BEGINNING).clone()
+        }
     }
 
     #[test]
     fn rights_come_with_memberships_unless_they_are_not_inherited() {
-        let on = On::Object(TableId(100));
+        let on = On::Object(ObjectId(100));
         let grant = |to: Option<u64>, rights| Grant {
-            to: to.map(TableId),
+            to: to.map(ObjectId),
             by: FIRST,
             rights,
             options: Rights::default(),
         };
         let grants = vec![grant(Some(1), Rights::SELECT), grant(None, Rights::DELETE)];
-        let def = AccessDef { on, owner: TableId(4), grants: Some(grants), columns: vec![] };
+        let def = AccessDef { on, owner: ObjectId(4), grants: Some(grants), columns: vec![] };
         let roles = vec![role(1, &[], true), role(2, &[1], true), role(3, &[1], false)];
         let access = Access::new(roles, vec![def]);
-        let rights = |id| access.rights(TableId(id), on, Sort::Table);
+        let rights = |id| access.rights(ObjectId(id), on, Sort::Table);
         assert_eq!(rights(2), Rights::SELECT.and(Rights::DELETE));
         assert_eq!(rights(3), Rights::DELETE);
         assert_eq!(rights(0), Sort::Table.all());
-        assert!(access.may_become(TableId(3), TableId(1)));
-        assert!(!access.has_rights_of(TableId(3), TableId(1)));
-        assert_eq!(access.rights(TableId(2), On::Object(TableId(7)), Sort::Table), Rights(0));
-        let public = access.rights(TableId(2), On::Public(TableId(0)), Sort::Schema);
+        assert!(access.may_become(ObjectId(3), ObjectId(1)));
+        assert!(!access.has_rights_of(ObjectId(3), ObjectId(1)));
+        assert_eq!(access.rights(ObjectId(2), On::Object(ObjectId(7)), Sort::Table), Rights(0));
+        let public = access.rights(ObjectId(2), On::Public(ObjectId(0)), Sort::Schema);
         assert_eq!(public, Rights::USAGE);
     }
 }

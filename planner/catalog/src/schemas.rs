@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::ddl::{changed, drop_table, short_name};
-use crate::defs::{SYSTEM_SCHEMAS, SchemaDef, SequenceDef, TableDef, TableId};
+use crate::defs::{ObjectId, SYSTEM_SCHEMAS, SchemaDef, SequenceDef, TableDef};
 use crate::kv::WriteOp;
 use crate::named::is_temporary;
 use crate::snapshot::CatalogSnapshot;
@@ -82,7 +82,7 @@ impl SchemaOp {
     pub(super) fn apply(
         &self,
         catalog: &CatalogSnapshot,
-        id: TableId,
+        id: ObjectId,
         change: &mut CatalogChange,
     ) -> SqlResult<()> {
         match self {
@@ -120,7 +120,7 @@ impl SchemaOp {
 pub(super) fn for_temporary(
     catalog: &CatalogSnapshot,
     object: &str,
-    id: TableId,
+    id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let schema = parts(object).0;
@@ -149,7 +149,7 @@ fn contents(catalog: &CatalogSnapshot, schema: &str) -> Vec<String> {
 
 fn drop(
     catalog: &CatalogSnapshot,
-    id: TableId,
+    id: ObjectId,
     schemas: &[String],
     (if_exists, cascade): (bool, bool),
     change: &mut CatalogChange,
@@ -219,8 +219,8 @@ fn drop_contents(
         change.writes.push(WriteOp::delete(codec::type_key(def.id)));
     }
     let views = catalog.views().filter(|view| own(&view.name)).map(|view| view.id);
-    let views: Vec<TableId> = views.collect();
-    let gone: Vec<TableId> = tables.iter().map(|t| t.id).chain(views.iter().copied()).collect();
+    let views: Vec<ObjectId> = views.collect();
+    let gone: Vec<ObjectId> = tables.iter().map(|t| t.id).chain(views.iter().copied()).collect();
     views::before_drop(catalog, &gone, true, change)?;
     change.writes.extend(views.iter().map(|id| WriteOp::delete(codec::view_key(*id))));
     let names: Vec<String> = tables.iter().map(|table| table.name.clone()).collect();
@@ -252,7 +252,7 @@ fn rename(
     let own = |full: &str| parts(full).0 == name;
     let relations = catalog.tables().map(|table| (table.id, &table.name));
     let relations = relations.chain(catalog.views().map(|view| (view.id, &view.name)));
-    let inside: Vec<TableId> = relations.filter(|(_, name)| own(name)).map(|(id, _)| id).collect();
+    let inside: Vec<ObjectId> = relations.filter(|(_, name)| own(name)).map(|(id, _)| id).collect();
     let bound = catalog.views().any(|view| own(&view.name))
         || catalog.types().any(|def| own(&def.name))
         || !views::reading(catalog, &inside).is_empty();

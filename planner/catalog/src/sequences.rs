@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::CatalogChange;
 use crate::codec;
 use crate::ddl::{exists, missing, short_name};
-use crate::defs::{ColumnId, SequenceDef, TableDef, TableId};
+use crate::defs::{ColumnId, ObjectId, SequenceDef, TableDef};
 use crate::expressions::{self, may_contain, parts_of_name, rename_sequences};
 use crate::kv::{Span, WriteOp};
 use crate::snapshot::CatalogSnapshot;
@@ -209,7 +209,7 @@ impl SequenceOptions {
     ///
     /// # Errors
     /// As [`SequenceOptions::apply`].
-    pub fn create(&self, id: TableId, name: String) -> SqlResult<SequenceDef> {
+    pub fn create(&self, id: ObjectId, name: String) -> SqlResult<SequenceDef> {
         let ty = self.ty.unwrap_or(PgType::Int8);
         let (start, increment, min, max) = (1, 1, 1, bounds(ty).1);
         let (cycle, cache, owner) = (false, 1, None);
@@ -217,7 +217,7 @@ impl SequenceOptions {
         self.apply(new, true)
     }
 
-    fn owner(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<Option<(TableId, ColumnId)>>> {
+    fn owner(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<Option<(ObjectId, ColumnId)>>> {
         let Some(owner) = &self.owner else { return Ok(None) };
         let Some((table, column)) = owner else { return Ok(Some(None)) };
         let table = catalog.expect_table(table)?;
@@ -236,7 +236,7 @@ pub(super) fn create(
     name: &str,
     if_not_exists: bool,
     options: &SequenceOptions,
-    id: TableId,
+    id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let name = short_name(name);
@@ -393,7 +393,7 @@ pub(super) fn forget(def: &SequenceDef, change: &mut CatalogChange) {
 /// The sequences of a table, or of one of its columns.
 pub(super) fn owned(
     catalog: &CatalogSnapshot,
-    table: TableId,
+    table: ObjectId,
     column: Option<ColumnId>,
 ) -> impl Iterator<Item = &SequenceDef> {
     catalog.sequences().filter(move |def| {
@@ -406,7 +406,7 @@ mod tests {
     use super::*;
 
     fn def(options: &SequenceOptions) -> SequenceDef {
-        options.create(TableId(1), "s".into()).expect("a sequence")
+        options.create(ObjectId(1), "s".into()).expect("a sequence")
     }
 
     #[test]

@@ -11,7 +11,8 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::without_database;
 
 use crate::defs::{
-    Home, IndexDef, IndexId, IndexState, SchemaDef, SequenceDef, TableDef, TableId, ViewDef,
+    DatabaseName, IndexDef, IndexId, IndexState, ObjectId, SchemaDef, SequenceDef, TableDef,
+    ViewDef,
 };
 use crate::expressions::literals_of;
 use crate::roles::{Access, On};
@@ -29,27 +30,27 @@ pub struct CatalogSnapshot {
     /// A hash of the tables' `gc_window`, a storage parameter that changes without raising the
     /// version.
     parameters: u64,
-    tables: BTreeMap<TableId, Arc<TableDef>>,
+    tables: BTreeMap<ObjectId, Arc<TableDef>>,
     /// The ids of tables, views and sequences by name.
-    pub(super) names: HashMap<String, TableId>,
-    index_names: HashMap<String, TableId>,
-    storage: HashMap<TableId, TableId>,
-    types: BTreeMap<TableId, Arc<TypeDef>>,
-    sequences: BTreeMap<TableId, Arc<SequenceDef>>,
-    pub(super) views: BTreeMap<TableId, Arc<ViewDef>>,
-    pub(super) schemas: BTreeMap<TableId, Arc<SchemaDef>>,
+    pub(super) names: HashMap<String, ObjectId>,
+    index_names: HashMap<String, ObjectId>,
+    storage: HashMap<ObjectId, ObjectId>,
+    types: BTreeMap<ObjectId, Arc<TypeDef>>,
+    sequences: BTreeMap<ObjectId, Arc<SequenceDef>>,
+    pub(super) views: BTreeMap<ObjectId, Arc<ViewDef>>,
+    pub(super) schemas: BTreeMap<ObjectId, Arc<SchemaDef>>,
     /// Literals in the conditions of indexes.
     in_conditions: HashSet<String>,
     /// Roles, and what they may do; the same from every database.
     access: Arc<Access>,
     /// The database that this catalog belongs to.
-    pub(super) home: Home,
+    pub(super) home: DatabaseName,
     /// The id of the `home` database; 0 for the first.
-    pub(super) home_id: TableId,
+    pub(super) home_id: ObjectId,
     /// The databases beside the first with their ids, where this is the catalog of one.
-    pub other_databases: Vec<(String, TableId)>,
+    pub other_databases: Vec<(String, ObjectId)>,
     /// The catalogs of databases that were asked for.
-    pub(super) seen_from: Arc<Mutex<BTreeMap<Home, Arc<CatalogSnapshot>>>>,
+    pub(super) seen_from: Arc<Mutex<BTreeMap<DatabaseName, Arc<CatalogSnapshot>>>>,
 }
 
 impl CatalogSnapshot {
@@ -149,7 +150,7 @@ impl CatalogSnapshot {
 
     /// Returns the catalog with these indexes hidden from readers.
     #[must_use]
-    pub fn without_reading_by(mut self, indexes: &[(TableId, IndexId)]) -> Self {
+    pub fn without_reading_by(mut self, indexes: &[(ObjectId, IndexId)]) -> Self {
         for (table, index) in indexes {
             if let Some(def) = self.tables.get_mut(table) {
                 let own = Arc::make_mut(def).indexes.iter_mut();
@@ -223,12 +224,12 @@ impl CatalogSnapshot {
     }
 
     /// A table by id.
-    pub fn table_by_id(&self, id: TableId) -> Option<&Arc<TableDef>> {
+    pub fn table_by_id(&self, id: ObjectId) -> Option<&Arc<TableDef>> {
         self.tables.get(&id)
     }
 
     /// The table whose keys carry this id.
-    pub fn table_of_storage(&self, storage: TableId) -> Option<&Arc<TableDef>> {
+    pub fn table_of_storage(&self, storage: ObjectId) -> Option<&Arc<TableDef>> {
         self.storage.get(&storage).and_then(|id| self.tables.get(id))
     }
 

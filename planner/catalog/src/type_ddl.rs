@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::CatalogChange;
 use crate::codec;
 use crate::ddl::short_name;
-use crate::defs::{CheckDef, ColumnDef, DefaultExpr, TableDef, TableId};
+use crate::defs::{CheckDef, ColumnDef, DefaultExpr, ObjectId, TableDef};
 use crate::kv::WriteOp;
 use crate::operations::{NewCheck, NewType};
 use crate::snapshot::CatalogSnapshot;
@@ -79,7 +79,7 @@ pub(super) fn create(
     catalog: &CatalogSnapshot,
     name: &str,
     kind: &NewKind,
-    id: TableId,
+    id: ObjectId,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let name = short_name(name);

@@ -6,14 +6,14 @@ use quorate_types::simple::composite::{RowDef, RowType};
 use quorate_types::{EnumType, PgType, full_name};
 use serde::{Deserialize, Serialize};
 
-use crate::defs::{CheckDef, DefaultExpr, DomainUse, TableId};
+use crate::defs::{CheckDef, DefaultExpr, DomainUse, ObjectId};
 use crate::named::looked_up;
 
 /// A type that a user made.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TypeDef {
     /// The type's id: what `pg_type.oid` is derived from. The next one is that of its arrays.
-    pub id: TableId,
+    pub id: ObjectId,
     /// The type's name, distinct from those of all tables.
     pub name: String,
     /// The kind of type, with its definition.
@@ -45,13 +45,13 @@ pub struct DomainDef {
 }
 
 /// The oid of a type's arrays.
-fn array_oid(id: TableId) -> u32 {
-    TableId(id.0 + 1).oid()
+fn array_oid(id: ObjectId) -> u32 {
+    ObjectId(id.0 + 1).oid()
 }
 
 impl TypeDef {
     /// A composite type.
-    pub fn of_fields(id: TableId, name: &str, fields: Vec<(String, PgType)>) -> Self {
+    pub fn of_fields(id: ObjectId, name: &str, fields: Vec<(String, PgType)>) -> Self {
         let def = RowDef { oids: (id.oid(), array_oid(id)), name: name.to_owned(), fields };
         Self { id, name: name.to_owned(), kind: TypeKind::Composite(RowType::of(def)) }
     }
@@ -60,7 +60,7 @@ impl TypeDef {
     ///
     /// # Errors
     /// What is wrong with its labels.
-    pub fn of_labels(id: TableId, name: &str, labels: &[String]) -> SqlResult<Self> {
+    pub fn of_labels(id: ObjectId, name: &str, labels: &[String]) -> SqlResult<Self> {
         let def = EnumDef::new((id.oid(), array_oid(id)), name.to_owned(), labels)?;
         Ok(Self { id, name: name.to_owned(), kind: TypeKind::Enum(EnumType::of(def)) })
     }
@@ -83,7 +83,7 @@ impl TypeDef {
 
     /// A copy of the type under another id, which changes its oid and that of its array type.
     #[must_use]
-    pub fn with_id(&self, id: TableId) -> Self {
+    pub fn with_id(&self, id: ObjectId) -> Self {
         let kind = match &self.kind {
             TypeKind::Enum(own) => {
                 let (oid, array_oid) = (id.oid(), array_oid(id));

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::CatalogChange;
 use crate::ddl::{self, changed, exists, missing, short_name};
 use crate::defs::{
-    ColumnDef, ColumnId, IndexDef, IndexId, Materialized, Reads, TableDef, TableId, ViewDef,
+    ColumnDef, ColumnId, IndexDef, IndexId, Materialized, ObjectId, Reads, TableDef, ViewDef,
 };
 use crate::kv::WriteOp;
 use crate::operations::NewColumn;
@@ -114,7 +114,7 @@ impl NewRelation {
             _ if catalog.is_taken(&name) => return exists(&name, self.if_not_exists, change),
             _ => {}
         }
-        let (id, columns) = (TableId(ids()), self.columns()?);
+        let (id, columns) = (ObjectId(ids()), self.columns()?);
         let NewQuery { sql, reads, .. } = self.query.clone();
         if self.kind == RelationKind::View {
             let columns = view_columns(&columns)?;
@@ -179,7 +179,7 @@ fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
 }
 
 /// What a relation is called in messages.
-fn described(catalog: &CatalogSnapshot, id: TableId) -> String {
+fn described(catalog: &CatalogSnapshot, id: ObjectId) -> String {
     match (catalog.table_by_id(id), catalog.view_by_id(id)) {
         (Some(table), _) if table.materialized.is_some() => {
             format!("materialized view {}", table.name)
@@ -191,7 +191,7 @@ fn described(catalog: &CatalogSnapshot, id: TableId) -> String {
 }
 
 /// The views that read one of these, each with what it reads.
-pub fn reading(catalog: &CatalogSnapshot, of: &[TableId]) -> Vec<(TableId, TableId)> {
+pub fn reading(catalog: &CatalogSnapshot, of: &[ObjectId]) -> Vec<(ObjectId, ObjectId)> {
     let read = |reads: &Reads| reads.iter().map(|(id, _)| *id).find(|id| of.contains(id));
     let views = catalog.views().filter_map(|view| Some((view.id, read(&view.reads)?)));
     let tables = catalog.tables().filter_map(|table| {
@@ -204,12 +204,12 @@ pub fn reading(catalog: &CatalogSnapshot, of: &[TableId]) -> Vec<(TableId, Table
 /// of them.
 pub(super) fn before_drop(
     catalog: &CatalogSnapshot,
-    dropped: &[TableId],
+    dropped: &[ObjectId],
     cascade: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let mut gone = dropped.to_vec();
-    let mut uses: Vec<(TableId, TableId)> = Vec::new();
+    let mut uses: Vec<(ObjectId, ObjectId)> = Vec::new();
     loop {
         let more = reading(catalog, &gone).into_iter().filter(|(id, _)| !gone.contains(id));
         let more: Vec<_> = more.collect();
@@ -230,7 +230,7 @@ pub(super) fn before_drop(
             .with_detail(detail.collect::<Vec<_>>().join("\n"))
             .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
-    let told = |id: &TableId| format!("drop cascades to {}", described(catalog, *id));
+    let told = |id: &ObjectId| format!("drop cascades to {}", described(catalog, *id));
     let notice = match uses.as_slice() {
         [(id, _)] => SqlError::new(SqlState::SUCCESSFUL_COMPLETION, told(id)),
         several => {
@@ -297,7 +297,7 @@ pub(super) fn drop(
 /// as they did.
 pub(super) fn follow_name(
     catalog: &CatalogSnapshot,
-    (id, from, to): (TableId, &str, &str),
+    (id, from, to): (ObjectId, &str, &str),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     rewrite_readers(catalog, id, change, |sql, _| renames::of_relation(sql, from, to))
@@ -306,7 +306,7 @@ pub(super) fn follow_name(
 /// The views that read a relation go on seeing one of its `columns` under the old name.
 pub(super) fn follow_column(
     catalog: &CatalogSnapshot,
-    (id, name, columns): (TableId, &str, &[ColumnDef]),
+    (id, name, columns): (ObjectId, &str, &[ColumnDef]),
     (from, to): (&str, &str),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
@@ -321,7 +321,7 @@ pub(super) fn follow_column(
 
 fn rewrite_readers(
     catalog: &CatalogSnapshot,
-    id: TableId,
+    id: ObjectId,
     change: &mut CatalogChange,
     rewrite: impl Fn(&str, &Reads) -> SqlResult<String>,
 ) -> SqlResult<()> {
@@ -345,7 +345,7 @@ pub(super) fn refresh(
     catalog: &CatalogSnapshot,
     name: &str,
     (concurrently, with_data): (bool, bool),
-    (storage, since): (TableId, Timestamp),
+    (storage, since): (ObjectId, Timestamp),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let table = catalog.expect_table(name)?;
@@ -391,7 +391,7 @@ impl CatalogSnapshot {
     }
 
     /// A view by id.
-    pub fn view_by_id(&self, id: TableId) -> Option<&Arc<ViewDef>> {
+    pub fn view_by_id(&self, id: ObjectId) -> Option<&Arc<ViewDef>> {
         self.views.get(&id)
     }
 

@@ -8,9 +8,9 @@ use quorate_bind::copy::options::CopyOptions;
 use quorate_bind::copy::{Copy, Of};
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::kv::Span;
-use quorate_catalog::{CatalogSnapshot, TableDef, TableId, with_types_of};
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef, with_types_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{PgType, Style, full_name, style};
+use quorate_types::{FormatSettings, PgType, full_name, style};
 
 use super::rows::RowMaker;
 use crate::dml::foreign::Touched;
@@ -117,13 +117,13 @@ impl Planner {
 
 impl CopyIn {
     /// The table.
-    pub fn table(&self) -> TableId {
+    pub fn table(&self) -> ObjectId {
         debug_assert!(self.plans.iter().all(|own| own.kind == DmlKind::Insert), "rows are added");
         self.table.id
     }
 
     /// The tables that store the rows: the target table, or its partitions.
-    pub fn tables(&self) -> impl Iterator<Item = TableId> {
+    pub fn tables(&self) -> impl Iterator<Item = ObjectId> {
         self.plans.iter().map(|plan| plan.table.id)
     }
 
@@ -162,7 +162,7 @@ impl CopyIn {
     ///
     /// # Errors
     /// A column that cannot be read.
-    pub fn rows(&self, style: Style) -> SqlResult<RowMaker> {
+    pub fn rows(&self, style: FormatSettings) -> SqlResult<RowMaker> {
         RowMaker::new(&self.table.name, self.columns.clone(), &self.options, style)
     }
 

@@ -10,7 +10,7 @@ use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
 use quorate_types::column::ColumnBuilder;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
-use quorate_types::{Format, PgType, Style, style};
+use quorate_types::{Format, FormatSettings, PgType, style};
 
 use super::bad_copy;
 use super::binary::{self, BinaryRecords};
@@ -33,7 +33,7 @@ pub struct RowMaker {
     table: String,
     columns: Vec<(String, PgType)>,
     options: CopyOptions,
-    style: Style,
+    style: FormatSettings,
     source: Source,
     schema: SchemaRef,
     builders: Vec<ColumnBuilder>,
@@ -59,7 +59,7 @@ impl RowMaker {
         table: &str,
         columns: Vec<(String, PgType)>,
         options: &CopyOptions,
-        style: Style,
+        style: FormatSettings,
     ) -> SqlResult<Self> {
         let source = match options.format {
             FileFormat::Binary => Source::Binary(BinaryRecords::default(), 0),

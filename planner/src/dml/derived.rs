@@ -17,7 +17,7 @@ use quorate_batch::functions::once::is_volatile_node;
 use quorate_catalog::{ColumnDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
-use quorate_types::{PgType, Style, style};
+use quorate_types::{FormatSettings, PgType, style};
 
 use super::plan::quoted;
 use crate::parse::query_of_row;
@@ -55,7 +55,7 @@ pub fn plan(build: &mut Build<'_>, table: &TableDef) -> SqlResult<Option<Arc<Der
         build.template(plan).map(Some)
     };
     // The values must be the same for every session that writes the row.
-    let (generated, parts) = style::with(Style::default(), || {
+    let (generated, parts) = style::with(FormatSettings::default(), || {
         let generated = template(places.iter().map(|place| &table.columns[*place]).collect())?;
         Ok::<_, SqlError>((generated, template(table.computed.iter().collect())?))
     })?;
@@ -73,7 +73,8 @@ pub fn type_of(
     sql: &str,
     not_immutable: &str,
 ) -> SqlResult<PgType> {
-    let plan = style::with(Style::default(), || over_rows(build, table, &[sql.to_owned()]))?;
+    let plan =
+        style::with(FormatSettings::default(), || over_rows(build, table, &[sql.to_owned()]))?;
     let changes = |expr: &Expr| Ok(matches!(expr, Expr::Placeholder(_)) || is_volatile_node(expr));
     let mut found = false;
     plan.apply_with_subqueries(|node| {

@@ -12,7 +12,7 @@ use quorate_batch::exec::access::Parts;
 use quorate_batch::exec::ways::unqualified;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::{Style, style};
+use quorate_types::{FormatSettings, style};
 
 use super::derived::over_rows;
 use crate::plan::build::Build;
@@ -41,7 +41,7 @@ pub fn as_condition(build: &mut Build<'_>, table: &TableDef, sql: &str) -> SqlRe
     let expr = unqualified(list.expr[0].clone().unalias()).or_sql()?;
     let fields = table.visible_columns().map(|column| column.ty.field(&column.name, true));
     let schema = DFSchema::try_from(Schema::new(fields.collect::<Vec<_>>())).or_sql()?;
-    if style::current() != Style::default() && depends_on_style(&expr, &schema)? {
+    if style::current() != FormatSettings::default() && depends_on_style(&expr, &schema)? {
         return Err(SqlError::unsupported("an expression that depends on the session"));
     }
     Ok(expr)

@@ -1,7 +1,7 @@
 //! Views in FROM: each is the query that it was made of, which sees nothing of the one around, and
 //! tables as they were then.
 
-use quorate_catalog::{TableDef, TableId};
+use quorate_catalog::{ObjectId, TableDef};
 use quorate_syntax::names::folded;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name;
@@ -76,7 +76,7 @@ impl Binder<'_> {
     }
 
     /// The statement names a relation.
-    pub(super) fn reads(&self, id: TableId, columns: usize) {
+    pub(super) fn reads(&self, id: ObjectId, columns: usize) {
         if self.inside.borrow().len() > usize::from(self.names.inside.is_some()) {
             return;
         }
@@ -95,7 +95,7 @@ impl Binder<'_> {
     }
 
     /// How many columns a relation had when the view was made whose query is being bound.
-    fn columns_then(&self, id: TableId) -> Option<u32> {
+    fn columns_then(&self, id: ObjectId) -> Option<u32> {
         let inside = self.inside.borrow();
         inside.last()?.reads.iter().find(|(read, _)| *read == id).map(|(_, limit)| *limit)
     }

@@ -15,7 +15,7 @@ use quorate_batch::exec::Slot;
 use quorate_batch::statistics::{Basis, Statistics};
 use quorate_catalog::defs::{Reads, ViewDef};
 use quorate_catalog::views::refuse_write;
-use quorate_catalog::{CatalogSnapshot, TableDef, TableId};
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
 use quorate_syntax::names::folded;
 use quorate_syntax::walk;
@@ -76,7 +76,7 @@ pub struct Build<'a> {
     /// Whether the statement is the query of a cursor.
     pub cursor: bool,
     /// whose rows end with the primary key of this table.
-    pub keyed_by: Option<TableId>,
+    pub keyed_by: Option<ObjectId>,
     /// What finds the computed parts of indexes, by which its rows may be found.
     pub parts_of: Option<PartsOf>,
     /// What is around it, and what of it runs before the rest.

@@ -28,7 +28,7 @@ use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::value::value_bytes;
-use quorate_types::{PgType, Style, full_name, style, text};
+use quorate_types::{FormatSettings, PgType, full_name, style, text};
 use sqlparser::ast;
 
 use super::build::Build;
@@ -254,7 +254,8 @@ fn plain_time(expr: &Expr, ty: PgType) -> SqlResult<Option<String>> {
     let (Expr::Literal(value, _), Date | Interval | Timestamp | TimestampTz) = (expr, ty) else {
         return Ok(None);
     };
-    let text = style::with(Style::default(), || quorate_batch::scalar::to_text(value, ty))?;
+    let text =
+        style::with(FormatSettings::default(), || quorate_batch::scalar::to_text(value, ty))?;
     Ok(text.map(|text| format!("'{text}'::{ty}")))
 }
 

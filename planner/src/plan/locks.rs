@@ -16,7 +16,7 @@ use quorate_batch::error::OrSql as _;
 use quorate_batch::exec::lock::{LockRows, TableLock, Takes};
 use quorate_batch::table::KvTable;
 use quorate_catalog::kv::RowLock;
-use quorate_catalog::{TableDef, TableId};
+use quorate_catalog::{ObjectId, TableDef};
 use quorate_syntax::locking::{LockStrength, LockWait};
 use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -166,7 +166,7 @@ fn lock_all(plan: LogicalPlan, clauses: &[LockClause], takes: Takes) -> SqlResul
 pub fn keyed(
     plan: LogicalPlan,
     clauses: &[LockClause],
-) -> SqlResult<(LogicalPlan, Option<TableId>)> {
+) -> SqlResult<(LogicalPlan, Option<ObjectId>)> {
     if let LogicalPlan::Limit(limit) = plan {
         let (input, table) = keyed(Arc::unwrap_or_clone(limit.input), clauses)?;
         return Ok((LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit }), table));

@@ -20,7 +20,7 @@ use sqlparser::ast::{
 
 use super::Body;
 use super::build::{Build, OWN_TABLE};
-use super::with::{Early, Part, With};
+use super::with::{CtePlanner, Part, With};
 use crate::dml::plan::{parse_own, target_of, target_scope};
 
 /// What becomes of a row: the number of a clause, below zero if it inserts.
@@ -81,7 +81,7 @@ pub(super) fn plan(build: &mut Build<'_>, merge: Merge, parts: Vec<Part>) -> Sql
     let names = build.outputs.iter().map(|output| output.name.clone()).collect();
     let template = build.template(plan)?;
     let merged = Merged { part: parts.len(), keys: keys.len() };
-    let mut early = Early { build, parts, silent: vec![] };
+    let mut early = CtePlanner { build, parts, silent: vec![] };
     let rows = early.hand(&template, names)?;
     early.parts.push(Part::Query(template));
     let rows = format!("({rows}) AS {}", quoted(&source), rows = rows.to_sql());

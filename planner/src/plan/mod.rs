@@ -23,12 +23,12 @@ pub mod instance;
 mod locks;
 pub mod meaning;
 mod merge;
-mod needs;
 mod nodes;
 mod outward;
 mod partitioned;
 mod partitions;
 mod prepare;
+mod privileges;
 mod qualified;
 
 mod regclass;
@@ -51,8 +51,8 @@ use instance::{PlanStream, Template};
 use quorate_batch::exec::{RunState, SessionValues};
 use quorate_batch::statistics::Basis;
 use quorate_catalog::kv::KvTxn;
-use quorate_catalog::may::Need;
-use quorate_catalog::{CatalogSnapshot, TableDef, TableId};
+use quorate_catalog::privileges::Need;
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::fingerprint::Literal;
 use quorate_syntax::locking::LockStrength;
 use quorate_types::error::{SqlError, SqlResult};
@@ -86,7 +86,7 @@ pub struct Prepared {
     /// What its role must be allowed to do.
     pub needs: Vec<Need>,
     /// Of a cursor's query: the table whose primary key follows the columns of its rows.
-    pub keyed_by: Option<TableId>,
+    pub keyed_by: Option<ObjectId>,
     /// `WHERE CURRENT OF`: the cursor and the table. The key of its row follows the parameters.
     pub current_of: Option<(String, Arc<TableDef>)>,
     /// The statistics that it was made by.
@@ -152,7 +152,7 @@ impl Prepared {
     }
 
     /// The tables the statement writes to.
-    pub fn writes_tables(&self) -> impl Iterator<Item = TableId> {
+    pub fn writes_tables(&self) -> impl Iterator<Item = ObjectId> {
         self.writing().into_iter().map(|plan| plan.table.id)
     }
 

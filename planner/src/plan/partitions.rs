@@ -20,13 +20,13 @@ use quorate_syntax::print::{ToSql, literal};
 use quorate_txn::keys::prefix_end;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{local, parts, sql_with_schema};
-use quorate_types::{PgType, Style, keyenc, style, text};
+use quorate_types::{FormatSettings, PgType, keyenc, style, text};
 use sqlparser::ast::{self, FromTable, Ident, ObjectName, Query, Statement, TableFactor};
 
 use super::Body;
 use super::build::{Build, OWN_TABLE, Scope};
 use super::partitioned::listed;
-use super::with::{Early, Part, Spread, With};
+use super::with::{CtePlanner, Part, Spread, With};
 use crate::dml::plan::{default_expr, parse_own, rows_of_insert, target_scope};
 use crate::dml::{DmlKind, derived};
 use crate::parse::{Overriding, query_of_expressions};
@@ -48,7 +48,8 @@ fn key_of(
     let value = value_of(&default_expr(build, &column)?).or_sql()?;
     quorate_batch::scalar::encode_scalar(&value, ty, key)?;
     if !value.is_null() {
-        let text = style::with(Style::default(), || quorate_batch::scalar::to_text(&value, ty))?;
+        let text =
+            style::with(FormatSettings::default(), || quorate_batch::scalar::to_text(&value, ty))?;
         let text = text.unwrap_or_default();
         *sql = match ty.plain() {
             PgType::Bool => (text == "t").to_string(),
@@ -211,7 +212,7 @@ pub(super) fn plan(
         first: parts.len(),
         returns: false,
     };
-    let mut early = Early { build, parts, silent: vec![] };
+    let mut early = CtePlanner { build, parts, silent: vec![] };
     let rows = early.write(statement)?;
     let parts = early.parts;
     let spread = Spread { returns: rows.is_some(), ..spread };
@@ -240,7 +241,7 @@ fn changes_key(catalog: &CatalogSnapshot, table: &Arc<TableDef>, update: &ast::U
     })
 }
 
-impl Early<'_, '_> {
+impl CtePlanner<'_, '_> {
     /// Plans a statement on a partitioned table; `None` if it is on another one, else a query of
     /// what it returns, if it does.
     pub(super) fn spread(&mut self, statement: &Statement) -> SqlResult<Option<Option<Query>>> {

@@ -12,14 +12,14 @@ use quorate_functions::advisory::Function;
 use quorate_syntax::fingerprint::Literal;
 use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::{PgType, Style, style};
+use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
 
 use super::around::Around;
 use super::build::{Build, Scope};
 use super::engine::Engine;
 use super::with::{self, With};
-use super::{Body, Prepared, current, explain, locks, merge, needs, partitions};
+use super::{Body, Prepared, current, explain, locks, merge, partitions, privileges};
 use crate::cache::{CacheStats, PlanCache};
 use crate::dml;
 use crate::parse::{Parsed, Trees as _, search_path};
@@ -30,7 +30,7 @@ pub struct Settings {
     /// `current_database()`
     pub database: String,
     /// How it reads and writes values as text.
-    pub style: Style,
+    pub style: FormatSettings,
     /// Where names without a schema are looked for.
     pub path: Path,
     /// Whether the statement reads at a past timestamp, when newer indexes did not exist: rows are
@@ -46,7 +46,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             database: "quorate".into(),
-            style: Style::default(),
+            style: FormatSettings::default(),
             path: public_alone(),
             past: false,
             fills: false,
@@ -228,7 +228,7 @@ impl Planner {
         (params, own): (Vec<Option<PgType>>, usize),
     ) -> SqlResult<Prepared> {
         search_path::apply(&settings.path, &mut parsed.statement, catalog)?;
-        let needs = needs::of(&parsed, catalog);
+        let needs = privileges::of(&parsed, catalog);
         let mut build = Build {
             params,
             first_literal: own,

@@ -8,7 +8,7 @@ use quorate_catalog::codec::object_in;
 use quorate_catalog::defs::{Materialized, Reads, ViewDef};
 use quorate_catalog::named::{Path, public_alone, with_types_of};
 use quorate_catalog::views::{NewQuery, reading};
-use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, SequenceDef, TableId};
+use quorate_catalog::{CatalogChange, CatalogSnapshot, ColumnDef, ColumnId, ObjectId, SequenceDef};
 use quorate_functions::session::SEQUENCE_PLACE;
 use quorate_proto::Timestamp;
 use quorate_syntax::print::literal;
@@ -96,7 +96,7 @@ pub(super) fn refuse_circle(catalog: &CatalogSnapshot, name: &str, reads: &Reads
     let mut readers = vec![view.id];
     loop {
         let more = reading(catalog, &readers).into_iter().map(|(id, _)| id);
-        let more: Vec<TableId> = more.filter(|id| !readers.contains(id)).collect();
+        let more: Vec<ObjectId> = more.filter(|id| !readers.contains(id)).collect();
         if more.is_empty() {
             break;
         }
@@ -113,7 +113,7 @@ pub(super) fn refuse_circle(catalog: &CatalogSnapshot, name: &str, reads: &Reads
 
 /// The views that would not give what they gave after a change.
 pub(super) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<Vec<Arc<ViewDef>>> {
-    let written: Vec<TableId> =
+    let written: Vec<ObjectId> =
         change.writes.iter().filter_map(|own| object_in(&own.key)).collect();
     let readers = reading(build.catalog, &written);
     if readers.is_empty() {
@@ -139,7 +139,7 @@ pub(super) fn broken_by(change: &CatalogChange, build: &Build<'_>) -> SqlResult<
 }
 
 /// A view, materialized or not.
-fn as_view(catalog: &CatalogSnapshot, id: TableId) -> Option<Arc<ViewDef>> {
+fn as_view(catalog: &CatalogSnapshot, id: ObjectId) -> Option<Arc<ViewDef>> {
     let Some(table) = catalog.table_by_id(id) else { return catalog.view_by_id(id).cloned() };
     let Materialized { sql, reads, .. } = table.materialized.clone()?;
     let (name, columns) = (table.name.clone(), table.visible_columns().cloned().collect());

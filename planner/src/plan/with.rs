@@ -77,7 +77,7 @@ pub(super) fn parts(
     build: &mut Build<'_>,
     mut statement: ast::Statement,
 ) -> SqlResult<(Vec<Part>, ast::Statement)> {
-    let mut early = Early { build, parts: vec![], silent: vec![] };
+    let mut early = CtePlanner { build, parts: vec![], silent: vec![] };
     if let ast::Statement::Query(query) = &mut statement {
         let queries = query.with.iter().flat_map(|with| &with.cte_tables);
         let any = writes(query) || queries.map(|cte| cte.query.as_ref()).any(writes);
@@ -122,14 +122,14 @@ fn written(query: &mut Query) -> SqlResult<ast::Statement> {
 }
 
 /// Plans the parts of a statement.
-pub(super) struct Early<'a, 'b> {
+pub(super) struct CtePlanner<'a, 'b> {
     pub(super) build: &'a mut Build<'b>,
     pub(super) parts: Vec<Part>,
     /// Names of queries that write and give nothing.
     pub(super) silent: Vec<String>,
 }
 
-impl Early<'_, '_> {
+impl CtePlanner<'_, '_> {
     /// Plans what is early in a WITH and keeps the rest for what follows.
     fn with(&mut self, query: &mut Query) -> SqlResult<()> {
         let Some(with) = query.with.take() else { return Ok(()) };
@@ -296,7 +296,7 @@ fn outside(error: SqlError) -> SqlError {
     }
 }
 
-struct Hoist<'a, 'b, 'c>(&'a mut Early<'b, 'c>);
+struct Hoist<'a, 'b, 'c>(&'a mut CtePlanner<'b, 'c>);
 
 impl VisitorMut for Hoist<'_, '_, '_> {
     type Break = SqlError;

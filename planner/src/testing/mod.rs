@@ -100,7 +100,7 @@ impl MemDb {
             txn_time_us: now,
             statement_time_us: now,
             node_started_us: now,
-            style: quorate_types::Style::default(),
+            style: quorate_types::FormatSettings::default(),
             schema: Some("public".into()),
             names: Some((self.catalog()?, public_alone())),
             settings: None,

@@ -9,7 +9,7 @@ use quorate_catalog::{CatalogSnapshot, DdlOp, ddl_op};
 
 use crate::parse::Trees as _;
 
-fn change(whole: &Arc<CatalogSnapshot>, home: &Home, op: &DdlOp) -> Arc<CatalogSnapshot> {
+fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<CatalogSnapshot> {
     let mut ids = 100 * (whole.version() + 1)..;
     let now = quorate_proto::Timestamp::ZERO;
     let seen = if matches!(op, DdlOp::Database(_)) { Arc::clone(whole) } else { whole.of(home) };
@@ -29,7 +29,7 @@ fn ddl(text: &str) -> DdlOp {
 
 #[test]
 fn databases_have_tables_of_one_name() {
-    let shop: Home = Some(Arc::from("shop"));
+    let shop: DatabaseName = Some(Arc::from("shop"));
     let create = "CREATE TABLE t (id int PRIMARY KEY)";
     let mut whole = Arc::new(CatalogSnapshot::default());
     whole = change(&whole, &None, &ddl(create));

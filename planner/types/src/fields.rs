@@ -85,13 +85,15 @@ pub(super) fn run_together(digits: &str) -> Option<(i64, i64, i64)> {
 mod tests {
     use super::*;
     use crate::datetime::parse_date;
-    use crate::style::{DateStyle, Style};
+    use crate::style::{DateStyle, FormatSettings};
     use crate::text::to_text;
     use crate::{PgType, text};
 
     fn read(order: DateOrder, input: &str) -> Option<String> {
         let dates = DateStyle { order, ..DateStyle::default() };
-        let days = style::with(Style { dates, ..Style::default() }, || parse_date(input));
+        let days = style::with(FormatSettings { dates, ..FormatSettings::default() }, || {
+            parse_date(input)
+        });
         let value = crate::keyenc::Datum::Int(days.ok()?.into());
         to_text(&value, PgType::Date).expect("text")
     }

@@ -250,11 +250,11 @@ fn of_places(part: &str, in_time: bool) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Style;
+    use crate::FormatSettings;
     use crate::datetime::parse_interval;
 
     fn in_style<T>(intervals: IntervalStyle, work: impl FnOnce() -> T) -> T {
-        style::with(Style { intervals, ..Style::default() }, work)
+        style::with(FormatSettings { intervals, ..FormatSettings::default() }, work)
     }
 
     fn shown(text: &str, intervals: IntervalStyle) -> String {

@@ -80,7 +80,7 @@ pub use element::Element;
 pub use enums::EnumType;
 pub use simple::Simple;
 pub use simple::composite::RowType;
-pub use style::Style;
+pub use style::FormatSettings;
 pub use zone::Zone;
 
 /// Metadata key of an Arrow field under which the PostgreSQL type of a column is kept.

@@ -13,7 +13,7 @@ use crate::zone::Zone;
 
 /// How a session reads and writes values as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Style {
+pub struct FormatSettings {
     /// `TimeZone`
     pub zone: Zone,
     /// `DateStyle`
@@ -28,7 +28,7 @@ pub struct Style {
     pub words: Config,
 }
 
-impl Default for Style {
+impl Default for FormatSettings {
     fn default() -> Self {
         Self {
             zone: Zone::utc(),
@@ -41,7 +41,7 @@ impl Default for Style {
     }
 }
 
-impl Style {
+impl FormatSettings {
     /// The style for code that neither parses nor formats text.
     pub fn of_zone(zone: Zone) -> Self {
         Self { zone, ..Self::default() }
@@ -165,17 +165,17 @@ pub enum IntervalStyle {
 }
 
 thread_local! {
-    static CURRENT: Cell<Option<Style>> = const { Cell::new(None) };
+    static CURRENT: Cell<Option<FormatSettings>> = const { Cell::new(None) };
 }
 
 /// The current thread's style.
-pub fn current() -> Style {
+pub fn current() -> FormatSettings {
     CURRENT.get().unwrap_or_default()
 }
 
 /// Runs `work` with this style.
-pub fn with<T>(style: Style, work: impl FnOnce() -> T) -> T {
-    struct Back(Option<Style>);
+pub fn with<T>(style: FormatSettings, work: impl FnOnce() -> T) -> T {
+    struct Back(Option<FormatSettings>);
     impl Drop for Back {
         fn drop(&mut self) {
             CURRENT.set(self.0);
@@ -230,7 +230,7 @@ pub(super) fn write_date(days: i64, style: DateStyle, out: &mut Vec<u8>) {
 
 /// Writes a timestamp in a style other than ISO; of `timestamptz` what clocks of the session's zone
 /// show, and the zone's abbreviation.
-pub(super) fn write_timestamp(micros: i64, zoned: bool, style: Style, out: &mut Vec<u8>) {
+pub(super) fn write_timestamp(micros: i64, zoned: bool, style: FormatSettings, out: &mut Vec<u8>) {
     const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
     let local = match zoned {
         true => micros.saturating_add(style.zone.offset_at(micros) * SECOND),
@@ -283,7 +283,7 @@ mod tests {
         let dates = DateStyle::default().changed_by(dates).expect("a style");
         let zone = Zone::named("America/New_York").expect("a zone");
         let value = from_text(text, ty).expect("valid");
-        let style = Style { dates, zone, ..Style::default() };
+        let style = FormatSettings { dates, zone, ..FormatSettings::default() };
         with(style, || to_text(&value, ty).expect("text").expect("not NULL"))
     }
 

@@ -1,7 +1,7 @@
 //! Time zones: their names, their offsets, and the one that text of `timestamptz` is read and
 //! written in.
 //!
-//! A statement uses the session's `TimeZone`, a part of its [`Style`].
+//! A statement uses the session's `TimeZone`, a part of its [`FormatSettings`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use crate::abbreviations::{Abbreviation, abbreviation};
 use crate::datetime::{self, DAY, Interval, SECOND};
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::style::{self, Style};
+use crate::style::{self, FormatSettings};
 
 /// Seconds of the largest offset from UTC that PostgreSQL takes (exclusive).
 const OFFSET_END_SECS: i64 = 16 * 3600;
@@ -342,7 +342,7 @@ pub fn current() -> Zone {
 
 /// Runs `work` in this zone.
 pub fn with<T>(zone: Zone, work: impl FnOnce() -> T) -> T {
-    style::with(Style { zone, ..style::current() }, work)
+    style::with(FormatSettings { zone, ..style::current() }, work)
 }
 
 #[cfg(test)]

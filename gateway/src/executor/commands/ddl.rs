@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_planner::catalog::databases::DatabaseOp;
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::{DdlOp, OnCommit, TableId};
+use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
 use quorate_planner::copy::Copy;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
@@ -126,7 +126,7 @@ impl Executor {
     /// Like [`Self::change_schema`], with the rights of the given role.
     pub(crate) async fn change_schema_as(
         &mut self,
-        role: TableId,
+        role: ObjectId,
         op: &DdlOp,
     ) -> Result<bool, SqlError> {
         if self.situation.in_list && self.txn.is_idle() {

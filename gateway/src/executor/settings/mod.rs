@@ -15,7 +15,7 @@ use quorate_planner::exec::settings::SettingRow;
 use quorate_planner::fulltext::config::Config;
 use quorate_planner::parse::SearchPath;
 use quorate_planner::types::style::{DateStyle, IntervalStyle};
-use quorate_planner::types::{Style, Zone};
+use quorate_planner::types::{FormatSettings, Zone};
 
 use cache::CachedSettings;
 use defs::{
@@ -65,7 +65,7 @@ pub struct SessionSettings {
     changed: BTreeSet<Name>,
     /// Custom names such as `app.user`. Once set, they reset to empty instead of becoming unknown.
     custom: Arc<BTreeSet<String>>,
-    style: Style,
+    style: FormatSettings,
     path: SearchPath,
     cached: OnceLock<Arc<CachedSettings>>,
 }
@@ -169,7 +169,7 @@ impl SessionSettings {
             local: Arc::default(),
             changed: BTreeSet::new(),
             custom: Arc::default(),
-            style: Style::default(),
+            style: FormatSettings::default(),
             path: SearchPath::default(),
             cached: OnceLock::new(),
         }
@@ -354,7 +354,7 @@ impl SessionSettings {
             Some(3) => IntervalStyle::Iso8601,
             _ => IntervalStyle::Postgres,
         };
-        let style = Style {
+        let style = FormatSettings {
             zone: Zone::of_setting(&of("TimeZone")).unwrap_or_default(),
             dates: DateStyle::default().changed_by(&of("DateStyle")).unwrap_or_default(),
             intervals,
@@ -367,7 +367,7 @@ impl SessionSettings {
     }
 
     /// How values are read and written as text.
-    pub fn style(&self) -> Style {
+    pub fn style(&self) -> FormatSettings {
         self.style
     }
 

@@ -7,9 +7,9 @@ use datafusion::common::ScalarValue;
 use parking_lot::Mutex;
 use quorate_planner::catalog::{DdlOp, type_named};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::functions::cast::{Context, allowed};
 use quorate_planner::parse::{Statement, StatementKind, parse};
 use quorate_planner::plan::ddl::{OpenDefault, open_defaults, with_values};
-use quorate_planner::semantics::cast::{Context, allowed};
 use quorate_planner::types::PgType;
 
 use super::prepared::PreparedStatement;

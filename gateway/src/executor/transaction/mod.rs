@@ -8,8 +8,8 @@ pub(super) mod tokens;
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::databases::Home;
-use quorate_planner::catalog::{CatalogSnapshot, IndexState, TableId};
+use quorate_planner::catalog::databases::DatabaseName;
+use quorate_planner::catalog::{CatalogSnapshot, IndexState, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 
@@ -50,7 +50,7 @@ pub(crate) enum State {
 pub(crate) struct Transaction {
     kv: Arc<KvClient>,
     store: Arc<CatalogStore>,
-    home: Home,
+    home: DatabaseName,
     advisory: Arc<Advisory>,
     pub(super) state: State,
     /// The modes of the block that has failed, for `AND CHAIN`.
@@ -63,7 +63,7 @@ pub(crate) struct Transaction {
 
 impl Transaction {
     /// The state of a new session: no transaction is open.
-    pub(super) fn new(gateway: &Gateway, home: Home, advisory: Arc<Advisory>) -> Self {
+    pub(super) fn new(gateway: &Gateway, home: DatabaseName, advisory: Arc<Advisory>) -> Self {
         Self {
             kv: gateway.kv().clone(),
             store: gateway.catalog().clone(),
@@ -260,7 +260,7 @@ impl Transaction {
 
     /// Rejects writes to a table that is being altered, or has an index that is being built offline
     /// (docs/limits.md).
-    pub(crate) fn refuse_while_building(&self, table: TableId) -> Result<(), SqlError> {
+    pub(crate) fn refuse_while_building(&self, table: ObjectId) -> Result<(), SqlError> {
         let catalog = self.catalog();
         let Some(table) = catalog.table_by_id(table) else {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_planner::catalog::{CatalogSnapshot, TableId};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::exec::deferred::Deferred;
 
 use super::savepoints::Savepoint;
@@ -85,7 +85,7 @@ impl Open {
     }
 
     /// Whether this transaction created the table's storage, so that no other one knows it.
-    pub(crate) fn has_made_storage(&self, table: TableId) -> bool {
+    pub(crate) fn has_made_storage(&self, table: ObjectId) -> bool {
         let storage = |catalog: &quorate_planner::catalog::CatalogSnapshot| {
             catalog.table_by_id(table).map(|table| table.storage_id)
         };

@@ -11,7 +11,7 @@ use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, encode_part, owned};
 use quorate_types::value::{value_bytes, value_from};
-use quorate_types::{PgType, Simple, Style, style};
+use quorate_types::{FormatSettings, PgType, Simple, style};
 
 use super::sort_key;
 use crate::error::{OrDf as _, OrSql as _};
@@ -37,7 +37,7 @@ pub struct Listed {
     /// With `DISTINCT`: the comparison keys of the values seen so far.
     seen: HashSet<Vec<u8>>,
     /// How values look in JSON.
-    style: Style,
+    style: FormatSettings,
 }
 
 impl Listed {
@@ -47,7 +47,7 @@ impl Listed {
         ret: PgType,
         distinct: bool,
         order: Vec<(bool, bool)>,
-        style: Style,
+        style: FormatSettings,
     ) -> Self {
         Self { ty, ret, distinct, order, items: Vec::new(), seen: HashSet::new(), style }
     }

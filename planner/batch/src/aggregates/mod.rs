@@ -30,7 +30,7 @@ use quorate_functions::ranges::subtype_of;
 use quorate_types::array::array_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::{PgType, Simple, Style, style, watchdog};
+use quorate_types::{FormatSettings, PgType, Simple, style, watchdog};
 
 use self::folds::Folded;
 use self::moving::Moving;
@@ -62,7 +62,7 @@ pub struct PgAggregate {
     name: &'static str,
     signature: Signature,
     /// The session's style at planning time, for aggregates that write values as text.
-    style: Style,
+    style: FormatSettings,
 }
 
 impl PgAggregate {
@@ -80,10 +80,10 @@ impl PgAggregate {
 pub use quorate_functions::aggregates::is_one;
 
 fn udaf(name: &'static str) -> Arc<AggregateUDF> {
-    udaf_in(name, Style::default())
+    udaf_in(name, FormatSettings::default())
 }
 
-fn udaf_in(name: &'static str, style: Style) -> Arc<AggregateUDF> {
+fn udaf_in(name: &'static str, style: FormatSettings) -> Arc<AggregateUDF> {
     let signature = Signature::variadic_any(Volatility::Immutable);
     Arc::new(AggregateUDF::new_from_impl(PgAggregate { name, signature, style }))
 }
@@ -113,7 +113,12 @@ pub fn for_windows(name: &str) -> Option<Arc<AggregateUDF>> {
 }
 
 /// What a [`Moving`] frame is added up with.
-fn empty(name: &'static str, ty: PgType, ret: PgType, style: Style) -> Box<dyn Accumulator> {
+fn empty(
+    name: &'static str,
+    ty: PgType,
+    ret: PgType,
+    style: FormatSettings,
+) -> Box<dyn Accumulator> {
     match name {
         "sum" | "avg" => Box::new(Sum::new(ty, ret, name == "avg")),
         "string_agg" => Box::new(StringAgg { parts: vec![], distinct: false, descending: vec![] }),

@@ -12,13 +12,13 @@ use datafusion::logical_expr::Accumulator;
 use quorate_functions::cast::number;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
-use quorate_types::{PgType, Style};
+use quorate_types::{FormatSettings, PgType};
 
 use super::statistics;
 use crate::error::{OrDf as _, to_datafusion};
 
 /// Makes an aggregate without rows, by its name, the types of its values and result, and its style.
-pub type Empty = fn(&'static str, PgType, PgType, Style) -> Box<dyn Accumulator>;
+pub type Empty = fn(&'static str, PgType, PgType, FormatSettings) -> Box<dyn Accumulator>;
 
 /// An aggregate and the rows of its frame.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct Moving {
     name: &'static str,
     ty: PgType,
     ret: PgType,
-    style: Style,
+    style: FormatSettings,
     empty: Empty,
     /// Whether the aggregate lists its values, so that none can be retracted.
     lists: bool,
@@ -44,7 +44,7 @@ impl Moving {
         name: &'static str,
         ty: PgType,
         ret: PgType,
-        style: Style,
+        style: FormatSettings,
         empty: Empty,
     ) -> Option<Self> {
         let lists = name == "string_agg" || super::lists::is_one(name);

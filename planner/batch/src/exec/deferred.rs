@@ -1,7 +1,7 @@
 //! Deferred constraint checks (`DEFERRABLE`), which statements queue and the commit runs.
 
 use parking_lot::Mutex;
-use quorate_catalog::TableId;
+use quorate_catalog::ObjectId;
 use quorate_catalog::defs::ForeignKeyDef;
 use quorate_types::keyenc::Datum;
 
@@ -9,7 +9,7 @@ use quorate_types::keyenc::Datum;
 #[derive(Debug, Clone)]
 pub struct Later {
     /// The table that has the constraint.
-    pub child: TableId,
+    pub child: ObjectId,
     /// The name of the foreign key or unique constraint.
     pub key: String,
     /// The values that are referred to.

@@ -7,7 +7,7 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArr
 use datafusion::arrow::datatypes::{DataType, UInt32Type};
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::roles::{On, RIGHTS, Rights, Sort, role_oid};
-use quorate_catalog::{CatalogSnapshot, TableId};
+use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::{HAS_ROLE, USER_BY_ID};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{PUBLIC, in_schema};
@@ -33,19 +33,19 @@ fn named(arg: &dyn Array, row: usize) -> Named<'_> {
 struct Asked<'a> {
     catalog: &'a Arc<CatalogSnapshot>,
     path: &'a [String],
-    own: TableId,
+    own: ObjectId,
 }
 
 impl Asked<'_> {
     /// A role; everybody is none.
-    fn role(&self, named: &Named<'_>) -> SqlResult<TableId> {
+    fn role(&self, named: &Named<'_>) -> SqlResult<ObjectId> {
         let access = self.catalog.access();
         match named {
             Named::Oid(oid) => {
                 let found = access.roles().find(|role| role.oid() == *oid);
-                Ok(found.map_or(TableId(u64::MAX), |role| role.id))
+                Ok(found.map_or(ObjectId(u64::MAX), |role| role.id))
             }
-            Named::Text("public") => Ok(TableId(u64::MAX)),
+            Named::Text("public") => Ok(ObjectId(u64::MAX)),
             Named::Text(name) => access.expect_role(name).map(|role| role.id),
         }
     }
@@ -71,7 +71,7 @@ impl Asked<'_> {
             (_, Named::Oid(oid)) => {
                 const FIRST_USER_OID: u32 = 16_384;
                 let id = oid.checked_sub(FIRST_USER_OID);
-                id.map(|id| On::Object(TableId(u64::from(id))))
+                id.map(|id| On::Object(ObjectId(u64::from(id))))
             }
             (_, Named::Text(text)) => {
                 let parts = parts_of_name(text)?;
@@ -102,8 +102,8 @@ impl Asked<'_> {
     /// What a role was granted on a column of a table, by its name or number, or on any.
     fn of_columns(
         &self,
-        who: TableId,
-        table: TableId,
+        who: ObjectId,
+        table: ObjectId,
         column: Option<Named<'_>>,
     ) -> SqlResult<Rights> {
         let Some(def) = self.catalog.table_by_id(table) else { return Ok(Rights::default()) };
@@ -126,7 +126,7 @@ impl Asked<'_> {
     /// Whether a role has one of the rights in a list.
     fn has(
         &self,
-        who: TableId,
+        who: ObjectId,
         on: Option<(On, Sort)>,
         of_columns: Rights,
         list: &str,

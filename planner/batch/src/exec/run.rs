@@ -19,8 +19,8 @@ use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::named::Path;
-use quorate_catalog::{CatalogSnapshot, TableId};
-use quorate_types::Style;
+use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_types::FormatSettings;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::simple::zoned_time;
 use quorate_types::watchdog::Interrupt;
@@ -52,7 +52,7 @@ pub struct SessionValues {
     /// `session_user`
     pub session_user: String,
     /// The role of `user`.
-    pub role: TableId,
+    pub role: ObjectId,
     /// `current_database()`
     pub database: String,
     /// `pg_backend_pid()`
@@ -64,7 +64,7 @@ pub struct SessionValues {
     /// `pg_postmaster_start_time()`
     pub node_started_us: i64,
     /// How the session reads and writes values as text.
-    pub style: Style,
+    pub style: FormatSettings,
     /// `current_schema()`
     pub schema: Option<String>,
     /// The catalog, and where relations are looked for without a schema.

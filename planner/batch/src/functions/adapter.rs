@@ -17,7 +17,7 @@ use quorate_functions::resolve;
 use quorate_types::column::ColumnBuilder;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
-use quorate_types::{PgType, Style, style, watchdog};
+use quorate_types::{FormatSettings, PgType, style, watchdog};
 
 use super::membership;
 use crate::error::{OrDf as _, OrSql as _, to_datafusion};
@@ -32,7 +32,7 @@ pub struct PgFunction {
     /// means by it: `1` is an `integer` though DataFusion reads a 64-bit number.
     settled: bool,
     /// The session's style at planning time.
-    style: Style,
+    style: FormatSettings,
 }
 
 impl PgFunction {
@@ -42,7 +42,7 @@ impl PgFunction {
         let signature = Signature::one_of(any, volatility);
         let style = match reads_or_writes_text(name) {
             true => style::current(),
-            false => Style::of_zone(style::current().zone),
+            false => FormatSettings::of_zone(style::current().zone),
         };
         Self { name, signature, settled, style }
     }

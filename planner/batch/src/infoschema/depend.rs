@@ -1,6 +1,6 @@
 //! Dependencies between objects, from which pg_dump derives the order in which to create them.
 
-use quorate_catalog::TableId;
+use quorate_catalog::ObjectId;
 use quorate_catalog::defs::Reads;
 use quorate_catalog::expressions::literals_of;
 use quorate_catalog::foreign_keys::key_index;
@@ -22,14 +22,14 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
 }
 
 /// Views with what they read, plain and materialized ones.
-fn views<'a>(about: &About<'a>) -> impl Iterator<Item = (TableId, &'a Reads)> {
+fn views<'a>(about: &About<'a>) -> impl Iterator<Item = (ObjectId, &'a Reads)> {
     let plain = about.catalog.views().map(|view| (view.id, &view.reads));
     let stored = about.catalog.tables();
     plain.chain(stored.filter_map(|table| Some((table.id, &table.materialized.as_ref()?.reads))))
 }
 
 /// The oid of the rule that a view is.
-fn rule_oid(view: TableId) -> u32 {
+fn rule_oid(view: ObjectId) -> u32 {
     view.oid() | 1 << 29
 }
 

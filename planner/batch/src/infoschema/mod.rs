@@ -27,7 +27,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::ScalarValue;
-use quorate_catalog::{CatalogSnapshot, ColumnDef, TableId};
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId};
 use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::{self, BETWEEN};
@@ -54,7 +54,7 @@ pub(crate) struct About<'a> {
 
 impl<'a> About<'a> {
     /// The columns of tables and views that clients see.
-    fn columns(&self) -> impl Iterator<Item = (TableId, Vec<&'a ColumnDef>)> {
+    fn columns(&self) -> impl Iterator<Item = (ObjectId, Vec<&'a ColumnDef>)> {
         let tables =
             self.catalog.tables().map(|table| (table.id, table.visible_columns().collect()));
         let views = self.catalog.views().map(|view| (view.id, view.columns.iter().collect()));

@@ -8,7 +8,7 @@ use quorate_catalog::foreign_keys::referring;
 use quorate_catalog::named::is_temporary;
 use quorate_catalog::options::shown;
 use quorate_catalog::roles::{On, Sort};
-use quorate_catalog::{ColumnId, IndexColumn, IndexDef, IndexId, TableDef, TableId, view_options};
+use quorate_catalog::{ColumnId, IndexColumn, IndexDef, IndexId, ObjectId, TableDef, view_options};
 use quorate_types::Element;
 use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Int4, Name, Oid, Text};
 use quorate_types::array::element_of;
@@ -206,7 +206,7 @@ fn pg_database(about: &About<'_>) -> Relation {
         let on = match of {
             _ if id == DATABASE_OID => about.catalog.database(),
             Some((_, id)) => On::Database(*id),
-            None => On::Database(TableId(0)),
+            None => On::Database(ObjectId(0)),
         };
         out.push(vec![
             oid(id),

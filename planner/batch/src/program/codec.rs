@@ -18,7 +18,7 @@ use datafusion_proto::protobuf::PhysicalExprNode;
 use prost::Message;
 use quorate_types::enums::is_tag;
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::{Style, style};
+use quorate_types::{FormatSettings, style};
 
 use crate::error::{OrSql as _, to_datafusion};
 use crate::exec::run::ParameterUdf;
@@ -29,7 +29,7 @@ use crate::functions;
 pub static FUNCTIONS: LazyLock<Arc<TaskContext>> = LazyLock::new(|| {
     let config = SessionConfig::new().with_target_partitions(1);
     let state = SessionStateBuilder::new().with_config(config).with_default_features().build();
-    let state = style::with(Style::default(), || functions::register(state));
+    let state = style::with(FormatSettings::default(), || functions::register(state));
     let mut functions = TaskContext::from(&state.expect("DataFusion takes our functions"));
     functions
         .register_udf(datafusion::functions::regex::regexp_replace())

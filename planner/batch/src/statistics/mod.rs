@@ -16,12 +16,12 @@ use parking_lot::Mutex;
 pub use estimate::Estimate;
 pub use table::TableStatistics;
 
-use quorate_catalog::{TableDef, TableId};
+use quorate_catalog::{ObjectId, TableDef};
 
 /// The current statistics of one table.
 #[derive(Debug)]
 struct Entry {
-    table: TableId,
+    table: ObjectId,
     current: Mutex<Option<Arc<TableStatistics>>>,
     /// Raised whenever the statistics are replaced.
     edition: AtomicU64,
@@ -49,7 +49,7 @@ impl Basis {
 
 /// The statistics of all tables, by their storage: `TRUNCATE` ends them.
 #[derive(Debug, Default)]
-pub struct Statistics(Mutex<BTreeMap<TableId, Arc<Entry>>>);
+pub struct Statistics(Mutex<BTreeMap<ObjectId, Arc<Entry>>>);
 
 impl Statistics {
     fn entry(&self, table: &TableDef) -> Arc<Entry> {
@@ -96,7 +96,7 @@ impl Statistics {
 
     /// The tables that plans want statistics of. What `find` does not know with the same storage is
     /// forgotten.
-    pub fn wanted(&self, find: impl Fn(TableId) -> Option<Arc<TableDef>>) -> Vec<Arc<TableDef>> {
+    pub fn wanted(&self, find: impl Fn(ObjectId) -> Option<Arc<TableDef>>) -> Vec<Arc<TableDef>> {
         let mut wanted = Vec::new();
         self.0.lock().retain(|storage, entry| {
             let Some(table) = find(entry.table).filter(|table| table.storage_id == *storage) else {

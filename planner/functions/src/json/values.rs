@@ -4,7 +4,7 @@ use quorate_types::array::{PgArray, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::json::write_string;
 use quorate_types::keyenc::Datum;
-use quorate_types::{PgType, Simple, Style, style, text};
+use quorate_types::{FormatSettings, PgType, Simple, style, text};
 
 /// A value of any type as JSON.
 pub fn to_json(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
@@ -57,7 +57,7 @@ fn quoted(text: &str) -> String {
 
 /// A date or time as JSON has it whatever the `DateStyle`: with `T`, and the minutes of its zone.
 fn iso_8601(value: &Datum<'_>, ty: PgType) -> SqlResult<String> {
-    let text = style::with(Style::of_zone(style::current().zone), || as_shown(value, ty))?;
+    let text = style::with(FormatSettings::of_zone(style::current().zone), || as_shown(value, ty))?;
     let (text, era) = text.strip_suffix(" BC").map_or((&*text, ""), |text| (text, " BC"));
     let ends_in_hours = text.bytes().rev().nth(2).is_some_and(|b| matches!(b, b'+' | b'-'));
     let minutes = if ty == PgType::TimestampTz && ends_in_hours { ":00" } else { "" };

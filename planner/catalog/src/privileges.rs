@@ -7,7 +7,7 @@ use quorate_types::full_name::{in_schema, local, parts, sql};
 use crate::NewType;
 use crate::change::CatalogChange;
 use crate::databases::DatabaseOp;
-use crate::defs::{ColumnId, TableId};
+use crate::defs::{ColumnId, ObjectId};
 use crate::foreign_keys::truncated;
 use crate::grants::{AccessOp, Objects};
 use crate::named::is_temporary;
@@ -22,7 +22,7 @@ use crate::type_ddl::TypeAlteration;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Need {
     /// The relation.
-    pub relation: TableId,
+    pub relation: ObjectId,
     /// The required privileges.
     pub rights: Rights,
     /// The columns. `None`: all; an empty list: any one of them.
@@ -37,7 +37,7 @@ fn lacks(message: &str) -> SqlResult<()> {
 ///
 /// # Errors
 /// The role is not a superuser.
-pub fn check_superuser(catalog: &CatalogSnapshot, who: TableId, what: &str) -> SqlResult<()> {
+pub fn check_superuser(catalog: &CatalogSnapshot, who: ObjectId, what: &str) -> SqlResult<()> {
     match catalog.access().is_superuser(who) {
         true => Ok(()),
         false => lacks(&format!("permission denied: must be superuser to {what}")),
@@ -48,7 +48,7 @@ pub fn check_superuser(catalog: &CatalogSnapshot, who: TableId, what: &str) -> S
 ///
 /// # Errors
 /// `42501`
-pub fn check_needs(catalog: &CatalogSnapshot, who: TableId, needs: &[Need]) -> SqlResult<()> {
+pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> SqlResult<()> {
     check_as(catalog, (who, who), needs, &mut Vec::new())
 }
 
@@ -56,9 +56,9 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: TableId, needs: &[Need]) -> S
 /// `seen` holds the views whose own needs were checked.
 fn check_as(
     catalog: &CatalogSnapshot,
-    (invoker, reader): (TableId, TableId),
+    (invoker, reader): (ObjectId, ObjectId),
     needs: &[Need],
-    seen: &mut Vec<TableId>,
+    seen: &mut Vec<ObjectId>,
 ) -> SqlResult<()> {
     let access = catalog.access();
     if !access.is_superuser(reader) {
@@ -82,7 +82,7 @@ fn check_as(
     Ok(())
 }
 
-fn check_all(catalog: &CatalogSnapshot, who: TableId, needs: &[Need]) -> SqlResult<()> {
+fn check_all(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> SqlResult<()> {
     let access = catalog.access();
     for need in needs {
         let Some((sort, word, name)) = relation(catalog, need.relation) else { continue };
@@ -105,13 +105,13 @@ fn check_all(catalog: &CatalogSnapshot, who: TableId, needs: &[Need]) -> SqlResu
     Ok(())
 }
 
-fn all_columns(catalog: &CatalogSnapshot, relation: TableId) -> Vec<ColumnId> {
+fn all_columns(catalog: &CatalogSnapshot, relation: ObjectId) -> Vec<ColumnId> {
     let table = catalog.table_by_id(relation).map(|table| &table.columns);
     let view = || catalog.view_by_id(relation).map(|view| &view.columns);
     table.or_else(view).into_iter().flatten().map(|column| column.id).collect()
 }
 
-fn relation(catalog: &CatalogSnapshot, id: TableId) -> Option<(Sort, &'static str, &str)> {
+fn relation(catalog: &CatalogSnapshot, id: ObjectId) -> Option<(Sort, &'static str, &str)> {
     if let Some(table) = catalog.table_by_id(id) {
         let word = if table.materialized.is_some() { "materialized view" } else { "table" };
         return Some((Sort::Table, word, &table.name));
@@ -124,7 +124,7 @@ fn relation(catalog: &CatalogSnapshot, id: TableId) -> Option<(Sort, &'static st
 }
 
 /// Checks that a role may use the schema of a name.
-fn check_schema(catalog: &CatalogSnapshot, who: TableId, name: &str) -> SqlResult<()> {
+fn check_schema(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
     let schema = parts(name).0;
     if is_temporary(schema) {
         return Ok(());
@@ -140,7 +140,7 @@ fn check_schema(catalog: &CatalogSnapshot, who: TableId, name: &str) -> SqlResul
 struct Checked<'a> {
     catalog: &'a CatalogSnapshot,
     access: &'a Access,
-    who: TableId,
+    who: ObjectId,
 }
 
 impl Checked<'_> {
@@ -388,7 +388,7 @@ impl DdlOp {
     ///
     /// # Errors
     /// `42501`
-    pub fn check_rights(&self, catalog: &CatalogSnapshot, who: TableId) -> SqlResult<()> {
+    pub fn check_rights(&self, catalog: &CatalogSnapshot, who: ObjectId) -> SqlResult<()> {
         let access = catalog.access();
         if access.is_superuser(who) {
             return Ok(());

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 
-use quorate_catalog::may::Need;
+use quorate_catalog::privileges::Need;
 use quorate_catalog::roles::Rights;
-use quorate_catalog::{CatalogSnapshot, ColumnDef, ColumnId, TableId};
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ColumnId, ObjectId};
 use quorate_syntax::names::folded;
 use quorate_syntax::walk;
 use quorate_types::full_name::{PUBLIC, in_schema};
@@ -269,7 +269,7 @@ fn constraint(operator: &JoinOperator) -> Option<&JoinConstraint> {
 fn relation<'a>(
     catalog: &'a CatalogSnapshot,
     name: &[String],
-) -> Option<(TableId, &'a [ColumnDef])> {
+) -> Option<(ObjectId, &'a [ColumnDef])> {
     let full = match name {
         [name] => in_schema(PUBLIC, name),
         [.., schema, name] => in_schema(schema, name),
@@ -290,7 +290,7 @@ pub(super) fn of(parsed: &Parsed, catalog: &CatalogSnapshot) -> Vec<Need> {
     let mut found = Found::default();
     // It breaks nowhere.
     let _ = walk::visit(statement, &mut found);
-    let mut needs: BTreeMap<(TableId, Rights), Option<Vec<ColumnId>>> = BTreeMap::new();
+    let mut needs: BTreeMap<(ObjectId, Rights), Option<Vec<ColumnId>>> = BTreeMap::new();
     for (name, rights, columns) in &found.relations {
         let Some((id, own)) = relation(catalog, name) else { continue };
         let shown = own.iter().filter(|column| !column.hidden);
@@ -323,9 +323,9 @@ pub(super) fn of(parsed: &Parsed, catalog: &CatalogSnapshot) -> Vec<Need> {
             let ids = named.filter_map(|(_, name)| Some(relation(catalog, name)?.0));
             ids.collect::<Vec<_>>()
         });
-        let locked = |id: &TableId| named.as_ref().is_none_or(|named| named.contains(id));
+        let locked = |id: &ObjectId| named.as_ref().is_none_or(|named| named.contains(id));
         let read = needs.keys().filter(|(id, rights)| *rights == Rights::SELECT && locked(id));
-        let read: Vec<TableId> = read.map(|(id, _)| *id).collect();
+        let read: Vec<ObjectId> = read.map(|(id, _)| *id).collect();
         for id in read {
             needs.entry((id, Rights::UPDATE)).or_insert(Some(Vec::new()));
         }
