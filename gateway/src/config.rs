@@ -170,11 +170,6 @@ pub const ANALYZE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Longer than a commit can be admitted after it began.
 pub const LATE_COMMIT_WINDOW: Duration = TXN_FLOOR_LAG.saturating_mul(2);
-/// How long one request to an object store may take, including its file.
-pub const OBJECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a failing request to an object store is retried.
-pub const OBJECT_RETRY_TIMEOUT: Duration = Duration::from_secs(180);
-
 // Shutdown
 
 /// How long open transactions may continue.

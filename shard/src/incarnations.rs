@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_copy_is_told_by_who_has_heard_more() {
+    fn a_peer_that_knows_a_later_incarnation_detects_an_older_copy() {
         let log = MemLog::new();
         let first = Incarnations::begin(&log, 1).expect("in memory");
         append(&first, &log, 0);

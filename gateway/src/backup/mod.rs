@@ -45,23 +45,19 @@ mod chain;
 mod crontab;
 pub(crate) mod definitions;
 mod export;
-mod files;
-mod folder;
 mod history;
 mod import;
 mod listing;
 mod manifest;
 mod markers;
 mod merge;
-mod objects;
 mod publish;
 mod scheduler;
 mod schedules;
-mod sealed;
-mod store;
 #[cfg(test)]
 mod tests;
 
+use quorate_backup_store::{self as store, files, sealed};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
 

@@ -35,13 +35,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_planner::catalog::databases::DatabaseName;
+use quorate_planner::catalog::databases::{DatabaseName, missing};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::names_of;
 use quorate_planner::plan::Settings;
 use quorate_planner::types::PgType;
 
-use crate::backup::missing;
 use crate::pg::cancel::Registration;
 use crate::schema::in_block::Releases;
 use crate::{Gateway, sequences};

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bounds::{Bound, KeySpan, Partitioning};
 
-/// A table. Never reused; `TRUNCATE` gives the same table new storage.
+/// A table, role, type or other object. Never reused; `TRUNCATE` gives the same table new storage.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]

@@ -490,7 +490,7 @@ async fn a_sweep_finds_what_is_left_over_in_bounded_steps() {
 /// R5: a row that was deleted is seen at older timestamps: the watermark is raised with the delete.
 /// L5: a split gives both halves watermark and floors, and the right one the greatest read.
 #[tokio::test]
-async fn a_split_copies_what_reads_and_commits_go_by() {
+async fn a_split_copies_the_state_that_reads_and_commits_use() {
     let mut bench = Bench::new(None).await;
     let commit = bench.commit(1, "z");
     bench.carry_out(commit).await;
@@ -527,7 +527,7 @@ async fn a_split_copies_what_reads_and_commits_go_by() {
 
 /// S1: garbage collection uses the safe point of the last flushed state, never a newer one.
 #[tokio::test]
-async fn garbage_collection_goes_by_the_flushed_safe_point() {
+async fn garbage_collection_uses_the_flushed_safe_point() {
     let mut bench = Bench::new(None).await;
     for id in 1..=2 {
         let commit = bench.commit(id, "a");

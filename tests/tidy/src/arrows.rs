@@ -64,8 +64,13 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: &["datafusion", "sqlparser", "pgwire"],
     },
     Arrow {
+        crate_folder: "gateway/store",
+        may_use: &["types", "proto"],
+        knows_nothing_of: WITHOUT_IO,
+    },
+    Arrow {
         crate_folder: "gateway",
-        may_use: &["planner", "txn", "proto"],
+        may_use: &["backup-store", "planner", "txn", "proto"],
         knows_nothing_of: &["rocksdb", "raft", "raft-engine"],
     },
 ];

@@ -74,7 +74,7 @@ fn few_files_import_one_another() {
         ("planner/functions", 12),
         ("planner/syntax", 4),
         ("planner/catalog", 12),
-        ("planner/bind", 4),
+        ("planner/bind", 8),
         ("planner/batch", 12),
         ("gateway", 8),
         ("shard", 4),

@@ -320,7 +320,7 @@ async fn indexed() -> (Arc<TestClock>, Arc<NodeClock>, Arc<FakeNode>, Arc<Gatewa
 /// A snapshot uses all schema changes acknowledged before it was taken, whenever the block began:
 /// it sees the current rows through the indexes that are still maintained.
 #[tokio::test]
-async fn a_block_goes_by_the_schema_that_there_is_when_it_takes_a_snapshot() {
+async fn a_block_uses_the_schema_as_of_its_snapshot() {
     let (_, _, _, gateway) = indexed().await;
     let (mut reader, mut other) = (session(&gateway), session(&gateway));
     let by_index = "SELECT k FROM t WHERE v = 5";

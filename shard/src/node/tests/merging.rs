@@ -124,7 +124,7 @@ async fn a_merge_that_was_cut_off_is_given_up() {
 
 /// The leader completes the merge and dies before it reports it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_merge_that_nobody_was_told_of_is_told_by_the_next_leader() {
+async fn the_next_leader_announces_an_unannounced_merge() {
     let mut cluster = Cluster::start(3).await;
     cluster.commit(&key("z"), b"z").await.expect("committed");
     let (_, right) = cluster.split(&key("m")).await;

@@ -27,7 +27,7 @@ fn planted_mistakes_are_found() {
             Bug::ClosedTooEarly,
             super::closed::a_moment_is_closed_when_what_was_chosen_before_is_applied,
         ),
-        ("S1", Bug::CollectedTooSoon, super::garbage_collection_goes_by_the_flushed_safe_point),
+        ("S1", Bug::CollectedTooSoon, super::garbage_collection_uses_the_flushed_safe_point),
     ];
     for (rule, mistake, test) in plants {
         assert_found(rule, mistake, test);

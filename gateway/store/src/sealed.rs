@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_types::error::{SqlError, SqlState};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::files::damaged;
-use super::store::Store;
+use crate::Store;
+use crate::files::damaged;
 
 /// The first bytes of a sealed file, and of no other backup file.
 const MAGIC: &[u8] = b"quorate sealed 1\n";
@@ -137,8 +137,8 @@ impl Store for Sealed {
 
 #[cfg(test)]
 mod tests {
-    use super::super::folder::Folder;
     use super::*;
+    use crate::folder::Folder;
 
     #[tokio::test]
     async fn files_are_read_with_their_key_under_their_name_alone() {

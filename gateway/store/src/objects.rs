@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::env;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -13,12 +14,15 @@ use futures::TryStreamExt as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
 use object_store::{ClientOptions, Error, ObjectStore, ObjectStoreExt as _, RetryConfig};
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_types::error::{SqlError, SqlState};
 use url::Url;
 
-use super::store::Store;
-use crate::config::{OBJECT_REQUEST_TIMEOUT, OBJECT_RETRY_TIMEOUT};
+use crate::Store;
 
+/// How long one request to an object store may take, including its file.
+const OBJECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a failing request to an object store is retried.
+const OBJECT_RETRY_TIMEOUT: Duration = Duration::from_secs(180);
 /// How often a request is repeated after a transient failure, with pauses that double from 0.1 s.
 const RETRIES: usize = 6;
 

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_types::error::{SqlError, SqlState};
 use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt;
 
-use super::store::Store;
+use crate::Store;
 
 /// The operations with which a backup changes a file system. Tests make each of them fail.
 #[async_trait]

@@ -1,5 +1,11 @@
 //! Backup destinations: folders of files outside the cluster, named by a URL. A `Folder` is on the
 //! node's file system, `Objects` are in a bucket.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
+
+pub mod files;
+mod folder;
+mod objects;
+pub mod sealed;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,13 +13,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::DateTime;
-use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlState};
 use url::Url;
 
-use super::folder::Folder;
-use super::objects::Objects;
-use super::sealed::Sealed;
+use crate::folder::Folder;
+use crate::objects::Objects;
+use crate::sealed::Sealed;
 
 /// The format of a backup's folder name. Names sort in timestamp order.
 const NAME_FORMAT: &str = "%Y%m%dT%H%M%S.%9fZ";

@@ -3,8 +3,8 @@
 //! prefix that all keys of the file share.
 
 use bytes::Bytes;
-use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
