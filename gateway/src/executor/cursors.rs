@@ -142,7 +142,7 @@ impl Cursors {
         };
         let row = row.ok_or_else(|| wrong("is not positioned on a row"))?;
         let key = row.columns()[cursor.columns.len()..].iter();
-        key.map(|column| Ok(ScalarValue::try_from_array(column, 0).or_sql()?)).collect()
+        key.map(|column| ScalarValue::try_from_array(column, 0).or_sql()).collect()
     }
 
     /// The rows of `pg_cursors`.

@@ -126,7 +126,7 @@ impl RowSource {
 
     /// The next batch from the stream, ignoring any partly consumed one.
     pub async fn next_batch(&mut self) -> Result<Option<RecordBatch>, SqlError> {
-        Ok(self.stream.next().await.transpose().or_sql()?)
+        self.stream.next().await.transpose().or_sql()
     }
 
     /// Makes sure the current batch has a row left; `false` at the end.

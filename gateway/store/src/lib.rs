@@ -3,7 +3,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod files;
-mod folder;
+pub mod folder;
 mod objects;
 pub mod sealed;
 

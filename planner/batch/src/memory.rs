@@ -90,7 +90,7 @@ impl KeptRows {
             let account: Arc<dyn MemoryPool> = QueryPool::shared();
             MemoryConsumer::new("kept rows").register(&account)
         });
-        Ok(reservation.try_grow(sizes.sum::<Result<_, _>>()?).or_sql()?)
+        reservation.try_grow(sizes.sum::<Result<_, _>>()?).or_sql()
     }
 
     /// Reads and counts all rows of a stream.

@@ -158,7 +158,7 @@ pub fn convert_literal(
     explicit: bool,
 ) -> SqlResult<ScalarValue> {
     if value.is_null() {
-        return Ok(ScalarValue::try_from(&to.arrow()).or_sql()?);
+        return ScalarValue::try_from(&to.arrow()).or_sql();
     }
     convert(&Datum::of_scalar(value)?, from, to, explicit)?.to_scalar(to)
 }

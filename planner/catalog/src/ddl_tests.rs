@@ -16,7 +16,6 @@ use crate::Work;
 use crate::describe_key;
 use crate::named::{public_alone, with_names_of};
 use crate::row;
-use crate::*;
 
 const NOW: Timestamp = Timestamp(7);
 

@@ -14,11 +14,11 @@ use sqlparser::parser::Parser;
 
 /// Parses a stored expression.
 pub fn parse(sql: &str) -> SqlResult<Expr> {
-    Ok(Parser::new(&Postgres)
+    Parser::new(&Postgres)
         .try_with_sql(sql)
         .map_err(parser_error)?
         .parse_expr()
-        .map_err(parser_error)?)
+        .map_err(parser_error)
 }
 
 /// SQL text without the brackets that are around all of it.

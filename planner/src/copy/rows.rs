@@ -8,7 +8,7 @@ use quorate_batch::error::OrSql as _;
 use quorate_batch::scalar::{Scalar as _, parse_value};
 use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
 use quorate_types::column::ColumnBuilder;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::{Format, FormatSettings, PgType, style};
 

@@ -140,7 +140,7 @@ pub(super) fn assigned(plan: LogicalPlan, targets: &[&ColumnDef]) -> SqlResult<L
         Ok(value.alias(format!("quorate_as_{i}")))
     });
     let exprs = exprs.collect::<SqlResult<Vec<_>>>()?;
-    Ok(LogicalPlanBuilder::from(plan).project(exprs).or_sql()?.build().or_sql()?)
+    LogicalPlanBuilder::from(plan).project(exprs).or_sql()?.build().or_sql()
 }
 
 /// What a plan over rows of a table gives for these, which may have more than its visible columns.

@@ -216,7 +216,7 @@ fn insert_source(
 ) -> SqlResult<LogicalPlan> {
     let Some(mut query) = source else {
         places.clear();
-        return Ok(LogicalPlanBuilder::empty(true).build().or_sql()?);
+        return LogicalPlanBuilder::empty(true).build().or_sql();
     };
     if let SetExpr::Values(values) = query.body.as_mut()
         && query.order_by.is_none()
@@ -435,7 +435,7 @@ fn insert_projection(
         };
         exprs.push(expr.alias(&column.name));
     }
-    Ok(LogicalPlanBuilder::from(source).project(exprs).or_sql()?.build().or_sql()?)
+    LogicalPlanBuilder::from(source).project(exprs).or_sql()?.build().or_sql()
 }
 
 /// A column's default, brought to its type.

@@ -68,11 +68,11 @@ fn part(expr: &Expr) -> Option<(&Expr, String)> {
 fn column(part: &str) -> SqlResult<Expr> {
     let cast = if part == "n" { "int" } else { "smallint" };
     let text = format!("CAST({ROWS}.{part} AS {cast})");
-    Ok(Parser::new(&Postgres)
+    Parser::new(&Postgres)
         .try_with_sql(&text)
         .map_err(parser_error)?
         .parse_expr()
-        .map_err(parser_error)?)
+        .map_err(parser_error)
 }
 
 /// The name of a column for a part of the rows in another.

@@ -442,7 +442,7 @@ impl Quantified {
 
 pub(super) fn parse(text: &str) -> SqlResult<Expr> {
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
-    Ok(parser.parse_expr().map_err(parser_error)?)
+    parser.parse_expr().map_err(parser_error)
 }
 
 /// The elements of an array in the text, `ARRAY[…]` or `'{…}'`.

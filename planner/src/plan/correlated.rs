@@ -27,13 +27,12 @@ use datafusion::logical_expr::{
 use quorate_batch::error::{OrDf as _, OrSql as _, to_datafusion};
 use quorate_batch::exec::Slot;
 use quorate_batch::exec::correlated::{Apply, Gives, free_slot};
-use quorate_batch::exec::series::Series;
 use quorate_batch::table::KvTable;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::engine::Engine;
 use super::meaning;
-use super::outward::{Outward, References, refers_outward};
+use super::outward::{Outward, References, is_lateral, refers_outward};
 use super::shapes::{self, Lookup, holds_subquery};
 
 /// Applies for what DataFusion would not understand.
@@ -44,7 +43,7 @@ pub fn before(plan: LogicalPlan, engine: &Engine) -> SqlResult<LogicalPlan> {
     let plan = plan.transform_down_with_subqueries(prepared).data().or_sql()?;
     let slot = free_slot(&plan).or_sql()?;
     let mut lowering = Lowering { engine, slot, when: too_much, lookups: "quorate_lookup" };
-    let lowered = plan.transform_down_with_subqueries(|node| Ok(lowering.node(node).or_df()?));
+    let lowered = plan.transform_down_with_subqueries(|node| lowering.node(node).or_df());
     recomputed(lowered.data().or_sql()?)
 }
 
@@ -56,7 +55,7 @@ fn recomputed(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
             node => node.recompute_schema()?,
         }))
     });
-    Ok(recomputed.data().or_sql()?)
+    recomputed.data().or_sql()
 }
 
 /// The node with its subqueries in the forms joins can be made of.
@@ -186,8 +185,8 @@ fn found_by_key(conjunct: Expr, input: &LogicalPlan) -> SqlResult<Expr> {
 pub fn after(plan: LogicalPlan, engine: &Engine) -> SqlResult<LogicalPlan> {
     let slot = free_slot(&plan).or_sql()?;
     let mut lowering = Lowering { engine, slot, when: left_over, lookups: "quorate_late" };
-    let lowered = plan.transform_down_with_subqueries(|node| Ok(lowering.node(node).or_df()?));
-    Ok(lowered.data().or_sql()?)
+    let lowered = plan.transform_down_with_subqueries(|node| lowering.node(node).or_df());
+    lowered.data().or_sql()
 }
 
 /// The plan, if every column in it is one of its node's inputs: DataFusion loses those of derived
@@ -311,7 +310,7 @@ impl Lowering<'_> {
             return self.join(join);
         }
         if !can_ask(&node) {
-            return Ok(with_single_values(node).or_sql()?);
+            return with_single_values(node).or_sql();
         }
         let mut any = false;
         node.apply_expressions(|expr| {
@@ -504,7 +503,7 @@ impl Lowering<'_> {
                 let lowered = other.map_children(|child| {
                     Ok(Transformed::yes(self.values_where(node, child, input, reached).or_df()?))
                 });
-                return Ok(lowered.data().or_sql()?);
+                return lowered.data().or_sql();
             }
         };
         let member =
@@ -673,32 +672,11 @@ fn refers_to(expr: &Expr, around: &DFSchema) -> bool {
     !elsewhere.unwrap_or(true)
 }
 
-/// Whether the right of a join refers to its left: LATERAL, or a call in FROM. One that belongs to
-/// a join further down refers to the left of that.
-fn is_lateral(join: &Join) -> DfResult<bool> {
-    let left = join.left.schema();
-    join.right.exists(|node| {
-        let found = match node {
-            LogicalPlan::Subquery(subquery) => References::of(&subquery.subquery)?,
-            LogicalPlan::Extension(extension) if extension.node.as_any().is::<Series>() => {
-                References::of(node)?
-            }
-            _ => return Ok(false),
-        };
-        let unnamed = found.any && found.columns.is_empty();
-        Ok(unnamed || found.columns.iter().any(|column| left.has_column(column)))
-    })
-}
-
 /// The plan with these columns only.
 fn narrowed(plan: LogicalPlan, schema: &DFSchemaRef) -> SqlResult<LogicalPlan> {
     if plan.schema().fields().len() == schema.fields().len() {
         return Ok(plan);
     }
     let columns = schema.iter().map(|column| Expr::Column(column.into()));
-    Ok(LogicalPlanBuilder::from(plan)
-        .project(columns.collect::<Vec<_>>())
-        .or_sql()?
-        .build()
-        .or_sql()?)
+    LogicalPlanBuilder::from(plan).project(columns.collect::<Vec<_>>()).or_sql()?.build().or_sql()
 }

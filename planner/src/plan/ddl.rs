@@ -28,7 +28,7 @@ use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::value::value_bytes;
-use quorate_types::{FormatSettings, PgType, full_name, style, text};
+use quorate_types::{FormatSettings, PgType, full_name, style};
 use sqlparser::ast;
 
 use super::build::Build;

@@ -45,7 +45,7 @@ use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_syntax::names::OWN_SCHEMA;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{PUBLIC, in_schema};
-use quorate_types::memory::{Account, spill_folder};
+use quorate_types::memory::spill_folder;
 use quorate_types::{PgType, watchdog};
 use sqlparser::ast;
 
@@ -178,11 +178,10 @@ impl Engine {
         constants::check(&plan, &self.state)?;
         let rest = |plan| {
             let plan = extremes::by_index(plan)?;
-            Ok(self
-                .state
+            self.state
                 .optimizer()
                 .optimize(plan, &self.state, |_, _| watchdog::check_now())
-                .or_sql()?)
+                .or_sql()
         };
         if !correlated::has_subqueries(&plan).or_sql()? {
             return rest(plan);
@@ -210,7 +209,7 @@ impl Engine {
     ) -> SqlResult<Arc<dyn ExecutionPlan>> {
         let bound = bind(logical.clone(), cell)?;
         let planner = physical_planner(cell);
-        Ok(run_to_end(planner.create_physical_plan(&bound, &self.state))?.or_sql()?)
+        run_to_end(planner.create_physical_plan(&bound, &self.state))?.or_sql()
     }
 }
 
@@ -256,7 +255,7 @@ pub(super) fn bind(plan: LogicalPlan, cell: &Arc<RunCell>) -> SqlResult<LogicalP
         node.transformed |= changed;
         Ok(node)
     });
-    Ok(bound.data().or_sql()?)
+    bound.data().or_sql()
 }
 
 fn bound_source(
@@ -318,7 +317,7 @@ fn bind_session_functions(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
         });
         bound?.map_data(|node| node.recompute_schema())
     });
-    Ok(bound.data().or_sql()?)
+    bound.data().or_sql()
 }
 
 /// Finds the computed parts of a table's indexes, as conditions have them.

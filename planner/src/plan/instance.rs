@@ -32,7 +32,6 @@ use quorate_batch::functions::once;
 use quorate_batch::guard::guarded;
 use quorate_batch::memory::QueryPool;
 use quorate_types::error::SqlResult;
-use quorate_types::memory::{Account, Ledger};
 use quorate_types::watchdog::{Interrupt, watched};
 
 use super::engine::Engine;

@@ -158,7 +158,7 @@ fn lock_all(plan: LogicalPlan, clauses: &[LockClause], takes: Takes) -> SqlResul
     let keys = keys.into_iter().map(Expr::Column).collect();
     let node = Arc::new(LockRows { input: Arc::new(input), tables, keys, takes });
     let locked = LogicalPlan::Extension(Extension { node });
-    Ok(LogicalPlanBuilder::from(locked).project(out).or_sql()?.build().or_sql()?)
+    LogicalPlanBuilder::from(locked).project(out).or_sql()?.build().or_sql()
 }
 
 /// The plan of a cursor, with the primary key behind its columns if its rows are those of one
@@ -282,5 +282,5 @@ fn showing_hidden(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
         let scan = LogicalPlanBuilder::scan(scan.table_name.clone(), source, None)?.build()?;
         Ok(Transformed::yes(scan))
     });
-    Ok(shown.data().or_sql()?)
+    shown.data().or_sql()
 }

@@ -2,23 +2,14 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::Field;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, DFSchemaRef, ExprSchema, JoinType, Result as DfResult};
-use datafusion::logical_expr::expr::{Exists, InSubquery, Placeholder};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{Column, DFSchema, Result as DfResult};
+use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::logical_plan::{Subquery, check_subquery_expr};
-use datafusion::logical_expr::utils::{conjunction, merge_schema, split_conjunction_owned};
-use datafusion::logical_expr::{
-    BinaryExpr, Case, Expr, ExprSchemable, Extension, Filter, Join, LogicalPlan,
-    LogicalPlanBuilder, Operator, Union,
-};
-use quorate_batch::error::{OrDf as _, OrSql as _, to_datafusion};
-use quorate_batch::exec::Slot;
-use quorate_batch::exec::correlated::{Apply, Gives, free_slot};
+use datafusion::logical_expr::logical_plan::Subquery;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{Expr, Join, LogicalPlan};
 use quorate_batch::exec::series::Series;
-use quorate_batch::table::KvTable;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 /// Whether a query refers to anything around it.
 pub fn refers_outward(query: &LogicalPlan) -> DfResult<bool> {
@@ -130,4 +121,21 @@ impl Outward<'_> {
             }))
         })
     }
+}
+
+/// Whether the right of a join refers to its left: LATERAL, or a call in FROM. One that belongs to
+/// a join further down refers to the left of that.
+pub(super) fn is_lateral(join: &Join) -> DfResult<bool> {
+    let left = join.left.schema();
+    join.right.exists(|node| {
+        let found = match node {
+            LogicalPlan::Subquery(subquery) => References::of(&subquery.subquery)?,
+            LogicalPlan::Extension(extension) if extension.node.as_any().is::<Series>() => {
+                References::of(node)?
+            }
+            _ => return Ok(false),
+        };
+        let unnamed = found.any && found.columns.is_empty();
+        Ok(unnamed || found.columns.iter().any(|column| left.has_column(column)))
+    })
 }

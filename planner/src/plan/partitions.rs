@@ -20,7 +20,7 @@ use quorate_syntax::print::{ToSql, literal};
 use quorate_txn::keys::prefix_end;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{local, parts, sql_with_schema};
-use quorate_types::{FormatSettings, PgType, keyenc, style, text};
+use quorate_types::{FormatSettings, PgType, keyenc, style};
 use sqlparser::ast::{self, FromTable, Ident, ObjectName, Query, Statement, TableFactor};
 
 use super::Body;

@@ -210,7 +210,7 @@ fn current_schemas(args: &[ast::FunctionArg]) -> Option<String> {
 
 pub(super) fn parse(text: &str) -> SqlResult<Expr> {
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
-    Ok(parser.parse_expr().map_err(parser_error)?)
+    parser.parse_expr().map_err(parser_error)
 }
 
 /// The oid of `'name'::regclass`.

@@ -36,5 +36,5 @@ pub fn limits(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
         let node = ParamValues { schema: Arc::clone(&values.schema), rows: values.values.clone() };
         Ok(Transformed::yes(LogicalPlan::Extension(Extension { node: Arc::new(node) })))
     });
-    Ok(changed.data().or_sql()?)
+    changed.data().or_sql()
 }

@@ -15,7 +15,7 @@ use quorate_functions::call::{Arg, Resolved};
 use quorate_functions::cast::{Context, allowed, is_text};
 use quorate_functions::resolve::common::common_type;
 use quorate_functions::session::{RELATION_NAME, RELATION_OID};
-use quorate_functions::{REGISTRY, operators as ops, resolve};
+use quorate_functions::{REGISTRY, resolve};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, Simple, TYPE_KEY, watchdog};
 

@@ -6,7 +6,6 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlanBuilder, Operator, S
 use quorate_batch::error::OrSql as _;
 use quorate_batch::functions::adapter::{call, called};
 use quorate_batch::functions::once;
-use quorate_batch::scalar::Scalar as _;
 use quorate_functions::call::Arg;
 use quorate_functions::resolve::common::common_type;
 use quorate_functions::{cast, resolve};

@@ -99,7 +99,7 @@ pub fn aggregate(aggregate: Aggregate) -> SqlResult<LogicalPlan> {
         })
         .collect();
     shown.extend((keys..keys + own).map(column));
-    Ok(LogicalPlanBuilder::from(grouped).project(shown).or_sql()?.build().or_sql()?)
+    LogicalPlanBuilder::from(grouped).project(shown).or_sql()?.build().or_sql()
 }
 
 fn without_repeats(exprs: Vec<Expr>) -> Vec<Expr> {
@@ -131,7 +131,7 @@ pub fn distinct(distinct: Distinct) -> SqlResult<LogicalPlan> {
         keyed |= needs_key(PgType::of_field(field)?);
     }
     if !keyed {
-        return Ok(LogicalPlan::Distinct(Distinct::All(input)).recompute_schema().or_sql()?);
+        return LogicalPlan::Distinct(Distinct::All(input)).recompute_schema().or_sql();
     }
     let columns = input.schema().iter().map(|column| Expr::Column(column.into())).collect();
     aggregate(Aggregate::try_new(input, columns, vec![]).or_sql()?)
@@ -171,7 +171,7 @@ fn distinct_on(on: DistinctOn) -> SqlResult<LogicalPlan> {
     let shown = schema.iter().enumerate().map(|(i, (qualifier, field))| {
         column(first_name(i)).alias_qualified(qualifier.cloned(), field.name())
     });
-    Ok(plan.project(shown.collect::<Vec<_>>()).or_sql()?.build().or_sql()?)
+    plan.project(shown.collect::<Vec<_>>()).or_sql()?.build().or_sql()
 }
 
 /// A query of one column as one of exactly one row: its value, NULL if it has no row, `21000` if it
@@ -182,11 +182,11 @@ pub fn single(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
     }
     let (name, column) = (plan.schema().field(0).name().clone(), plan.schema().qualified_field(0));
     let single = aggregates::single(Expr::Column(column.into())).alias(name);
-    Ok(LogicalPlanBuilder::from(plan)
+    LogicalPlanBuilder::from(plan)
         .aggregate(Vec::<Expr>::new(), [single])
         .or_sql()?
         .build()
-        .or_sql()?)
+        .or_sql()
 }
 
 /// `… ORDER BY … LIMIT 1` as an aggregation, which DataFusion can take apart where it refers to the
@@ -264,5 +264,5 @@ pub fn recursive_part(
     if !changed {
         return Ok(plan);
     }
-    Ok(LogicalPlanBuilder::from(plan).project(exprs).or_sql()?.build().or_sql()?)
+    LogicalPlanBuilder::from(plan).project(exprs).or_sql()?.build().or_sql()
 }

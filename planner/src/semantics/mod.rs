@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, Result as DfResult, ScalarValue};
-use datafusion::execution::{FunctionRegistry, SessionState};
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, TypePlanner,
 };
@@ -62,7 +62,7 @@ pub fn function_named(state: &SessionState, name: &str) -> Option<Arc<ScalarUDF>
 
 /// The plan after DataFusion's analyzer and its checks.
 pub fn checked(plan: LogicalPlan, state: &SessionState) -> SqlResult<LogicalPlan> {
-    Ok(state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {}).or_sql()?)
+    state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {}).or_sql()
 }
 
 /// An expression of a type brought to the type of the column it is assigned to.

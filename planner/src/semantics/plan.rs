@@ -123,7 +123,7 @@ fn settled(node: LogicalPlan) -> SqlResult<LogicalPlan> {
             .or_sql()?,
         other => return Ok(other),
     };
-    Ok(node.recompute_schema().or_sql()?)
+    node.recompute_schema().or_sql()
 }
 
 fn fix(node: LogicalPlan) -> SqlResult<LogicalPlan> {

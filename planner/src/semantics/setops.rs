@@ -39,7 +39,7 @@ fn named_as(part: LogicalPlan, names: &DFSchema) -> SqlResult<LogicalPlan> {
     let named = own.iter().zip(names.iter()).map(|(own, (qualifier, field))| {
         Expr::Column(own.into()).alias_qualified(qualifier.cloned(), field.name())
     });
-    Ok(LogicalPlanBuilder::from(part).project(named).or_sql()?.build().or_sql()?)
+    LogicalPlanBuilder::from(part).project(named).or_sql()?.build().or_sql()
 }
 
 /// `INTERSECT` and `EXCEPT`, of which DataFusion's planner makes joins of distinct rows. (Their
@@ -73,7 +73,7 @@ pub fn finished(join: Join) -> SqlResult<Join> {
     let left = distinct::distinct(Distinct::All(Arc::new(left)))?;
     let columns = |plan: &LogicalPlan| plan.schema().columns().into_iter().map(Expr::Column);
     let on = columns(&left).zip(columns(&right)).collect();
-    Ok(Join::try_new(
+    Join::try_new(
         Arc::new(left),
         Arc::new(right),
         on,
@@ -83,7 +83,7 @@ pub fn finished(join: Join) -> SqlResult<Join> {
         join.null_equality,
         join.null_aware,
     )
-    .or_sql()?)
+    .or_sql()
 }
 
 /// The parts with the same types in their columns, down to what the fields tell.
@@ -147,7 +147,7 @@ fn projected(part: LogicalPlan, list: Vec<Expr>) -> SqlResult<LogicalPlan> {
         Expr::Column(_) => expr,
         expr => expr.alias_qualified(qualifier.cloned(), field.name()),
     });
-    Ok(LogicalPlanBuilder::from(part).project(named).or_sql()?.build().or_sql()?)
+    LogicalPlanBuilder::from(part).project(named).or_sql()?.build().or_sql()
 }
 
 /// What a part has in a column: a bare string, NULL or parameter has no type yet.
@@ -273,5 +273,5 @@ fn settle_below(
         return settle(plan, types);
     }
     let below = |child| Ok(Transformed::yes(settle_below(child, depth - 1, types).or_df()?));
-    Ok(plan.map_children(below).data().or_sql()?.recompute_schema().or_sql()?)
+    plan.map_children(below).data().or_sql()?.recompute_schema().or_sql()
 }

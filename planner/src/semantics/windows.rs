@@ -229,11 +229,7 @@ pub fn shown(window: Window) -> SqlResult<LogicalPlan> {
             expr.alias_qualified(qualifier.cloned(), field.name())
         });
     }
-    Ok(LogicalPlanBuilder::from(LogicalPlan::Window(window))
-        .project(exprs)
-        .or_sql()?
-        .build()
-        .or_sql()?)
+    LogicalPlanBuilder::from(LogicalPlan::Window(window)).project(exprs).or_sql()?.build().or_sql()
 }
 
 /// A RANGE frame as DataFusion can find its ends.
@@ -444,7 +440,7 @@ impl PartitionEvaluator for RowEvaluator {
     fn evaluate_all(&mut self, values: &[ArrayRef], rows: usize) -> DfResult<ArrayRef> {
         if self.name == "ntile" {
             let count = if rows == 0 { None } else { number_at(&values[0], 0) };
-            return Ok(self.tiles(count, rows).or_df()?);
+            return self.tiles(count, rows).or_df();
         }
         self.shifted(values, rows)
     }

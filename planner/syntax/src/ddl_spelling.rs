@@ -34,7 +34,7 @@ pub fn known(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Vec<TokenWithSpa
             Token::RParen => (depth, closed) = (depth - 1, true),
             _ => {}
         }
-        r.next();
+        r.advance();
         // `WITH (toast.autovacuum_enabled = false)`
         let is_parameter = r.tokens.get(r.at + 2).is_some_and(|own| own.token == Token::Eq);
         if !(depth == 1
@@ -75,7 +75,7 @@ fn of_element(r: &mut Reader<'_>, creates: bool, out: &mut Vec<TokenWithSpan>) -
     let behind_list = out.last().is_some_and(|own| own.token == Token::RParen);
     if opens(1) && behind_list && r.take("include") {
         out.pop();
-        r.next();
+        r.advance();
         while !r.take_token(&Token::RParen) {
             let name = Token::make_word(&r.name()?, Some('"'));
             out.extend([Token::Comma, name, Token::make_word(INCLUDED, None)].map(own));

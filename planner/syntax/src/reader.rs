@@ -44,7 +44,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Takes the next token.
-    pub fn next(&mut self) -> Option<&'a TokenWithSpan> {
+    pub fn advance(&mut self) -> Option<&'a TokenWithSpan> {
         let token = self.tokens.get(self.at);
         self.at += 1;
         token
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
     pub fn until_closed(&mut self) -> Option<&'a [TokenWithSpan]> {
         let (from, mut depth) = (self.at, 0);
         loop {
-            match self.next()?.token {
+            match self.advance()?.token {
                 Token::LParen => depth += 1,
                 Token::RParen if depth == 0 => return self.tokens.get(from..self.at - 1),
                 Token::RParen => depth -= 1,
@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
     /// An identifier, as it is looked up.
     pub fn name(&mut self) -> SqlResult<String> {
         let error = self.error();
-        match self.next().map(|t| &t.token) {
+        match self.advance().map(|t| &t.token) {
             Some(Token::Word(w)) if w.quote_style.is_some() => Ok(w.value.clone()),
             Some(Token::Word(w)) => Ok(w.value.to_lowercase()),
             _ => Err(error),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_tests::cluster::{self, Cluster, Options};
+use quorate_tests::cluster::{Cluster, Options};
 use quorate_tests::process::wait_until_async;
 
 use crate::security::{Shown, http_answer};
@@ -26,7 +26,7 @@ fn listed(text: &str) -> BTreeSet<String> {
 /// The cluster is open, so it has no certificates; `certificates` tests their metric.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_serves_exactly_the_released_metrics() {
-    let _alone = cluster::alone().await;
+    let _permit = quorate_tests::permit::light().await;
     let args = vec!["--http-addr".into(), "127.0.0.1:0".into()];
     let cluster = Cluster::start(Options { args, ..Options::default() }).await;
     let output = cluster.said(0);

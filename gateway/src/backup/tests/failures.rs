@@ -10,12 +10,12 @@ use quorate_txn::keys::SystemClass;
 use tokio::fs::File;
 
 use super::super::Wanted;
-use super::super::folder::{Disk, Folder, SystemDisk};
 use super::super::listing::list;
 use super::super::manifest::Kind;
 use super::super::sealed::Sealed;
 use super::super::store::Store;
 use super::*;
+use quorate_backup_store::folder::{Disk, Folder, SystemDisk};
 
 const LATEST: Wanted = Wanted { changes: true, history: false };
 const ROWS: &str = "SELECT a FROM t UNION ALL SELECT a FROM u ORDER BY 1";

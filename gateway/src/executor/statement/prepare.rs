@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
 use parking_lot::Mutex;
+use quorate_planner::batch::error::OrSql as _;
 use quorate_planner::catalog::{DdlOp, type_named};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::cast::{Context, allowed};
@@ -211,7 +212,7 @@ impl Executor {
         };
         let columns = batch.columns().iter();
         let values = columns.map(|column| ScalarValue::try_from_array(column, row));
-        let values = values.collect::<Result<Params, _>>()?;
+        let values = values.collect::<Result<Params, _>>().or_sql()?;
         self.statement_ended(1);
         Ok(values)
     }

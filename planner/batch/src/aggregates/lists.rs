@@ -87,7 +87,7 @@ impl Listed {
 
     fn list(&mut self) -> SqlResult<ScalarValue> {
         if self.items.is_empty() {
-            return Ok(ScalarValue::try_from(&self.ret.arrow()).or_sql()?);
+            return ScalarValue::try_from(&self.ret.arrow()).or_sql();
         }
         self.items.sort_by(|a, b| a.0.cmp(&b.0));
         let value = |(_, bytes): &Item| match bytes {
@@ -126,11 +126,11 @@ impl Listed {
 
 impl Accumulator for Listed {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.update(values).or_df()?)
+        self.update(values).or_df()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        Ok(style::with(self.style, || self.list()).or_df()?)
+        style::with(self.style, || self.list()).or_df()
     }
 
     fn size(&self) -> usize {

@@ -398,7 +398,7 @@ impl Extreme {
 
 impl Accumulator for Extreme {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.update(&values[0]).or_df()?)
+        self.update(&values[0]).or_df()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
@@ -417,7 +417,7 @@ impl Accumulator for Extreme {
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.update(&states[0]).or_df()?)
+        self.update(&states[0]).or_df()
     }
 }
 
@@ -602,7 +602,7 @@ impl StringAgg {
 
 impl Accumulator for StringAgg {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.update(values).or_df()?)
+        self.update(values).or_df()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {

@@ -129,7 +129,7 @@ impl Exact {
         let ret = PgType::Numeric(None);
         let sample = !self.name.ends_with("_pop");
         if self.n < 1 + i64::from(sample) {
-            return Ok(ScalarValue::try_from(&ret.arrow()).or_sql()?);
+            return ScalarValue::try_from(&ret.arrow()).or_sql();
         }
         let finite = |n: &Numeric| matches!(n, Numeric::Finite { .. });
         if !finite(&self.sum) || !finite(&self.squares) {
@@ -156,11 +156,11 @@ impl Exact {
 
 impl Accumulator for Exact {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.each(&values[0], 1).or_df()?)
+        self.each(&values[0], 1).or_df()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        Ok(self.result().or_df()?)
+        self.result().or_df()
     }
 
     fn size(&self) -> usize {
@@ -192,7 +192,7 @@ impl Accumulator for Exact {
     }
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.each(&values[0], -1).or_df()?)
+        self.each(&values[0], -1).or_df()
     }
 
     fn supports_retract_batch(&self) -> bool {
@@ -332,7 +332,7 @@ impl Floats {
 
 impl Accumulator for Floats {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.each(values).or_df()?)
+        self.each(values).or_df()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {

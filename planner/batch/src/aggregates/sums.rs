@@ -125,7 +125,7 @@ impl Sum {
 
     fn result(&self) -> SqlResult<ScalarValue> {
         if self.count == 0 {
-            return Ok(ScalarValue::try_from(&self.ret.arrow()).or_sql()?);
+            return ScalarValue::try_from(&self.ret.arrow()).or_sql();
         }
         if let Some(sum) = self.float {
             let value = if self.average { sum / self.count as f64 } else { sum };
@@ -167,11 +167,11 @@ fn total_of_integers(array: &ArrayRef) -> Option<i128> {
 
 impl Accumulator for Sum {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.update(&values[0]).or_df()?)
+        self.update(&values[0]).or_df()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        Ok(self.result().or_df()?)
+        self.result().or_df()
     }
 
     fn size(&self) -> usize {
@@ -249,7 +249,7 @@ impl IntervalSum {
 
 impl Accumulator for IntervalSum {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.add(&values[0], true).or_df()?)
+        self.add(&values[0], true).or_df()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
@@ -258,7 +258,7 @@ impl Accumulator for IntervalSum {
             (count, true) => ops::scale_interval(self.sum, |n| n / count as f64).or_df()?,
             (_, false) => self.sum,
         };
-        Ok(interval_scalar(value).or_df()?)
+        interval_scalar(value).or_df()
     }
 
     fn size(&self) -> usize {
@@ -291,7 +291,7 @@ impl Accumulator for IntervalSum {
     }
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        Ok(self.add(&values[0], false).or_df()?)
+        self.add(&values[0], false).or_df()
     }
 
     fn supports_retract_batch(&self) -> bool {

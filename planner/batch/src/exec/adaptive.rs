@@ -102,7 +102,7 @@ impl ExecutionPlan for ReadSideExec {
         _context: Arc<TaskContext>,
     ) -> DfResult<SendableRecordBatchStream> {
         let rows = self.rows.0.lock().take();
-        Ok(rows.ok_or_else(|| SqlError::internal("a side of a join is read twice")).or_df()?)
+        rows.ok_or_else(|| SqlError::internal("a side of a join is read twice")).or_df()
     }
 }
 

@@ -240,9 +240,8 @@ impl Run {
         for TableLock { table, how } in &self.tables {
             let parts = table.primary().columns.len();
             let arrays = columns.by_ref().take(parts);
-            let arrays = arrays.map(|expr| {
-                Ok(expr.evaluate(&batch).or_sql()?.into_array(batch.num_rows()).or_sql()?)
-            });
+            let arrays = arrays
+                .map(|expr| expr.evaluate(&batch).or_sql()?.into_array(batch.num_rows()).or_sql());
             let keys = keys_of(table, &arrays.collect::<SqlResult<Vec<_>>>()?, batch.num_rows())?;
             // A row that another lock has left out is not locked.
             let wanted = keys.iter().zip(&kept).filter(|(_, kept)| **kept);

@@ -108,9 +108,9 @@ impl ParamValuesExec {
                     return Ok(value);
                 }
                 if value.is_null() {
-                    return Ok(ScalarValue::try_from(field.data_type()).or_sql()?);
+                    return ScalarValue::try_from(field.data_type()).or_sql();
                 }
-                Ok(value.cast_to(field.data_type()).or_sql()?)
+                value.cast_to(field.data_type()).or_sql()
             });
             let cells = cells.collect::<SqlResult<Vec<_>>>()?;
             columns.push(ScalarValue::iter_to_array(cells).or_sql()?);

@@ -167,7 +167,7 @@ impl ScalarUDFImpl for PgFunction {
         let told = match self.name {
             "pg_cast" | "pg_assign" | "pg_pad" | "pg_field" | "pg_domain" => true,
             _ if matches!(resolved.ret, PgType::Array(_)) => true,
-            "pg_label" => !types.last().is_some_and(|label| label.text() == Some("")),
+            "pg_label" => types.last().and_then(Arg::text) != Some(""),
             _ => {
                 PgType::of_arrow(field.data_type()).map(|t| t.without_modifier())
                     != Some(resolved.ret.without_modifier())
@@ -179,7 +179,7 @@ impl ScalarUDFImpl for PgFunction {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        Ok(style::with(self.style, || invoke(self.name, &args)).or_df()?)
+        style::with(self.style, || invoke(self.name, &args)).or_df()
     }
 }
 

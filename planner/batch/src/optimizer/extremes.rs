@@ -14,7 +14,7 @@ use crate::table::KvTable;
 
 /// The plan with its extremes found that way.
 pub fn by_index(plan: LogicalPlan) -> SqlResult<LogicalPlan> {
-    Ok(plan.transform_up_with_subqueries(rewrite).data().or_sql()?)
+    plan.transform_up_with_subqueries(rewrite).data().or_sql()
 }
 
 fn rewrite(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {

@@ -114,5 +114,5 @@ pub fn encode(filter: &Arc<dyn PhysicalExpr>) -> SqlResult<Option<Vec<u8>>> {
 pub fn decode(bytes: &[u8], schema: &Schema) -> SqlResult<Arc<dyn PhysicalExpr>> {
     let node = PhysicalExprNode::decode(bytes)
         .map_err(|error| SqlError::corrupt(format!("a scan program is damaged: {error}")))?;
-    Ok(parse_physical_expr(&node, &FUNCTIONS, schema, &ByName).or_sql()?)
+    parse_physical_expr(&node, &FUNCTIONS, schema, &ByName).or_sql()
 }

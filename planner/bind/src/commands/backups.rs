@@ -100,7 +100,7 @@ pub(super) fn url(r: &mut Reader<'_>) -> SqlResult<String> {
 /// A text in quotes.
 pub(super) fn quoted(r: &mut Reader<'_>) -> SqlResult<String> {
     let error = r.error();
-    match r.next().map(|t| &t.token) {
+    match r.advance().map(|t| &t.token) {
         Some(Token::SingleQuotedString(text)) => Ok(text.clone()),
         _ => Err(error),
     }

@@ -79,7 +79,7 @@ pub(super) fn read(r: &mut Reader<'_>) -> SqlResult<DoBlock> {
     };
     language(r)?;
     let error = r.error();
-    let body = match r.next().map(|token| &token.token) {
+    let body = match r.advance().map(|token| &token.token) {
         Some(Token::SingleQuotedString(body) | Token::EscapedStringLiteral(body)) => body.clone(),
         Some(Token::DollarQuotedString(body)) => body.value.clone(),
         _ => return Err(error),
@@ -128,7 +128,7 @@ fn refused(what: &str) -> SqlError {
 fn condition(r: &mut Reader<'_>) -> SqlResult<Option<SqlState>> {
     if r.take("sqlstate") {
         let error = r.error();
-        return match r.next().map(|token| &token.token) {
+        return match r.advance().map(|token| &token.token) {
             Some(Token::SingleQuotedString(code)) => Ok(SqlState::parse(code)),
             _ => Err(error),
         };
@@ -153,19 +153,19 @@ fn steps(r: &mut Reader<'_>) -> SqlResult<Vec<Step>> {
         match first.as_str() {
             "end" | "exception" | "when" | "else" | "elsif" | "elseif" => return Ok(steps),
             "null" => {
-                r.next();
+                r.advance();
                 semicolon(r)?;
             }
             "if" => {
-                r.next();
+                r.advance();
                 steps.push(condition_steps(r)?);
             }
             "raise" => {
-                r.next();
+                r.advance();
                 steps.push(raise(r)?);
             }
             "perform" => {
-                r.next();
+                r.advance();
                 let rest = until(r, |token| token.token == Token::SemiColon)?;
                 steps.push(Step::Run(format!("SELECT {rest}").into()));
                 semicolon(r)?;
@@ -188,7 +188,7 @@ fn semicolon(r: &mut Reader<'_>) -> SqlResult<()> {
 fn until<'a>(r: &mut Reader<'a>, ends: impl Fn(&TokenWithSpan) -> bool) -> SqlResult<&'a str> {
     let from = r.at;
     while r.peek().is_some_and(|token| !ends(token)) {
-        r.next();
+        r.advance();
     }
     if r.peek().is_none() || r.at == from {
         return Err(r.error());
@@ -200,7 +200,7 @@ fn condition_steps(r: &mut Reader<'_>) -> SqlResult<Step> {
     let mut arms = Vec::new();
     loop {
         let condition = until(r, |token| word(token).as_deref() == Some("then"))?;
-        r.next();
+        r.advance();
         arms.push((Arc::from(condition), steps(r)?));
         if r.take("elsif") || r.take("elseif") {
             continue;
@@ -229,7 +229,7 @@ fn raise(r: &mut Reader<'_>) -> SqlResult<Step> {
     let found = levels.into_iter().find(|(level, _)| r.take(level));
     let code = found.map_or("P0001", |(_, code)| code);
     let error = r.error();
-    let Some(Token::SingleQuotedString(text)) = r.next().map(|token| &token.token) else {
+    let Some(Token::SingleQuotedString(text)) = r.advance().map(|token| &token.token) else {
         return Err(error);
     };
     if !r.take_token(&Token::SemiColon) {

@@ -39,7 +39,7 @@ pub(super) fn command(verb: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind
             let mut payload = String::new();
             if r.take_token(&Token::Comma) {
                 let error = r.error();
-                payload = match r.next().map(|token| &token.token) {
+                payload = match r.advance().map(|token| &token.token) {
                     Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => {
                         text.clone()
                     }

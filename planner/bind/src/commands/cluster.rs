@@ -162,7 +162,7 @@ pub(super) fn command(r: &mut Reader<'_>, verb: &str) -> SqlResult<Option<Cluste
 /// The number of a node or range.
 fn number(r: &mut Reader<'_>) -> SqlResult<u64> {
     let error = r.error();
-    match r.next().map(|t| &t.token) {
+    match r.advance().map(|t| &t.token) {
         Some(Token::Number(digits, _)) => digits.parse().map_err(|_| error),
         _ => Err(error),
     }

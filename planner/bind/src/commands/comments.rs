@@ -45,7 +45,7 @@ pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
         _ => {
             // Whatever it is called, with the types of its arguments perhaps.
             while !r.take("is") {
-                if r.next().is_none() {
+                if r.advance().is_none() {
                     return Err(r.error());
                 }
             }
@@ -60,7 +60,7 @@ pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
 
 fn text(r: &mut Reader<'_>) -> SqlResult<Option<String>> {
     let error = r.error();
-    let text = match r.next().map(|t| &t.token) {
+    let text = match r.advance().map(|t| &t.token) {
         Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => Some(s.clone()),
         Some(Token::DollarQuotedString(s)) => Some(s.value.clone()),
         Some(Token::Word(w)) if w.value.eq_ignore_ascii_case("null") => None,

@@ -96,7 +96,7 @@ fn number(r: &mut Reader<'_>) -> SqlResult<Option<i64>> {
         Some(Token::Number(digits, _)) => {
             let error = r.error();
             let number: i64 = digits.parse().map_err(|_| error)?;
-            r.next();
+            r.advance();
             Ok(Some(if negative { -number } else { number }))
         }
         _ if negative => Err(r.error()),

@@ -41,11 +41,11 @@ fn options(r: &mut Reader<'_>) -> SqlResult<(Option<String>, Option<String>)> {
             false => r.name()?,
         };
         r.take_token(&Token::Eq);
-        let value = match r.next().map(|token| &token.token) {
+        let value = match r.advance().map(|token| &token.token) {
             Some(Token::Word(word)) if word.quote_style.is_some() => word.value.clone(),
             Some(Token::Word(word)) => word.value.to_lowercase(),
             Some(Token::SingleQuotedString(text)) => text.clone(),
-            Some(Token::Minus) => r.next().map(|n| format!("-{}", n.token)).unwrap_or_default(),
+            Some(Token::Minus) => r.advance().map(|n| format!("-{}", n.token)).unwrap_or_default(),
             Some(Token::Number(number, _)) => number.clone(),
             _ => {
                 r.at -= 1;

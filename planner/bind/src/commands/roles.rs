@@ -49,7 +49,7 @@ fn create(r: &mut Reader<'_>, user: bool) -> SqlResult<RoleOp> {
         } else if r.take("admin") {
             members.extend(roles(r)?.into_iter().map(|name| (name, true)));
         } else if r.take("sysid") {
-            r.next();
+            r.advance();
         } else {
             option(r, &mut options)?;
         }
@@ -115,7 +115,7 @@ fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {
     let encrypted = r.take("encrypted");
     if r.take("password") {
         let error = r.error();
-        options.password = Some(match r.next().map(|token| &token.token) {
+        options.password = Some(match r.advance().map(|token| &token.token) {
             Some(Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text)) => {
                 NewPassword::Plain(text.clone())
             }
@@ -129,7 +129,7 @@ fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {
     }
     if r.take_all(&["valid", "until"]) {
         let error = r.error();
-        return match r.next().map(|token| &token.token) {
+        return match r.advance().map(|token| &token.token) {
             Some(Token::SingleQuotedString(text)) => {
                 options.valid_until = Some(text.clone());
                 Ok(())
@@ -140,7 +140,7 @@ fn option(r: &mut Reader<'_>, options: &mut RoleOptions) -> SqlResult<()> {
     if r.take_all(&["connection", "limit"]) {
         let minus = r.take_token(&Token::Minus);
         let error = r.error();
-        let Some(Token::Number(number, _)) = r.next().map(|token| &token.token) else {
+        let Some(Token::Number(number, _)) = r.advance().map(|token| &token.token) else {
             return Err(error);
         };
         let number: i64 = number.parse().map_err(|_| error)?;
@@ -401,7 +401,7 @@ pub(super) fn owner(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     let Some((_, tag, sort)) = OWNED.iter().find(takes) else { return Ok(None) };
     let Some(sort) = *sort else {
         while !r.take_all(&["owner", "to"]) {
-            if r.next().is_none() {
+            if r.advance().is_none() {
                 return Ok(None);
             }
         }

@@ -12,7 +12,7 @@ use super::objects::ReadObjects;
 pub(super) fn number(r: &mut Reader<'_>) -> SqlResult<i64> {
     let error = r.error();
     let negative = r.take_token(&Token::Minus);
-    match r.next().map(|token| &token.token) {
+    match r.advance().map(|token| &token.token) {
         Some(Token::Number(digits, _)) => {
             let text = if negative { format!("-{digits}") } else { digits.clone() };
             text.parse().map_err(|_| error)

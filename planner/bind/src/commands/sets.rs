@@ -103,13 +103,13 @@ fn zone(r: &mut Reader<'_>) -> SqlResult<SetValue> {
         r.until_closed().ok_or_else(|| r.error())?;
     }
     let error = r.error();
-    let Some(Token::SingleQuotedString(text)) = r.next().map(|t| &t.token) else {
+    let Some(Token::SingleQuotedString(text)) = r.advance().map(|t| &t.token) else {
         return Err(error);
     };
     let mut fields = Vec::new();
     while let Some(field) = r.peek().and_then(word) {
         fields.push(field);
-        r.next();
+        r.advance();
     }
     let fields: Vec<&str> = fields.iter().map(String::as_str).collect();
     let number = text.trim().trim_start_matches(['-', '+']).bytes().all(|b| b.is_ascii_digit());
@@ -131,7 +131,7 @@ fn values(r: &mut Reader<'_>) -> SqlResult<SetValue> {
             true => Some("-"),
             false => r.take_token(&Token::Plus).then_some(""),
         };
-        let value = match (r.next().map(|t| &t.token), sign) {
+        let value = match (r.advance().map(|t| &t.token), sign) {
             (Some(Token::Number(n, _)), sign) => format!("{}{n}", sign.unwrap_or("")),
             (Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)), None) => {
                 s.clone()

@@ -62,7 +62,7 @@ fn row(r: &mut Reader<'_>) -> SqlResult<Vec<Option<String>>> {
         } else {
             let sign = if r.take_token(&Token::Minus) { "-" } else { "" };
             let error = r.error();
-            values.push(Some(match r.next().map(|t| &t.token) {
+            values.push(Some(match r.advance().map(|t| &t.token) {
                 Some(Token::Number(n, _)) => format!("{sign}{n}"),
                 Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s))
                     if sign.is_empty() =>

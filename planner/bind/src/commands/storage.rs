@@ -58,7 +58,7 @@ fn value(r: &mut Reader<'_>) -> SqlResult<String> {
     }
     let error = r.error();
     let sign = if r.take_token(&Token::Minus) { "-" } else { "" };
-    match r.next().map(|t| &t.token) {
+    match r.advance().map(|t| &t.token) {
         Some(Token::Number(n, _)) => Ok(format!("{sign}{n}")),
         Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => Ok(s.clone()),
         Some(Token::Word(w)) => Ok(w.value.to_lowercase()),

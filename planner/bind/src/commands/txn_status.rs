@@ -51,7 +51,7 @@ const NUMBERS: [&str; 3] = ["xid8", "bigint", "int8"];
 /// `0A000` for an argument that is computed, `42883` for one where none is taken.
 pub(super) fn fate(r: &mut Reader<'_>) -> SqlResult<Option<TxnStatusCall>> {
     let named =
-        r.next().and_then(word).filter(|name| TXN_STATUS_FUNCTIONS.contains(&name.as_str()));
+        r.advance().and_then(word).filter(|name| TXN_STATUS_FUNCTIONS.contains(&name.as_str()));
     let Some(name) = named else { return Ok(None) };
     if !r.take_token(&Token::LParen) {
         return Ok(None);

@@ -29,7 +29,7 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
         TypeAlteration::SetSchema(r.name()?)
     } else if domain {
         of_domain(r)?
-    } else if r.next().is_some() && r.take("attribute") {
+    } else if r.advance().is_some() && r.take("attribute") {
         return Err(SqlError::unsupported("changing the attributes of a type"));
     } else {
         return Ok(None);

@@ -333,7 +333,7 @@ impl Applying {
             return Err(SqlError::internal("there is no row to ask about"));
         };
         let values = outer.iter().map(|array| ScalarValue::try_from_array(array, self.row));
-        Ok(values.collect::<DfResult<Vec<_>>>().or_sql()?)
+        values.collect::<DfResult<Vec<_>>>().or_sql()
     }
 
     /// The next rows with their values.
