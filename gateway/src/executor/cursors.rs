@@ -15,8 +15,8 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::exec::settings::CursorRow;
 use quorate_planner::full_name::local;
 use quorate_planner::parse::{Direction, Fetch};
+use quorate_planner::plan::OutColumn;
 
-use super::OutColumn;
 use super::rows::{Params, RowSource};
 
 /// The most bytes of rows that a scrollable cursor keeps.

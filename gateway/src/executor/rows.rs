@@ -13,11 +13,10 @@ use futures::StreamExt;
 use quorate_planner::batch::error::OrSql as _;
 use quorate_planner::batch::memory::KeptRows;
 use quorate_planner::error::SqlError;
+use quorate_planner::plan::OutColumn;
 use quorate_planner::types::relations::{self, Names};
 use quorate_planner::types::{FormatSettings, PgType, style};
 use quorate_proto::Timestamp;
-
-use super::OutColumn;
 
 /// The most bytes of rows that are fetched before the first is returned.
 const TAKEN_BYTES_MAX: usize = 64 << 20;

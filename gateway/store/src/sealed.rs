@@ -1,6 +1,6 @@
 //! Encryption of backups. The key comes from the node's environment, like bucket credentials.
 //!
-//! A sealed file is [`MAGIC`], a random nonce, and the file encrypted by AES-256 in GCM. Its folder
+//! A sealed file is `MAGIC`, a random nonce, and the file encrypted by AES-256 in GCM. Its folder
 //! and name are authenticated with it, so that no file can stand for another.
 
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{Datum, NOT_NULL, encode, has_sort_bytes};
 use quorate_types::{Format, PgType, cell, text};
 
-use crate::error::{OrSql as _, OrSql};
+use crate::error::OrSql as _;
 
 /// The conversions, as methods of [`Datum`].
 pub trait Scalar<'a> {

@@ -15,7 +15,7 @@ pub(crate) fn call(name: &str, args: &[&str]) -> SqlResult<String> {
     let (mut given, mut values) = (Vec::new(), Vec::new());
     for arg in args {
         let (text, ty) = arg.rsplit_once("::").expect("value::type");
-        let ty = PgType::by_name(ty).expect("a type");
+        let ty = PgType::parse_display(ty).or(PgType::by_name(ty)).expect("a type");
         values.push(if text == "NULL" { Datum::Null } else { from_text(text, ty)? });
         given.push(Arg { ty, literal: None });
     }
@@ -52,6 +52,7 @@ fn functions_compute_single_values() {
         ("pg_concat", &["{1}::int4[]", "NULL::int4[]"], "{1}::integer[]"),
         ("concat", &["a::text", "NULL::text", "1::int4"], "a1::text"),
         ("round", &["2.567::numeric", "2::int4"], "2.57::numeric"),
+        ("numrange", &["1.5::numeric(2,1)", "2::numeric"], "[1.5,2)::numrange"),
         ("cardinality", &["{1,2}::int4[]"], "2::integer"),
         ("jsonb_typeof", &["[]::jsonb"], "array::text"),
         ("host", &["10.0.0.1/8::inet"], "10.0.0.1::text"),

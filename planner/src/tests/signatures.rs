@@ -35,6 +35,16 @@ const DIFFERENT: &[&str] = &[
     "cbrt(",
     // PostgreSQL shows 16383 digits of a zero, 2000 are shown here.
     "(0.0, 2147483647)",
+    // `position` of bytes becomes `strpos`, which PostgreSQL has only for text.
+    "strpos('\\x00ff41'::bytea",
+    "strpos(''::bytea",
+    // PostgreSQL refuses a place whose end overflows an integer.
+    "'::bytea, '\\x00ff41'::bytea, 2147483647",
+    "'::bytea, ''::bytea, 2147483647",
+    "'::bytea, 2, 2147483647)",
+    // PostgreSQL refuses a text that is no name; here no function has such a name.
+    "to_regproc('')",
+    "to_regproc('Straße b')",
 ];
 
 /// Values of a type, as SQL.

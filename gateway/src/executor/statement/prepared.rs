@@ -6,10 +6,9 @@ use parking_lot::Mutex;
 use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::{Statement, StatementKind};
-use quorate_planner::plan::{Prepared, Settings};
+use quorate_planner::plan::{OutColumn, Prepared, Settings};
 use quorate_planner::types::PgType;
 
-use crate::executor::OutColumn;
 use crate::executor::transaction::tokens;
 
 /// A plan with the catalog and the settings it was built for.

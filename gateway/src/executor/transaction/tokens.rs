@@ -5,11 +5,11 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{SetValue, TokenSource, TxnStatusCall, TxnStatusQuery};
+use quorate_planner::plan::OutColumn;
 use quorate_planner::types::PgType;
 
 use super::open::Open;
 use super::{State, Transaction};
-use crate::executor::OutColumn;
 use crate::executor::rows::{RowSource, columns_of};
 use crate::executor::settings::SessionSettings;
 use crate::kvclient::Txn;

@@ -7,16 +7,16 @@
 //! # Logical rules
 //!
 //! * `optimize_unions`: the branches of a union have the same types after our pass.
-//! * `simplify_expressions`: nullability in schemas is true. IN lists: see [`Simplify`].
+//! * `simplify_expressions`: nullability in schemas is true. IN lists: see `Simplify`.
 //! * `replace_distinct_aggregate`: rows that are equal are the same bytes (`semantics::distinct`).
 //! * `extract_equijoin_predicate`: keys are equal where PostgreSQL says so (`pg_key`).
 //! * `eliminate_filter`, `propagate_empty_relation`, `eliminate_limit`: constants that fail have
 //!   failed before ([`crate::optimizer::constants`]).
-//! * `eliminate_cross_join`: all keys of a chain of joins treat NULL alike, see [`CrossJoins`].
+//! * `eliminate_cross_join`: all keys of a chain of joins treat NULL alike, see `CrossJoins`.
 //! * `eliminate_outer_join`: only operators are treated as strict, none of our functions.
 //! * `push_down_limit`: an outer join has a row for each of its outer rows.
-//! * `push_down_filter`: columns that are equal are the same bytes. See also [`PushFilters`].
-//! * Ours for the order of inner joins ([`crate::optimizer::join_order`]).
+//! * `push_down_filter`: columns that are equal are the same bytes. See also `PushFilters`.
+//! * Ours for the order of inner joins (`crate::optimizer::join_order`).
 //! * `common_subexpr_eliminate`: what AND, OR and CASE may leave out is not computed before them.
 //! * `optimize_projections`: functional dependencies come from primary keys alone.
 //!

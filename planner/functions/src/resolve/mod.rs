@@ -607,9 +607,11 @@ fn overload(name: &'static str, args: &[Arg]) -> SqlResult<Resolved> {
             });
         }
     };
+    // A `numeric(p,s)` is read as it is, except as a bound of a range, which stores a `numeric`.
+    let is_of_range =
+        found.args.iter().chain([&found.ret]).any(|ty| matches!(ty, PgType::Simple(_)));
     let keep = |(wanted, arg): (&PgType, &Arg)| match (wanted, arg.ty) {
-        // A number with limits is read as it is.
-        (PgType::Numeric(None), PgType::Numeric(_)) => arg.ty,
+        (PgType::Numeric(None), PgType::Numeric(_)) if !is_of_range => arg.ty,
         _ => *wanted,
     };
     let args = found.args.iter().zip(args).map(keep).collect();

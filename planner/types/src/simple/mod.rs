@@ -1,6 +1,6 @@
 //! Types that are each defined by one record: their names, their input and output functions, and
 //! their stored bytes, which sort as the values do. A new one needs its line in [`RECORDS`], and
-//! the functions that take it in [`quorate_functions::registry`].
+//! the functions that take it in `quorate_functions::registry`.
 
 pub mod bits;
 mod citext;
