@@ -212,7 +212,7 @@ fn state_of(status: &pb::StatusResponse) -> String {
         us => format!("clock off by {} ms", millis(us)),
     };
     match (clock.off, clock.refuses) {
-        (false, _) if status.metrics.get("disk_full").is_some_and(|full| *full > 0.0) => {
+        (false, _) if status.metrics.get("disk_below_reserve").is_some_and(|full| *full > 0.0) => {
             String::from("disk full")
         }
         (false, _) => String::from("up"),

@@ -384,7 +384,7 @@ impl Node {
             ("log_used_bytes", self.log.used_bytes(), "The Raft log on disk.", now),
             ("disk_used_bytes", disk_used, "All data of the node on disk.", now),
             ("disk_free_bytes", disk_free, "What is free on its disk.", now),
-            ("disk_full", self.disk_is_full().into(), "1 if the disk is below its reserve.", now),
+            ("disk_below_reserve", self.disk_is_full().into(), "1 if the disk is full.", now),
             ("ranges_misplaced", misplaced, "Ranges led here that break their constraints.", now),
             ("ranges_here", self.ranges.replicas().len() as u64, "Replicas here.", now),
             ("ranges_led", self.led().len() as u64, "Ranges that this node leads.", now),

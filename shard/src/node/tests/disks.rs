@@ -50,7 +50,7 @@ async fn a_full_node_stores_nothing_new_while_the_others_go_on_and_then_catches_
     }
     assert_eq!(cluster.bytes_on(full), 0);
     let node = cluster.nodes[full].clone().expect("it runs");
-    assert!(node.status(false).await.metrics["disk_full"] > 0.5);
+    assert!(node.status(false).await.metrics["disk_below_reserve"] > 0.5);
     let loads = cluster.serving(META_RANGE).await.node_loads().expect("they are read");
     assert!(loads.iter().all(|load| load.disk_full == (load.node_id == node.id().0)), "{loads:?}");
     spaces[full].set(SetSpace::TOTAL_BYTES);
