@@ -75,8 +75,8 @@ sql: setup
 
 bench-build: setup
 	$(STEP) "build" env CARGO_INCREMENTAL=1 CARGO_TARGET_DIR=$(BENCH_DIR) \
-		$(CARGO) build --locked --release -p quorate-cli
-	@echo $(BENCH_DIR)/release/quorate
+		$(CARGO) build --locked --profile incremental -p quorate-cli
+	@echo $(BENCH_DIR)/incremental/quorate
 
 simulate: setup
 	$(STEP) "build the simulator" $(CARGO) build --locked --workspace --bins
