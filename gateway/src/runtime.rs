@@ -9,7 +9,6 @@
 use std::future::Future;
 use std::time::Duration;
 
-use quorate_planner::exec::yielding::in_place;
 use rand::Rng;
 
 /// Spawns a task.
@@ -41,18 +40,14 @@ pub async fn compute<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await
 }
 
-/// Blocks this thread on a future; `None` if the runtime has no other thread.
-pub fn wait<F: Future>(future: F) -> Option<F::Output> {
-    let runtime = tokio::runtime::Handle::try_current().ok()?;
-    let others = runtime.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread;
-    others.then(|| tokio::task::block_in_place(|| runtime.block_on(future)))
-}
-
 /// Hands the other tasks of this worker to a new thread. The current task keeps this thread until
 /// it next waits.
 pub fn release_worker() {
-    // The worker returns to this thread unless the new one has taken it by then.
-    in_place(|| std::thread::sleep(Duration::from_millis(2)));
+    let runtime = tokio::runtime::Handle::try_current();
+    if runtime.is_ok_and(|own| own.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread) {
+        // The worker returns to this thread unless the new one has taken it by then.
+        tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(2)));
+    }
 }
 
 /// Waits on the runtime's clock.

@@ -12,16 +12,20 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_planner::catalog::roles::{On, Rights, Sort, denied};
 use quorate_planner::catalog::{
-    CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, object_named,
+    CatalogSnapshot, ObjectId, SequenceDef, SequenceState, object_named,
 };
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::sequences::{SequenceAccess, SequenceName};
 use quorate_planner::full_name::local;
+use quorate_planner::keyenc::Datum;
 use quorate_planner::kv::{KvTxn, WriteOp};
+use quorate_planner::rows::Reply;
+use quorate_planner::session::sequences::{SequenceAccess, SequenceName};
 use quorate_proto::pb::{self, node_request};
 
 use crate::config::{
@@ -114,7 +118,6 @@ impl Sequences {
 
     /// The next value of a sequence that a transaction has restarted.
     async fn next_in(&self, txn: &Txn, def: &SequenceDef) -> Result<i64, SqlError> {
-        let _one = self.taking.lock().await;
         let (run, after) = def.take(sequence_state(txn, def).await?, 1)?;
         txn.write(WriteOp::put(def.key(), after.encode()))?;
         Ok(run.first)
@@ -229,9 +232,8 @@ impl Access {
         self.restarted.as_ref().filter(|(_, ids)| ids.contains(&def.id)).map(|(txn, _)| &**txn)
     }
 
-    /// Finds a sequence on which the role has one of these rights. An identity column's sequence
-    /// also serves every role that may insert into the table.
-    fn find_for(&self, name: &SequenceName, wanted: Rights) -> Result<&SequenceDef, SqlError> {
+    /// Finds a sequence on which the role has one of these rights.
+    fn find_for(&self, name: SequenceName<'_>, wanted: Rights) -> Result<&SequenceDef, SqlError> {
         let def = self.find(name)?;
         // A `REVOKE` applies at once. The newest catalog lacks sequences that the transaction
         // created.
@@ -250,28 +252,15 @@ impl Access {
             return true;
         }
         let rights = access.rights(self.role, On::Object(def.id), Sort::Sequence);
-        let adds = || {
-            let (table, column) = def.owner?;
-            let table = catalog.table_by_id(table)?;
-            table.column(column)?.identity.as_ref()?;
-            Some(self.adds_rows(catalog, table))
-        };
-        rights.0 & wanted.0 != 0 || wanted == NEXT && adds().unwrap_or_default()
+        rights.0 & wanted.0 != 0
     }
 
-    fn adds_rows(&self, catalog: &CatalogSnapshot, table: &TableDef) -> bool {
-        let access = catalog.access();
-        let column = |id| access.column_rights(self.role, table.id, id).has(Rights::INSERT);
-        access.rights(self.role, On::Object(table.id), Sort::Table).has(Rights::INSERT)
-            || table.columns.iter().any(|own| column(own.id))
-    }
-
-    fn find(&self, name: &SequenceName) -> Result<&SequenceDef, SqlError> {
+    fn find(&self, name: SequenceName<'_>) -> Result<&SequenceDef, SqlError> {
         match name {
             SequenceName::Oid(oid) => {
                 let mut all = self.catalog.sequences();
-                all.find(|def| def.id.oid() == *oid).ok_or_else(|| {
-                    let table = self.catalog.tables().find(|table| table.id.oid() == *oid);
+                all.find(|def| def.id.oid() == oid).ok_or_else(|| {
+                    let table = self.catalog.tables().find(|table| table.id.oid() == oid);
                     match table {
                         Some(table) => not_a_sequence(&table.name),
                         None => undefined(&oid.to_string()),
@@ -301,26 +290,55 @@ fn no_value(message: String) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
-/// Blocks the calling thread, which is evaluating a row.
-fn waited<T>(work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlError> {
-    runtime::wait(work).unwrap_or_else(|| Err(SqlError::unsupported("a sequence here")))
+impl Access {
+    /// Records a value for `currval` and `lastval`.
+    fn given(&self, sequence: ObjectId, value: i64) -> Datum<'static> {
+        let mut last = self.session.0.lock();
+        last.of = Some(sequence);
+        last.values.insert(sequence, value);
+        Datum::Int(value)
+    }
+}
+
+/// Work on a shared sequence runs in a task of its own. It may hold a lock that other sessions wait
+/// for, while its statement is a portal that the client does not fetch from.
+fn later(
+    is_shared: bool,
+    work: impl Future<Output = Result<Datum<'static>, SqlError>> + Send + 'static,
+) -> Reply {
+    if !is_shared {
+        return Reply::Later(work.boxed());
+    }
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    runtime::spawn_if_running(async move { drop(sender.send(work.await)) });
+    Reply::Later(
+        receiver
+            .map(|own| {
+                own.unwrap_or_else(|_| Err(SqlError::internal("a sequence's task has ended")))
+            })
+            .boxed(),
+    )
 }
 
 impl SequenceAccess for Access {
-    fn next(&self, of: &SequenceName) -> Result<i64, SqlError> {
-        let def = self.find_for(of, NEXT)?;
-        let value = match self.keeper(def) {
-            Some(txn) => waited(self.sequences.next_in(txn, def))?,
-            None if let Some(value) = self.sequences.next(def.id) => value,
-            None => waited(self.sequences.next_value(def))?,
-        };
-        let mut last = self.session.0.lock();
-        last.of = Some(def.id);
-        last.values.insert(def.id, value);
-        Ok(value)
+    fn next(self: Arc<Self>, of: SequenceName<'_>, is_identity: bool) -> Result<Reply, SqlError> {
+        let def = if is_identity { self.find(of)? } else { self.find_for(of, NEXT)? };
+        if self.keeper(def).is_none()
+            && let Some(value) = self.sequences.next(def.id)
+        {
+            return Ok(Reply::Ready(self.given(def.id, value)));
+        }
+        let def = def.clone();
+        Ok(later(self.keeper(&def).is_none(), async move {
+            let value = match self.keeper(&def) {
+                Some(txn) => self.sequences.next_in(txn, &def).await?,
+                None => self.sequences.next_value(&def).await?,
+            };
+            Ok(self.given(def.id, value))
+        }))
     }
 
-    fn current(&self, of: &SequenceName) -> Result<i64, SqlError> {
+    fn current(&self, of: SequenceName<'_>) -> Result<i64, SqlError> {
         let def = self.find_for(of, Rights::USAGE.and(Rights::SELECT))?;
         let value = self.session.0.lock().values.get(&def.id).copied();
         value.ok_or_else(|| {
@@ -335,30 +353,37 @@ impl SequenceAccess for Access {
         value.ok_or_else(|| no_value("lastval is not yet defined in this session".into()))
     }
 
-    fn place(&self, of: &SequenceName) -> Result<(i64, bool), SqlError> {
-        let def = self.find(of)?;
-        let keeper = self.keeper(def);
-        if let Some(last) = self.sequences.last(def.id).filter(|_| keeper.is_none()) {
-            return Ok((last, true));
-        }
-        let txn = Txn::begin(self.sequences.kv.clone(), true);
-        let state = waited(sequence_state(keeper.unwrap_or(&txn), def))?;
-        Ok((state.last, state.called))
+    fn place(
+        self: Arc<Self>,
+        of: SequenceName<'_>,
+    ) -> Result<BoxFuture<'static, Result<(i64, bool), SqlError>>, SqlError> {
+        let def = self.find(of)?.clone();
+        Ok(Box::pin(async move {
+            let keeper = self.keeper(&def);
+            if let Some(last) = self.sequences.last(def.id).filter(|_| keeper.is_none()) {
+                return Ok((last, true));
+            }
+            let txn = Txn::begin(self.sequences.kv.clone(), true);
+            let state = sequence_state(keeper.unwrap_or(&txn), &def).await?;
+            Ok((state.last, state.called))
+        }))
     }
 
-    fn set(&self, of: &SequenceName, value: i64, called: bool) -> Result<i64, SqlError> {
-        let def = self.find_for(of, Rights::UPDATE)?;
+    fn set(
+        self: Arc<Self>,
+        of: SequenceName<'_>,
+        value: i64,
+        called: bool,
+    ) -> Result<Reply, SqlError> {
+        let def = self.find_for(of, Rights::UPDATE)?.clone();
         def.check(value)?;
         let state = SequenceState { last: value, called };
-        match self.keeper(def) {
-            Some(txn) => txn.write(WriteOp::put(def.key(), state.encode()))?,
-            None => waited(self.sequences.set_value(def, state))?,
-        }
-        if called {
-            let mut last = self.session.0.lock();
-            last.of = Some(def.id);
-            last.values.insert(def.id, value);
-        }
-        Ok(value)
+        Ok(later(self.keeper(&def).is_none(), async move {
+            match self.keeper(&def) {
+                Some(txn) => txn.write(WriteOp::put(def.key(), state.encode()))?,
+                None => self.sequences.set_value(&def, state).await?,
+            }
+            Ok(if called { self.given(def.id, value) } else { Datum::Int(value) })
+        }))
     }
 }

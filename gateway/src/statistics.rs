@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::Planner;
-use quorate_planner::statistics::sample::Sample;
+use quorate_planner::sample::Sample;
 
 use crate::config::ANALYZE_INTERVAL;
 use crate::kvclient::{KvClient, Txn};

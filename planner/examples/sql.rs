@@ -29,7 +29,7 @@ fn compare(path: &str, text: &str) -> bool {
         eprintln!("QUORATE_SLT={name} make t T=conformity::the_sql");
         return false;
     }
-    let report = slt::run(text);
+    let report = slt::run(text, quorate_planner::rows::Placement::BySize);
     report.failures.iter().for_each(|failure| println!("{path}:{failure}"));
     println!("{} cases agree, {} differ", report.agreeing, report.failures.len());
     report.failures.is_empty()

@@ -9,8 +9,8 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::Arc;
 
-use datafusion::common::ScalarValue;
-use futures::StreamExt;
+use quorate_planner::keyenc::Datum;
+
 use quorate_planner::plan::{Execution, Prepared};
 use quorate_planner::testing::MemDb;
 
@@ -38,14 +38,12 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-async fn allocations(db: &MemDb, plan: &Arc<Prepared>, params: Vec<ScalarValue>) -> usize {
+async fn allocations(db: &MemDb, plan: &Arc<Prepared>, params: Vec<Datum<'static>>) -> usize {
     let txn = db.store.begin(false);
     let context = db.context(Arc::clone(&txn), params).unwrap();
     let before = COUNT.get();
-    if let Execution::Rows(mut rows) = plan.execute(context).await.unwrap() {
-        while let Some(batch) = rows.next().await {
-            assert_eq!(batch.unwrap().num_rows(), 1);
-        }
+    if let Execution::Rows(mut rows) = plan.execute(context, &[]).await.unwrap() {
+        assert!(rows.next().await.unwrap() && !rows.next().await.unwrap());
     }
     let count = COUNT.get() - before;
     txn.commit().unwrap();
@@ -68,7 +66,7 @@ async fn short_statements_allocate_little() {
     for (sql, budget) in budgets {
         let plan = db.prepare(sql, &[]).unwrap();
         let params = |i| {
-            let all = [ScalarValue::Int32(Some(i)), ScalarValue::Int32(Some(5))];
+            let all = [Datum::Int(i), Datum::Int(5)];
             all[..plan.param_types.len()].to_vec()
         };
         let first = if sql.starts_with("INSERT") { 200 } else { 1 };

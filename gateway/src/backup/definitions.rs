@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use quorate_planner::catalog::defs::{Reads, SchemaDef, ViewDef};
 use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::references::renumbered;
+use quorate_planner::catalog::roles::DatabaseSetting;
 use quorate_planner::catalog::roles::{
     AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings,
 };
@@ -76,6 +78,32 @@ fn roles_in(def: &AccessDef) -> Vec<ObjectId> {
     let columns = def.columns.iter().flat_map(|(_, grants)| grants);
     let grants = def.grants.iter().flatten().chain(columns);
     std::iter::once(def.owner).chain(grants.flat_map(|g| g.to.into_iter().chain([g.by]))).collect()
+}
+
+/// The row of a database with the settings of a backup. The target cluster's own take precedence.
+fn database_settings(
+    def: &AccessDef,
+    catalog: &CatalogSnapshot,
+    objects: &BTreeMap<ObjectId, ObjectId>,
+    roles: &BTreeMap<ObjectId, ObjectId>,
+) -> Option<AccessDef> {
+    let on = match def.on {
+        On::Database(ObjectId(0)) => def.on,
+        On::Database(id) => On::Database(*objects.get(&id)?),
+        On::Object(_) | On::Public(_) => return None,
+    };
+    let mut new = catalog.access().row_of(on);
+    let known = new.settings.len();
+    for setting in &def.settings {
+        let Some(role) = setting.role.map_or(Some(None), |id| roles.get(&id).copied().map(Some))
+        else {
+            continue;
+        };
+        if new.settings.iter().all(|own| own.role != role || own.name != setting.name) {
+            new.settings.push(DatabaseSetting { role, ..setting.clone() });
+        }
+    }
+    (new.settings.len() > known).then_some(new)
 }
 
 impl Definitions {
@@ -187,6 +215,15 @@ impl Definitions {
         let sequences = self.sequences.iter().map(|own| own.definition.id);
         let sequences = sequences.zip(new.sequences.iter().map(|own| own.definition.id));
         now.extend(types.chain(sequences));
+        let materialized = tables.iter_mut().filter_map(|table| table.materialized.as_mut());
+        for own in new
+            .views
+            .iter_mut()
+            .map(|view| &mut view.references)
+            .chain(materialized.map(|own| &mut own.references))
+        {
+            *own = renumbered(own, |id| now.get(&id).copied());
+        }
         for def in &self.schemas {
             let there = catalog.schema(&def.name).map(|def| def.id);
             let made = || new.schemas.iter().find(|own| own.name == def.name).map(|own| own.id);
@@ -256,6 +293,9 @@ impl Definitions {
             new.system.0.extend(catalog.access().system.0.clone());
         }
         let mut now = BTreeMap::from([(FIRST, FIRST)]);
+        now.extend(
+            quorate_planner::catalog::predefined::ROLES.iter().map(|role| (role.id, role.id)),
+        );
         let mut missing = Vec::new();
         for (role, id) in self.roles.iter().zip(ids) {
             match catalog.access().role_named(&role.name) {
@@ -300,8 +340,12 @@ impl Definitions {
                 owner: now.get(&def.owner).copied().unwrap_or(FIRST),
                 grants: def.grants.as_ref().map(|own| grants(own)),
                 columns: def.columns.iter().map(|(id, own)| (*id, grants(own))).collect(),
+                settings: Vec::new(),
             });
         }
+        new.access.extend(
+            self.access.iter().filter_map(|def| database_settings(def, catalog, objects, &now)),
+        );
     }
 
     /// The schemas that the target lacks, with new ids.

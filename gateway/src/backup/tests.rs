@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::util::display::array_value_to_string;
 use parking_lot::Mutex;
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
@@ -63,11 +61,10 @@ impl Cluster {
             let outcome = session.run(&ready, Vec::new(), Situation::default()).await?;
             if let Outcome::Rows(mut rows) | Outcome::Command { rows: Some(mut rows), .. } = outcome
             {
-                while let Some((batch, row)) = rows.next().await? {
-                    let value = |column: &ArrayRef| Ok(array_value_to_string(column, row)?);
-                    let values: Result<Vec<String>, SqlError> =
-                        batch.columns().iter().map(value).collect();
-                    found.push(values?.join("|"));
+                while rows.next().await? {
+                    let values: Vec<String> =
+                        rows.texts()?.into_iter().map(Option::unwrap_or_default).collect();
+                    found.push(values.join("|"));
                 }
             }
             if !session.txn.in_block() {

@@ -1,6 +1,7 @@
 //! Requests to the cluster about its nodes and ranges.
 
 pub(crate) mod placement;
+mod sizes;
 mod splits;
 
 use std::collections::BTreeSet;

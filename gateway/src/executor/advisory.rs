@@ -1,9 +1,8 @@
 //! The advisory locks of a session. They are row locks on keys without data, held by a lock owner
 //! that belongs to the session rather than to a transaction.
 //!
-//! A query that must wait for a lock stops, the session waits in a cancellable way, and the query
-//! runs again, with its earlier calls answered from memory. A statement that writes or has returned
-//! rows blocks in place instead.
+//! A statement that runs again after a conflict gets the results of its earlier calls from memory,
+//! so that it holds each lock once.
 //!
 //! # Invariants
 //! * *At most one session holds an exclusive lock.* Leaders keep locks in memory. A leader that
@@ -19,11 +18,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
 use quorate_planner::kv::{LockStrength, LockWait};
+use quorate_planner::session::advisory::AdvisoryCall as Call;
+use quorate_planner::session::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
 use quorate_proto::Timestamp;
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
 
@@ -48,20 +49,6 @@ impl Count {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Call {
-    Lock(AdvisoryKey, Asked),
-    Unlock(AdvisoryKey, bool),
-    Sleep(i64),
-}
-
-/// The event that a stopped statement waits for.
-#[derive(Debug)]
-enum Awaited {
-    Lock(Bytes, LockStrength),
-    Time(i64),
-}
-
 #[derive(Debug, Default)]
 struct State {
     counts: BTreeMap<Bytes, Count>,
@@ -70,10 +57,7 @@ struct State {
     done: Vec<(Call, bool)>,
     /// The number of those calls replayed in the current attempt.
     repeated: usize,
-    /// The statement can be rerun if it has to wait.
-    can_stop: bool,
-    /// The event that the stopped statement waits for.
-    waits_for: Option<Awaited>,
+
     /// The statement has changed the session's locks.
     changed: bool,
     /// A task is reconfirming the held locks.
@@ -115,43 +99,12 @@ impl Advisory {
     }
 
     /// Starts a statement that requests locks, or restarts it as a whole if `again` is set.
-    pub fn begins(&self, info: StatementInfo, can_stop: bool, again: bool) {
+    pub fn begins(&self, info: StatementInfo, again: bool) {
         let mut state = self.state.lock();
-        (state.info, state.can_stop, state.repeated) = (info, can_stop, 0);
-        state.waits_for = None;
+        (state.info, state.repeated) = (info, 0);
         if !again {
             state.done.clear();
         }
-    }
-
-    /// Marks the running statement as not rerunnable, so that it blocks in place.
-    pub fn cannot_stop(&self) {
-        self.state.lock().can_stop = false;
-    }
-
-    /// Whether a statement has stopped to wait.
-    pub fn must_wait(&self) -> bool {
-        self.state.lock().waits_for.is_some()
-    }
-
-    /// Waits for the lock or the time that a stopped statement needs.
-    ///
-    /// # Errors
-    /// `55P03` after `lock_timeout`, `40P01` for a deadlock, and any error of a read.
-    pub async fn wait(&self) -> Result<(), SqlError> {
-        let waits_for = self.state.lock().waits_for.take();
-        match waits_for {
-            None => return Ok(()),
-            Some(Awaited::Lock(row, strength)) => {
-                self.ask(row, strength, LockWait::Block).await?;
-            }
-            Some(Awaited::Time(micros)) => {
-                slept(micros).await;
-                self.note(Call::Sleep(micros), true);
-            }
-        }
-        self.state.lock().repeated = 0;
-        Ok(())
     }
 
     /// Locks a table against other `LOCK TABLE` statements until the transaction ends.
@@ -164,7 +117,7 @@ impl Advisory {
         info: StatementInfo,
         nowait: bool,
     ) -> Result<(), SqlError> {
-        self.begins(info, false, false);
+        self.begins(info, false);
         let row = row_of_table(table);
         let wait = if nowait { LockWait::NoWait } else { LockWait::Block };
         self.ask(row.clone(), LockStrength::Update, wait).await?;
@@ -219,10 +172,9 @@ impl Advisory {
     }
 
     /// Releases locks, and waits briefly until they are free for sessions on any node.
-    fn release_keys(&self, rows: &[Bytes]) {
+    async fn release_keys(&self, rows: &[Bytes]) {
         self.locks.release_keys(rows);
-        // If this thread cannot wait, the locks are still released.
-        let _ = waited(runtime::within(LOCK_KEEP_INTERVAL, self.kv.releases.done()));
+        runtime::within(LOCK_KEEP_INTERVAL, self.kv.releases.done()).await;
     }
 
     async fn ask(
@@ -295,7 +247,7 @@ impl Advisory {
         }
         state.changed |= match call {
             Call::Lock(_, asked) => !asked.in_txn,
-            Call::Unlock(..) => true,
+            Call::Unlock(..) | Call::UnlockAll => true,
             Call::Sleep(_) => false,
         };
         answer
@@ -305,34 +257,36 @@ impl Advisory {
 /// The most calls recorded for one statement.
 const CALLS_MAX: usize = 10_000;
 
-/// Blocks the calling thread, which is evaluating a row.
-fn waited<T>(work: impl Future<Output = T>) -> Result<T, SqlError> {
-    runtime::wait(work).ok_or_else(|| SqlError::unsupported("an advisory lock here"))
+impl AdvisoryAccess for Advisory {
+    fn call(self: Arc<Self>, call: Call) -> BoxFuture<'static, Result<bool, SqlError>> {
+        Box::pin(async move {
+            if let Some(answer) = self.repeated(call) {
+                return Ok(answer);
+            }
+            let mut answer = true;
+            match call {
+                Call::Lock(key, asked) => answer = self.lock(key, asked).await?,
+                Call::Unlock(key, shared) => answer = self.unlock(key, shared).await,
+                Call::UnlockAll => self.unlock_all().await,
+                Call::Sleep(micros) => {
+                    runtime::pause(Duration::from_micros(u64::try_from(micros).unwrap_or(0))).await
+                }
+            }
+            Ok(self.note(call, answer))
+        })
+    }
 }
 
-impl AdvisoryAccess for Advisory {
-    fn lock(&self, key: AdvisoryKey, asked: Asked) -> Result<bool, SqlError> {
-        let call = Call::Lock(key, asked);
-        if let Some(answer) = self.repeated(call) {
-            return Ok(answer);
-        }
+impl Advisory {
+    async fn lock(&self, key: AdvisoryKey, asked: Asked) -> Result<bool, SqlError> {
         let row = row_of(key);
         let strength = if asked.shared { LockStrength::Share } else { LockStrength::Update };
-        let can_stop = self.state.lock().can_stop;
-        let wait = match asked.waits && !can_stop {
-            true => LockWait::Block,
-            false => LockWait::NoWait,
-        };
-        match waited(self.ask(row.clone(), strength, wait))? {
-            Ok(()) => {}
-            Err(e) if e.sqlstate == SqlState::LOCK_NOT_AVAILABLE && wait == LockWait::NoWait => {
-                if asked.waits {
-                    self.state.lock().waits_for = Some(Awaited::Lock(row, strength));
-                    return Err(e);
-                }
-                return Ok(self.note(call, false));
+        let wait = if asked.waits { LockWait::Block } else { LockWait::NoWait };
+        match self.ask(row.clone(), strength, wait).await {
+            Err(e) if e.sqlstate == SqlState::LOCK_NOT_AVAILABLE && !asked.waits => {
+                return Ok(false);
             }
-            Err(e) => return Err(e),
+            other => other?,
         }
         {
             let mut state = self.state.lock();
@@ -344,14 +298,10 @@ impl AdvisoryAccess for Advisory {
             }
         }
         self.watch();
-        Ok(self.note(call, true))
+        Ok(true)
     }
 
-    fn unlock(&self, key: AdvisoryKey, shared: bool) -> Result<bool, SqlError> {
-        let call = Call::Unlock(key, shared);
-        if let Some(answer) = self.repeated(call) {
-            return Ok(answer);
-        }
+    async fn unlock(&self, key: AdvisoryKey, shared: bool) -> bool {
         let row = row_of(key);
         let (had, free) = {
             let mut state = self.state.lock();
@@ -366,12 +316,13 @@ impl AdvisoryAccess for Advisory {
             (had, free && had)
         };
         if free {
-            self.release_keys(&[row]);
+            self.release_keys(&[row]).await;
         }
-        Ok(self.note(call, had))
+        had
     }
 
-    fn unlock_all(&self) {
+    /// Releases all locks that outlast a transaction.
+    pub async fn unlock_all(&self) {
         let rows: Vec<Bytes> = {
             let mut state = self.state.lock();
             for count in state.counts.values_mut() {
@@ -381,29 +332,9 @@ impl AdvisoryAccess for Advisory {
             gone.map(|(row, _)| row).collect()
         };
         if !rows.is_empty() {
-            self.release_keys(&rows);
+            self.release_keys(&rows).await;
         }
     }
-
-    fn sleep(&self, micros: i64) -> Result<(), SqlError> {
-        let call = Call::Sleep(micros);
-        if self.repeated(call).is_some() {
-            return Ok(());
-        }
-        let mut state = self.state.lock();
-        if state.can_stop {
-            state.waits_for = Some(Awaited::Time(micros));
-            return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "time has to pass"));
-        }
-        drop(state);
-        waited(slept(micros))?;
-        self.note(call, true);
-        Ok(())
-    }
-}
-
-async fn slept(micros: i64) {
-    runtime::pause(Duration::from_micros(u64::try_from(micros).unwrap_or(0))).await;
 }
 
 /// Releases the transaction-level locks when dropped.

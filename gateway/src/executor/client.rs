@@ -1,6 +1,7 @@
 //! The identity of a session, and what other sessions and the audit log see of it.
 
-use std::net::SocketAddr;
+use quorate_planner::catalog::ObjectId;
+use quorate_planner::session::node::Addresses;
 use std::sync::Arc;
 
 use quorate_planner::catalog::databases::DatabaseName;
@@ -34,6 +35,9 @@ pub(crate) struct Client {
     clock: Arc<NodeClock>,
     /// The name the client logged in with.
     pub(super) user: String,
+    /// The role of that name at the time, if there was one.
+    pub(super) role: Option<ObjectId>,
+    pub(super) addresses: Addresses,
     pub(super) database: String,
     /// The database as the catalog names it.
     pub(super) home: DatabaseName,
@@ -53,6 +57,8 @@ impl Client {
     pub(super) fn new(gateway: &Gateway, user: String, home: DatabaseName) -> Self {
         Self {
             clock: gateway.kv().clock().clone(),
+            role: gateway.catalog().current().access().role_named(&user).map(|role| role.id),
+            addresses: Addresses::default(),
             user,
             database: home.as_deref().unwrap_or(gateway.database()).to_owned(),
             home,
@@ -63,16 +69,17 @@ impl Client {
     }
 
     /// Adopts the process id and the activity row under which the session was registered.
-    pub(super) fn register(
-        &mut self,
-        gateway: &Gateway,
-        own: &Registration,
-        address: Option<SocketAddr>,
-    ) {
+    pub(super) fn register(&mut self, gateway: &Gateway, own: &Registration, addresses: Addresses) {
+        self.addresses = addresses;
         self.backend_pid = own.pid;
         self.activity = own.activity.clone();
         self.interrupts = interrupts(gateway, &self.activity);
-        self.activity.start(address, &self.user, &self.database, micros(self.clock.physical()));
+        self.activity.start(
+            addresses.client,
+            &self.user,
+            &self.database,
+            micros(self.clock.physical()),
+        );
     }
 
     /// `current_user`

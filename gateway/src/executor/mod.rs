@@ -31,7 +31,6 @@ mod tests;
 mod timeline;
 mod transaction;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,9 +49,12 @@ use client::Client;
 use cursors::Cursors;
 use notices::Notices;
 use privileges::{Privileges, begin_session};
+use quorate_planner::session::node::Addresses;
 use recorder::Recorder;
+pub(crate) use rows::micros;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
+pub(crate) use statement::listed::Listed;
 use statement::planning::StatementPlanner;
 use temporary::Temporary;
 use transaction::{Restrictions, Transaction};
@@ -99,6 +101,8 @@ pub struct Executor {
     pub(crate) recorder: Recorder,
     pub(crate) channels: Channels,
     pub(crate) cursors: Cursors,
+    /// The prepared statements, as `pg_prepared_statements` shows them.
+    pub(crate) listed: Arc<Listed>,
     notices: Notices,
     temporary: Temporary,
     sequences: Arc<sequences::SessionSequences>,
@@ -151,6 +155,7 @@ impl Executor {
             recorder: Recorder::new(gateway.clone()),
             channels: Channels::new(gateway.notifications.clone()),
             cursors: Cursors::default(),
+            listed: Listed::new(gateway.kv().clock().clone()),
             sequences: Arc::default(),
             releases: Arc::default(),
             situation: Situation::default(),
@@ -166,8 +171,8 @@ impl Executor {
     }
 
     /// Makes the session visible to others under its registration.
-    pub fn registered(&mut self, own: &Registration, address: Option<SocketAddr>) {
-        self.client.register(&self.gateway, own, address);
+    pub fn registered(&mut self, own: &Registration, addresses: Addresses) {
+        self.client.register(&self.gateway, own, addresses);
         self.client.update_application(&self.settings);
     }
 
@@ -254,6 +259,11 @@ impl Executor {
 
     /// The session as the functions of the next statement see it.
     fn settings_in_use(&self) -> Arc<InUse> {
-        InUse::new(self.settings.clone(), self.privileges(), self.cursors.shown())
+        InUse::new(
+            self.settings.clone(),
+            self.privileges(),
+            self.cursors.shown(),
+            self.listed.clone(),
+        )
     }
 }

@@ -68,10 +68,10 @@ pub(super) fn begin_session(
         is_open: gateway.is_open(),
     };
     let mut left_out = Vec::new();
-    let of_role = role.into_iter().flat_map(|role| &role.settings).map(|(name, to)| (name, to));
-    for (name, value) in access.system.0.iter().filter(|(name, _)| *name != HBA).chain(of_role) {
+    let stored = access.settings(catalog.database(), role.map(|role| role.id));
+    for (name, value) in stored.into_iter().filter(|(name, _)| *name != HBA) {
         let set =
-            privileges.check_setting(name, value).and_then(|()| settings.set_at_start(name, value));
+            privileges.check_role(name, value).and_then(|()| settings.set_at_start(name, value));
         left_out.extend(set.err().map(|why| SqlError::new(SqlState::WARNING, why.message.clone())));
     }
     for (name, value) in &hello.settings {
@@ -109,7 +109,9 @@ impl Privileges {
         txn: &Transaction,
     ) -> Self {
         let (catalog, is_open) = (txn.catalog(), gateway.is_open());
-        let own = role_id(&catalog, &client.user, is_open);
+        // A role that is renamed keeps its sessions.
+        let known = client.role.filter(|id| catalog.access().role(*id).is_some());
+        let own = known.unwrap_or_else(|| role_id(&catalog, &client.user, is_open));
         let role =
             settings.cached().role.as_ref().map_or(own, |name| role_id(&catalog, name, false));
         Self { catalog, newer: txn.newer_catalog(), own, role, is_open }
@@ -120,11 +122,25 @@ impl Privileges {
         self.catalog.access().is_superuser(self.role)
     }
 
-    /// Checks that the session may give a setting this value, which matters for `role`.
+    /// Checks that the session may give a setting this value.
     ///
     /// # Errors
-    /// `22023` for an unknown role, `42501` for one that the session may not assume.
+    /// `42501`; `22023` for an unknown role.
     pub(super) fn check_setting(&self, setting: &str, value: &str) -> Result<(), SqlError> {
+        let name = setting.to_ascii_lowercase();
+        let is_restricted =
+            name.starts_with("log_") && !name.contains('.') || name == "session_replication_role";
+        if is_restricted && !self.is_superuser() {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied to set parameter \"{name}\""),
+            ));
+        }
+        self.check_role(setting, value)
+    }
+
+    /// Checks that the session may assume the role that a setting names, if it is `role`.
+    fn check_role(&self, setting: &str, value: &str) -> Result<(), SqlError> {
         if !setting.eq_ignore_ascii_case(ROLE) || value == NO_ROLE {
             return Ok(());
         }
@@ -210,7 +226,7 @@ impl Privileges {
             .visible_columns()
             .filter(|column| columns.is_empty() || columns.contains(&column.name));
         let columns = Some(named.map(|column| column.id).collect());
-        let needs = [Need { relation: table.id, rights: Rights::INSERT, columns }];
+        let needs = [Need { relation: table.id, rights: Rights::INSERT, columns, role_of: None }];
         self.check(|catalog, role| check_needs(catalog, role, &needs))
     }
 
@@ -247,6 +263,15 @@ impl Privileges {
                     true => drop(Rules::parse(value)?),
                     false => settings.clone().set_at_start(name, value)?,
                 }
+            }
+            DdlOp::Role(RoleOp::SetInDatabase {
+                setting: Some(name), value: Some(value), ..
+            }) => {
+                self.check_setting(name, value)?;
+                settings.clone().set_at_start(name, value)?;
+            }
+            DdlOp::Role(RoleOp::Set { setting: Some(name), .. }) => {
+                self.check_setting(name, NO_ROLE)?
             }
             DdlOp::Role(role) => {
                 if let Some(password) = role.password()

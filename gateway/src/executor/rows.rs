@@ -1,19 +1,11 @@
-//! Result rows, streamed a batch at a time.
+//! Result rows, computed as the client takes them.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, new_empty_array};
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
-use datafusion::common::ScalarValue;
-use datafusion::execution::SendableRecordBatchStream;
-use datafusion::physical_plan::EmptyRecordBatchStream;
-use datafusion::physical_plan::memory::MemoryStream;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::StreamExt;
-use quorate_planner::batch::error::OrSql as _;
-use quorate_planner::batch::memory::KeptRows;
 use quorate_planner::error::SqlError;
+use quorate_planner::keyenc::Datum;
 use quorate_planner::plan::OutColumn;
+use quorate_planner::rows::{RowBuffer, Rows};
 use quorate_planner::types::relations::{self, Names};
 use quorate_planner::types::{FormatSettings, PgType, style};
 use quorate_proto::Timestamp;
@@ -21,148 +13,93 @@ use quorate_proto::Timestamp;
 /// The most bytes of rows that are fetched before the first is returned.
 const TAKEN_BYTES_MAX: usize = 64 << 20;
 
-/// A result that is fetched as the client takes it.
+/// A result that is computed as the client takes it.
 pub struct RowSource {
     /// The result columns.
     pub columns: Arc<[OutColumn]>,
-    stream: SendableRecordBatchStream,
-    batch: Option<RecordBatch>,
-    next_row: usize,
+    rows: Rows,
+    /// The rows that follow those which were taken in advance.
+    rest: Option<Rows>,
+    /// Whether the current row has only been looked for, and is still to be returned.
+    is_ahead: bool,
 }
 
 impl RowSource {
-    /// Wraps a stream.
-    pub fn new(columns: Arc<[OutColumn]>, stream: SendableRecordBatchStream) -> Self {
-        Self { columns, stream, batch: None, next_row: 0 }
+    /// Wraps the rows of an execution.
+    pub fn new(columns: Arc<[OutColumn]>, rows: impl Into<Rows>) -> Self {
+        Self { columns, rows: rows.into(), rest: None, is_ahead: false }
     }
 
-    /// Fetches the rows of a stream eagerly, up to a memory limit; the rest is fetched on demand.
-    pub async fn taken(
+    /// Computes rows in advance, up to a memory limit; the rest is computed on demand.
+    pub async fn taken(columns: Arc<[OutColumn]>, rows: Rows) -> Result<Self, SqlError> {
+        let mut source = Self::new(columns, rows);
+        let taken = source.take(usize::MAX, TAKEN_BYTES_MAX).await?;
+        Ok(Self { rest: Some(source.rows), ..Self::new(source.columns, taken) })
+    }
+
+    fn of_rows<R: IntoIterator<Item = Datum<'static>>>(
         columns: Arc<[OutColumn]>,
-        mut stream: SendableRecordBatchStream,
-    ) -> Result<Self, SqlError> {
-        let (mut batches, mut bytes) = (Vec::new(), 0);
-        while bytes < TAKEN_BYTES_MAX {
-            let Some(batch) = stream.next().await.transpose().or_sql()? else { break };
-            bytes += batch.get_array_memory_size();
-            batches.push(Ok(batch));
-        }
-        let schema = stream.schema();
-        let rest = futures::stream::iter(batches).chain(stream);
-        Ok(Self::new(columns, Box::pin(RecordBatchStreamAdapter::new(schema, rest))))
+        all: impl IntoIterator<Item = R>,
+    ) -> Self {
+        let mut rows = RowBuffer::default();
+        all.into_iter().for_each(|row| rows.push(row));
+        Self::new(columns, rows)
     }
 
     /// A result of text values, with one column for each name.
-    pub fn of_texts(names: &[&str], rows: Vec<Vec<String>>) -> Result<Self, SqlError> {
-        let fields: Vec<_> = names.iter().map(|n| PgType::Text.field(*n, false)).collect();
-        let schema = Arc::new(Schema::new(fields));
-        let column = |i: usize| -> ArrayRef {
-            Arc::new(rows.iter().map(|row| row.get(i).cloned()).collect::<StringArray>())
-        };
-        let batch = RecordBatch::try_new(schema.clone(), (0..names.len()).map(column).collect())?;
-        let stream = MemoryStream::try_new(vec![batch], schema, None).or_sql()?;
-        Ok(Self::new(text_columns(names), Box::pin(stream)))
+    pub fn of_texts(names: &[&str], rows: Vec<Vec<String>>) -> Self {
+        Self::of_rows(
+            text_columns(names),
+            rows.into_iter().map(|row| row.into_iter().map(Datum::from)),
+        )
     }
 
     /// A result of typed values.
-    pub fn of_values(
-        columns: &[(&str, PgType)],
-        rows: &[Vec<ScalarValue>],
-    ) -> Result<Self, SqlError> {
-        let fields: Vec<_> = columns.iter().map(|(name, ty)| ty.field(*name, true)).collect();
-        let schema = Arc::new(Schema::new(fields));
-        let column = |i: usize| match rows {
-            [] => Ok(new_empty_array(schema.field(i).data_type())),
-            _ => ScalarValue::iter_to_array(rows.iter().map(|row| row[i].clone())),
-        };
-        let arrays = (0..columns.len()).map(column).collect::<Result<Vec<_>, _>>().or_sql()?;
-        let batch = RecordBatch::try_new(schema.clone(), arrays)?;
-        let stream = MemoryStream::try_new(vec![batch], schema, None).or_sql()?;
-        Ok(Self::new(typed_columns(columns), Box::pin(stream)))
+    pub fn of_values(columns: &[(&str, PgType)], rows: Vec<Vec<Datum<'static>>>) -> Self {
+        Self::of_rows(typed_columns(columns), rows)
     }
 
     /// A result of one number, or NULL.
-    pub fn of_number(name: &str, number: Option<i64>) -> Result<Self, SqlError> {
-        let schema = Arc::new(Schema::new(vec![PgType::Int8.field(name, true)]));
-        let column: ArrayRef = Arc::new(Int64Array::from(vec![number]));
-        let batch = RecordBatch::try_new(schema.clone(), vec![column])?;
-        let stream = MemoryStream::try_new(vec![batch], schema, None).or_sql()?;
-        Ok(Self::new(columns_of(&[name], PgType::Int8), Box::pin(stream)))
+    pub fn of_number(name: &str, number: Option<i64>) -> Self {
+        Self::of_rows(columns_of(&[name], PgType::Int8), [[number.map_or(Datum::Null, Datum::Int)]])
     }
 
-    /// A result of existing batches.
-    pub fn of_batches(
-        columns: Arc<[OutColumn]>,
-        batches: Vec<RecordBatch>,
-        schema: SchemaRef,
-    ) -> Self {
-        let batches = futures::stream::iter(batches.into_iter().map(Ok));
-        Self::new(columns, Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
-    }
-
-    /// The Arrow schema of the rows.
-    pub fn schema(&self) -> SchemaRef {
-        self.stream.schema()
-    }
-
-    /// Takes up to `limit` rows.
-    pub async fn take(&mut self, limit: usize) -> Result<Vec<RecordBatch>, SqlError> {
-        let (mut taken, mut left, mut kept) = (Vec::new(), limit, KeptRows::default());
-        while left > 0 && self.fill().await? {
-            let Some(batch) = &self.batch else { break };
-            let count = left.min(batch.num_rows() - self.next_row);
-            let rows = batch.slice(self.next_row, count);
-            // The last batch was in memory already.
-            if count < left {
-                kept.add(&rows)?;
-            }
-            taken.push(rows);
-            self.next_row += count;
-            left -= count;
+    /// Takes rows until there are so many, or they have about so many bytes.
+    pub async fn take(&mut self, rows: usize, bytes: usize) -> Result<RowBuffer, SqlError> {
+        let mut taken = RowBuffer::default();
+        while taken.len() < rows && taken.bytes() < bytes && self.next().await? {
+            taken.keep(self.values())?;
         }
         Ok(taken)
     }
 
-    /// The next batch from the stream, ignoring any partly consumed one.
-    pub async fn next_batch(&mut self) -> Result<Option<RecordBatch>, SqlError> {
-        self.stream.next().await.transpose().or_sql()
-    }
-
-    /// Makes sure the current batch has a row left; `false` at the end.
-    async fn fill(&mut self) -> Result<bool, SqlError> {
-        loop {
-            if self.batch.as_ref().is_some_and(|b| self.next_row < b.num_rows()) {
-                return Ok(true);
-            }
-            match self.stream.next().await {
-                Some(batch) => {
-                    self.batch = Some(batch.or_sql()?);
-                    self.next_row = 0;
-                }
-                None => {
-                    self.batch = None;
-                    // Drop the source, so that a long-lived portal does not keep it alive.
-                    let schema = self.stream.schema();
-                    self.stream = Box::pin(EmptyRecordBatchStream::new(schema));
-                    return Ok(false);
-                }
-            }
+    /// Moves to the next row, and returns whether there is one.
+    pub async fn next(&mut self) -> Result<bool, SqlError> {
+        if std::mem::take(&mut self.is_ahead) || self.rows.next().await? {
+            return Ok(true);
         }
+        let Some(rest) = self.rest.take() else { return Ok(false) };
+        self.rows = rest;
+        self.rows.next().await
     }
 
-    /// The next row, as a batch and an index into it.
-    pub async fn next(&mut self) -> Result<Option<(&RecordBatch, usize)>, SqlError> {
-        if !self.fill().await? {
-            return Ok(None);
-        }
-        let row = self.next_row;
-        self.next_row += 1;
-        Ok(self.batch.as_ref().map(|batch| (batch, row)))
+    /// The values of the current row. A cursor's query may have more of them than columns.
+    pub fn values(&self) -> impl Iterator<Item = &Datum<'static>> {
+        self.rows.values()
     }
 
-    /// Whether every row was taken. May fetch a batch to know.
+    /// The values of the current row as text.
+    pub fn texts(&self) -> Result<Vec<Option<String>>, SqlError> {
+        self.values()
+            .zip(self.columns.iter())
+            .map(|(value, column)| quorate_planner::types::text::to_text(value, column.ty))
+            .collect()
+    }
+
+    /// Whether every row was taken. May compute a row to know.
     pub async fn is_exhausted(&mut self) -> Result<bool, SqlError> {
-        Ok(!self.fill().await?)
+        self.is_ahead = self.next().await?;
+        Ok(!self.is_ahead)
     }
 }
 
@@ -177,13 +114,13 @@ pub fn columns_of(names: &[&str], ty: PgType) -> Arc<[OutColumn]> {
 }
 
 /// Converts a count to a `bigint`.
-pub fn int8(n: u64) -> ScalarValue {
-    ScalarValue::Int64(Some(i64::try_from(n).unwrap_or(i64::MAX)))
+pub fn int8(n: u64) -> Datum<'static> {
+    Datum::Int(i64::try_from(n).unwrap_or(i64::MAX))
 }
 
 /// Converts a timestamp to a `timestamptz`.
-pub fn timestamptz(at: Option<Timestamp>) -> ScalarValue {
-    ScalarValue::TimestampMicrosecond(at.map(micros), Some(Arc::from("+00:00")))
+pub fn timestamptz(at: Option<Timestamp>) -> Datum<'static> {
+    at.map_or(Datum::Null, |at| Datum::Int(micros(at)))
 }
 
 /// Columns of these types.
@@ -215,7 +152,7 @@ impl TextFormat {
 }
 
 /// Values bound to a statement's parameters.
-pub type Params = Vec<ScalarValue>;
+pub type Params = Vec<Datum<'static>>;
 
 /// Microseconds since 1970.
 pub(crate) fn micros(ts: Timestamp) -> i64 {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_planner::catalog::ObjectId;
-use quorate_planner::exec::advisory::AdvisoryKey;
+use quorate_planner::session::advisory::AdvisoryKey;
 use quorate_txn::keys;
 
 /// The first key byte of a lock identified by two numbers.

@@ -1,6 +1,10 @@
 //! A transaction's own writes, held at the gateway until commit and visible to its own reads.
+//!
+//! Each write carries the id of its command. A savepoint or an open cursor starts a new command,
+//! and a key keeps an earlier value only while one of them needs it.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Range;
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
@@ -16,9 +20,7 @@ const _: () = assert!(
     BUFFER_BYTES_MAX <= quorate_proto::client::MESSAGE_BYTES_MAX / 4 * 3,
     "what can be buffered can be committed"
 );
-/// The most bytes in all retained snapshots of a transaction's buffer. Shared data counts once for
-/// each snapshot.
-const KEPT_BYTES_MAX: usize = 256 << 20;
+
 /// The memory that an entry takes besides its key and value.
 pub(super) const ENTRY_OVERHEAD: usize = 64;
 
@@ -36,20 +38,28 @@ pub fn check_size(bytes: usize) -> Result<(), SqlError> {
         .with_hint("Split it into several transactions."))
 }
 
-/// A buffered write: the value of the last write to a key, with the precondition of the first.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Buffered {
-    /// `None`: deleted.
-    pub value: Option<Bytes>,
-    /// The first write of this key was an insert that expects no row.
-    pub must_be_absent: bool,
-    /// The read timestamp when the key was first written (rule P14).
-    pub read_at: Timestamp,
+/// Counts the points in a transaction at which its writes can be told apart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct CommandId(u64);
+
+/// The value that a command has given a key; `None` if it has deleted the key.
+#[derive(Debug)]
+struct Version {
+    command: CommandId,
+    value: Option<Bytes>,
 }
 
-/// Buffered writes in key order.
-#[derive(Debug, Clone, Default)]
-pub struct Written(BTreeMap<Bytes, Buffered>);
+/// The writes to one key, with the precondition of the first.
+#[derive(Debug)]
+struct Buffered {
+    last: Version,
+    /// The versions that a mark or a view may need, the oldest first.
+    earlier: Vec<Version>,
+    /// The first write of this key was an insert that expects no row.
+    must_be_absent: bool,
+    /// The read timestamp when the key was first written (rule P14).
+    read_at: Timestamp,
+}
 
 /// The writes of a transaction.
 ///
@@ -57,149 +67,177 @@ pub struct Written(BTreeMap<Bytes, Buffered>);
 /// * The anchor is the first key that was written and not rolled back. (Nothing has been sent yet;
 ///   P12 concerns what a commit sends.)
 /// * A key's precondition on the committed state is fixed by its first write.
-/// * While there is a mark, `undone` holds what every write since the first mark replaced.
+/// * For each live view, and for each command while there is a mark, a key keeps the last version
+///   from before it.
+/// * While there is a mark, `log` has an entry for each version that was added since the first one.
 #[derive(Debug, Default)]
 pub struct WriteBuffer {
-    /// Shared with snapshots of the buffer; the next write then copies it.
-    writes: Arc<Written>,
-    /// The live snapshots returned by [`Self::kept`], with their sizes.
-    earlier: Vec<(Weak<Written>, usize)>,
+    writes: BTreeMap<Bytes, Buffered>,
+    command: CommandId,
+    views: Vec<Weak<CommandId>>,
+    /// The keys of new versions in their order; `None` without a mark.
+    log: Option<Vec<Bytes>>,
     anchor: Option<Bytes>,
     bytes: usize,
-    marked: bool,
-    undone: Vec<(Bytes, Option<Buffered>)>,
 }
 
 /// A state of the buffer to roll back to.
 #[derive(Debug, Clone)]
 pub struct Mark {
-    undone: usize,
+    logged: usize,
     anchor: Option<Bytes>,
 }
 
-fn cost(key: &Bytes, value: Option<&Bytes>) -> usize {
-    // The record of a commit in several ranges names each key once more.
-    2 * key.len() + value.map_or(0, Bytes::len) + ENTRY_OVERHEAD
+/// A reader that sees the writes of the commands before this one.
+#[derive(Debug)]
+pub struct View(Arc<CommandId>);
+
+/// The writes that a reader sees.
+#[derive(Debug, Clone, Copy)]
+pub struct Written<'a> {
+    writes: &'a BTreeMap<Bytes, Buffered>,
+    before: CommandId,
+}
+
+impl Version {
+    fn cost(&self) -> usize {
+        self.value.as_ref().map_or(0, Bytes::len) + ENTRY_OVERHEAD
+    }
+}
+
+impl Buffered {
+    fn cost(&self, key: &Bytes) -> usize {
+        // The record of a commit in several ranges names each key once more.
+        2 * key.len() + self.earlier.iter().chain([&self.last]).map(Version::cost).sum::<usize>()
+    }
+
+    /// The last version from before a command.
+    fn before(&self, command: CommandId) -> Option<&Version> {
+        self.earlier.iter().chain([&self.last]).rfind(|version| version.command < command)
+    }
+
+    /// Drops the earlier versions that no view sees, and returns their cost.
+    fn prune(&mut self, views: &[Weak<CommandId>]) -> usize {
+        let seen =
+            views.iter().filter_map(|view| self.before(*view.upgrade()?)).map(|own| own.command);
+        let seen: Vec<CommandId> = seen.filter(|command| *command != self.last.command).collect();
+        self.earlier
+            .extract_if(.., |version| !seen.contains(&version.command))
+            .map(|own| own.cost())
+            .sum()
+    }
 }
 
 impl WriteBuffer {
     /// Adds a write at the transaction's current read timestamp.
-    pub fn add(&mut self, op: WriteOp, read_at: Timestamp) {
-        if self.anchor.is_none() {
-            self.anchor = Some(op.key.clone());
+    pub fn add(&mut self, WriteOp { key, value, must_be_absent }: WriteOp, read_at: Timestamp) {
+        self.anchor.get_or_insert_with(|| key.clone());
+        let version = Version { command: self.command, value };
+        self.bytes += version.cost();
+        let Some(buffered) = self.writes.get_mut(&key) else {
+            self.bytes += 2 * key.len();
+            self.log.iter_mut().for_each(|log| log.push(key.clone()));
+            self.writes.insert(
+                key,
+                Buffered { last: version, earlier: Vec::new(), must_be_absent, read_at },
+            );
+            return;
+        };
+        let replaced = std::mem::replace(&mut buffered.last, version);
+        if replaced.command == self.command {
+            self.bytes -= replaced.cost();
+            return;
         }
-        if self.marked {
-            let before = self.writes.0.get(&op.key).cloned();
-            self.bytes += cost(&op.key, before.as_ref().and_then(|b| b.value.as_ref()));
-            self.undone.push((op.key.clone(), before));
-        }
-        let value_len = op.value.as_ref().map_or(0, Bytes::len);
-        let writes = &mut Arc::make_mut(&mut self.writes).0;
-        match writes.get_mut(&op.key) {
-            Some(buffered) => {
-                self.bytes -= buffered.value.as_ref().map_or(0, Bytes::len);
-                self.bytes += value_len;
-                buffered.value = op.value;
-            }
-            None => {
-                self.bytes += cost(&op.key, op.value.as_ref());
-                let buffered =
-                    Buffered { value: op.value, must_be_absent: op.must_be_absent, read_at };
-                writes.insert(op.key, buffered);
-            }
+        buffered.earlier.push(replaced);
+        match &mut self.log {
+            Some(log) => log.push(key),
+            None => self.bytes -= buffered.prune(&self.views),
         }
     }
 
     /// Removes and returns the writes in a span. The buffer must have no marks.
     pub fn take(&mut self, span: &Span) -> Vec<WriteOp> {
-        let writes = &mut Arc::make_mut(&mut self.writes).0;
-        let mut taken = writes.split_off(&span.start);
-        writes.append(&mut taken.split_off(&span.end));
-        let anchor = writes.keys().next().cloned();
+        let mut taken = self.writes.split_off(&span.start);
+        self.writes.append(&mut taken.split_off(&span.end));
         if self.anchor.as_ref().is_some_and(|anchor| span.contains(anchor)) {
-            self.anchor = anchor;
+            self.anchor = self.writes.keys().next().cloned();
         }
         let op = |(key, own): (Bytes, Buffered)| {
-            self.bytes -= cost(&key, own.value.as_ref());
-            WriteOp { key, value: own.value, must_be_absent: own.must_be_absent }
+            self.bytes -= own.cost(&key);
+            WriteOp { key, value: own.last.value, must_be_absent: own.must_be_absent }
         };
         taken.into_iter().map(op).collect()
     }
 
     /// Sets the timestamp after which commits conflict with the writes in a span.
     pub fn renew(&mut self, span: &Span, read_at: Timestamp) {
-        let writes = &mut Arc::make_mut(&mut self.writes).0;
-        let own = writes.range_mut(span.start.clone()..span.end.clone());
+        let own = self.writes.range_mut(span.start.clone()..span.end.clone());
         own.for_each(|(_, buffered)| buffered.read_at = read_at);
-        let undone = self.undone.iter_mut().filter(|(key, _)| span.contains(key));
-        for buffered in undone.filter_map(|(_, before)| before.as_mut()) {
-            buffered.read_at = read_at;
-        }
     }
 
     /// Sets a mark to roll back to.
     pub fn mark(&mut self) -> Mark {
-        self.marked = true;
-        Mark { undone: self.undone.len(), anchor: self.anchor.clone() }
+        self.command.0 += 1;
+        Mark { logged: self.log.get_or_insert_default().len(), anchor: self.anchor.clone() }
     }
 
-    /// Undoes every write since a mark. The mark stays valid.
+    /// Undoes every write since a mark, also for the views that were made since. The mark stays
+    /// valid.
     pub fn back_to(&mut self, mark: &Mark) {
-        if self.undone.len() == mark.undone {
-            self.anchor.clone_from(&mark.anchor);
-            return;
-        }
-        let writes = &mut Arc::make_mut(&mut self.writes).0;
-        while self.undone.len() > mark.undone {
-            let Some((key, before)) = self.undone.pop() else { break };
-            self.bytes -= cost(&key, before.as_ref().and_then(|b| b.value.as_ref()));
-            let now = match before {
-                Some(before) => {
-                    self.bytes += cost(&key, before.value.as_ref());
-                    writes.insert(key.clone(), before)
-                }
-                None => writes.remove(&key),
-            };
-            self.bytes -= now.map_or(0, |now| cost(&key, now.value.as_ref()));
+        let undone = self.log.iter_mut().flat_map(|log| log.drain(mark.logged.min(log.len())..));
+        for key in undone {
+            let Some(buffered) = self.writes.get_mut(&key) else { continue };
+            self.bytes -= buffered.last.cost();
+            if let Some(before) = buffered.earlier.pop() {
+                buffered.last = before;
+            } else {
+                self.bytes -= 2 * key.len();
+                self.writes.remove(&key);
+            }
         }
         self.anchor.clone_from(&mark.anchor);
     }
 
     /// Discards all marks.
     pub fn forget_marks(&mut self) {
-        self.marked = false;
-        for (key, before) in std::mem::take(&mut self.undone) {
-            self.bytes -= cost(&key, before.as_ref().and_then(|b| b.value.as_ref()));
+        for key in self.log.take().into_iter().flatten() {
+            self.bytes -=
+                self.writes.get_mut(&key).map_or(0, |buffered| buffered.prune(&self.views));
         }
     }
 
-    /// The writes so far.
-    pub fn written(&self) -> &Written {
-        &self.writes
+    /// A reader that does not see what is written from now on.
+    pub fn view(&mut self) -> View {
+        self.command.0 += 1;
+        let view = Arc::new(self.command);
+        self.views.retain(|own| own.strong_count() > 0);
+        self.views.push(Arc::downgrade(&view));
+        View(view)
     }
 
-    /// A snapshot of the writes so far; `None` if the snapshots would exceed their memory limit.
-    pub fn kept(&mut self) -> Option<Arc<Written>> {
-        self.earlier.retain(|(earlier, _)| earlier.strong_count() > 0);
-        let present = Arc::downgrade(&self.writes);
-        if self.earlier.iter().all(|(known, _)| !known.ptr_eq(&present)) {
-            let earlier: usize = self.earlier.iter().map(|(_, bytes)| bytes).sum();
-            if earlier + self.bytes > KEPT_BYTES_MAX {
-                return None;
-            }
-            self.earlier.push((present, self.bytes));
-        }
-        Some(Arc::clone(&self.writes))
+    /// The writes that a view sees; without one, all of them.
+    pub fn seen_by(&self, view: Option<&View>) -> Written<'_> {
+        Written { writes: &self.writes, before: view.map_or(CommandId(u64::MAX), |own| *own.0) }
+    }
+
+    /// All writes so far.
+    pub fn written(&self) -> Written<'_> {
+        self.seen_by(None)
+    }
+
+    /// Whether the transaction changes an existing row in a span.
+    pub fn has_changed(&self, span: &Span) -> bool {
+        within(&self.writes, span).any(|(_, buffered)| !buffered.must_be_absent)
     }
 
     /// Whether the transaction has inserted the row.
     pub fn is_new(&self, key: &[u8]) -> bool {
-        self.writes.0.get(key).is_some_and(|buffered| buffered.must_be_absent)
+        self.writes.get(key).is_some_and(|buffered| buffered.must_be_absent)
     }
 
     /// The keys of existing rows that the transaction changes.
     pub fn changed_keys(&self) -> Vec<Bytes> {
-        let changed = self.writes.0.iter().filter(|(_, buffered)| !buffered.must_be_absent);
+        let changed = self.writes.iter().filter(|(_, buffered)| !buffered.must_be_absent);
         changed.map(|(key, _)| key.clone()).collect()
     }
 
@@ -215,31 +253,36 @@ impl WriteBuffer {
 
     /// The number of written keys.
     pub fn len(&self) -> usize {
-        self.writes.0.len()
+        self.writes.len()
     }
 
     /// Whether nothing was written.
     pub fn is_empty(&self) -> bool {
-        self.writes.0.is_empty()
+        self.writes.is_empty()
     }
 
     /// All writes in the form that the commit sends.
     pub fn to_writes(&self) -> Vec<pb::Write> {
         let write = |(key, buffered): (&Bytes, &Buffered)| pb::Write {
             key: key.clone(),
-            delete: buffered.value.is_none(),
-            value: buffered.value.clone().unwrap_or_default(),
+            delete: buffered.last.value.is_none(),
+            value: buffered.last.value.clone().unwrap_or_default(),
             read_at: buffered.read_at.0,
             must_be_absent: buffered.must_be_absent,
         };
-        self.writes.0.iter().map(write).collect()
+        self.writes.iter().map(write).collect()
     }
 }
 
-impl Written {
+fn within<'a>(writes: &'a BTreeMap<Bytes, Buffered>, span: &Span) -> Range<'a, Bytes, Buffered> {
+    let end = if span.is_empty() { &span.start } else { &span.end };
+    writes.range::<[u8], _>((Bound::Included(span.start.as_ref()), Bound::Excluded(end.as_ref())))
+}
+
+impl Written<'_> {
     /// The transaction's write to this key; `Some(None)` is a delete.
     pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        self.0.get(key).map(|buffered| buffered.value.clone())
+        Some(self.writes.get(key)?.before(self.before)?.value.clone())
     }
 
     /// Whether any key of the span was written.
@@ -247,11 +290,8 @@ impl Written {
         self.in_span(span).next().is_some()
     }
 
-    /// Own writes in the span, in key order.
-    pub fn in_span(&self, span: &Span) -> impl DoubleEndedIterator<Item = (&Bytes, &Buffered)> {
-        let end = if span.is_empty() { &span.start } else { &span.end };
-        let bounds = (Bound::Included(span.start.as_ref()), Bound::Excluded(end.as_ref()));
-        self.0.range::<[u8], _>(bounds)
+    fn in_span(&self, span: &Span) -> impl Iterator<Item = (&Bytes, &Version)> {
+        within(self.writes, span).filter_map(|(key, own)| Some((key, own.before(self.before)?)))
     }
 
     /// Overlays the transaction's writes on rows read from storage. `covered` is the span that
@@ -321,35 +361,39 @@ mod tests {
     }
 
     #[test]
-    fn what_was_kept_stays_as_it_was() {
+    fn a_view_does_not_see_later_commands() {
         let mut buffer = WriteBuffer::default();
-        let mark = buffer.mark();
         buffer.add(WriteOp::put("k", "1"), ts(1));
-        let kept = buffer.kept().expect("little is kept");
+        let first = buffer.view();
+        let mark = buffer.mark();
         buffer.add(WriteOp::put("k", "2"), ts(1));
-        buffer.add(WriteOp::put("l", "2"), ts(1));
-        assert_eq!(kept.get(b"k"), Some(Some("1".into())));
-        assert_eq!(kept.get(b"l"), None);
+        let second = buffer.view();
+        buffer.add(WriteOp::delete("k"), ts(1));
+        buffer.add(WriteOp::put("l", "3"), ts(1));
+        let seen =
+            |buffer: &WriteBuffer, view| [b"k", b"l"].map(|key| buffer.seen_by(view).get(key));
+        assert_eq!(seen(&buffer, Some(&first)), [Some(Some("1".into())), None]);
+        assert_eq!(seen(&buffer, Some(&second)), [Some(Some("2".into())), None]);
+        assert_eq!(seen(&buffer, None), [Some(None), Some(Some("3".into()))]);
         buffer.back_to(&mark);
-        assert_eq!(kept.get(b"k"), Some(Some("1".into())));
-        assert!(buffer.is_empty());
+        buffer.add(WriteOp::put("k", "4"), ts(1));
+        buffer.forget_marks();
+        assert_eq!(seen(&buffer, Some(&first)), [Some(Some("1".into())), None]);
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
+    fn a_view_costs_only_the_values_that_are_replaced_while_it_lives() {
         let mut buffer = WriteBuffer::default();
-        for i in 0..100_000_u32 {
+        for i in 0..1_000_u32 {
             buffer.add(WriteOp::put(i.to_be_bytes().to_vec(), ""), ts(1));
         }
-        let mut kept = Vec::new();
-        while let Some(now) = buffer.kept().filter(|_| kept.len() < 100) {
-            // Snapshots of the same state are counted once.
-            kept.extend([now, buffer.kept().expect("it is kept already")]);
+        buffer.add(WriteOp::put("k", ""), ts(1));
+        let (before, _lasting) = (buffer.bytes(), buffer.view());
+        for _ in 0..1_000 {
+            let _passing = buffer.view();
             buffer.add(WriteOp::put("k", ""), ts(1));
         }
-        assert!((4..100).contains(&kept.len()), "after {}", kept.len());
-        kept.clear();
-        assert!(buffer.kept().is_some());
+        assert_eq!(buffer.bytes(), before + 2 * ENTRY_OVERHEAD);
     }
 
     #[test]

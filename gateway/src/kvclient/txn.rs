@@ -20,7 +20,7 @@ use quorate_planner::parse::IsolationLevel;
 use quorate_proto::{Timestamp, TxnId};
 
 use super::active_readers::Reader;
-use super::buffer::{Mark, WriteBuffer, Written, check_size};
+use super::buffer::{Mark, View, WriteBuffer, check_size};
 use super::costs::{Costs, Counters};
 use super::intent::{Intent, since_first_read};
 use super::locks::{Locks, Wanted};
@@ -50,7 +50,7 @@ pub struct Txn {
     pub(super) current: Arc<Current>,
     pub(super) counters: Arc<Counters>,
     /// The snapshot of the transaction's writes that this handle sees, if not the current ones.
-    pub(super) frozen: Option<Arc<Written>>,
+    pub(super) frozen: Option<View>,
     /// This handle reads the latest committed data.
     pub(super) sees_now: bool,
 }

@@ -39,7 +39,7 @@ impl Txn {
 
     /// Whether the transaction has done anything in a span except insert.
     pub fn has_changed(&self, span: &Span) -> bool {
-        self.own.lock().buffer.written().in_span(span).any(|(_, write)| !write.must_be_absent)
+        self.own.lock().buffer.has_changed(span)
     }
 
     /// Removes the buffered writes in a span, so that the caller can write them separately.

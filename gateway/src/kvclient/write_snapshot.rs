@@ -1,42 +1,28 @@
-//! Snapshots of a transaction's own writes. A statement whose rows are still being fetched does not
-//! see later writes, as with PostgreSQL's command ids.
-
-use quorate_planner::error::{SqlError, SqlState};
+//! Handles of a transaction that see its own writes only up to a command. A statement whose rows
+//! are still being fetched does not see later writes, as in PostgreSQL.
 
 use super::buffer::Written;
 use super::txn::Txn;
 
 impl Txn {
     /// A handle of the current statement that does not see what is written from now on.
-    ///
-    /// # Errors
-    /// `53200` if such handles retain too much memory.
-    pub fn snapshot_of_writes(&self) -> Result<Self, SqlError> {
-        let kept = self.own.lock().buffer.kept().ok_or_else(|| {
-            SqlError::new(
-                SqlState::OUT_OF_MEMORY,
-                "too much of what the transaction has written is kept for its open portals",
-            )
-            .with_hint("Close portals, or fetch all their rows, before it writes more.")
-        })?;
-        Ok(Self {
+    pub fn snapshot_of_writes(&self) -> Self {
+        let view = self.own.lock().buffer.view();
+        Self {
             kv: self.kv.clone(),
             own: self.own.clone(),
             locks: self.locks.clone(),
             snapshot: self.snapshot.clone(),
             current: self.current.clone(),
             counters: self.counters.clone(),
-            frozen: Some(kept),
+            frozen: Some(view),
             ..*self
-        })
+        }
     }
 
     /// Calls a function with the transaction's writes as this handle sees them.
-    pub(super) fn written<T>(&self, look: impl FnOnce(&Written) -> T) -> T {
-        match &self.frozen {
-            Some(frozen) => look(frozen),
-            None => look(self.own.lock().buffer.written()),
-        }
+    pub(super) fn written<T>(&self, look: impl FnOnce(Written<'_>) -> T) -> T {
+        look(self.own.lock().buffer.seen_by(self.frozen.as_ref()))
     }
 }
 
@@ -55,7 +41,7 @@ mod tests {
         let txn = Txn::begin(kv, true);
         txn.write(WriteOp::put("b", "1")).unwrap();
         let mark = txn.mark();
-        let frozen = txn.write_snapshot().unwrap();
+        let frozen = txn.snapshot_of_writes();
         txn.write(WriteOp::put("b", "2")).unwrap();
         txn.write(WriteOp::delete("c")).unwrap();
         txn.write(WriteOp::insert("d", "2")).unwrap();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use quorate_planner::exec::activity::{ActivityAccess, ActivityRow, CopyProgress, StatementRow};
+use quorate_planner::session::activity::{ActivityAccess, ActivityRow, CopyProgress, StatementRow};
 use tokio::sync::watch;
 
 use crate::pg::cancel::CancelRegistry;

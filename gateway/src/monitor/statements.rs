@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_planner::exec::activity::StatementRow;
+use quorate_planner::session::activity::StatementRow;
 use quorate_planner::syntax::fingerprint::without_values;
 
 /// The most distinct statements that are tracked; beyond it the rarest are evicted.

@@ -130,7 +130,7 @@ async fn serve_one(
     let mut stopping = gateway.stop.stopping();
     let late = stopping.has_reached(Stage::Draining);
     socket.set_nodelay(true)?;
-    let address = socket.peer_addr().ok();
+    let (address, server) = (socket.peer_addr().ok(), socket.local_addr().ok());
     let received = begin(socket, &gateway);
     let received = tokio::select! {
         received = runtime::within(STARTUP_TIMEOUT, received) => received,
@@ -175,7 +175,10 @@ async fn serve_one(
     };
     let statuses = session.reported_settings();
     let registration = startup::welcome(&mut wire, &gateway.cancels, &statuses)?;
-    session.registered(&registration, address);
+    session.registered(
+        &registration,
+        quorate_planner::session::node::Addresses { client: address, server },
+    );
     if gateway.is_open() && address.is_some_and(|from| !from.ip().is_loopback()) {
         wire.put(&reply::message(Answer::Notice(&open_to_all())))?;
     }

@@ -1,8 +1,6 @@
 //! Messages to the client: errors, notices, row descriptions and rows.
 
 use bytes::{BufMut, BytesMut};
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::DataType;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use pgwire::messages::data::{FieldDescription, NoData, ParameterDescription, RowDescription};
@@ -16,6 +14,7 @@ use pgwire::messages::response::{
 use pgwire::messages::startup::ParameterStatus;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::keyenc::Datum;
 use quorate_planner::types::{Format, PgType, encode_cell, recode};
 
 use crate::executor::{Notice, OutColumn, Status};
@@ -161,10 +160,9 @@ impl Cells<'_> {
 }
 
 /// Appends one `DataRow`, encoded in place.
-pub fn data_row(
+pub fn data_row<'v>(
     output: &mut BytesMut,
-    batch: &RecordBatch,
-    row: usize,
+    values: impl Iterator<Item = &'v Datum<'static>>,
     cells: &Cells<'_>,
     scratch: &mut Vec<u8>,
 ) -> Result<(), SqlError> {
@@ -172,18 +170,17 @@ pub fn data_row(
     output.put_u8(b'D');
     output.put_i32(0);
     output.put_i16(i16::try_from(cells.columns.len()).map_err(|_| too_wide())?);
-    for (array, (ty, format)) in batch.columns().iter().zip(cells.columns) {
+    for (value, (ty, format)) in values.zip(cells.columns) {
         if *ty == PgType::Void {
             output.put_i32(0);
             continue;
         }
-        // An array of type Null has no null bitmap.
-        if array.is_null(row) || *array.data_type() == DataType::Null {
+        if value.is_null() {
             output.put_i32(-1);
             continue;
         }
         scratch.clear();
-        let encoded = encode_cell(array.as_ref(), row, *ty, *format, scratch);
+        let encoded = encode_cell(value, *ty, *format, scratch);
         if let Err(e) = encoded.and_then(|()| cells.recode(ty, *format, scratch)) {
             output.truncate(start);
             return Err(e);

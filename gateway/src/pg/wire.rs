@@ -8,7 +8,6 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
-use datafusion::arrow::array::RecordBatch;
 use futures::FutureExt as _;
 use pgwire::error::PgWireResult;
 use pgwire::messages::{
@@ -16,6 +15,7 @@ use pgwire::messages::{
 };
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::SqlError;
+use quorate_planner::keyenc::Datum;
 use quorate_planner::types::{Format, PgType};
 use quorate_proto::tls::link::encrypt_for_client;
 use quorate_proto::tls::{Certs, Identity, Link};
@@ -241,14 +241,13 @@ impl Output for Wire {
         Wire::put(self, &reply::message(answer)).map_err(io::Error::from)
     }
 
-    fn row(
+    fn row<'v>(
         &mut self,
-        batch: &RecordBatch,
-        row: usize,
+        values: impl Iterator<Item = &'v Datum<'static>>,
         columns: &[(PgType, Format)],
     ) -> Result<(), SqlError> {
         let cells = reply::Cells { columns, encoding: self.encoding };
-        reply::data_row(&mut self.output, batch, row, &cells, &mut self.scratch)
+        reply::data_row(&mut self.output, values, &cells, &mut self.scratch)
     }
 
     fn copy(&mut self, bytes: &[u8]) {

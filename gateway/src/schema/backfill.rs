@@ -9,12 +9,12 @@ use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{
     CatalogSnapshot, IndexDef, IndexId, IndexState, ObjectId, TableDef, Work,
 };
-use quorate_planner::dml::backfill::{Backfill, Copying, violation};
+use quorate_planner::ddl::backfill::{Backfill, Copying, violation};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::SessionValues;
-use quorate_planner::exec::scan::GETS_PER_REQUEST;
 use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp};
 use quorate_planner::plan::Planner;
+use quorate_planner::rows::ops::scan::GETS_PER_REQUEST;
+use quorate_planner::session::SessionValues;
 
 use super::catalog::CatalogStore;
 use crate::config::CONFLICT_ATTEMPTS_MAX;
@@ -91,10 +91,16 @@ impl Backfiller {
     }
 
     /// The session values for evaluating expressions over rows, with the rights of a role.
-    fn values(&self, catalog: &Arc<CatalogSnapshot>, role: ObjectId) -> SessionValues {
+    fn values(&self, catalog: &Arc<CatalogSnapshot>, role: ObjectId) -> Arc<SessionValues> {
         let access =
             sequences::Access::new(self.sequences.clone(), catalog.clone(), Arc::default(), role);
-        SessionValues { sequences: Some(Arc::new(access)), ..SessionValues::default() }
+        let names = Some((catalog.clone(), quorate_planner::catalog::named::public_alone()));
+        Arc::new(SessionValues {
+            sequences: Some(Arc::new(access)),
+            names,
+            role,
+            ..SessionValues::default()
+        })
     }
 
     /// The plan for rewriting a table's rows, and the catalog after the rewrite.
@@ -208,7 +214,7 @@ impl Backfiller {
 
     async fn copy_rows(
         &self,
-        session: &SessionValues,
+        session: &Arc<SessionValues>,
         copying: &Copying,
         rows: Span,
     ) -> Result<(), SqlError> {

@@ -23,7 +23,9 @@ use std::time::Duration;
 
 use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
 use quorate_planner::catalog::grants::settle;
+use quorate_planner::catalog::operations::BOUND_FORMAT;
 use quorate_planner::catalog::operations::ROUNDED_FORMAT;
+use quorate_planner::catalog::references;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, ObjectId, Work};
 use quorate_planner::error::{SqlError, SqlState};
@@ -268,7 +270,7 @@ impl SchemaChanger {
                 used += 1;
                 first + used - 1
             };
-            let change = op.apply(catalog, &mut ids, self.kv.clock().now())?;
+            let change = quorate_planner::ddl::apply(op, catalog, &mut ids, self.kv.clock().now())?;
             if used <= count {
                 break change;
             }
@@ -276,6 +278,9 @@ impl SchemaChanger {
         };
         if let Some(format) = change.format_of_keys() {
             self.cluster.check_format(format).await?;
+        }
+        if references::are_stored(&change) && !self.cluster.has_format(BOUND_FORMAT).await? {
+            references::forget(&mut change)?;
         }
         settle(catalog, op.maker(catalog, role)?, &mut change)?;
         change.writes = kept_in(catalog.home(), change.writes)?;

@@ -151,8 +151,9 @@ impl SchemaChanger {
         if let Some(work) = change.work {
             let built = Arc::new(read(&txn).await?);
             self.backfiller.fill_in_block(&txn, &built.around(work.table()), work, role).await?;
-            let now = self.kv.clock().now();
-            let done = DdlOp::Finish(work).apply(&built, &mut || 0, now)?;
+            let done = self
+                .apply(&DdlOp::Finish(work), &built, quorate_planner::catalog::roles::FIRST)
+                .await?;
             for write in &done.writes {
                 txn.write(write.clone())?;
             }

@@ -59,8 +59,10 @@ impl Session {
                 () = passed(left) => return Err(timed_out().into()),
                 () = out.gone() => return Err(client_gone().into()),
             };
-            let Some((batch, row)) = next else { break };
-            text_format.with(|| writer.row(batch, row, &mut line))?;
+            if !next {
+                break;
+            }
+            text_format.with(|| writer.row(rows.values(), &mut line))?;
             self.executor.client.activity.add_copy_progress(line.len(), 1, 0);
             count += 1;
         }

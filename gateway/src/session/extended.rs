@@ -28,6 +28,7 @@ impl Session {
         }
         let statement = statements.pop().ok_or_else(|| SqlError::syntax("no statement"))?;
         let prepared = self.prepare(statement, types).await?;
+        self.executor.listed.add(&name, &prepared, None);
         self.portals.put_statement(name, prepared);
         self.put_notices(out)?;
         Ok(out.put(Answer::Parsed)?)

@@ -23,7 +23,6 @@ mod statement_retry;
 mod transaction_retry;
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -135,8 +134,12 @@ impl Session {
     }
 
     /// Adopts the registration by which others see and cancel the session.
-    pub fn registered(&mut self, own: &Registration, address: Option<SocketAddr>) {
-        self.executor.registered(own, address);
+    pub fn registered(
+        &mut self,
+        own: &Registration,
+        addresses: quorate_planner::session::node::Addresses,
+    ) {
+        self.executor.registered(own, addresses);
         self.cancelled = own.cancelled.clone();
     }
 
@@ -222,6 +225,7 @@ impl Session {
             }
             Request::CloseStatement(name) => {
                 self.portals.close_statement(name);
+                self.executor.listed.remove(Some(name));
                 Ok(out.put(Answer::Closed)?)
             }
             Request::ClosePortal(name) => {
@@ -244,7 +248,7 @@ impl Session {
     /// The output is closed.
     pub fn report(&mut self, error: &SqlError, out: &mut impl Output) -> io::Result<()> {
         self.executor.statement_failed(error);
-        let redacted = self.executor.redact(error);
+        let redacted = self.executor.advised(self.executor.redact(error));
         self.executor.fail();
         out.put(Answer::Error(&redacted))
     }
@@ -317,6 +321,7 @@ impl Session {
         }
         for name in self.executor.take_deallocated() {
             self.portals.deallocate(name.as_deref());
+            self.executor.listed.remove(name.as_deref());
         }
     }
 
@@ -346,8 +351,9 @@ impl Session {
                 if self.portals.statement(name).is_some() {
                     return Err(duplicate(name));
                 }
-                if let Some((name, prepared)) = self.executor.prepare_named(prepared).await? {
-                    self.portals.put_statement(name, prepared);
+                if let Some((name, inner)) = self.executor.prepare_named(prepared).await? {
+                    self.executor.listed.add(&name, &inner, Some(prepared));
+                    self.portals.put_statement(name, inner);
                 }
                 Ok(())
             }
@@ -452,10 +458,10 @@ impl Session {
                 () = passed(left) => return Err(timed_out().into()),
                 () = out.gone() => return Err(client_gone().into()),
             };
-            let Some((batch, row)) = next else {
+            if !next {
                 return Ok((sent, true));
-            };
-            text_format.with(|| out.row(batch, row, &shapes))?;
+            }
+            text_format.with(|| out.row(rows.values(), &shapes))?;
             sent += 1;
             if out.is_full() {
                 self.held = None;

@@ -5,10 +5,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 
 use bytes::Bytes;
-use datafusion::arrow::array::{Array, RecordBatch};
-use datafusion::arrow::datatypes::DataType;
 use quorate_planner::error::SqlError;
-use quorate_planner::types::{Format, PgType, encode_cell};
+use quorate_planner::keyenc::Datum;
+use quorate_planner::types::{Format, PgType};
 
 use crate::executor::{Notice, OutColumn, Status};
 use crate::notifications::Notification;
@@ -101,10 +100,9 @@ pub trait Output: Send + Sync {
     ///
     /// # Errors
     /// A value cannot be written.
-    fn row(
+    fn row<'v>(
         &mut self,
-        batch: &RecordBatch,
-        row: usize,
+        values: impl Iterator<Item = &'v Datum<'static>>,
         columns: &[(PgType, Format)],
     ) -> Result<(), SqlError>;
 
@@ -192,23 +190,15 @@ impl Output for Buffer {
         Ok(())
     }
 
-    fn row(
+    fn row<'v>(
         &mut self,
-        batch: &RecordBatch,
-        row: usize,
+        values: impl Iterator<Item = &'v Datum<'static>>,
         columns: &[(PgType, Format)],
     ) -> Result<(), SqlError> {
-        let mut values = Vec::with_capacity(columns.len());
-        for (array, (ty, _)) in batch.columns().iter().zip(columns) {
-            if array.is_null(row) || *array.data_type() == DataType::Null || *ty == PgType::Void {
-                values.push(None);
-                continue;
-            }
-            let mut text = Vec::new();
-            encode_cell(array.as_ref(), row, *ty, Format::Text, &mut text)?;
-            values.push(Some(String::from_utf8_lossy(&text).into_owned()));
-        }
-        self.given.push(Given::Row(values));
+        let texts = values
+            .zip(columns)
+            .map(|(value, (ty, _))| quorate_planner::types::text::to_text(value, *ty));
+        self.given.push(Given::Row(texts.collect::<Result<_, _>>()?));
         Ok(())
     }
 

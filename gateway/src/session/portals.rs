@@ -6,11 +6,10 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use datafusion::common::ScalarValue;
-use quorate_planner::batch::error::OrSql as _;
-use quorate_planner::batch::scalar::parse_value;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::keyenc::Datum;
+use quorate_planner::types::cell::parse_value;
 use quorate_planner::types::{Format, PgType, recode};
 
 use super::output::{Answer, Output};
@@ -281,13 +280,13 @@ fn parse_parameter(
     ty: PgType,
     format: Format,
     encoding: Option<TextEncoding>,
-) -> Result<ScalarValue, SqlError> {
+) -> Result<Datum<'static>, SqlError> {
     match value {
         Some(bytes) if let (Some(encoding), Format::Binary) = (encoding, format) => {
             let decode = |text: &[u8]| Ok(encoding.decode(text)?.into_owned().into_bytes());
             parse_value(&recode::binary(bytes, ty, &decode)?, ty, format)
         }
         Some(bytes) => parse_value(bytes, ty, format),
-        None => ScalarValue::try_from(&ty.arrow()).or_sql(),
+        None => Ok(Datum::Null),
     }
 }

@@ -9,7 +9,6 @@
 
 use std::sync::Arc;
 
-use datafusion::common::ScalarValue;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::StatementKind;
 use quorate_planner::types::Format;
@@ -47,7 +46,7 @@ struct Step {
 
 /// The memory of parameters in bytes.
 pub(super) fn size_of_params(params: &Params) -> usize {
-    params.iter().map(ScalarValue::size).sum()
+    params.iter().map(|value| size_of_val(value) + value.length()).sum()
 }
 
 fn digest(out: &impl Output, from: Mark) -> Option<u64> {
@@ -198,8 +197,8 @@ impl Session {
             let types = rows.columns.iter().map(|column| column.ty);
             let shapes: Vec<_> = types.zip(step.formats.iter().copied()).collect();
             let text_format = self.executor.text_format(&rows.columns);
-            while let Some((batch, row)) = rows.next().await? {
-                text_format.with(|| out.row(batch, row, &shapes))?;
+            while rows.next().await? {
+                text_format.with(|| out.row(rows.values(), &shapes))?;
                 sent += 1;
                 if out.length_since(mark).is_none_or(|length| length > RESULT_BYTES_MAX) {
                     return Ok(());

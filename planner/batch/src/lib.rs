@@ -1,27 +1,29 @@
-//! Queries on DataFusion, in batches of rows.
+//! The batch engine: large pure subtrees of a plan on DataFusion, and scan programs.
 //!
-//! * [`table`] presents a table to DataFusion, and [`optimizer`] holds the rules for plans.
-//! * [`exec`]: the physical nodes that read through a transaction.
-//! * [`program`]: the part of a scan that runs beside the data.
-//! * [`functions`] adapts the registry's functions; [`aggregates`] holds the aggregates.
-//! * [`statistics`]: how many rows a plan will meet.
-//! * [`infoschema`]: the catalog as tables.
-//! * [`error`], [`scalar`], [`memory`]: errors, values and memory between Quorate and DataFusion.
-//! * [`guard`] catches panics; `at_once` runs futures that never wait; [`testing`] is a store in
-//!   memory.
+//! * [`DataFusion`] is the row executor's [`quorate_rows::Engine`]. `lower` turns a subtree into a
+//!   logical plan, whose leaves are a `scan` of a table or a `feed` of rows from the row executor.
+//! * `formula` and `aggregates` run the row executor's functions on arrays; `kernels` is faster for
+//!   some arithmetic. `physical` adapts DataFusion's plans to a task that must stay responsive.
+//! * [`program`] is the part of a scan that runs beside the data; [`sample`] gathers statistics.
+//! * `error`, `memory` and `at_once` connect errors, memory and futures with DataFusion's.
+//! * [`testing`] is a store in memory.
+
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
-pub mod aggregates;
-pub mod at_once;
-pub mod error;
-pub mod exec;
-pub mod functions;
-pub mod guard;
-pub mod infoschema;
-pub mod memory;
-pub mod optimizer;
+mod aggregates;
+mod at_once;
+mod engine;
+mod error;
+mod feed;
+mod formula;
+mod kernels;
+mod lower;
+mod memory;
+mod physical;
 pub mod program;
-pub mod scalar;
-pub mod statistics;
-pub mod table;
+pub mod sample;
+mod scan;
 pub mod testing;
+mod values;
+
+pub use engine::DataFusion;

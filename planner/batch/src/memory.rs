@@ -1,21 +1,12 @@
-//! A query's memory account as DataFusion's memory pool, and rows that are kept outside plans.
+//! A query's memory account as DataFusion's memory pool.
 
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, RecordBatch};
-use datafusion::arrow::datatypes::DataType;
-use datafusion::common::{DataFusionError, Result as DfResult, ScalarValue};
-use datafusion::execution::memory_pool::{
-    MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
-};
-use datafusion::logical_expr::ColumnarValue;
-use futures::{Stream, TryStreamExt};
-use quorate_types::error::SqlResult;
-use quorate_types::memory::{Account, Exhausted, Ledger};
-use quorate_types::watchdog::reserve;
+use datafusion::common::{DataFusionError, Result as DfResult};
+use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
 
-use crate::error::OrSql as _;
+use quorate_types::memory::{Account, Exhausted, Ledger};
 
 /// The memory pool of one query.
 #[derive(Debug)]
@@ -69,51 +60,4 @@ impl MemoryPool for QueryPool {
     fn memory_limit(&self) -> MemoryLimit {
         MemoryLimit::Finite(self.0.limit())
     }
-}
-
-/// The memory of rows that a statement keeps outside its plans. It counts as that of a query.
-#[derive(Debug, Default)]
-pub struct KeptRows(Option<MemoryReservation>);
-
-impl KeptRows {
-    /// Counts a batch until this is dropped.
-    ///
-    /// # Errors
-    /// `53200` if it does not fit.
-    pub fn add(&mut self, batch: &RecordBatch) -> SqlResult<()> {
-        // A slice counts with its own rows only.
-        let sizes = batch.columns().iter().map(|column| match column.data_type() {
-            DataType::Utf8View | DataType::BinaryView => Ok(column.get_array_memory_size()),
-            _ => column.to_data().get_slice_memory_size(),
-        });
-        let reservation = self.0.get_or_insert_with(|| {
-            let account: Arc<dyn MemoryPool> = QueryPool::shared();
-            MemoryConsumer::new("kept rows").register(&account)
-        });
-        reservation.try_grow(sizes.sum::<Result<_, _>>()?).or_sql()
-    }
-
-    /// Reads and counts all rows of a stream.
-    pub async fn collect(
-        &mut self,
-        mut stream: impl Stream<Item = DfResult<RecordBatch>> + Unpin,
-    ) -> SqlResult<Vec<RecordBatch>> {
-        let mut batches = Vec::new();
-        while let Some(batch) = stream.try_next().await.or_sql()? {
-            self.add(&batch)?;
-            batches.push(batch);
-        }
-        Ok(batches)
-    }
-}
-
-/// The result of an expression as a column. The copies of a constant are reserved first.
-pub fn column(value: ColumnarValue, rows: usize) -> DfResult<ArrayRef> {
-    // The rows of a view array share their bytes.
-    if let ColumnarValue::Scalar(constant) = &value
-        && !matches!(constant, ScalarValue::Utf8View(_) | ScalarValue::BinaryView(_))
-    {
-        reserve(constant.size().saturating_mul(rows));
-    }
-    value.into_array(rows)
 }

@@ -13,8 +13,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::kv::{KvStats, KvTxn, RowLock, ScanPage, ScanRequest, Span, WriteOp};
+use quorate_catalog::kv::{LockStrength, LockWait};
 use quorate_proto::Timestamp;
-use quorate_syntax::locking::{LockStrength, LockWait};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::program::ProgramEngine;
@@ -29,6 +29,7 @@ type Rows = BTreeMap<Bytes, Bytes>;
 pub struct MemStore {
     rows: Mutex<Arc<Rows>>,
     commits: AtomicU64,
+    bytes_sent: AtomicU64,
 }
 
 impl MemStore {
@@ -42,6 +43,11 @@ impl MemStore {
         let snapshot = Arc::clone(&self.rows.lock());
         let read_ts = Timestamp(self.commits.load(Ordering::SeqCst));
         Arc::new(MemTxn::new(self, snapshot, read_ts, explicit))
+    }
+
+    /// The bytes that scans have returned since the last call.
+    pub fn take_bytes_sent(&self) -> u64 {
+        self.bytes_sent.swap(0, Ordering::SeqCst)
     }
 
     /// Puts rows in past any transaction (the catalog of a test).
@@ -209,7 +215,9 @@ impl KvTxn for MemTxn {
             }),
             _ => None,
         };
+        let count = |bytes: usize| self.store.bytes_sent.fetch_add(bytes as u64, Ordering::SeqCst);
         let Some(program) = req.program else {
+            count(page.iter().map(|(key, value)| key.len() + value.len()).sum());
             return Ok(ScanPage { rows: page, output: None, resume, rows_read });
         };
         let mut run = ProgramEngine::new().start(program.bytes())?;
@@ -219,7 +227,9 @@ impl KvTxn for MemTxn {
                 break;
             }
         }
-        Ok(ScanPage { rows: Vec::new(), output: Some(run.output()?), resume, rows_read })
+        let output = run.output()?;
+        count(output.len());
+        Ok(ScanPage { rows: Vec::new(), output: Some(output), resume, rows_read })
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {
@@ -230,13 +240,6 @@ impl KvTxn for MemTxn {
         let must_be_absent = before || (op.must_be_absent && !known);
         writes.insert(op.key.clone(), WriteOp { must_be_absent, ..op });
         Ok(())
-    }
-
-    fn write_snapshot(&self) -> Result<Arc<dyn KvTxn>, SqlError> {
-        let snapshot = Arc::clone(&self.snapshot);
-        let frozen = Self::new(&self.store, snapshot, self.read_ts, self.explicit);
-        frozen.writes.lock().clone_from(&self.writes.lock());
-        Ok(Arc::new(frozen))
     }
 
     /// Rows that [`MemTxn::others_hold`] are not free.

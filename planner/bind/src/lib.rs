@@ -5,11 +5,16 @@
 //! only when it is planned, which a known fingerprint spares.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
+mod binder;
 pub mod commands;
 pub mod copy;
+pub mod implication;
 mod internal;
 mod kind;
 mod statement;
 
+pub mod tree;
+
+pub use binder::{Binder, Context, Definition, Purpose, Referring, SystemTables};
 pub use kind::StatementKind;
 pub use statement::{Statement, parse, parse_generated};

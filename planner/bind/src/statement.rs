@@ -136,14 +136,17 @@ impl Statement {
         self.lifted.iter().map(|literal| literal.ty)
     }
 
-    /// The tokens of a statement that becomes a plan, with placeholders for the lifted literals.
-    pub fn tokens(&self) -> &[TokenWithSpan] {
-        &self.tokens
+    /// The syntax tree, with placeholders for the lifted literals.
+    pub fn tree(&self) -> SqlResult<sqlparser::ast::Statement> {
+        quorate_syntax::tree::statement(&self.tokens, &self.whole)
     }
 
-    /// The text that the statement is a part of, which positions refer to.
-    pub fn whole(&self) -> &str {
-        &self.whole
+    /// The syntax tree with the literals as they stand in the text.
+    pub fn tree_with_literals(&self) -> SqlResult<sqlparser::ast::Statement> {
+        let mut tokens = tokens::split(tokens::tokenize(&self.text)?).pop().unwrap_or_default();
+        tokens::cut_names(&mut tokens);
+        asof::take(&mut tokens, &self.text)?;
+        quorate_syntax::tree::statement(&tokens, &self.text)
     }
 
     /// Adds to an error the position of the name that it mentions, if any.

@@ -8,7 +8,7 @@ use crate::ddl::{changed, exists, missing, short_name};
 use crate::defs::{SequenceDef, TableDef, ViewDef};
 use crate::operations::Alteration;
 use crate::snapshot::CatalogSnapshot;
-use crate::{alter_table, codec, schemas, sequences, views};
+use crate::{alter_table, codec, schemas, sequences};
 
 /// Alters a relation of any kind.
 pub(super) fn alter(
@@ -42,7 +42,7 @@ pub(super) fn alter(
             }
         }
         Alteration::RenameColumn(from, to) if let Some(view) = catalog.view(name) => {
-            rename_column(catalog, view, (from, &short_name(to)), change)
+            rename_column(view, (from, &short_name(to)), change)
         }
         Alteration::SetViewOptions(options) if let Some(view) = catalog.view(name) => {
             let mut view = ViewDef::clone(view);
@@ -82,7 +82,6 @@ fn rename(
         return exists(&name, false, change);
     }
     if let Some(view) = catalog.view(from) {
-        views::follow_name(catalog, (view.id, from, &name), change)?;
         change.writes.push(codec::put_view(&ViewDef { name, ..ViewDef::clone(view) })?);
     } else if let Some(def) = catalog.sequence(from) {
         if def.owner.is_some() && beside(from, "") != beside(&name, "") {
@@ -102,7 +101,6 @@ fn rename(
 }
 
 fn rename_column(
-    catalog: &CatalogSnapshot,
     view: &ViewDef,
     (from, to): (&str, &str),
     change: &mut CatalogChange,
@@ -116,7 +114,7 @@ fn rename_column(
         let message = format!("column \"{to}\" of relation \"{}\" already exists", view.name);
         return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
     }
-    views::follow_column(catalog, (view.id, &view.name, &view.columns), (from, to), change)?;
+
     let mut view = view.clone();
     to.clone_into(&mut view.columns[at].name);
     change.writes.push(codec::put_view(&view)?);

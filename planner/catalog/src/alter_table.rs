@@ -20,7 +20,7 @@ use crate::foreign_keys::{self, NewForeignKey};
 use crate::indexes::{add_constraint, check_type};
 use crate::operations::{Alteration, NewCheck, NewColumn, NewKey, NewSequence, NewType};
 use crate::snapshot::CatalogSnapshot;
-use crate::{partition_keys, partitions, schemas, sequences, views};
+use crate::{partition_keys, partitions, schemas, sequences};
 
 /// `ALTER TABLE`
 pub(super) fn alter(
@@ -187,18 +187,9 @@ impl Alteration {
                 forget_column(catalog, table, name, change)?;
                 drop_column(catalog, table, name, *if_exists, change)
             }
-            Self::RenameColumn(from, to) => {
-                let to = &short_name(to);
-                let relation = (table.id, table.name.as_str(), table.columns.as_slice());
-                views::follow_column(catalog, relation, (from, to), change)?;
-                rename_column(table, from, to)
-            }
-            Self::Rename(to) => rename(catalog, table, to, change),
-            Self::SetSchema(schema) => {
-                let from = table.name.clone();
-                schemas::set_schema(catalog, table, schema, change)?;
-                views::follow_name(catalog, (table.id, &from, &table.name), change)
-            }
+            Self::RenameColumn(from, to) => rename_column(table, from, &short_name(to)),
+            Self::Rename(to) => rename(catalog, table, to),
+            Self::SetSchema(schema) => schemas::set_schema(catalog, table, schema, change),
             Self::RenameConstraint(from, to) => rename_constraint(catalog, table, from, to),
             Self::SetDefault(name, default) => {
                 let at = expect_column(table, name)?;
@@ -273,19 +264,14 @@ impl Alteration {
     }
 }
 
-fn rename(
-    catalog: &CatalogSnapshot,
-    table: &mut TableDef,
-    to: &str,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
+fn rename(catalog: &CatalogSnapshot, table: &mut TableDef, to: &str) -> SqlResult<()> {
     let to = beside(&table.name, &short_name(to));
     if catalog.is_taken(&to) {
         let message = format!("relation \"{to}\" already exists");
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
     }
-    let from = std::mem::replace(&mut table.name, to);
-    views::follow_name(catalog, (table.id, &from, &table.name), change)
+    table.name = to;
+    Ok(())
 }
 
 fn set_nullable(table: &mut TableDef, name: &str, nullable: bool) -> SqlResult<()> {

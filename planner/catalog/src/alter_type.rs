@@ -1,7 +1,6 @@
 //! `ALTER TYPE` and `ALTER DOMAIN`. A column holds the whole definition of its type, so a type that
 //! changes is written into every table and view that has it.
 
-use quorate_syntax::print::literal;
 use quorate_types::EnumType;
 use quorate_types::enums::EnumDef;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -10,11 +9,11 @@ use quorate_types::simple::composite::{RowDef, RowType};
 
 use crate::change::CatalogChange;
 use crate::ddl::{changed, short_name};
-use crate::defs::{ColumnDef, Reads, TableDef, ViewDef};
+use crate::defs::{TableDef, ViewDef};
 use crate::snapshot::CatalogSnapshot;
 use crate::type_ddl::{TypeAlteration, taken};
 use crate::user_types::{DomainDef, TypeDef, TypeKind, undefined_type};
-use crate::{codec, renames, schemas};
+use crate::{codec, schemas};
 
 pub(super) fn alter(
     catalog: &CatalogSnapshot,
@@ -43,7 +42,7 @@ pub(super) fn alter(
         return Ok(());
     }
     change.writes.push(codec::put_type(&def)?);
-    Altered { catalog, before, after: &def, alteration }.write_users(change)
+    write_users(catalog, before, def, change)
 }
 
 fn rename(def: &mut TypeDef, name: String) {
@@ -117,100 +116,37 @@ fn alter_domain(
     Ok(())
 }
 
-/// A type that has changed.
-struct Altered<'a> {
-    catalog: &'a CatalogSnapshot,
-    before: &'a TypeDef,
-    after: &'a TypeDef,
-    alteration: &'a TypeAlteration,
-}
-
-impl Altered<'_> {
-    /// Writes the types, tables and views that are made of it or name it.
-    fn write_users(&self, change: &mut CatalogChange) -> SqlResult<()> {
-        let mut types = vec![(self.before, self.after.clone())];
-        for other in self.catalog.types().filter(|other| other.id != self.before.id) {
-            let mut newer = TypeDef::clone(other).made_of(self.before, self.after);
-            if let TypeKind::Domain(domain) = &mut newer.kind {
-                let is_of = other.ty() == self.before.ty();
-                let value = Vec::from_iter(is_of.then(|| String::from("value")));
-                domain.checks.iter_mut().try_for_each(|own| self.follow(&mut own.sql, &value))?;
-                domain
-                    .default
-                    .iter_mut()
-                    .try_for_each(|own| self.in_default(&mut own.sql, is_of))?;
-            }
-            if newer != **other {
-                change.writes.push(codec::put_type(&newer)?);
-                types.push((other, newer));
-            }
-        }
-        for table in self.catalog.tables() {
-            let mut newer = TableDef::clone(table);
-            self.in_table(&mut newer)?;
-            types.iter().for_each(|(old, new)| newer.replace_type(old, new));
-            if newer != **table {
-                changed(newer, change)?;
-            }
-        }
-        for view in self.catalog.views() {
-            let mut newer = ViewDef::clone(view);
-            self.follow(&mut newer.sql, &self.columns_read(&view.reads))?;
-            for column in &mut newer.columns {
-                types.iter().for_each(|(old, new)| column.replace_type(old, new));
-            }
-            if newer != **view {
-                change.writes.push(codec::put_view(&newer)?);
-            }
-        }
-        Ok(())
-    }
-
-    fn in_table(&self, table: &mut TableDef) -> SqlResult<()> {
-        let columns = self.columns_read(&vec![(table.id, 0)]);
-        for column in table.columns.iter_mut().chain(&mut table.computed) {
-            let is_of = column.ty == self.before.ty();
-            column.default.iter_mut().try_for_each(|own| self.in_default(&mut own.sql, is_of))?;
-            column.generated.iter_mut().try_for_each(|sql| self.follow(sql, &columns))?;
-        }
-        if let Some(own) = &mut table.materialized {
-            self.follow(&mut own.sql, &self.columns_read(&own.reads))?;
-        }
-        let parts = table.computed.iter_mut().map(|part| &mut part.name);
-        let checks = table.checks.iter_mut().map(|check| &mut check.sql);
-        parts.chain(checks).try_for_each(|sql| self.follow(sql, &columns))
-    }
-
-    /// The names that only columns of the type have in these relations.
-    fn columns_read(&self, reads: &Reads) -> Vec<String> {
-        let of = |(id, _): &(_, u32)| {
-            let table = self.catalog.table_by_id(*id).map(|table| &table.columns);
-            table.or_else(|| self.catalog.view_by_id(*id).map(|view| &view.columns))
-        };
-        let (own, others): (Vec<&ColumnDef>, Vec<_>) =
-            reads.iter().filter_map(of).flatten().partition(|own| own.ty == self.before.ty());
-        let names = own.into_iter().map(|column| column.name.clone());
-        names.filter(|name| others.iter().all(|other| other.name != *name)).collect()
-    }
-
-    fn in_default(&self, sql: &mut String, is_of_type: bool) -> SqlResult<()> {
-        match self.alteration {
-            TypeAlteration::RenameLabel(from, to) if is_of_type && *sql == literal(from) => {
-                *sql = literal(to);
-                Ok(())
-            }
-            _ => self.follow(sql, &[]),
+/// Writes the types, tables and views that are made of a type that has changed.
+fn write_users(
+    catalog: &CatalogSnapshot,
+    before: &TypeDef,
+    after: TypeDef,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let mut types = Vec::new();
+    for other in catalog.types().filter(|other| other.id != before.id) {
+        let newer = TypeDef::clone(other).made_of(before, &after);
+        if newer != **other {
+            change.writes.push(codec::put_type(&newer)?);
+            types.push((&**other, newer));
         }
     }
-
-    fn follow(&self, sql: &mut String, columns: &[String]) -> SqlResult<()> {
-        let name = &self.before.name;
-        match self.alteration {
-            TypeAlteration::RenameLabel(from, to) => {
-                renames::of_label(sql, (name, columns), (from, to))
-            }
-            _ if *name != self.after.name => renames::of_type(sql, name, &self.after.name),
-            _ => Ok(()),
+    types.insert(0, (before, after));
+    for table in catalog.tables() {
+        let mut newer = TableDef::clone(table);
+        types.iter().for_each(|(old, new)| newer.replace_type(old, new));
+        if newer != **table {
+            changed(newer, change)?;
         }
     }
+    for view in catalog.views() {
+        let mut newer = ViewDef::clone(view);
+        for column in &mut newer.columns {
+            types.iter().for_each(|(old, new)| column.replace_type(old, new));
+        }
+        if newer != **view {
+            change.writes.push(codec::put_view(&newer)?);
+        }
+    }
+    Ok(())
 }

@@ -65,7 +65,7 @@ pub(super) fn comment(
             }
             table
         }
-        Commented::Other(kind) => {
+        Commented::Other(kind, _) => {
             let message = format!("comments on a {} are not kept", kind.to_lowercase());
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
             return Ok(());

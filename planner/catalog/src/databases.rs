@@ -220,6 +220,17 @@ impl CatalogSnapshot {
         found.map_or(ObjectId(0), |def| def.id)
     }
 
+    /// A database as the object of privileges and settings.
+    ///
+    /// # Errors
+    /// `3D000`
+    pub fn database_named(&self, name: &str) -> SqlResult<crate::roles::On> {
+        match self.database_id(Some(name)) {
+            ObjectId(0) if name != MAIN && name != "postgres" => Err(missing(name)),
+            id => Ok(crate::roles::On::Database(id)),
+        }
+    }
+
     /// The catalog that an object of the whole one is seen in, and its name there.
     pub fn beside(self: &Arc<Self>, name: &str) -> (Arc<Self>, String) {
         let home = database_of(full_name::parts(name).0).map(Arc::from);

@@ -9,6 +9,7 @@ use quorate_types::full_name::local;
 use serde::{Deserialize, Serialize};
 
 use crate::bounds::{Bound, KeySpan, Partitioning};
+use crate::references::Reference;
 
 /// A table, role, type or other object. Never reused; `TRUNCATE` gives the same table new storage.
 #[derive(
@@ -30,10 +31,15 @@ impl IndexId {
 }
 
 impl ObjectId {
+    const FIRST_OID: u32 = 16_384;
     /// `pg_class.oid` of a table, and the oid of whatever else has such an id: above PostgreSQL's.
     pub fn oid(self) -> u32 {
-        const FIRST_USER_OID: u32 = 16_384;
-        FIRST_USER_OID.saturating_add(u32::try_from(self.0).unwrap_or(u32::MAX))
+        Self::FIRST_OID.saturating_add(u32::try_from(self.0).unwrap_or(u32::MAX))
+    }
+
+    /// The id that has an oid.
+    pub fn of_oid(oid: u32) -> Option<Self> {
+        oid.checked_sub(Self::FIRST_OID).map(|id| Self(id.into()))
     }
 }
 
@@ -303,7 +309,7 @@ impl IndexDef {
 }
 
 /// The tables and views that a query reads; a table with the id its next column would have had, a
-/// view with the number of its columns.
+/// view or a partitioned table with the number of its columns.
 pub type Reads = Vec<(ObjectId, u32)>;
 
 /// A view.
@@ -319,6 +325,9 @@ pub struct ViewDef {
     pub sql: String,
     /// The relations that the query reads.
     pub reads: Reads,
+    /// What the query's names refer to. Formats before 14 have only the names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub references: Vec<Reference>,
     /// `COMMENT ON VIEW`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -337,7 +346,16 @@ impl ViewDef {
         sql: String,
         reads: Reads,
     ) -> Self {
-        Self { id, name, columns, sql, reads, comment: None, security_invoker: false }
+        Self {
+            id,
+            name,
+            columns,
+            sql,
+            reads,
+            references: Vec::new(),
+            comment: None,
+            security_invoker: false,
+        }
     }
 }
 
@@ -367,6 +385,9 @@ pub struct Materialized {
     pub sql: String,
     /// The relations that the query reads.
     pub reads: Reads,
+    /// As [`ViewDef::references`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub references: Vec<Reference>,
     /// Whether the view has been populated.
     pub populated: bool,
 }
@@ -468,6 +489,20 @@ impl TableDef {
         }
     }
 
+    /// The table's number in [`Reads`].
+    pub fn size_for_reads(&self) -> u32 {
+        let count = || u32::try_from(self.visible_columns().count()).unwrap_or(u32::MAX);
+        if self.partitioning.is_some() { count() } else { self.next_column_id }
+    }
+
+    /// The id from which on columns are younger than a query with this number in its [`Reads`].
+    pub fn first_unknown_column(&self, size: u32) -> u32 {
+        match self.partitioning {
+            Some(_) => self.visible_columns().nth(size as usize).map_or(u32::MAX, |own| own.id.0),
+            None => size,
+        }
+    }
+
     /// Whether an alteration is copying its rows.
     pub fn is_copied(&self) -> bool {
         self.before.as_ref().is_some_and(|before| before.storage_id != self.storage_id)
@@ -509,6 +544,20 @@ impl TableDef {
     /// The columns a client sees.
     pub fn visible_columns(&self) -> impl Iterator<Item = &ColumnDef> {
         self.columns.iter().filter(|c| !c.hidden)
+    }
+
+    /// `pg_attribute.attnum` of a column; 0 for a hidden one.
+    pub fn column_number(&self, column: &ColumnDef) -> i16 {
+        let place = self.visible_columns().position(|own| own.id == column.id);
+        place.and_then(|place| i16::try_from(place + 1).ok()).unwrap_or(0)
+    }
+
+    /// `pg_class.oid` of an index.
+    pub fn index_oid(&self, index: &IndexDef) -> u32 {
+        const FIRST: u32 = 1 << 31;
+        const FOR_EACH_TABLE: u32 = 64;
+        let base = u32::try_from(self.id.0).unwrap_or(u32::MAX).saturating_mul(FOR_EACH_TABLE);
+        FIRST.saturating_add(base).saturating_add(index.id.0)
     }
 
     /// An index by id.

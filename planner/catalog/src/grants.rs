@@ -387,10 +387,7 @@ fn later(
 
 /// Transfers an object to a new owner. The old owner's grants remain, in the new owner's name.
 fn give(access: &Access, on: On, owner: ObjectId, change: &mut CatalogChange) -> SqlResult<()> {
-    let mut def = match access.of(on) {
-        Some(def) => AccessDef::clone(def),
-        None => AccessDef { on, owner: access.owner(on), grants: None, columns: Vec::new() },
-    };
+    let mut def = access.row_of(on);
     let before = std::mem::replace(&mut def.owner, owner);
     let columns = def.columns.iter_mut().flat_map(|(_, grants)| grants);
     for grant in def.grants.iter_mut().flatten().chain(columns) {
@@ -447,9 +444,7 @@ impl CatalogSnapshot {
             Sort::Database if self.home().is_none() && name == "postgres" => {
                 Ok(On::Database(database))
             }
-            Sort::Database => {
-                Err(SqlError::unsupported("rights on another database").with_hint("Connect to it."))
-            }
+            Sort::Database => self.database_named(name),
         }
     }
 
@@ -507,14 +502,7 @@ impl CatalogSnapshot {
 
     /// An object's privileges, with the defaults written out if they were never changed.
     pub fn access_or_new(&self, on: On, sort: Sort) -> AccessDef {
-        let access = self.access();
-        let known = access.of(on).map(|def| AccessDef::clone(def));
-        let mut def = known.unwrap_or_else(|| AccessDef {
-            on,
-            owner: access.owner(on),
-            grants: None,
-            columns: Vec::new(),
-        });
+        let mut def = self.access().row_of(on);
         if def.grants.is_none() {
             def.grants = Some(first_grants(def.owner, on, sort));
         }
@@ -638,7 +626,7 @@ fn new_access(
     // A new database is known by its schema `public`.
     let is_database = sort == Sort::Schema && name.ends_with(&in_other_database());
     let on = if is_database { On::Database(id) } else { On::Object(id) };
-    let mut def = AccessDef { on, owner: maker, grants: None, columns: Vec::new() };
+    let mut def = AccessDef { owner: maker, ..catalog.access().row_of(on) };
     if defaults.peek().is_some() {
         let mut grants = first_grants(maker, on, sort);
         defaults.for_each(|own| {

@@ -37,13 +37,6 @@ pub trait KvTxn: Send + Sync + Debug {
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;
 
-    /// A snapshot of the transaction's writes: reads through this handle do not show what is
-    /// written later.
-    ///
-    /// # Errors
-    /// `53200` if too much is kept for such handles.
-    fn write_snapshot(&self) -> Result<Arc<dyn KvTxn>, SqlError>;
-
     /// Locks rows that the statement has read, for the rest of the transaction. Returns the keys
     /// that were skipped because other transactions hold them. An error may mean that a row has
     /// changed since: then the statement is restarted.

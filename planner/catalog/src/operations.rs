@@ -447,8 +447,8 @@ pub enum Commented {
     Index(String),
     /// A constraint of a table.
     Constraint(String, String),
-    /// Something whose comments are not kept.
-    Other(String),
+    /// A kind of object whose comments are not kept, and the object if its owner must be checked.
+    Other(String, Option<String>),
 }
 
 /// The format of the cluster from which on a type can be stored.
@@ -457,6 +457,7 @@ fn format_of(ty: PgType) -> u32 {
         PgType::Simple(own) | PgType::Array(Element::Simple(own)) if own > Simple::RegConfig => {
             RANGE_FORMAT
         }
+        PgType::Array(Element::Byte | Element::RegClass | Element::RegType) => BOUND_FORMAT,
         PgType::RegClass => PARTITION_FORMAT,
         PgType::Rounded(..) | PgType::Array(Element::Rounded(..)) => ROUNDED_FORMAT,
         PgType::Simple(_) | PgType::Array(Element::Simple(_)) => SCHEMA_FORMAT,
@@ -484,6 +485,9 @@ const RANGE_FORMAT: u32 = 12;
 
 /// The first format with views with `security_invoker`.
 const INVOKER_FORMAT: u32 = 13;
+
+/// The first format with definitions that refer to objects by id, and settings for a database.
+pub const BOUND_FORMAT: u32 = 14;
 
 /// The first format with types with fewer digits of a second, databases, and indexes that are built
 /// concurrently.
@@ -576,6 +580,8 @@ impl DdlOp {
             }
             Self::Schema(_) => SCHEMA_FORMAT,
             Self::Database(_) => ROUNDED_FORMAT,
+            Self::Role(RoleOp::SetInDatabase { .. }) => BOUND_FORMAT,
+            Self::Role(op) if op.joins_predefined() => BOUND_FORMAT,
             Self::Withdraw(_)
             | Self::CreateType { kind: NewKind::Composite(_), .. }
             | Self::Role(RoleOp::SetForAll { .. }) => RANGE_FORMAT,

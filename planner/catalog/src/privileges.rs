@@ -27,6 +27,8 @@ pub struct Need {
     pub rights: Rights,
     /// The columns. `None`: all; an empty list: any one of them.
     pub columns: Option<Vec<ColumnId>>,
+    /// The view whose owner needs the privileges; `None` for the statement's role.
+    pub role_of: Option<ObjectId>,
 }
 
 fn lacks(message: &str) -> SqlResult<()> {
@@ -49,44 +51,17 @@ pub fn check_superuser(catalog: &CatalogSnapshot, who: ObjectId, what: &str) -> 
 /// # Errors
 /// `42501`
 pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> SqlResult<()> {
-    check_as(catalog, (who, who), needs, &mut Vec::new())
-}
-
-/// Checks the needs of `reader`, which is the statement's role `invoker` or the owner of a view.
-/// `seen` holds the views whose own needs were checked.
-fn check_as(
-    catalog: &CatalogSnapshot,
-    (invoker, reader): (ObjectId, ObjectId),
-    needs: &[Need],
-    seen: &mut Vec<ObjectId>,
-) -> SqlResult<()> {
-    let access = catalog.access();
-    if !access.is_superuser(reader) {
-        check_all(catalog, reader, needs)?;
-    }
-    let views = needs.iter().filter_map(|need| catalog.view_by_id(need.relation));
-    for view in views {
-        if seen.contains(&view.id) {
-            continue;
-        }
-        seen.push(view.id);
-        let owner = access.owner(On::Object(view.id));
-        let reader = if view.security_invoker { invoker } else { owner };
-        let reads = view.reads.iter().map(|(relation, _)| Need {
-            relation: *relation,
-            rights: Rights::SELECT,
-            columns: None,
-        });
-        check_as(catalog, (invoker, reader), &reads.collect::<Vec<_>>(), seen)?;
-    }
-    Ok(())
-}
-
-fn check_all(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> SqlResult<()> {
     let access = catalog.access();
     for need in needs {
+        let who = need.role_of.map_or(who, |view| access.owner(On::Object(view)));
+        if access.is_superuser(who) {
+            continue;
+        }
         let Some((sort, word, name)) = relation(catalog, need.relation) else { continue };
-        check_schema(catalog, who, name)?;
+        // A view's names were looked up when it was made.
+        if need.role_of.is_none() {
+            check_schema(catalog, who, name)?;
+        }
         let own = access.rights(who, On::Object(need.relation), sort);
         let missing = need.rights.without(own);
         if !missing.any() {
@@ -215,17 +190,62 @@ impl Checked<'_> {
 
     fn may(&self, name: &str, rights: Rights) -> SqlResult<()> {
         let Ok(on) = self.catalog.object(Sort::Table, name) else { return Ok(()) };
-        let allowed = |on: &On| self.access.rights(self.who, *on, Sort::Table).has(rights);
-        match self.with_parents(on).iter().any(allowed) {
+        check_schema(self.catalog, self.who, name)?;
+        match self.access.rights(self.who, on, Sort::Table).has(rights) {
             true => Ok(()),
             false => Err(denied("table", local(name))),
         }
     }
 
+    fn refers(&self, key: &crate::foreign_keys::NewForeignKey) -> SqlResult<()> {
+        let Some(parent) = self.catalog.table(&key.parent) else { return Ok(()) };
+        let columns = match key.parent_columns.is_empty() {
+            true => parent
+                .indexes
+                .iter()
+                .filter(|own| parent.is_primary_key(own))
+                .flat_map(|own| &own.columns)
+                .map(|own| own.column)
+                .collect(),
+            false => key
+                .parent_columns
+                .iter()
+                .filter_map(|name| Some(parent.column_named(name)?.id))
+                .collect(),
+        };
+        check_needs(
+            self.catalog,
+            self.who,
+            &[Need {
+                relation: parent.id,
+                rights: Rights::REFERENCES,
+                columns: Some(columns),
+                role_of: None,
+            }],
+        )
+    }
+
+    /// The privilege on a table covers the partitions that are truncated with it.
+    fn truncates(&self, name: &str, all: &[String]) -> SqlResult<()> {
+        let parent = self
+            .catalog
+            .table(name)
+            .and_then(|own| self.catalog.table_by_id(own.partition_of.as_ref()?.parent));
+        if parent.is_some_and(|own| all.contains(&own.name)) {
+            Ok(())
+        } else {
+            self.may(name, Rights::TRUNCATE)
+        }
+    }
+
+    fn owns_sequence_table(&self, options: &crate::sequences::SequenceOptions) -> SqlResult<()> {
+        options.owner.iter().flatten().try_for_each(|(table, _)| self.owns(Sort::Table, table))
+    }
+
     fn alters(&self, table: &str, alteration: &Alteration) -> SqlResult<()> {
         match alteration {
             Alteration::Attach(parent, _) => self.owns(Sort::Table, parent),
-            Alteration::AddForeignKey(key, _) => self.may(&key.parent, Rights::REFERENCES),
+            Alteration::AddForeignKey(key, _) => self.refers(key),
             Alteration::AddColumn { column, .. } => self.uses(&column.ty),
             Alteration::SetType(_, ty, _) => self.uses(ty),
             Alteration::SetSchema(schema) => self.creates(&in_schema(schema, local(table))),
@@ -237,6 +257,7 @@ impl Checked<'_> {
     fn uses(&self, ty: &NewType) -> SqlResult<()> {
         let NewType::Named { name, .. } = ty else { return Ok(()) };
         let Ok(on) = self.catalog.object(Sort::Type, name) else { return Ok(()) };
+        check_schema(self.catalog, self.who, name)?;
         match self.access.rights(self.who, on, Sort::Type).has(Rights::USAGE) {
             true => Ok(()),
             false => Err(denied("type", &sql(name))),
@@ -285,6 +306,16 @@ impl Checked<'_> {
             RoleOp::Create { options, .. } if options.superuser == Some(true) => {
                 lacks("must be superuser to create superusers")
             }
+            RoleOp::Create { options, .. }
+                if options.replication == Some(true) || options.bypass_rls == Some(true) =>
+            {
+                lacks("must be superuser to create replication or bypassrls users")
+            }
+            RoleOp::Alter { options, .. }
+                if options.replication.is_some() || options.bypass_rls.is_some() =>
+            {
+                lacks("must be superuser to change the replication or bypassrls attribute")
+            }
             RoleOp::Create { member_of, .. } => {
                 if !self.can_make_roles() {
                     return lacks("permission denied to create role");
@@ -295,7 +326,17 @@ impl Checked<'_> {
             RoleOp::Rename(name, _) => self
                 .changes_role(name, &RoleOptions { create_db: Some(false), ..Default::default() }),
             RoleOp::SetForAll { .. } => lacks("must be superuser to alter settings globally"),
-            RoleOp::Set { name, .. } => self.changes_role(name, &RoleOptions::default()),
+            RoleOp::Set { name, .. } | RoleOp::SetInDatabase { role: Some(name), .. } => {
+                self.changes_role(name, &RoleOptions::default())
+            }
+            RoleOp::SetInDatabase { database, .. } => {
+                let owner = self.access.owner(self.catalog.database_named(database)?);
+                if self.access.has_rights_of(self.who, owner) {
+                    Ok(())
+                } else {
+                    Err(not_owner("database", database))
+                }
+            }
             RoleOp::Drop { names, .. } => {
                 let superuser = |name: &String| {
                     self.access.role_named(name).is_some_and(|role| role.can.superuser)
@@ -378,7 +419,14 @@ impl Checked<'_> {
             | Commented::Column(name, _)
             | Commented::Constraint(_, name) => self.owns(Sort::Table, name),
             Commented::Index(name) => self.owns_index(name),
-            Commented::Other(_) => Ok(()),
+            Commented::Other(_, None) => Ok(()),
+            Commented::Other(kind, Some(name)) => match kind.as_str() {
+                "role" => self
+                    .changes_role(name, &RoleOptions { login: Some(true), ..Default::default() }),
+                "database" => self.owns(Sort::Database, name),
+                "sequence" => self.owns(Sort::Sequence, name),
+                _ => self.owns(Sort::Type, name),
+            },
         }
     }
 }
@@ -398,9 +446,7 @@ impl DdlOp {
             Self::CreateTable { name, columns, foreign_keys, likes, partition_of, .. } => {
                 checked.creates(name)?;
                 columns.iter().try_for_each(|column| checked.uses(&column.ty))?;
-                for key in foreign_keys {
-                    checked.may(&key.parent, Rights::REFERENCES)?;
-                }
+                foreign_keys.iter().try_for_each(|key| checked.refers(key))?;
                 for like in likes {
                     checked.may(&like.source, Rights::SELECT)?;
                 }
@@ -412,9 +458,10 @@ impl DdlOp {
                 }
                 checked.creates(&new.name)
             }
-            Self::CreateSequence { name, .. } | Self::CreateType { name, .. } => {
-                checked.creates(name)
+            Self::CreateSequence { name, options, .. } => {
+                checked.creates(name).and(checked.owns_sequence_table(options))
             }
+            Self::CreateType { name, .. } => checked.creates(name),
             Self::DropTable { names, .. } | Self::DropView { names, .. } => {
                 checked.drops(Sort::Table, names)
             }
@@ -422,7 +469,7 @@ impl DdlOp {
                 // Other errors are reported when the truncation is applied.
                 let all = truncated(catalog, names, *cascade, &mut CatalogChange::default());
                 let all = all.unwrap_or_else(|_| names.clone());
-                all.iter().try_for_each(|name| checked.may(name, Rights::TRUNCATE))
+                all.iter().try_for_each(|name| checked.truncates(name, &all))
             }
             Self::CreateIndex(new) => checked.owns(Sort::Table, &new.table),
             Self::SetOptions { table, .. } => checked.owns(Sort::Table, table),
@@ -444,7 +491,9 @@ impl DdlOp {
             }
             Self::AlterType { name, .. } => checked.owns(Sort::Type, name),
             Self::DropType { names, .. } => checked.drops(Sort::Type, names),
-            Self::AlterSequence { name, .. } => checked.owns(Sort::Sequence, name),
+            Self::AlterSequence { name, options, .. } => {
+                checked.owns(Sort::Sequence, name).and(checked.owns_sequence_table(options))
+            }
             Self::DropSequence { names, .. } => checked.drops(Sort::Sequence, names),
             Self::Schema(op) => checked.schema(op),
             Self::Database(op) => checked.database(op),

@@ -12,7 +12,7 @@ use crate::codec;
 use crate::defs::ObjectId;
 use crate::hba::HBA;
 use crate::kv::WriteOp;
-use crate::roles::{Access, Attributes, FIRST, Membership, RoleDef};
+use crate::roles::{Access, Attributes, DatabaseSetting, FIRST, Membership, RoleDef};
 use crate::snapshot::CatalogSnapshot;
 
 /// The placeholder name for `CURRENT_USER`.
@@ -134,6 +134,17 @@ pub enum RoleOp {
         /// The new value; `None`: `RESET`
         value: Option<String>,
     },
+    /// `ALTER DATABASE … SET` and `ALTER ROLE … IN DATABASE … SET`
+    SetInDatabase {
+        /// The database's name.
+        database: String,
+        /// The role's name; `None`: all roles.
+        role: Option<String>,
+        /// Which setting; `None`: all.
+        setting: Option<String>,
+        /// The new value; `None`: `RESET`
+        value: Option<String>,
+    },
     /// `DROP ROLE`
     Drop {
         /// The roles' names.
@@ -160,6 +171,8 @@ impl RoleOp {
         match self {
             Self::Create { .. } => "CREATE ROLE",
             Self::Alter { .. } | Self::Rename(..) | Self::Set { .. } => "ALTER ROLE",
+            Self::SetInDatabase { role: Some(_), .. } => "ALTER ROLE",
+            Self::SetInDatabase { .. } => "ALTER DATABASE",
             Self::Drop { .. } => "DROP ROLE",
             Self::SetForAll { .. } => "ALTER SYSTEM",
             Self::Members { revoke: true, .. } => "REVOKE ROLE",
@@ -175,8 +188,19 @@ impl RoleOp {
             }
             Self::Alter { name, .. } | Self::Rename(name, _) | Self::Set { name, .. } => vec![name],
             Self::SetForAll { .. } => Vec::new(),
+            Self::SetInDatabase { role, .. } => role.iter_mut().collect(),
             Self::Drop { names, .. } => names.iter_mut().collect(),
             Self::Members { roles, members, .. } => roles.iter_mut().chain(members).collect(),
+        }
+    }
+
+    /// Whether the statement makes a role a member of a predefined one.
+    pub(super) fn joins_predefined(&self) -> bool {
+        match self {
+            Self::Create { member_of: roles, .. } | Self::Members { roles, .. } => {
+                roles.iter().any(|name| name.starts_with("pg_"))
+            }
+            _ => false,
         }
     }
 
@@ -235,6 +259,16 @@ impl RoleOp {
                 change.writes.push(codec::put_system(&system)?);
                 Ok(())
             }
+            Self::SetInDatabase { database, role, setting, value } => {
+                let role = role.as_ref().map(|name| access.expect_role(name)).transpose()?;
+                let role = role.map(|own| own.id);
+                let mut def = access.row_of(catalog.database_named(database)?);
+                let is_other = |own: &String| setting.as_ref().is_some_and(|name| name != own);
+                def.settings.retain(|own| own.role != role || is_other(&own.name));
+                let new = setting.clone().zip(value.clone());
+                def.settings.extend(new.map(|(name, value)| DatabaseSetting { role, name, value }));
+                codec::put_access(&def).map(|write| change.writes.push(write))
+            }
             Self::Drop { names, if_exists } => {
                 for name in names {
                     drop_role(catalog, name, (names, *if_exists), change)?;
@@ -258,7 +292,18 @@ impl RoleOp {
     }
 }
 
+fn refuse_predefined(role: &RoleDef) -> SqlResult<()> {
+    let reserved = |_| {
+        Err(SqlError::new(
+            SqlState::RESERVED_NAME,
+            format!("role name \"{}\" is reserved", role.name),
+        ))
+    };
+    crate::predefined::oid(role.id).map_or(Ok(()), reserved)
+}
+
 fn put(role: &RoleDef, change: &mut CatalogChange) -> SqlResult<()> {
+    refuse_predefined(role)?;
     change.writes.push(codec::put_role(role)?);
     Ok(())
 }
@@ -294,17 +339,7 @@ fn create(
         replication: false,
         bypass_rls: false,
     };
-    let mut role = RoleDef {
-        id,
-        name: name.to_owned(),
-        can,
-        sessions_max: None,
-        password: None,
-        valid_until_us: None,
-        member_of: Vec::new(),
-        defaults: Vec::new(),
-        settings: Vec::new(),
-    };
+    let mut role = RoleDef::new(id, name, can);
     options.apply(&mut role)?;
     for of in member_of {
         role.member_of.push(Membership { of: access.expect_role(of)?.id, admin: false });
@@ -361,6 +396,7 @@ fn drop_role(
         }
         Err(missing) => return Err(missing),
     };
+    refuse_predefined(role)?;
     if role.id == FIRST {
         let message = "the first role cannot be dropped";
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));

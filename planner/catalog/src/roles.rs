@@ -10,6 +10,7 @@ use quorate_types::error::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
 use crate::defs::{ColumnId, ObjectId};
+use crate::predefined;
 
 /// The id of the first role.
 pub const FIRST: ObjectId = ObjectId(0);
@@ -171,6 +172,20 @@ pub struct AccessDef {
     /// Rights on single columns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<(ColumnId, Vec<Grant>)>,
+    /// For a database: the settings that its sessions begin with.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<DatabaseSetting>,
+}
+
+/// What `ALTER DATABASE … SET` or `ALTER ROLE … IN DATABASE … SET` has set.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DatabaseSetting {
+    /// The role whose sessions it is for; `None` for those of all roles.
+    pub role: Option<ObjectId>,
+    /// The setting.
+    pub name: String,
+    /// The setting's value.
+    pub value: String,
 }
 
 /// A role's attributes.
@@ -243,6 +258,21 @@ pub struct RoleDef {
 }
 
 impl RoleDef {
+    /// A role without a password, memberships or settings.
+    pub fn new(id: ObjectId, name: &str, can: Attributes) -> Self {
+        let (member_of, defaults, settings) = Default::default();
+        Self {
+            id,
+            name: name.to_owned(),
+            can,
+            sessions_max: None,
+            password: None,
+            valid_until_us: None,
+            member_of,
+            defaults,
+            settings,
+        }
+    }
     /// `pg_roles.oid`
     pub fn oid(&self) -> u32 {
         role_oid(self.id)
@@ -252,7 +282,7 @@ impl RoleDef {
 /// `pg_roles.oid` of a role.
 pub fn role_oid(role: ObjectId) -> u32 {
     const FIRST_OID: u32 = 10;
-    if role == FIRST { FIRST_OID } else { role.oid() }
+    if role == FIRST { FIRST_OID } else { predefined::oid(role).unwrap_or(role.oid()) }
 }
 
 static BEGINNING: LazyLock<Arc<RoleDef>> = LazyLock::new(|| {
@@ -265,17 +295,7 @@ static BEGINNING: LazyLock<Arc<RoleDef>> = LazyLock::new(|| {
         replication: true,
         bypass_rls: true,
     };
-    Arc::new(RoleDef {
-        id: FIRST,
-        name: FIRST_NAME.to_owned(),
-        can,
-        sessions_max: None,
-        password: None,
-        valid_until_us: None,
-        member_of: Vec::new(),
-        defaults: Vec::new(),
-        settings: Vec::new(),
-    })
+    Arc::new(RoleDef::new(FIRST, FIRST_NAME, can))
 });
 
 /// What `ALTER SYSTEM` has set, by name: the rules for logins, and what sessions begin with.
@@ -309,6 +329,38 @@ impl Default for Access {
 }
 
 impl Access {
+    /// The row of an object, or the row that it would have.
+    pub fn row_of(&self, on: On) -> AccessDef {
+        let new = || AccessDef {
+            on,
+            owner: self.owner(on),
+            grants: None,
+            columns: Vec::new(),
+            settings: Vec::new(),
+        };
+        self.of(on).map_or_else(new, |def| AccessDef::clone(def))
+    }
+
+    /// The settings that a role's sessions in a database begin with. Later ones take precedence.
+    pub fn settings(&self, database: On, role: Option<ObjectId>) -> Vec<(&str, &str)> {
+        let in_database = |role: Option<ObjectId>| {
+            let all = self.of(database).into_iter().flat_map(|def| &def.settings);
+            all.filter(move |own| own.role == role).map(|own| (&own.name, &own.value))
+        };
+        let of_role = role
+            .and_then(|id| self.role(id))
+            .into_iter()
+            .flat_map(|own| &own.settings)
+            .map(|(name, to)| (name, to));
+        let all = self
+            .system
+            .0
+            .iter()
+            .chain(in_database(None))
+            .chain(of_role)
+            .chain(role.into_iter().flat_map(|id| in_database(Some(id))));
+        all.map(|(name, value)| (name.as_str(), value.as_str())).collect()
+    }
     /// Builds the access data from catalog rows.
     pub fn new(roles: Vec<RoleDef>, objects: Vec<AccessDef>) -> Self {
         let mut known = BTreeMap::from([(FIRST, BEGINNING.clone())]);
@@ -323,6 +375,11 @@ impl Access {
         self.roles.values()
     }
 
+    /// All roles, the predefined ones too.
+    pub fn all_roles(&self) -> impl Iterator<Item = &Arc<RoleDef>> {
+        self.roles().chain(&*predefined::ROLES)
+    }
+
     /// The recorded owners and privileges of all objects.
     pub fn objects(&self) -> impl Iterator<Item = &Arc<AccessDef>> {
         self.objects.values()
@@ -330,12 +387,15 @@ impl Access {
 
     /// A role.
     pub fn role(&self, id: ObjectId) -> Option<&Arc<RoleDef>> {
-        self.roles.get(&id)
+        self.roles.get(&id).or_else(|| predefined::ROLES.iter().find(|own| own.id == id))
     }
 
     /// A role by name.
     pub fn role_named(&self, name: &str) -> Option<&Arc<RoleDef>> {
-        self.role(*self.names.get(name)?)
+        self.names.get(name).map_or_else(
+            || predefined::ROLES.iter().find(|own| own.name == name),
+            |id| self.role(*id),
+        )
     }
 
     /// A role by name, or `42704`.
@@ -417,12 +477,13 @@ impl Access {
             return sort.all();
         }
         let (def, roles) = (self.of(on), self.with_memberships(who, true));
-        match def.and_then(|def| def.grants.as_ref()) {
+        let own = match def.and_then(|def| def.grants.as_ref()) {
             Some(grants) => granted(grants, &roles, |grant| grant.rights),
             None if roles.contains(&self.owner(on)) => sort.all(),
             None if matches!(on, On::Public(_)) => Rights::USAGE,
             None => sort.of_everybody(),
-        }
+        };
+        roles.iter().fold(own, |all, role| all.and(predefined::rights(*role, sort)))
     }
 
     /// What a role may grant on an object.
@@ -492,7 +553,13 @@ mod tests {
             options: Rights::default(),
         };
         let grants = vec![grant(Some(1), Rights::SELECT), grant(None, Rights::DELETE)];
-        let def = AccessDef { on, owner: ObjectId(4), grants: Some(grants), columns: vec![] };
+        let def = AccessDef {
+            on,
+            owner: ObjectId(4),
+            grants: Some(grants),
+            columns: vec![],
+            settings: vec![],
+        };
         let roles = vec![role(1, &[], true), role(2, &[1], true), role(3, &[1], false)];
         let access = Access::new(roles, vec![def]);
         let rights = |id| access.rights(ObjectId(id), on, Sort::Table);

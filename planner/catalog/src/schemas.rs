@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
 use crate::ddl::{changed, drop_table, short_name};
-use crate::defs::{ObjectId, SYSTEM_SCHEMAS, SchemaDef, SequenceDef, TableDef};
+use crate::defs::{ObjectId, SYSTEM_SCHEMAS, SchemaDef, SequenceDef, TableDef, ViewDef};
 use crate::kv::WriteOp;
 use crate::named::is_temporary;
 use crate::snapshot::CatalogSnapshot;
@@ -250,14 +250,12 @@ fn rename(
     };
     check_new(catalog, to)?;
     let own = |full: &str| parts(full).0 == name;
-    let relations = catalog.tables().map(|table| (table.id, &table.name));
-    let relations = relations.chain(catalog.views().map(|view| (view.id, &view.name)));
-    let inside: Vec<ObjectId> = relations.filter(|(_, name)| own(name)).map(|(id, _)| id).collect();
-    let bound = catalog.views().any(|view| own(&view.name))
-        || catalog.types().any(|def| own(&def.name))
-        || !views::reading(catalog, &inside).is_empty();
-    if bound {
-        return Err(SqlError::unsupported("renaming a schema that views or types are bound to"));
+    if catalog.types().any(|def| own(&def.name)) {
+        return Err(SqlError::unsupported("renaming a schema that has types"));
+    }
+    for view in catalog.views().filter(|view| own(&view.name)) {
+        let name = in_schema(to, local(&view.name));
+        change.writes.push(codec::put_view(&ViewDef { name, ..ViewDef::clone(view) })?);
     }
     let moved: Vec<&SequenceDef> = catalog.sequences().filter(|def| own(&def.name)).collect();
     for table in catalog.tables() {

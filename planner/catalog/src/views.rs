@@ -1,7 +1,7 @@
 //! Views, and tables that are made of a query.
 //!
-//! A view keeps its query as text, and which tables it reads with how many columns they had:
-//! columns added later are invisible to it, so `*` keeps its meaning. A materialized view is a
+//! A view keeps its query with its [references](crate::references), and how many columns its tables
+//! had: columns added later are invisible to it, so `*` keeps its meaning. A materialized view is a
 //! table that remembers its query.
 
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use quorate_types::full_name::sql_with_schema;
 use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
+use crate::codec;
 use crate::ddl::{self, changed, exists, missing, short_name};
 use crate::defs::{
     ColumnDef, ColumnId, IndexDef, IndexId, Materialized, ObjectId, Reads, TableDef, ViewDef,
@@ -20,9 +21,9 @@ use crate::defs::{
 use crate::kv::WriteOp;
 use crate::operations::NewColumn;
 use crate::options::OnCommit;
+use crate::references::Reference;
 use crate::snapshot::CatalogSnapshot;
 use crate::view_options::ViewOptions;
-use crate::{codec, renames};
 
 /// The query of a statement that makes something of it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -33,12 +34,19 @@ pub struct NewQuery {
     pub columns: Vec<(String, PgType)>,
     /// The relations that the query reads, determined when the statement is planned.
     pub reads: Reads,
+    /// What the query's names refer to, determined likewise.
+    pub references: Vec<Reference>,
 }
 
 impl NewQuery {
     /// A query that is not planned yet.
     pub fn of(sql: &str) -> Self {
-        Self { sql: sql.trim().to_owned(), columns: Vec::new(), reads: Vec::new() }
+        Self {
+            sql: sql.trim().to_owned(),
+            columns: Vec::new(),
+            reads: Vec::new(),
+            references: Vec::new(),
+        }
     }
 }
 
@@ -115,10 +123,10 @@ impl NewRelation {
             _ => {}
         }
         let (id, columns) = (ObjectId(ids()), self.columns()?);
-        let NewQuery { sql, reads, .. } = self.query.clone();
+        let NewQuery { sql, reads, references, .. } = self.query.clone();
         if self.kind == RelationKind::View {
             let columns = view_columns(&columns)?;
-            let mut view = ViewDef::of(id, name, columns, sql, reads);
+            let mut view = ViewDef { references, ..ViewDef::of(id, name, columns, sql, reads) };
             self.options.apply(&mut view, change);
             change.writes.push(codec::put_view(&view)?);
             return Ok(());
@@ -129,7 +137,7 @@ impl NewRelation {
         table.storage_since = now;
         if self.kind == RelationKind::Materialized {
             let populated = self.with_data;
-            table.materialized = Some(Materialized { sql, reads, populated });
+            table.materialized = Some(Materialized { sql, reads, references, populated });
         }
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);
@@ -157,8 +165,9 @@ impl NewRelation {
                 )));
             }
         }
-        let NewQuery { sql, reads, .. } = self.query.clone();
-        let mut view = ViewDef { columns, sql, reads, security_invoker: false, ..old.clone() };
+        let NewQuery { sql, reads, references, .. } = self.query.clone();
+        let mut view =
+            ViewDef { columns, sql, reads, references, security_invoker: false, ..old.clone() };
         self.options.apply(&mut view, change);
         change.writes.push(codec::put_view(&view)?);
         Ok(())
@@ -288,53 +297,6 @@ pub(super) fn drop(
         match catalog.table_by_id(id) {
             Some(table) => ddl::remove(catalog, table, change),
             None => change.writes.push(WriteOp::delete(codec::view_key(id))),
-        }
-    }
-    Ok(())
-}
-
-/// The queries of views that read a relation call it by its new name from now on, and its columns
-/// as they did.
-pub(super) fn follow_name(
-    catalog: &CatalogSnapshot,
-    (id, from, to): (ObjectId, &str, &str),
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    rewrite_readers(catalog, id, change, |sql, _| renames::of_relation(sql, from, to))
-}
-
-/// The views that read a relation go on seeing one of its `columns` under the old name.
-pub(super) fn follow_column(
-    catalog: &CatalogSnapshot,
-    (id, name, columns): (ObjectId, &str, &[ColumnDef]),
-    (from, to): (&str, &str),
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    rewrite_readers(catalog, id, change, |sql, reads| {
-        let limit = reads.iter().find(|(read, _)| *read == id).map_or(0, |(_, limit)| *limit);
-        let limit = limit + u32::from(catalog.view_by_id(id).is_some());
-        let known = columns.iter().filter(|column| !column.hidden && column.id.0 < limit);
-        let known: Vec<&str> = known.map(|column| column.name.as_str()).collect();
-        renames::of_column(sql, name, &known, (from, to))
-    })
-}
-
-fn rewrite_readers(
-    catalog: &CatalogSnapshot,
-    id: ObjectId,
-    change: &mut CatalogChange,
-    rewrite: impl Fn(&str, &Reads) -> SqlResult<String>,
-) -> SqlResult<()> {
-    for (reader, _) in reading(catalog, &[id]) {
-        if let Some(table) = catalog.table_by_id(reader) {
-            let mut table = TableDef::clone(table);
-            if let Some(own) = &mut table.materialized {
-                own.sql = rewrite(&own.sql, &own.reads)?;
-            }
-            changed(table, change)?;
-        } else if let Some(view) = catalog.view_by_id(reader) {
-            let sql = rewrite(&view.sql, &view.reads)?;
-            change.writes.push(codec::put_view(&ViewDef { sql, ..ViewDef::clone(view) })?);
         }
     }
     Ok(())

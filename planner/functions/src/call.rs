@@ -46,3 +46,9 @@ pub struct Call<'a> {
 
 /// Computes one row.
 pub type Evaluator = fn(&Call<'_>, &[Datum<'_>]) -> SqlResult<Datum<'static>>;
+
+/// The rows of one call.
+pub type Rows = Box<dyn Iterator<Item = SqlResult<Datum<'static>>> + Send + Sync>;
+
+/// Starts a call.
+pub type Generator = fn(&Call<'_>, &[Datum<'_>]) -> SqlResult<Rows>;

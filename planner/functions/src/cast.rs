@@ -467,3 +467,19 @@ fn fit_char(value: &str, limit: Option<u32>, explicit: bool) -> SqlResult<String
         limit => text::fit_char(value, limit),
     }
 }
+
+/// Whether a conversion leaves every value as it is.
+pub fn keeps_value(from: PgType, to: PgType) -> bool {
+    use PgType::{Array, Name, Numeric, Oid, RegClass, RegType, Text, Varchar};
+    match (from, to) {
+        (Text | Varchar(_) | Name, Text | Varchar(None)) => true,
+
+        (RegClass | RegType, Oid) => true,
+        (Numeric(Some((digits, scale))), Numeric(Some((more, same)))) => {
+            scale == same && digits <= more
+        }
+        (Numeric(_), _) => from == to,
+        (Array(own), Array(other)) if matches!(own.ty(), Numeric(_)) => own == other,
+        _ => from == to || from.without_modifier() == to,
+    }
+}

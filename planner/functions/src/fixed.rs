@@ -1,4 +1,4 @@
-//! Functions that return the same value for any arguments.
+//! Functions whose answer follows from what Quorate is: most ask about objects that it lacks.
 
 use quorate_types::keyenc::Datum;
 
@@ -7,17 +7,50 @@ use crate::registry::Registry;
 /// What `version()` and `server_version` report: the protocol and dialect are PostgreSQL 15's.
 pub const SERVER_VERSION: &str = "15.0";
 
+/// PostgreSQL's encodings, in the order of their numbers.
+const ENCODINGS: &str = "SQL_ASCII EUC_JP EUC_CN EUC_KR EUC_TW EUC_JIS_2004 UTF8 MULE_INTERNAL \
+    LATIN1 LATIN2 LATIN3 LATIN4 LATIN5 LATIN6 LATIN7 LATIN8 LATIN9 LATIN10 WIN1256 WIN1258 WIN866 \
+    WIN874 KOI8R WIN1251 WIN1252 ISO_8859_5 ISO_8859_6 ISO_8859_7 ISO_8859_8 WIN1250 WIN1253 \
+    WIN1254 WIN1255 WIN1257 KOI8U SJIS BIG5 GBK UHC GB18030 JOHAB SHIFT_JIS_2004";
+
+/// Other names of encodings, without punctuation.
+const ALIASES: &str = "UNICODE=UTF8 ISO88591=LATIN1 ISO88592=LATIN2 ISO88593=LATIN3 \
+    ISO88594=LATIN4 ISO88599=LATIN5 ISO885910=LATIN6 ISO885913=LATIN7 ISO885914=LATIN8 \
+    ISO885915=LATIN9 ISO885916=LATIN10 ABC=WIN1258 TCVN=WIN1258 TCVN5712=WIN1258 VSCII=WIN1258 \
+    ALT=WIN866 WIN=WIN1251 KOI8=KOI8R MSKANJI=SJIS SHIFTJIS=SJIS WIN932=SJIS WIN936=GBK \
+    WIN949=UHC WIN950=BIG5";
+
 pub(crate) fn define(all: &mut Registry) {
     let version = format!("PostgreSQL {SERVER_VERSION} (Quorate {})", env!("CARGO_PKG_VERSION"));
     all.constant("version() text", version.into());
     all.constant("pg_is_in_recovery() bool", Datum::Bool(false));
-    all.constant("inet_client_addr|inet_server_addr() inet", Datum::Null);
-    all.constant("inet_client_port|inet_server_port() int4", Datum::Null);
+
     all.constant("pg_trigger_depth() int4", Datum::Int(0));
-    all.constant("pg_my_temp_schema() oid", Datum::Int(0));
-    all.constant("acldefault(...) text[]", Datum::Null);
-    all.constant("pg_char_to_encoding(...) int4", Datum::Int(6));
-    all.constant("pg_encoding_to_char(...) name", String::from("UTF8").into());
+    all.add("pg_encoding_to_char(int4) name", |_, args| {
+        let name = usize::try_from(args[0].int()?)
+            .ok()
+            .and_then(|number| ENCODINGS.split_whitespace().nth(number));
+        Ok(name.unwrap_or_default().to_owned().into())
+    });
+    all.add("pg_char_to_encoding(text) int4", |_, args| {
+        let plain = |name: &str| name.replace(['_', '-'], "").to_ascii_uppercase();
+        let given = plain(crate::cast::string(&args[0])?).replace("WINDOWS", "WIN");
+        let mut aliases = ALIASES.split_whitespace().filter_map(|pair| pair.split_once('='));
+        let wanted = aliases.find(|(alias, _)| *alias == given).map_or(&*given, |(_, name)| name);
+        Ok(Datum::Int(
+            (0..)
+                .zip(ENCODINGS.split_whitespace())
+                .find(|(_, name)| plain(name) == wanted)
+                .map_or(-1, |(number, _)| number),
+        ))
+    });
+    all.add("oidvectortypes(oidvector) text", |call, args| {
+        let oids = crate::arrays::array(&args[0], call.types[0])?.items;
+        let name = |oid: &Datum<'_>| {
+            oid.int().map(|oid| crate::text::strings::format_type(oid as u32, None))
+        };
+        Ok(oids.iter().map(name).collect::<Result<Vec<_>, _>>()?.join(", ").into())
+    });
     all.constant("pg_tablespace_location(...) text", String::new().into());
     // Tools ask about kinds of objects that Quorate lacks. All of them are permitted and visible.
     all.constant(
@@ -28,17 +61,14 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_operator_is_visible|pg_opfamily_is_visible(...) bool",
             "pg_statistics_obj_is_visible|pg_ts_config_is_visible(...) bool",
             "pg_ts_dict_is_visible|pg_ts_parser_is_visible(...) bool",
-            "pg_ts_template_is_visible|pg_type_is_visible(...) bool",
+            "pg_ts_template_is_visible(...) bool",
             "pg_relation_is_publishable|pg_function_is_visible(...) bool",
             "pg_collation_is_visible|pg_opclass_is_visible(...) bool",
         ],
         Datum::Bool(true),
     );
     all.constant(
-        [
-            "pg_is_other_temp_schema|pg_is_wal_replay_paused|pg_jit_available(...) bool",
-            "row_security_active(...) bool",
-        ],
+        ["pg_is_wal_replay_paused|pg_jit_available(...) bool", "row_security_active(...) bool"],
         Datum::Bool(false),
     );
     all.constant(
@@ -46,16 +76,9 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_collation_actual_version|pg_database_collation_actual_version(...) text",
             "pg_get_function_arg_default|pg_get_function_identity_arguments(...) text",
             "pg_get_function_sqlbody|pg_get_functiondef|pg_get_ruledef(...) text",
+            "pg_get_triggerdef|pg_get_statisticsobjdef_expressions(...) text",
             "pg_get_statisticsobjdef|shobj_description|pg_get_function_result(...) text",
             "pg_get_function_arguments|pg_get_statisticsobjdef_columns(...) text",
-        ],
-        Datum::Null,
-    );
-    // The planner does not know how large a table is.
-    all.constant(
-        [
-            "pg_table_size|pg_relation_size|pg_total_relation_size|pg_indexes_size(...) int8",
-            "pg_database_size(...) int8",
         ],
         Datum::Null,
     );

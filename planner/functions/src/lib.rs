@@ -4,7 +4,7 @@
 //! * [`resolve`]: which record a call means, by PostgreSQL's rules; [`cast`]: conversions.
 //! * [`call`]: what the code of a function receives.
 //! * [`session`], [`advisory`]: functions that the executor computes; [`fixed`]: constants.
-//! * [`aggregates`]: the names of aggregates and window functions, whose code works on batches.
+//! * [`aggregates`]: accumulators; [`sets`]: functions that return rows.
 //! * The other modules hold the code, by subject.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
@@ -26,6 +26,7 @@ pub mod registry;
 pub mod resolve;
 mod search;
 pub mod session;
+pub mod sets;
 pub mod text;
 pub mod time;
 
@@ -63,6 +64,8 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     search::vectors::define,
     text::collations::define,
     time::of_day::define,
+    text::like::define,
+    sets::define,
 ];
 
 #[cfg(test)]

@@ -104,7 +104,7 @@ pub fn overflow(ty: PgType) -> SqlError {
     }
 }
 
-fn arithmetic(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+pub(crate) fn arithmetic(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
     let op = call.name;
     if call.ret == PgType::Jsonb {
         return crate::json::delete(call, v);

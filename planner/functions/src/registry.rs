@@ -60,6 +60,8 @@ pub type Rule = fn(&'static str, &[Arg]) -> SqlResult<Option<Resolved>>;
 pub enum Code {
     /// This code, for each row.
     Row(Evaluator),
+    /// This code, which returns any number of rows.
+    Set(crate::call::Generator),
     /// An expression that the planner puts in place of the call: `coalesce` becomes a `CASE`.
     Expanded,
     /// The executor, which has the session: `nextval`, `set_config`.

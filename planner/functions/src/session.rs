@@ -1,5 +1,5 @@
 //! Functions that read or change the session. They are evaluated where the plan is executed
-//! (`quorate_batch::exec`).
+//! (`quorate_planner::session`).
 
 use quorate_types::PgType;
 
@@ -9,6 +9,8 @@ use crate::registry::{Code, Registry};
 
 /// Reads a setting.
 pub const CURRENT_SETTING: &str = "current_setting";
+/// Reads a setting in a statement that changes settings.
+pub const CHANGED_SETTING: &str = "pg_changed_setting";
 /// Returns the client's encoding.
 pub const CLIENT_ENCODING: &str = "pg_client_encoding";
 /// Changes a setting.
@@ -22,6 +24,8 @@ pub const TYPE_OID: &str = "pg_type_oid";
 
 /// Returns the next value of a sequence.
 pub const NEXTVAL: &str = "nextval";
+/// Returns the next value of an identity column's sequence, for which no privilege is needed.
+pub const NEXT_IDENTITY: &str = "pg_next_identity";
 /// Returns this session's last value of a sequence.
 pub const CURRVAL: &str = "currval";
 /// Returns this session's last value of any sequence.
@@ -58,6 +62,8 @@ pub const VIEW: &str = "pg_get_viewdef";
 pub const PARTITION_KEY: &str = "pg_get_partkeydef";
 /// Returns the condition that a partition's rows satisfy.
 pub const PARTITION: &str = "pg_get_partition_constraintdef";
+/// Returns an array of a partition and the tables above it.
+pub const ANCESTORS: &str = "pg_rows_of_pg_partition_ancestors";
 /// The sequence of a column.
 pub const SERIAL: &str = "pg_get_serial_sequence";
 /// Returns the comment on an object.
@@ -75,6 +81,26 @@ pub const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
 
 /// Sends a notification to a channel's listeners.
 pub const NOTIFY: &str = "pg_notify";
+
+/// Returns the time of the call.
+pub const CLOCK: &str = "clock_timestamp";
+/// Returns the size of a database.
+pub const DATABASE_SIZE: &str = "pg_database_size";
+/// Functions that return the size of a relation or of its indexes.
+pub const RELATION_SIZES: [&str; 4] =
+    ["pg_table_size", "pg_relation_size", "pg_total_relation_size", "pg_indexes_size"];
+
+/// Whether a type is found without its schema.
+pub const TYPE_IS_VISIBLE: &str = "pg_type_is_visible";
+/// Returns the oid of the session's temporary schema, or 0.
+pub const TEMPORARY_SCHEMA: &str = "pg_my_temp_schema";
+/// Whether a schema is the temporary one of another session.
+pub const IS_OTHER_TEMPORARY: &str = "pg_is_other_temp_schema";
+
+/// Returns the privileges that a new object of some kind and owner has.
+pub const DEFAULT_RIGHTS: &str = "acldefault";
+/// Whether the role has any privilege on a relation, or on a column if one is named.
+pub const IS_ACCESSIBLE: &str = "pg_is_accessible";
 
 /// Returns the name of a role.
 pub const USER_BY_ID: &str = "pg_get_userbyid";
@@ -113,6 +139,7 @@ pub const OF_RELATIONS: &[&str] = &[
     SERIAL,
     COMMENT,
     COLUMN_COMMENT,
+    ANCESTORS,
 ];
 
 /// The types of a call; `None` if there is no such function with these arguments.
@@ -129,8 +156,9 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (_, 0) if advisory == Some(Function::UnlockAll) => vec![],
         (_, 1) if advisory.is_some() => vec![Int8],
         (_, 2) if advisory.is_some() => vec![Int4, Int4],
-        (CURRENT_SETTING | TO_REGTYPE, 1) => vec![Text],
-        (CURRENT_SETTING, 2) => vec![Text, Bool],
+        (CURRENT_SETTING | CHANGED_SETTING | TO_REGTYPE, 1) => vec![Text],
+        (VIEW, 2) if args[1].ty.is_integer() => vec![Oid, Int4],
+        (CURRENT_SETTING | CHANGED_SETTING, 2) => vec![Text, Bool],
         (SET_CONFIG, 3) => vec![Text, Text, Bool],
         (RELATION_OID | TO_REGCLASS, 1) => vec![Text],
         (SERIAL | OBJECT_OID, 2) => vec![Text, Text],
@@ -158,7 +186,14 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
             args.iter().map(named).collect()
         }
         (LASTVAL, 0) => vec![],
-        (NEXTVAL | CURRVAL, 1) => vec![of],
+        (CLOCK | TEMPORARY_SCHEMA, 0) => vec![],
+        (name, 0) if name.starts_with("inet_") => vec![],
+        (DATABASE_SIZE, 1) => vec![if args[0].ty.is_integer() { Oid } else { of }],
+        (name, 1) if RELATION_SIZES.contains(&name) => vec![Oid],
+        ("pg_relation_size" | IS_ACCESSIBLE, 2) => vec![Oid, Text],
+        (TYPE_IS_VISIBLE | IS_OTHER_TEMPORARY, 1) => vec![Oid],
+        (DEFAULT_RIGHTS, 2) => vec![PgType::Byte, Oid],
+        (NEXTVAL | NEXT_IDENTITY | CURRVAL, 1) => vec![of],
         (SEQUENCE_PLACE, 2) => vec![of, Bool],
         (SETVAL, 2) => vec![of, Int8],
         (SETVAL, 3) => vec![of, Int8, Bool],
@@ -167,7 +202,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
     let fits = |(arg, wanted): (&Arg, &PgType)| {
         arg.ty == *wanted
             || arg.ty == Unknown
-            || (*wanted == Text && arg.ty.is_string())
+            || (matches!(*wanted, Text | PgType::Byte) && arg.ty.is_string())
             || (*wanted == Int8 && arg.ty.is_integer())
             || (*wanted == Int4 && arg.ty == PgType::Int2)
             || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid()))
@@ -183,7 +218,17 @@ fn result_type(name: &str) -> PgType {
         _ if advisory.is_some_and(Function::answers) => Bool,
         _ if advisory.is_some() || name == NOTIFY || name == RESET_STATEMENTS => PgType::Void,
         TO_REGTYPE => PgType::by_name("regtype").unwrap_or(PgType::Oid),
-        NEXTVAL | CURRVAL | LASTVAL | SETVAL | SEQUENCE_PLACE => Int8,
+        NEXTVAL | NEXT_IDENTITY | CURRVAL | LASTVAL | SETVAL | SEQUENCE_PLACE | DATABASE_SIZE => {
+            Int8
+        }
+        name if RELATION_SIZES.contains(&name) => Int8,
+        CLOCK => PgType::TimestampTz,
+        ANCESTORS => PgType::Array(quorate_types::Element::RegClass),
+        "inet_client_addr" | "inet_server_addr" => PgType::Simple(quorate_types::Simple::Inet),
+        "inet_client_port" | "inet_server_port" => PgType::Int4,
+        DEFAULT_RIGHTS => PgType::Array(quorate_types::Element::Text),
+        TEMPORARY_SCHEMA => Oid,
+        TYPE_IS_VISIBLE | IS_OTHER_TEMPORARY | IS_ACCESSIBLE => Bool,
         RELATION_OID | TO_REGCLASS => PgType::RegClass,
         OBJECT_OID | TYPE_OID => Oid,
         IS_VISIBLE | CANCEL | TERMINATE => Bool,
@@ -225,29 +270,35 @@ pub enum SessionValue {
 pub(crate) fn define(all: &mut Registry) {
     all.of_session(
         [
-            "pg_notify|pg_stat_statements_reset|pg_cancel_backend volatile",
+            "pg_stat_statements_reset|pg_cancel_backend volatile",
             "pg_terminate_backend|nextval|currval|lastval|setval|pg_sequence_place volatile",
             "pg_advisory_lock|pg_advisory_lock_shared|pg_advisory_xact_lock volatile",
             "pg_advisory_xact_lock_shared|pg_try_advisory_lock volatile",
             "pg_try_advisory_lock_shared|pg_try_advisory_xact_lock volatile",
             "pg_try_advisory_xact_lock_shared|pg_advisory_unlock volatile",
             "pg_advisory_unlock_shared|pg_advisory_unlock_all|pg_sleep|pg_sleep_for volatile",
-            "pg_sleep_until volatile",
+            "pg_sleep_until|pg_next_identity|clock_timestamp|pg_database_size volatile",
+            "pg_table_size|pg_relation_size|pg_total_relation_size|pg_indexes_size volatile",
+            "inet_client_addr|inet_client_port|inet_server_addr|inet_server_port stable",
+            "pg_type_is_visible|pg_my_temp_schema|pg_is_other_temp_schema stable",
+            "acldefault|pg_is_accessible|pg_rows_of_pg_partition_ancestors stable",
+            "pg_changed_setting volatile",
             "pg_get_userbyid|pg_has_role|has_table_privilege|has_schema_privilege stable",
             "has_database_privilege|has_sequence_privilege|has_type_privilege stable",
             "has_column_privilege|has_any_column_privilege|pg_object_oid stable",
-            "pg_qualified_expr|pg_qualified_type|pg_object_name|pg_relation_name stable",
+            "pg_qualified_expr|pg_object_name|pg_relation_name stable",
             "pg_relation_oid|to_regclass|pg_table_is_visible|pg_get_indexdef stable",
             "pg_get_constraintdef|pg_get_viewdef|pg_get_partkeydef stable",
             "pg_get_partition_constraintdef|pg_get_serial_sequence|obj_description stable",
             "col_description|pg_type_oid|pg_client_encoding|current_setting|to_regtype stable",
-            "set_config volatile nonstrict",
+            "set_config|pg_notify volatile nonstrict",
+            "pg_qualified_type stable nonstrict",
         ],
         |name, args| Ok(types(name, args)),
     );
     for (signature, value) in [
         ("now|current_timestamp|transaction_timestamp() timestamptz", SessionValue::TxnTime),
-        ("statement_timestamp|clock_timestamp() timestamptz", SessionValue::StatementTime),
+        ("statement_timestamp() timestamptz", SessionValue::StatementTime),
         ("pg_postmaster_start_time|pg_conf_load_time() timestamptz", SessionValue::NodeStart),
         ("current_date() date", SessionValue::CurrentDate),
         ("localtimestamp() timestamp", SessionValue::LocalTimestamp),

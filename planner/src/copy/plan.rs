@@ -2,21 +2,19 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::RecordBatch;
-use quorate_batch::guard::guarded;
 use quorate_bind::copy::options::CopyOptions;
 use quorate_bind::copy::{Copy, Of};
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::kv::Span;
-use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef, with_types_of};
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_rows::guard::guarded;
+use quorate_rows::write::Unsettled;
+use quorate_rows::{Executable, RowBuffer, Run};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{FormatSettings, PgType, full_name, style};
 
 use super::rows::RowMaker;
-use crate::dml::foreign::Touched;
-use crate::dml::plan::copied_rows;
-use crate::dml::run::{DmlContext, write_rows};
-use crate::dml::{DmlKind, DmlPlan};
+
 use crate::plan::{Planner, Settings};
 
 /// The query whose rows a `COPY TO` writes.
@@ -51,8 +49,7 @@ pub fn query_of(copy: &Copy, catalog: &CatalogSnapshot) -> SqlResult<String> {
 /// A planned `COPY FROM`.
 pub struct CopyIn {
     table: Arc<TableDef>,
-    /// The insert plan of the table, or one for each of its partitions.
-    plans: Vec<DmlPlan>,
+    insert: Arc<Executable>,
     columns: Vec<(String, PgType)>,
     options: CopyOptions,
 }
@@ -71,60 +68,31 @@ impl Planner {
         let Of::Table(name, columns) = &copy.of else {
             return Err(SqlError::syntax("COPY FROM reads into a table"));
         };
-        let plan = |name: &str, condition: Option<&str>| {
-            let plan = || {
-                let mut build = self.build(catalog);
-                build.fills = settings.fills;
-                copied_rows(&mut build, name, columns, condition)
-            };
-            let plan = || guarded(|| with_types_of(catalog, plan)).and_then(|planned| planned);
-            style::with(settings.style, plan)
+        let table = catalog.expect_table(name)?;
+        let plan = || {
+            let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
+            let (bound, columns) = binder.copy_from(table, columns, copy.condition.as_deref())?;
+            Ok::<_, SqlError>((
+                Executable::new(self.planning(catalog, settings).plan(bound)?)?,
+                columns,
+            ))
         };
-        let table = catalog.table(name).filter(|table| table.partitioning.is_some());
-        let planned = match table {
-            Some(table) => {
-                if copy.condition.is_some() {
-                    return Err(SqlError::unsupported("COPY … WHERE into a partitioned table"));
-                }
-                let all = catalog.with_partitions(table);
-                let leaves = all.iter().filter(|table| table.partitioning.is_none());
-                let plans = leaves.map(|leaf| {
-                    let condition = catalog.partition_condition(leaf).unwrap_or_default();
-                    plan(&leaf.name, Some(&condition)).map_err(|error| match error.sqlstate {
-                        SqlState::UNDEFINED_COLUMN if !columns.is_empty() => SqlError::unsupported(
-                            "COPY into a partitioned table without its partition key",
-                        ),
-                        _ => error,
-                    })
-                });
-                plans.collect::<SqlResult<Vec<_>>>()?
-            }
-            None => vec![plan(name, copy.condition.as_deref())?],
-        };
-        let Some((first, places)) = planned.first() else {
-            return Err(no_partition(name));
-        };
-        let own = places.iter().map(|place| &first.table.columns[*place]);
-        let own = own.map(|column| (column.name.clone(), column.ty.without_modifier()));
-        Ok(CopyIn {
-            columns: own.collect(),
-            table: table.unwrap_or(&first.table).clone(),
-            plans: planned.into_iter().map(|(plan, _)| plan).collect(),
-            options: copy.options.clone(),
-        })
+        let (insert, columns) = style::with(settings.style, || guarded(plan))??;
+        let columns =
+            columns.into_iter().map(|column| (column.name, column.ty.without_modifier())).collect();
+        Ok(CopyIn { table: Arc::clone(table), insert, columns, options: copy.options.clone() })
     }
 }
 
 impl CopyIn {
     /// The table.
     pub fn table(&self) -> ObjectId {
-        debug_assert!(self.plans.iter().all(|own| own.kind == DmlKind::Insert), "rows are added");
         self.table.id
     }
 
     /// The tables that store the rows: the target table, or its partitions.
     pub fn tables(&self) -> impl Iterator<Item = ObjectId> {
-        self.plans.iter().map(|plan| plan.table.id)
+        self.insert.planned().writing().flat_map(|modify| &modify.leaves).map(|leaf| leaf.def.id)
     }
 
     /// The keys of the table's rows and indexes.
@@ -166,43 +134,18 @@ impl CopyIn {
         RowMaker::new(&self.table.name, self.columns.clone(), &self.options, style)
     }
 
-    /// Writes rows and returns their number. Foreign keys are checked when all rows are written.
+    /// Writes rows and returns their number. The caller settles `unsettled` after its last rows.
     ///
     /// # Errors
     /// A constraint is violated.
     pub async fn write(
         &self,
-        rows: RecordBatch,
-        context: &DmlContext,
-        touched: &mut Vec<Touched>,
+        rows: RowBuffer,
+        run: Run,
+        unsettled: &mut Unsettled,
     ) -> SqlResult<usize> {
-        touched.resize_with(self.plans.len(), Touched::default);
-        let (given, mut written) = (rows.num_rows(), 0);
-        for (plan, touched) in self.plans.iter().zip(touched) {
-            let (count, new) = write_rows(plan, context, vec![rows.clone()]).await?;
-            touched.add(new);
-            written += count;
-        }
-        if self.table.partitioning.is_some() && written < given {
-            return Err(no_partition(&self.table.name));
-        }
-        Ok(written)
+        let (count, more) = self.insert.insert(run, rows).await?;
+        unsettled.add(more);
+        Ok(usize::try_from(count).unwrap_or(usize::MAX))
     }
-
-    /// Checks the foreign keys of all written rows.
-    ///
-    /// # Errors
-    /// `23503`
-    pub async fn finish(&self, context: &DmlContext, touched: Vec<Touched>) -> SqlResult<()> {
-        for (plan, touched) in self.plans.iter().zip(touched) {
-            touched.settle(plan, context).await?;
-        }
-        Ok(())
-    }
-}
-
-fn no_partition(table: &str) -> SqlError {
-    let table = full_name::local(table);
-    let message = format!("no partition of relation \"{table}\" found for row");
-    SqlError::new(SqlState::CHECK_VIOLATION, message).on_table(table)
 }

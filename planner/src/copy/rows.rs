@@ -1,13 +1,8 @@
 //! Fields of a file to rows of a table.
 
-use std::sync::Arc;
-
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
-use quorate_batch::error::OrSql as _;
-use quorate_batch::scalar::{Scalar as _, parse_value};
 use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
-use quorate_types::column::ColumnBuilder;
+use quorate_rows::RowBuffer;
+use quorate_types::cell::parse_value;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::{Format, FormatSettings, PgType, style};
@@ -35,19 +30,13 @@ pub struct RowMaker {
     options: CopyOptions,
     style: FormatSettings,
     source: Source,
-    schema: SchemaRef,
-    builders: Vec<ColumnBuilder>,
-    rows: usize,
+    rows: RowBuffer,
     bytes: usize,
     /// The range of lines that this batch's rows come from.
     lines: (u64, u64),
     names_checked: bool,
     /// Rows that were left out.
     pub skipped: u64,
-}
-
-fn builders(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnBuilder>> {
-    columns.iter().map(|(_, ty)| ColumnBuilder::new(*ty, ROWS_MAX)).collect()
 }
 
 impl RowMaker {
@@ -65,16 +54,15 @@ impl RowMaker {
             FileFormat::Binary => Source::Binary(BinaryRecords::default(), 0),
             _ => Source::Text(Box::new(Records::new(options))),
         };
-        let fields: Vec<_> = columns.iter().map(|(name, ty)| ty.field(name, true)).collect();
+
         Ok(Self {
             table: table.to_owned(),
-            builders: builders(&columns)?,
+
             columns,
             options: options.clone(),
             style,
             source,
-            schema: Arc::new(Schema::new(fields)),
-            rows: 0,
+            rows: RowBuffer::default(),
             bytes: 0,
             lines: (0, 0),
             names_checked: options.header != Header::Match,
@@ -100,7 +88,7 @@ impl RowMaker {
     ///
     /// # Errors
     /// What is wrong with a line, which the context names.
-    pub fn next(&mut self, last: bool) -> SqlResult<Option<RecordBatch>> {
+    pub fn next(&mut self, last: bool) -> SqlResult<Option<RowBuffer>> {
         loop {
             let (found, line) = match &mut self.source {
                 Source::Text(records) => {
@@ -117,15 +105,15 @@ impl RowMaker {
                 if let Source::Binary(_, line) = &mut self.source {
                     *line -= 1;
                 }
-                return if last && self.rows > 0 { self.finish().map(Some) } else { Ok(None) };
+                return Ok((last && !self.rows.is_empty()).then(|| self.finish()));
             };
             if !std::mem::replace(&mut self.names_checked, true) {
                 self.check_names(&fields).map_err(|e| e.in_context(self.context(line, None)))?;
                 continue;
             }
             self.add(fields, line)?;
-            if self.rows >= ROWS_MAX || self.bytes >= BATCH_BYTES {
-                return self.finish().map(Some);
+            if self.rows.len() >= ROWS_MAX || self.bytes >= BATCH_BYTES {
+                return Ok(Some(self.finish()));
             }
         }
     }
@@ -194,23 +182,16 @@ impl RowMaker {
             }
             values => values?,
         };
-        for (value, builder) in values.iter().zip(&mut self.builders) {
-            builder.append(&Datum::of_scalar(value)?)?;
-        }
-        if self.rows == 0 {
+        if self.rows.is_empty() {
             self.lines.0 = line;
         }
         self.lines.1 = line;
-        self.rows += 1;
+        self.rows.push(values);
         self.bytes += fields.bytes();
         Ok(())
     }
 
-    fn values(
-        &self,
-        fields: &Fields,
-        line: u64,
-    ) -> SqlResult<Vec<datafusion::common::ScalarValue>> {
+    fn values(&self, fields: &Fields, line: u64) -> SqlResult<Vec<Datum<'static>>> {
         let value = |(i, (name, ty)): (usize, &(String, PgType))| {
             let (bytes, shown, format) = match fields {
                 Fields::Text(fields) => {
@@ -227,7 +208,7 @@ impl RowMaker {
             };
             let parsed = match bytes {
                 Some(bytes) => parse_value(bytes, *ty, format),
-                None => datafusion::common::ScalarValue::try_from(&ty.arrow()).or_sql(),
+                None => Ok(Datum::Null),
             };
             parsed.map_err(|mut error| {
                 if ty.is_number() && shown.is_some_and(is_local_number) {
@@ -240,10 +221,9 @@ impl RowMaker {
         self.columns.iter().enumerate().map(value).collect()
     }
 
-    fn finish(&mut self) -> SqlResult<RecordBatch> {
-        let arrays = self.builders.iter_mut().map(ColumnBuilder::finish).collect();
-        (self.rows, self.bytes) = (0, 0);
-        Ok(RecordBatch::try_new(Arc::clone(&self.schema), arrays)?)
+    fn finish(&mut self) -> RowBuffer {
+        self.bytes = 0;
+        std::mem::take(&mut self.rows)
     }
 }
 

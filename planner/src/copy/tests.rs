@@ -150,22 +150,21 @@ proptest! {
         csv in any::<bool>(),
         piece in 1usize..40,
     ) {
-        use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+        use quorate_types::keyenc::Datum;
         use quorate_types::PgType::Text;
         let mut given = Unsettled::default();
         if csv {
             given.take("format", Given::Text("csv".into())).expect("a format");
         }
         let options = given.settle(true).expect("options");
-        let column = |i: usize| -> ArrayRef {
-            std::sync::Arc::new(rows.iter().map(|row| row[i].clone()).collect::<StringArray>())
-        };
-        let batch = RecordBatch::try_from_iter([("a", column(0)), ("b", column(1))]).expect("rows");
+
         let columns = vec![("a".to_owned(), Text), ("b".to_owned(), Text)];
         let mut writer = super::write::RowWriter::new(&options, columns);
         let mut file = Vec::new();
-        for row in 0..rows.len() {
-            writer.row(&batch, row, &mut file).expect("written");
+        for row in &rows {
+            let values = row.iter().map(|own| own.clone().map_or(Datum::Null, Datum::from));
+            let values: Vec<_> = values.collect();
+            writer.row(values.iter(), &mut file).expect("written");
         }
         prop_assert_eq!(read(&file, &options, piece).expect("read"), rows);
     }

@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
-use datafusion::arrow::array::{Array as _, RecordBatch};
-use datafusion::arrow::datatypes::DataType;
 use quorate_bind::copy::options::{CopyOptions, FileFormat, Header};
 use quorate_types::encodings::TextEncoding;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
 use quorate_types::{Format, PgType, encode_cell};
 
 use super::binary::SIGNATURE;
@@ -69,7 +68,11 @@ impl RowWriter {
     ///
     /// # Errors
     /// A value that cannot be written.
-    pub fn row(&mut self, batch: &RecordBatch, row: usize, out: &mut Vec<u8>) -> SqlResult<()> {
+    pub fn row<'v>(
+        &mut self,
+        values: impl Iterator<Item = &'v Datum<'static>>,
+        out: &mut Vec<u8>,
+    ) -> SqlResult<()> {
         let binary = self.options.format == FileFormat::Binary;
         let format = if binary { Format::Binary } else { Format::Text };
         if binary {
@@ -77,12 +80,11 @@ impl RowWriter {
             out.extend_from_slice(&count.to_be_bytes());
         }
         let mut cell = std::mem::take(&mut self.cell);
-        for (i, array) in batch.columns().iter().enumerate() {
-            let (name, ty) = &self.columns[i];
-            let is_null = array.is_null(row) || *array.data_type() == DataType::Null;
+        for (i, (value, (name, ty))) in values.zip(&self.columns).enumerate() {
+            let is_null = value.is_null();
             cell.clear();
             if !is_null {
-                encode_cell(array.as_ref(), row, *ty, format, &mut cell)?;
+                encode_cell(value, *ty, format, &mut cell)?;
             }
             if binary {
                 let length = i32::try_from(cell.len()).unwrap_or(i32::MAX);

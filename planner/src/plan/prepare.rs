@@ -1,28 +1,25 @@
 //! Preparing statements, with the cache in front.
 
-use std::ops::ControlFlow;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use quorate_batch::guard::guarded;
-use quorate_batch::statistics::Statistics;
-use quorate_bind::{Statement, StatementKind};
+use quorate_batch::DataFusion;
+use quorate_bind::{Purpose, Statement, StatementKind};
 use quorate_catalog::named::{Path, public_alone, with_names_of};
 use quorate_catalog::{CatalogSnapshot, DdlOp};
-use quorate_functions::advisory::Function;
+use quorate_rows::guard::guarded;
+use quorate_rows::plan::Planning;
+use quorate_rows::statistics::Statistics;
+use quorate_rows::{Engine, Executable, Placement};
 use quorate_syntax::fingerprint::Literal;
-use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::text::to_text;
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
 
-use super::around::Around;
-use super::build::{Build, Scope};
-use super::engine::Engine;
-use super::with::{self, With};
-use super::{Body, Prepared, current, explain, locks, merge, partitions, privileges};
+use super::Prepared;
+use super::explain::Explain;
 use crate::cache::{CacheStats, PlanCache};
-use crate::dml;
-use crate::parse::{Parsed, Trees as _, search_path};
+use crate::ddl::{self, Build};
 
 /// Settings of a session that change what a statement means.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -40,6 +37,18 @@ pub struct Settings {
     pub fills: bool,
     /// Whether the statement is the query of a cursor.
     pub cursor: bool,
+    /// Which executor runs what both can run.
+    pub placement: Placement,
+}
+
+impl Settings {
+    pub(crate) fn build<'a>(&'a self, catalog: &'a Arc<CatalogSnapshot>) -> Build<'a> {
+        Build { catalog, path: &self.path, database: &self.database }
+    }
+
+    pub(crate) fn purpose(&self) -> Purpose {
+        Purpose { past: self.past, fills: self.fills, cursor: self.cursor }
+    }
 }
 
 impl Default for Settings {
@@ -51,6 +60,7 @@ impl Default for Settings {
             past: false,
             fills: false,
             cursor: false,
+            placement: Placement::BySize,
         }
     }
 }
@@ -82,26 +92,16 @@ struct CacheKey {
 /// Plans statements and keeps the plans.
 #[derive(Debug)]
 pub struct Planner {
-    engine: Arc<Engine>,
+    engine: Arc<dyn Engine>,
     cache: PlanCache<CacheKey, Prepared>,
     statistics: Statistics,
-}
-
-static SHARED: LazyLock<Arc<Engine>> =
-    LazyLock::new(|| Engine::new().expect("DataFusion takes our functions and options"));
-
-impl Engine {
-    /// The engine of this process: DataFusion's set-up holds nothing of any session.
-    pub fn shared() -> &'static Arc<Engine> {
-        &SHARED
-    }
 }
 
 impl Planner {
     /// A planner with an empty cache.
     pub fn new(config: PlannerConfig) -> Self {
         Self {
-            engine: Arc::clone(Engine::shared()),
+            engine: Arc::new(DataFusion),
             cache: PlanCache::new(config.cached_statements_max),
             statistics: Statistics::default(),
         }
@@ -145,13 +145,21 @@ impl Planner {
             return Err(SqlError::internal("a statement without a plan"));
         }
         let plan = || self.prepare_plan(statement, catalog, settings, params);
-        let plan = || with_names_of(catalog, &settings.path, plan);
+
         style::with(settings.style, plan).map_err(|error| statement.located(error))
     }
 
-    /// The planning of what is of no session.
-    pub(crate) fn build<'a>(&'a self, catalog: &'a Arc<CatalogSnapshot>) -> Build<'a> {
-        Build::new(&self.engine, catalog, "")
+    pub(crate) fn planning<'a>(
+        &'a self,
+        catalog: &'a CatalogSnapshot,
+        settings: &Settings,
+    ) -> Planning<'a> {
+        Planning {
+            catalog,
+            statistics: Some(&self.statistics),
+            engine: Some(&self.engine),
+            placement: settings.placement,
+        }
     }
 
     /// Settles what DDL leaves to planning: defaults are values of their columns, conditions are
@@ -166,8 +174,7 @@ impl Planner {
         catalog: &Arc<CatalogSnapshot>,
         settings: &Settings,
     ) -> SqlResult<DdlOp> {
-        let mut build = Build::new(&self.engine, catalog, &settings.database);
-        let settle = || super::ddl::settle(op, &settings.path, &mut build);
+        let settle = || guarded(|| ddl::settle(op, &settings.build(catalog))).flatten();
         style::with(settings.style, || with_names_of(catalog, &settings.path, settle))
     }
 
@@ -200,152 +207,50 @@ impl Planner {
         let mut types = params.to_vec();
         types.resize(statement.params.max(params.len()), None);
         let own = types.len();
-        types.extend(statement.lifted_types());
-        let parsed = statement.parse_plan()?;
-        let planned = guarded(|| self.plan(parsed, catalog, settings, (types, own)))
-            .and_then(|planned| planned);
-        match planned {
-            Ok(prepared) if !tells => Ok(self.keep(lifted_key, prepared)),
-            Err(error) if statement.lifted.is_empty() => Err(error),
-            // Where a literal decides the plan, the statement is planned with its literals.
-            _ => {
-                let mut types = params.to_vec();
-                types.resize(own, None);
-                let parsed = statement.parse_literal()?;
-                let mut prepared = guarded(|| self.plan(parsed, catalog, settings, (types, own)))??;
-                prepared.literal = true;
-                Ok(self.keep(literal_key, prepared))
+        let plan = |tree: ast::Statement, types| {
+            guarded(|| self.plan(&tree, catalog, settings, (types, own))).flatten()
+        };
+        if !tells {
+            match plan(
+                statement.tree()?,
+                types.iter().copied().chain(statement.lifted_types()).collect(),
+            ) {
+                Ok(prepared) => return Ok(self.keep(lifted_key, prepared)),
+                Err(error) if statement.lifted.is_empty() => return Err(error),
+                Err(_) => {}
             }
         }
+        // Where a literal decides the plan, the statement is planned with its literals.
+        Ok(self.keep(literal_key, plan(statement.tree_with_literals()?, types)?))
     }
 
     /// Plans a statement; of its parameters the first `own` are the client's.
     fn plan(
         &self,
-        mut parsed: Parsed,
+        tree: &ast::Statement,
         catalog: &Arc<CatalogSnapshot>,
         settings: &Settings,
         (params, own): (Vec<Option<PgType>>, usize),
     ) -> SqlResult<Prepared> {
-        search_path::apply(&settings.path, &mut parsed.statement, catalog)?;
-        let needs = privileges::of(&parsed, catalog);
-        let mut build = Build {
-            params,
-            first_literal: own,
-            locks: parsed.locks,
-            past: settings.past,
-            overriding: parsed.overriding,
-            fills: settings.fills,
-            cursor: settings.cursor,
-            statistics: Some(&self.statistics),
-            parts_of: Some(dml::parts::as_read),
-            around: Around { locks: parsed.inner_locks.into(), ..Around::default() },
-            ..Build::new(&self.engine, catalog, &settings.database)
-        };
-        let advisory = asks_for_advisory_locks(&parsed.statement);
-        let current_of = current::by_key(&mut build, &mut parsed.statement)?;
-        let (body, columns) = plan_statement(&mut build, parsed.statement)?;
-        let all_types = build.param_types();
-        let param_types = all_types[..own.min(all_types.len())].to_vec();
-        let locks = build.locks.iter().map(|clause| clause.strength).max().max(build.locked);
+        let ((explain, tree), count) = (Explain::of(tree), params.len());
+        let mut bound =
+            settings.build(catalog).binder(settings.purpose(), params).statement(tree)?;
         Ok(Prepared {
-            param_types,
-            columns: columns.map(Arc::from),
-            all_types,
-            literal: false,
-            locks,
-            advisory,
-            body,
-            needs,
-            keyed_by: build.keyed_by,
-            current_of,
-            bases: build.bases.take(),
+            param_types: bound.params[..own].to_vec(),
+            lifted_types: bound.params[own..count].to_vec(),
+            columns: explain.map(|_| Explain::columns()).or(bound.results.take()).map(Arc::from),
+            locks: bound.locks,
+            advisory: bound.waits,
+            explain,
+            needs: std::mem::take(&mut bound.needs),
+            keyed_by: bound.keyed_by,
+            current_of: bound.current_of.clone(),
+            executable: Executable::new(self.planning(catalog, settings).plan(bound)?)?,
         })
     }
 }
 
-fn asks_for_advisory_locks(statement: &ast::Statement) -> bool {
-    let asks = walk::expressions(statement, |expr| match expr {
-        ast::Expr::Function(call) => {
-            let name = call.name.to_string().to_lowercase();
-            match Function::named(name.trim_start_matches("pg_catalog.")) {
-                Some(_) => ControlFlow::Break(()),
-                None => ControlFlow::Continue(()),
-            }
-        }
-        _ => ControlFlow::Continue(()),
-    });
-    asks.is_break()
-}
-
-type Planned = (Body, Option<Vec<super::OutColumn>>);
-
-fn plan_statement(build: &mut Build<'_>, statement: ast::Statement) -> SqlResult<Planned> {
-    if let ast::Statement::Explain { statement, analyze, verbose, .. } = statement {
-        let (inner, _) = plan_statement(build, *statement)?;
-        let body = Body::Explain { inner: Box::new(inner), analyze, verbose };
-        return Ok((body, Some(explain::columns())));
-    }
-    let (parts, statement) = with::parts(build, statement)?;
-    if let ast::Statement::Merge(merge) = statement {
-        return Ok((Body::With(merge::plan(build, merge, parts)?), None));
-    }
-    let (parts, statement) = match partitions::plan(build, statement, parts)? {
-        Ok(planned) => return Ok(planned),
-        Err(other) => other,
-    };
-    let (body, columns) = plan_main(build, statement)?;
-    match parts.is_empty() {
-        true => Ok((body, columns)),
-        false => Ok((
-            Body::With(With { parts, main: Box::new(body), merged: None, spread: None }),
-            columns,
-        )),
-    }
-}
-
-/// Plans what is left of a statement without its parts.
-fn plan_main(build: &mut Build<'_>, statement: ast::Statement) -> SqlResult<Planned> {
-    match statement {
-        ast::Statement::Query(query) => {
-            locks::check(build, &query)?;
-            let scope = Scope::default().for_client();
-            let mut plan = build.logical(ast::Statement::Query(query), scope)?;
-            if build.cursor {
-                (plan, build.keyed_by) = locks::keyed(plan, &build.locks)?;
-            }
-            let plan = locks::lock_rows(plan, &build.locks)?;
-            let template = build.template(plan)?;
-            let columns = build.columns(&template)?;
-            Ok((Body::Query(template), Some(columns)))
-        }
-        ast::Statement::Insert(insert) => {
-            let plan = dml::plan::insert(build, insert)?;
-            writes(plan)
-        }
-        ast::Statement::Update(update) => {
-            let plan = dml::plan::update(build, update)?;
-            writes(plan)
-        }
-        ast::Statement::Delete(delete) => {
-            let plan = dml::plan::delete(build, delete)?;
-            writes(plan)
-        }
-        other => {
-            let text = other.to_string();
-            let word = text.split_whitespace().next().unwrap_or("this").to_uppercase();
-            Err(SqlError::unsupported(format_args!("the statement {word}")))
-        }
-    }
-}
-
-fn writes(plan: dml::DmlPlan) -> SqlResult<Planned> {
-    let columns = plan.returning.as_ref().map(|returning| returning.columns.clone());
-    Ok((Body::Dml(Box::new(plan)), columns))
-}
-
 /// A lifted literal as the catalog keeps those of index conditions.
 fn shown(literal: &Literal) -> String {
-    let value = quorate_batch::scalar::of_literal(literal, PgType::Text);
-    value.map(|value| value.to_string()).unwrap_or_default()
+    to_text(&literal.value, literal.ty.unwrap_or(PgType::Text)).ok().flatten().unwrap_or_default()
 }

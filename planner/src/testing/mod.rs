@@ -7,16 +7,10 @@ pub use quorate_batch::testing::{MemStore, MemTxn};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use datafusion::common::ScalarValue;
-use datafusion::execution::SendableRecordBatchStream;
-use futures::StreamExt;
+use crate::infoschema::names_of;
+use crate::session::SessionValues;
 use parking_lot::Mutex;
-use quorate_batch::error::OrSql as _;
-use quorate_batch::exec::SessionValues;
-use quorate_batch::exec::access::whole_prefix;
-use quorate_batch::infoschema::names_of;
-use quorate_batch::scalar::{from_text, to_text};
-use quorate_batch::statistics::sample::Sample;
+use quorate_batch::sample::Sample;
 use quorate_bind::{Statement, StatementKind, parse};
 use quorate_catalog::after::finished;
 use quorate_catalog::kv::KvTxn;
@@ -24,11 +18,15 @@ use quorate_catalog::named::public_alone;
 use quorate_catalog::roles::FIRST_NAME;
 use quorate_catalog::{CatalogSnapshot, DdlOp, IndexState, Work, catalog_span, decode_catalog};
 use quorate_proto::Timestamp;
+use quorate_rows::ops::keys::whole_prefix;
+use quorate_rows::{Placement, Rows};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
 use quorate_types::relations::{self, Names};
+use quorate_types::text::{from_text, to_text};
 
-use crate::plan::ddl::{OpenDefault, open_defaults, with_values};
+use crate::ddl::{OpenDefault, open_defaults, with_values};
 use crate::plan::{ExecContext, Execution, OutColumn, Planner, PlannerConfig, Prepared, Settings};
 
 /// Microseconds since 1970 of the test clock's first reading: 2024-01-01.
@@ -41,6 +39,8 @@ pub struct MemDb {
     pub store: Arc<MemStore>,
     /// The planner.
     pub planner: Planner,
+    /// The session's settings.
+    pub settings: Settings,
     ids: AtomicU64,
     clock: AtomicI64,
     block: Mutex<Option<Arc<MemTxn>>>,
@@ -66,7 +66,13 @@ impl Default for MemDb {
 impl MemDb {
     /// An empty database.
     pub fn new() -> Self {
+        Self::placing(Placement::BySize)
+    }
+
+    /// An empty database that chooses its executors in this way.
+    pub fn placing(placement: Placement) -> Self {
         Self {
+            settings: Settings { placement, ..Settings::default() },
             store: MemStore::new(),
             planner: Planner::new(PlannerConfig::default()),
             ids: AtomicU64::new(100),
@@ -85,11 +91,11 @@ impl MemDb {
     /// Plans a statement or finds its plan.
     pub fn prepare(&self, sql: &str, params: &[Option<PgType>]) -> SqlResult<Arc<Prepared>> {
         let statement = parse_one(sql)?;
-        self.planner.prepare(&statement, &self.catalog()?, &Settings::default(), params)
+        self.planner.prepare(&statement, &self.catalog()?, &self.settings, params)
     }
 
     /// What an execution in a transaction gets.
-    pub fn context(&self, txn: Arc<MemTxn>, params: Vec<ScalarValue>) -> SqlResult<ExecContext> {
+    pub fn context(&self, txn: Arc<MemTxn>, params: Vec<Datum<'static>>) -> SqlResult<ExecContext> {
         let now = self.clock.fetch_add(1_000_000, Ordering::SeqCst);
         let session = SessionValues {
             user: "tester".into(),
@@ -100,19 +106,10 @@ impl MemDb {
             txn_time_us: now,
             statement_time_us: now,
             node_started_us: now,
-            style: quorate_types::FormatSettings::default(),
-            schema: Some("public".into()),
             names: Some((self.catalog()?, public_alone())),
-            settings: None,
-            deferred: None,
-            handed: Default::default(),
-            activity: None,
-            advisory: None,
-            sequences: None,
-            notify: None,
-            interrupt: None,
+            ..SessionValues::default()
         };
-        Ok(ExecContext { txn, params, lifted: vec![], session, catalog: self.catalog()? })
+        Ok(ExecContext { txn, params, session: Arc::new(session), catalog: self.catalog()? })
     }
 
     /// Runs one statement, without parameters.
@@ -121,7 +118,7 @@ impl MemDb {
     }
 
     /// Runs one statement. After an error an open transaction is gone.
-    pub async fn run_with(&self, sql: &str, params: Vec<ScalarValue>) -> SqlResult<Answer> {
+    pub async fn run_with(&self, sql: &str, params: Vec<Datum<'static>>) -> SqlResult<Answer> {
         let statement = parse_one(sql)?;
         let answer = match &statement.kind {
             StatementKind::Begin(_) => {
@@ -156,16 +153,18 @@ impl MemDb {
         Ok(command("ANALYZE"))
     }
 
-    async fn execute(&self, statement: &Statement, params: Vec<ScalarValue>) -> SqlResult<Answer> {
-        let settings = Settings::default();
-        let prepared = self.planner.prepare(statement, &self.catalog()?, &settings, &[])?;
+    async fn execute(
+        &self,
+        statement: &Statement,
+        params: Vec<Datum<'static>>,
+    ) -> SqlResult<Answer> {
+        let prepared = self.planner.prepare(statement, &self.catalog()?, &self.settings, &[])?;
         let open = self.block.lock().clone();
         let txn = open.clone().unwrap_or_else(|| self.store.begin(false));
         let columns = prepared.columns.clone().unwrap_or_default();
-        let mut context = self.context(Arc::clone(&txn), params)?;
-        context.lifted.clone_from(&statement.lifted);
+        let context = self.context(Arc::clone(&txn), params)?;
         let names = names_of(&self.catalog()?, &public_alone());
-        let answer = match prepared.execute(context).await? {
+        let answer = match prepared.execute(context, &statement.lifted).await? {
             Execution::Rows(stream) => {
                 let rows = shown_rows(stream, &columns, &names).await?;
                 (format!("SELECT {}", rows.len()), rows)
@@ -184,26 +183,26 @@ impl MemDb {
 
     async fn change(&self, op: &DdlOp) -> SqlResult<Answer> {
         let catalog = self.catalog()?;
-        let op = self.planner.settle_ddl(op, &catalog, &Settings::default())?;
+        let op = self.planner.settle_ddl(op, &catalog, &self.settings)?;
         let mut values = Vec::new();
         for OpenDefault { sql, ty } in open_defaults(&op, &catalog)? {
             let answer = Box::pin(self.run(&format!("SELECT CAST({sql} AS {ty})"))).await?;
             let value = match &answer.rows[0][0] {
                 Some(text) => from_text(text, ty)?,
-                None => ScalarValue::Null,
+                None => Datum::Null,
             };
             values.push((ty, value));
         }
         let mut op = with_values(op, values)?;
         op.name_current(FIRST_NAME);
         let mut ids = || self.ids.fetch_add(1, Ordering::SeqCst);
-        let change = op.apply(&catalog, &mut ids, Timestamp::ZERO)?;
+        let change = crate::ddl::apply(&op, &catalog, &mut ids, Timestamp::ZERO)?;
         self.store.load(change.writes);
         if let Some(work) = change.work {
             let done = self.do_work(work).await;
             let catalog = self.catalog()?;
             let end = if done.is_ok() { DdlOp::Finish(work) } else { DdlOp::TakeBack(work) };
-            self.store.load(end.apply(&catalog, &mut ids, Timestamp::ZERO)?.writes);
+            self.store.load(crate::ddl::apply(&end, &catalog, &mut ids, Timestamp::ZERO)?.writes);
             done?;
         }
         Ok(command(op.tag()))
@@ -220,7 +219,7 @@ impl MemDb {
             let done = Arc::new(finished(&catalog, work, Timestamp::ZERO)?);
             let table = done.table_by_id(def.id).ok_or_else(missing)?;
             let copying = self.planner.copying(def, table, &done)?;
-            let session = SessionValues::default();
+            let session = Arc::default();
             self.store.load(copying.entries(&rows, &txn, &session).await?);
             return self.planner.look_at_rows(def, &done, txn).await;
         }
@@ -247,27 +246,20 @@ fn parse_one(sql: &str) -> SqlResult<Statement> {
 }
 
 /// All rows of a result as text.
-pub async fn text_rows(
-    stream: SendableRecordBatchStream,
-    columns: &[OutColumn],
-) -> SqlResult<Vec<Vec<Option<String>>>> {
+pub async fn text_rows(stream: Rows, columns: &[OutColumn]) -> SqlResult<Vec<Vec<Option<String>>>> {
     shown_rows(stream, columns, &(Arc::new(|oid: u32| oid.to_string()) as Names)).await
 }
 
 /// All rows of a result as text, with `regclass` values shown as relation names.
 async fn shown_rows(
-    mut stream: SendableRecordBatchStream,
+    mut stream: Rows,
     columns: &[OutColumn],
     names: &Names,
 ) -> SqlResult<Vec<Vec<Option<String>>>> {
     let mut rows = Vec::new();
-    while let Some(batch) = stream.next().await.transpose().or_sql()? {
-        for row in 0..batch.num_rows() {
-            let cells = batch.columns().iter().zip(columns).map(|(array, column)| {
-                to_text(&ScalarValue::try_from_array(array, row).or_sql()?, column.ty)
-            });
-            rows.push(relations::with(names.clone(), || cells.collect::<SqlResult<Vec<_>>>())?);
-        }
+    while stream.next().await? {
+        let cells = stream.values().zip(columns).map(|(value, column)| to_text(value, column.ty));
+        rows.push(relations::with(names.clone(), || cells.collect::<SqlResult<Vec<_>>>())?);
     }
     Ok(rows)
 }

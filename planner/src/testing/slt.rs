@@ -22,8 +22,8 @@ pub fn needs_a_gateway(text: &str) -> bool {
 }
 
 /// Runs the cases of a file on an empty database.
-pub fn run(text: &str) -> Report {
-    let (db, mut report) = (MemDb::new(), Report::default());
+pub fn run(text: &str, placement: quorate_rows::Placement) -> Report {
+    let (db, mut report) = (MemDb::placing(placement), Report::default());
     for case in cases(text) {
         match judge(&db, &case) {
             None => report.agreeing += 1,

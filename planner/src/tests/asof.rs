@@ -2,8 +2,6 @@
 
 use quorate_bind::{StatementKind, parse};
 
-use crate::parse::Trees as _;
-
 const NOW_US: i64 = 1_800_000_000_000_000;
 
 #[test]
@@ -23,8 +21,8 @@ fn it_is_taken_off_where_it_is_of_the_whole_statement() {
         let statement = parse(text).expect(text).pop().expect("one");
         let as_of = statement.as_of.clone().expect(text);
         assert_eq!(as_of.moment(NOW_US).expect(text), NOW_US - 10_000_000);
-        statement.parse_plan().expect(text);
-        statement.parse_literal().expect(text);
+        statement.tree().expect(text);
+        statement.tree_with_literals().expect(text);
     }
     let statement = parse("select 1 as of").expect("a name").pop().expect("one");
     assert!(statement.as_of.is_none());
@@ -46,7 +44,7 @@ fn followers_are_read_a_little_before_now() {
     let statement = parse(text).expect(text).remove(0);
     let at = statement.as_of.as_ref().expect("a moment").moment(NOW_US).expect("it is past");
     assert_eq!(at, NOW_US - 5_000_000);
-    statement.parse_plan().expect(text);
+    statement.tree().expect(text);
 }
 
 #[test]

@@ -7,8 +7,6 @@ use quorate_catalog::after::after;
 use quorate_catalog::databases::*;
 use quorate_catalog::{CatalogSnapshot, DdlOp, ddl_op};
 
-use crate::parse::Trees as _;
-
 fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<CatalogSnapshot> {
     let mut ids = 100 * (whole.version() + 1)..;
     let now = quorate_proto::Timestamp::ZERO;
@@ -23,7 +21,7 @@ fn ddl(text: &str) -> DdlOp {
     let statement = parse(text).expect(text).remove(0);
     match statement.kind {
         quorate_bind::StatementKind::Ddl(op) => op,
-        _ => ddl_op(&statement.parse_literal().expect(text).statement).expect(text).expect(text),
+        _ => ddl_op(&statement.tree_with_literals().expect(text)).expect(text).expect(text),
     }
 }
 

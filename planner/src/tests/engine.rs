@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::testing::text_rows;
-use datafusion::common::ScalarValue;
 use futures::executor::block_on;
 use goldenscript::Command;
+use quorate_types::keyenc::Datum;
 use test_each_file::test_each_path;
 
 use crate::plan::Execution;
@@ -75,9 +75,8 @@ fn a_point_select_gets_one_key_once_and_is_planned_once() {
         let prepared = db.prepare(sql, &[]).expect("a plan");
         assert!(Arc::ptr_eq(&first, &prepared), "found in the cache");
         let txn = db.store.begin(true);
-        let context =
-            db.context(Arc::clone(&txn), vec![ScalarValue::Int32(Some(a))]).expect("a context");
-        let Execution::Rows(rows) = block_on(prepared.execute(context)).expect("runs") else {
+        let context = db.context(Arc::clone(&txn), vec![Datum::Int(a)]).expect("a context");
+        let Execution::Rows(rows) = block_on(prepared.execute(context, &[])).expect("runs") else {
             panic!("a query gives rows")
         };
         let columns = prepared.columns.clone().expect("a query has columns");
@@ -99,10 +98,10 @@ fn one_cached_plan_runs_concurrently_with_different_parameters() {
     }
     let prepared = db.prepare("select b from t where a = $1 or a = $2", &[]).expect("a plan");
     let columns = prepared.columns.clone().expect("columns");
-    let start = |a: i32| {
-        let params = vec![ScalarValue::Int32(Some(a)), ScalarValue::Int32(Some(a + 1))];
+    let start = |a: i64| {
+        let params = vec![Datum::Int(a), Datum::Int(a + 1)];
         let context = db.context(db.store.begin(true), params).expect("a context");
-        match block_on(prepared.execute(context)).expect("runs") {
+        match block_on(prepared.execute(context, &[])).expect("runs") {
             Execution::Rows(rows) => rows,
             Execution::Command { .. } => panic!("a query gives rows"),
         }
@@ -176,7 +175,7 @@ fn parameters_take_their_types_from_where_they_stand() {
 #[test]
 fn limits_and_values_take_parameters() {
     let db = db(&["create table t (a int primary key)", "insert into t values (1), (2), (3), (4)"]);
-    let int = |n: i64| ScalarValue::Int64(Some(n));
+    let int = |n: i64| Datum::Int(n);
     let sql = "select a from t order by a limit $1 offset $2";
     let answer = block_on(db.run_with(sql, vec![int(2), int(1)])).expect("rows");
     assert_eq!(texts(&answer), ["2", "3"]);
@@ -198,9 +197,10 @@ fn for_update_locks_the_rows_that_are_returned() {
     ] {
         let prepared = db.prepare(sql, &[]).unwrap_or_else(|e| panic!("{sql}: {e:?}"));
         let txn = db.store.begin(true);
-        let mut context = db.context(Arc::clone(&txn), vec![]).expect("a context");
-        context.lifted = quorate_bind::parse(sql).expect("valid")[0].lifted.clone();
-        let Execution::Rows(rows) = block_on(prepared.execute(context)).expect("runs") else {
+        let context = db.context(Arc::clone(&txn), vec![]).expect("a context");
+        let lifted = quorate_bind::parse(sql).expect("valid")[0].lifted.clone();
+        let Execution::Rows(rows) = block_on(prepared.execute(context, &lifted)).expect("runs")
+        else {
             panic!("a query gives rows")
         };
         let columns = prepared.columns.clone().expect("columns");
@@ -217,9 +217,10 @@ fn rows_others_hold_are_skipped_and_no_more_are_read_than_taken() {
     let sql = "select note from jobs order by id limit 2 for update skip locked";
     let prepared = db.prepare(sql, &[]).expect("it is planned");
     let run = |txn: &Arc<quorate_batch::testing::MemTxn>| {
-        let mut context = db.context(Arc::clone(txn), vec![]).expect("a context");
-        context.lifted = quorate_bind::parse(sql).expect("valid")[0].lifted.clone();
-        let Execution::Rows(rows) = block_on(prepared.execute(context)).expect("runs") else {
+        let context = db.context(Arc::clone(txn), vec![]).expect("a context");
+        let lifted = quorate_bind::parse(sql).expect("valid")[0].lifted.clone();
+        let Execution::Rows(rows) = block_on(prepared.execute(context, &lifted)).expect("runs")
+        else {
             panic!("a query gives rows")
         };
         let columns = prepared.columns.clone().expect("columns");
@@ -234,9 +235,9 @@ fn rows_others_hold_are_skipped_and_no_more_are_read_than_taken() {
     assert_eq!(rows, [vec![Some("n3".to_owned())], vec![Some("n4".to_owned())]]);
     let waiting = "select note from jobs where id = 1 for update";
     let prepared = db.prepare(waiting, &[]).expect("it is planned");
-    let mut context = db.context(others, vec![]).expect("a context");
-    context.lifted = quorate_bind::parse(waiting).expect("valid")[0].lifted.clone();
-    let Execution::Rows(rows) = block_on(prepared.execute(context)).expect("runs") else {
+    let context = db.context(others, vec![]).expect("a context");
+    let lifted = quorate_bind::parse(waiting).expect("valid")[0].lifted.clone();
+    let Execution::Rows(rows) = block_on(prepared.execute(context, &lifted)).expect("runs") else {
         panic!("a query gives rows")
     };
     let columns = prepared.columns.clone().expect("columns");

@@ -6,13 +6,15 @@ mod constants;
 mod databases;
 mod dialect;
 mod engine;
+mod executors;
 mod lazy;
+mod names;
 mod operators;
+mod parse;
 mod signatures;
 mod slt;
 mod spelling;
 mod statistics;
-mod steps;
 mod yielding;
 
 use quorate_types::allocator::Counting;

@@ -6,13 +6,24 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_rows::Placement;
+
 use crate::testing::slt;
 
 /// Cases that do not agree yet, by file; the list only shrinks.
 const KNOWN: &[(&str, usize)] = &include!("slt_known.in");
 
 #[test]
-fn the_files_of_postgres_agree() {
+fn the_files_of_postgres_agree_in_the_row_executor() {
+    files_agree(Placement::Rows);
+}
+
+#[test]
+fn the_files_of_postgres_agree_in_the_batch_engine() {
+    files_agree(Placement::Batches);
+}
+
+fn files_agree(placement: Placement) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/slt");
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .expect("the folder of the files")
@@ -27,7 +38,7 @@ fn the_files_of_postgres_agree() {
         if slt::needs_a_gateway(&text) {
             continue;
         }
-        let report = slt::run(&text);
+        let report = slt::run(&text, placement);
         report.failures.iter().for_each(|failure| eprintln!("{name}:{failure}"));
         good += report.agreeing;
         failures.insert(name, report.failures.len());

@@ -2,11 +2,9 @@
 
 use quorate_bind::parse;
 
-use crate::parse::Trees as _;
-
 fn spelled(text: &str) -> String {
-    let parsed = parse(text).and_then(|all| all[0].parse_literal());
-    parsed.map_or_else(|error| error.to_string(), |parsed| parsed.statement.to_string())
+    let parsed = parse(text).and_then(|all| all[0].tree_with_literals());
+    parsed.map_or_else(|error| error.to_string(), |parsed| parsed.to_string())
 }
 
 #[test]
@@ -18,14 +16,15 @@ fn other_spellings_mean_the_same() {
         ("SELECT a FROM t, ONLY u", "SELECT a FROM t, u"),
         ("SELECT a FROM t ORDER BY a USING >", "SELECT a FROM t ORDER BY a DESC"),
         ("SELECT a FROM t JOIN u USING (a)", "SELECT a FROM t JOIN u USING(a)"),
-        ("SELECT 5 BETWEEN SYMMETRIC 6 AND 1", "SELECT (5 BETWEEN 6 AND 1 OR 5 BETWEEN 1 AND 6)"),
+        ("SELECT 5 BETWEEN SYMMETRIC 6 AND 1", "SELECT 5 BETWEEN pg_symmetric(6) AND 1"),
+        ("SELECT UNION SELECT", "SELECT quorate_no_columns UNION SELECT quorate_no_columns"),
         ("SELECT 1 IN ((SELECT 2), 3)", "SELECT 1 IN (coalesce((SELECT 2)), 3)"),
         ("SELECT trim(leading from ' a')", "SELECT TRIM(LEADING ' a')"),
         ("SELECT trim(both 'x' from ' a')", "SELECT TRIM(BOTH 'x' FROM ' a')"),
         ("SELECT a FROM t FETCH FIRST 2 ROWS ONLY", "SELECT a FROM t LIMIT 2"),
         (
             "SELECT substring(a similar 'b' escape '#') FROM t",
-            "SELECT substring(a, 'b', '#') FROM t",
+            "SELECT SUBSTRING(a, 'b', '#') FROM t",
         ),
     ] {
         assert_eq!(spelled(text), same, "{text}");
@@ -35,7 +34,6 @@ fn other_spellings_mean_the_same() {
 #[test]
 fn what_has_no_other_spelling_is_refused_by_name() {
     for (text, error) in [
-        ("SELECT", "0A000: a SELECT without columns is not supported"),
         ("SELECT 'a' COLLATE \"de_DE\"", "0A000: the collation \"de_DE\" is not supported"),
         (
             "SELECT 'a' COLLATE nope",

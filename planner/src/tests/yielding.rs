@@ -3,8 +3,6 @@
 use std::future::Future;
 use std::task::{Context, Waker};
 
-use quorate_batch::exec::yielding::*;
-
 use crate::testing::MemDb;
 
 /// A count over a trillion pairs: the first poll comes back.
@@ -33,5 +31,5 @@ async fn a_join_that_finds_little_gives_up_its_turn_meanwhile() {
     while search.as_mut().poll(&mut context).is_pending() {
         turns += 1;
     }
-    assert!(turns >= 20_000 / ROWS_SEARCHED_PER_TURN, "{turns} turns");
+    assert!(turns >= 20_000 / 1024, "{turns} turns");
 }

@@ -1,11 +1,16 @@
 //! `SET a[1] = x` and `SET r.field = x`, which sqlparser does not read, as assignments to the whole
-//! column: `SET a = pg_set_element(t.a, x, 1)`.
+//! column: `SET a = pg_set_element(t.a, x, 1)`. Likewise `INSERT INTO t (a[1])`.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::tokens::{is_word, word};
 
 type Tokens = Vec<TokenWithSpan>;
+
+/// The column so far, in the expression that stands after the name of a column of an `INSERT`.
+pub const WHOLE: &str = "quorate_whole";
+/// The inserted value in that expression.
+pub const PART: &str = "quorate_part";
 
 /// Rewrites each assignment list that assigns to an element or field.
 pub fn to_calls(mut tokens: Tokens) -> Tokens {
@@ -21,9 +26,50 @@ pub fn to_calls(mut tokens: Tokens) -> Tokens {
             if let Some(new) = new {
                 tokens.splice(at + 1..end, new);
             }
+        } else if is_word(tokens.get(at), "insert")
+            && let Some((places, new)) = inserted(&tokens, at)
+        {
+            tokens.splice(places, new);
         }
     }
     tokens
+}
+
+/// The columns of the `INSERT` at some place, if one has a path, and the list that replaces them.
+fn inserted(tokens: &[TokenWithSpan], insert: usize) -> Option<(std::ops::Range<usize>, Tokens)> {
+    let begins_rows = |token: &TokenWithSpan| {
+        ["values", "select", "default", "with", "table"].iter().any(|own| is_word(Some(token), own))
+    };
+    let open = insert
+        + tokens[insert..]
+            .iter()
+            .position(|token| token.token == Token::LParen || begins_rows(token))?;
+    if tokens[open].token != Token::LParen
+        || tokens
+            .get(open + 1)
+            .is_none_or(|first| begins_rows(first) || first.token == Token::LParen)
+    {
+        return None;
+    }
+    let end = open + outermost(&tokens[open..]).next()?.0;
+    let (mut rest, mut all) = (&tokens[open + 1..end], Vec::new());
+    let own = |token| TokenWithSpan::new(token, tokens[open].span);
+    while !rest.is_empty() {
+        let one;
+        (one, rest) = split_once(rest, &Token::Comma).unwrap_or((rest, &[]));
+        let (column, path) = one.split_at_checked(1)?;
+        let mut name = column.to_vec();
+        if !path.is_empty() {
+            let [whole, part] = [WHOLE, PART].map(|word| [own(Token::make_word(word, None))]);
+            let call: Vec<_> = changed(&whole, path, &part)?
+                .iter()
+                .map(|own| crate::print::token(&own.token).into_owned())
+                .collect();
+            name.extend([Token::Period, Token::make_word(&call.join(" "), Some('"'))].map(own));
+        }
+        all.push(name);
+    }
+    all.iter().any(|name| name.len() > 1).then(|| (open + 1..end, all.join(&own(Token::Comma))))
 }
 
 /// The places of tokens that are in no brackets and no CASE; those that close count as outside.

@@ -5,16 +5,14 @@
 //! the tokens, before there is a tree, and ANDs and ORs, which programs do chain by the thousand,
 //! are put into a balanced tree.
 
-use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use sqlparser::ast::{self, BinaryOperator as Op, Expr, Query, Visitor, VisitorMut};
+use sqlparser::ast::{self, BinaryOperator as Op, Expr, VisitorMut};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::balanced::balanced;
-use crate::names::folded;
 use crate::tokens::position;
 use crate::walk;
 
@@ -27,13 +25,6 @@ const QUERIES_MAX: usize = 500;
 /// Links of chains that are nested in each other. Ten conditions count as one link, and a query as
 /// three.
 const NESTED_LINKS_MAX: usize = 2_000;
-
-/// Subqueries within the expressions of subqueries; with each level, DataFusion's checks of a plan
-/// take twice as long.
-pub const SUBQUERIES_DEEP_MAX: usize = 12;
-
-/// Uses of the queries of `WITH`, counted with the uses within those.
-const WITH_COPIES_MAX: usize = 10_000;
 
 /// A chain of ANDs or of ORs this long is put into a balanced tree.
 const BALANCED_FROM: usize = 16;
@@ -189,96 +180,6 @@ pub fn check(tokens: &[TokenWithSpan]) -> SqlResult<()> {
         }
     }
     Ok(())
-}
-
-/// `54001` for subqueries that are nested too deeply within expressions.
-pub fn check_subqueries(statement: &ast::Statement) -> SqlResult<()> {
-    struct Deep(usize);
-    fn is_subquery(expr: &Expr) -> bool {
-        matches!(
-            expr,
-            Expr::Subquery(_)
-                | Expr::Exists { .. }
-                | Expr::InSubquery { .. }
-                | Expr::AnyOp { .. }
-                | Expr::AllOp { .. }
-        )
-    }
-    impl Visitor for Deep {
-        type Break = ();
-
-        fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
-            self.0 += usize::from(is_subquery(expr));
-            if self.0 > SUBQUERIES_DEEP_MAX {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
-        }
-
-        fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
-            self.0 -= usize::from(is_subquery(expr));
-            ControlFlow::Continue(())
-        }
-    }
-    if walk::visit(statement, &mut Deep(0)).is_continue() {
-        return Ok(());
-    }
-    let limit = format!("Subqueries may stand {SUBQUERIES_DEEP_MAX} deep within expressions.");
-    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-        .with_detail(limit))
-}
-
-/// `54001` for queries of `WITH` that multiply. Each is planned again wherever it is read, so 40 of
-/// them that each read the one before twice would be planned 2^40 times.
-pub fn check_with(statement: &ast::Statement) -> SqlResult<()> {
-    #[derive(Default)]
-    struct Copies {
-        /// The names of the queries of `WITH`, by their addresses.
-        names: HashMap<*const Query, String>,
-        /// The copies that one use of a name makes.
-        of_name: HashMap<String, usize>,
-        /// The copies counted so far in each query that is being visited.
-        open: Vec<usize>,
-    }
-    impl Copies {
-        fn add(&mut self, copies: usize) -> ControlFlow<()> {
-            let Some(sum) = self.open.last_mut() else { return ControlFlow::Continue(()) };
-            *sum += copies;
-            if *sum > WITH_COPIES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        }
-    }
-    impl Visitor for Copies {
-        type Break = ();
-
-        fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-            let named = query.with.iter().flat_map(|with| &with.cte_tables);
-            self.names.extend(named.map(|own| (&raw const *own.query, folded(&own.alias.name))));
-            self.open.push(0);
-            ControlFlow::Continue(())
-        }
-
-        fn pre_visit_relation(&mut self, relation: &ast::ObjectName) -> ControlFlow<()> {
-            let name = relation.0.first().and_then(|part| part.as_ident()).map(folded);
-            self.add(name.and_then(|name| self.of_name.get(&name).copied()).unwrap_or(0))
-        }
-
-        fn post_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-            let copies = self.open.pop().unwrap_or(0);
-            let Some(name) = self.names.remove(&std::ptr::from_ref(query)) else {
-                return self.add(copies);
-            };
-            self.of_name.insert(name, copies + 1);
-            ControlFlow::Continue(())
-        }
-    }
-    if walk::visit(statement, &mut Copies::default()).is_continue() {
-        return Ok(());
-    }
-    let limit =
-        format!("Queries of WITH may be read {WITH_COPIES_MAX} times, directly or through others.");
-    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
-        .with_detail(limit))
 }
 
 /// Puts long chains of ANDs and of ORs into balanced trees, their conditions in the same order.

@@ -96,6 +96,13 @@ impl Dialect for Postgres {
             );
         }
         let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+        // `(VALUES (1))` as a value, and after `ANY` or `ALL`.
+        if word.keyword == Keyword::VALUES
+            && parser.peek_nth_token_ref(1).token == Token::LParen
+            && parser.get_current_token().token == Token::LParen
+        {
+            return Some(parser.parse_query().map(Expr::Subquery));
+        }
         let is_text =
             |at| matches!(parser.peek_nth_token_ref(at).token, Token::SingleQuotedString(_));
         let is_literal = match word.keyword {

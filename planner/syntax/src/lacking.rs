@@ -10,8 +10,6 @@ const LACKING: &[(&str, &str)] = &[
     ("row|following|preceding exclude current|group|ties|no", "EXCLUDE in the frame of a window"),
     ("(|, variadic", "VARIADIC in a call"),
     ("from|join|lateral|, rows from (", "ROWS FROM"),
-    (") search depth|breadth first", "SEARCH in a recursive query"),
-    (") cycle", "CYCLE in a recursive query"),
     ("(|, grouping sets (", "GROUPING SETS within others"),
     ("group by distinct|all rollup|cube|grouping", "GROUP BY with DISTINCT or ALL"),
     ("uescape", "UESCAPE"),

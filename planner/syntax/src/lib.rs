@@ -13,9 +13,11 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod asof;
-mod assignments;
+pub mod assignments;
 pub mod balanced;
 pub mod chains;
+mod check;
+pub mod clauses;
 pub mod ddl_spelling;
 pub mod dialect;
 pub mod fingerprint;
@@ -33,3 +35,5 @@ pub mod spelling;
 pub mod tokens;
 pub mod tree;
 pub mod walk;
+
+pub use offsets::byte_at;

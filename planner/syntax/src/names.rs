@@ -108,3 +108,14 @@ fn type_name(ty: &ast::DataType) -> String {
 pub fn folded(ident: &Ident) -> String {
     if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
 }
+
+/// Whether an expression is `t.*` or `(row).*`.
+pub fn is_star(expr: &SqlExpr) -> bool {
+    match expr {
+        SqlExpr::CompoundFieldAccess { access_chain, .. } => {
+            let Some(ast::AccessExpr::Dot(last)) = access_chain.last() else { return false };
+            matches!(last, SqlExpr::Identifier(name) if name.value == "*")
+        }
+        other => matches!(other, SqlExpr::QualifiedWildcard(..)),
+    }
+}

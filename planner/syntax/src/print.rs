@@ -17,6 +17,18 @@ pub fn literal(value: &str) -> String {
     enclosed(value, '\'')
 }
 
+/// An identifier with this name, in quotes if it may need them.
+pub fn identifier(name: &str) -> String {
+    let is_keyword = sqlparser::keywords::ALL_KEYWORDS
+        .binary_search(&name.to_ascii_uppercase().as_str())
+        .is_ok();
+    let plain = quorate_types::full_name::sql(name);
+    if is_keyword && !COMMON_NAMES.contains(&name) { quoted(name) } else { plain }
+}
+
+/// Keywords of sqlparser that are ordinary names in any place.
+const COMMON_NAMES: [&str; 4] = ["id", "name", "public", "status"];
+
 /// A quoted identifier with this name.
 pub fn quoted(name: &str) -> String {
     enclosed(name, '"')

@@ -22,6 +22,105 @@ pub const CURRENT_OF: &str = "quorate_current_of";
 /// The column of an action that does nothing.
 pub const NOTHING: &str = "quorate_nothing";
 
+/// The only item of a select list that is empty.
+pub const NO_COLUMNS: &str = "quorate_no_columns";
+
+/// The name of the argument that `VARIADIC` precedes.
+pub const VARIADIC: &str = "quorate_variadic";
+
+/// The function whose arguments are the calls of `ROWS FROM`.
+pub const ROWS_FROM: &str = "quorate_rows_from";
+
+/// The alias of a function that has column definitions but no name.
+pub const UNNAMED_RECORD: &str = "quorate_record";
+
+/// Whose value of an identity column does not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overriding {
+    /// The column decides.
+    Nothing,
+    /// That of its sequence.
+    System,
+    /// That of the statement.
+    User,
+}
+
+impl Overriding {
+    /// The clause of an `INSERT`, which is spelled as one of SQLite's.
+    pub fn of(insert: &sqlparser::ast::Insert) -> Self {
+        match insert.or {
+            Some(sqlparser::ast::SqliteOnConflict::Replace) => Self::System,
+            Some(_) => Self::User,
+            None => Self::Nothing,
+        }
+    }
+}
+
+/// Spells `OVERRIDING … VALUE` after the `INSERT` that it belongs to.
+fn overriding(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> Option<usize> {
+    let insert = out.iter().rposition(|token| is_word(Some(token), "insert"))?;
+    if !is_word(out.get(insert + 1), "into") {
+        return None;
+    }
+    let kind = if is_word(tokens.get(1), "system") { "REPLACE" } else { "IGNORE" };
+    let words =
+        ["OR", kind].map(|word| TokenWithSpan::new(Token::make_keyword(word), tokens[0].span));
+    out.splice(insert + 1..=insert, words);
+    Some(3)
+}
+
+/// Rewrites a clause of a call or of an `INSERT`, like [`clause`].
+fn call_or_insert(
+    tokens: &[TokenWithSpan],
+    out: &mut Vec<TokenWithSpan>,
+) -> SqlResult<Option<usize>> {
+    let own = |token| TokenWithSpan::new(token, tokens[0].span);
+    let is = |at: usize, word| is_word(tokens.get(at), word);
+    Ok(match word(&tokens[0]).as_deref() {
+        Some("or") if is_word(out.last(), "insert") => {
+            return Err(SqlError::syntax("syntax error at or near \"OR\""));
+        }
+        Some("overriding") if (is(1, "system") || is(1, "user")) && is(2, "value") => {
+            overriding(tokens, out)
+        }
+        Some("select")
+            if begins_query(out)
+                && !is_word(out.last(), "as")
+                && ends_select_list(tokens.get(1)) =>
+        {
+            out.extend([tokens[0].token.clone(), Token::make_word(NO_COLUMNS, None)].map(own));
+            Some(1)
+        }
+        Some("variadic")
+            if out.last().is_some_and(|t| matches!(t.token, Token::LParen | Token::Comma)) =>
+        {
+            out.extend([Token::make_word(VARIADIC, None), Token::RArrow].map(own));
+            Some(1)
+        }
+        Some("rows")
+            if is(1, "from") && opens(tokens.get(2)) && out.last().is_some_and(begins_item) =>
+        {
+            out.push(own(Token::make_word(ROWS_FROM, None)));
+            Some(2)
+        }
+        _ => None,
+    })
+}
+
+/// The parser reads an empty select list only before `FROM`.
+fn ends_select_list(next: Option<&TokenWithSpan>) -> bool {
+    const CLAUSES: [&str; 8] =
+        ["where", "union", "intersect", "except", "group", "having", "order", "limit"];
+    next.is_none_or(|own| matches!(own.token, Token::RParen | Token::SemiColon | Token::EOF))
+        || CLAUSES.iter().any(|word| is_word(next, word))
+}
+
+/// Whether an item of `FROM` may follow a token.
+fn begins_item(token: &TokenWithSpan) -> bool {
+    token.token == Token::Comma
+        || ["from", "join", "lateral"].iter().any(|word| is_word(Some(token), word))
+}
+
 /// Words after which a query begins.
 const BEFORE_QUERY: [&str; 9] =
     ["as", "union", "intersect", "except", "all", "distinct", "explain", "analyze", "verbose"];
@@ -34,9 +133,6 @@ const BEFORE_ONLY: [&str; 4] = ["from", "join", "update", "into"];
 /// # Errors
 /// `0A000` for collations of languages in definitions; `42704` for unknown ones.
 pub fn known(tokens: Vec<TokenWithSpan>) -> SqlResult<Vec<TokenWithSpan>> {
-    if tokens.len() == 1 && is_word(tokens.first(), "select") {
-        return Err(SqlError::unsupported("a SELECT without columns"));
-    }
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // Where brackets close that are opened here.
     let mut closed = Vec::new();
@@ -146,7 +242,7 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         Some("from") if before.is_some_and(|word| is_trim_end(word, out)) => 1,
         // `f(…) AS (a int)`
         Some("as") if out.last().is_some_and(|t| t.token == Token::RParen) && defines(tokens) => {
-            let alias = Token::make_word("quorate_record", None);
+            let alias = Token::make_word(UNNAMED_RECORD, None);
             out.extend([token.clone(), TokenWithSpan::new(alias, token.span)]);
             1
         }
@@ -159,7 +255,7 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         }
         Some("using") => using(token, next, out),
         Some("similar") if !is_word(next, "to") => similar(tokens, out),
-        _ => return Ok(None),
+        _ => return call_or_insert(tokens, out),
     }))
 }
 
@@ -211,7 +307,9 @@ fn begins_query(out: &[TokenWithSpan]) -> bool {
     let Some(before) = out.last() else { return true };
     match &before.token {
         Token::LParen => true,
-        Token::RParen => is_word(out.first(), "explain"),
+        Token::RParen => {
+            ["explain", "with", "insert"].iter().any(|first| is_word(out.first(), first))
+        }
         _ => word(before).is_some_and(|word| BEFORE_QUERY.contains(&word.as_str())),
     }
 }

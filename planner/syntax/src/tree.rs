@@ -1,31 +1,104 @@
 //! From the tokens of a statement to sqlparser's syntax tree.
 
-use quorate_types::error::SqlResult;
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+
+use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::ast;
-use sqlparser::parser::Parser;
-use sqlparser::tokenizer::TokenWithSpan;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::dialect::Postgres;
-use crate::{assignments, lacking, spelling, tokens};
+use crate::{
+    assignments, chains, check, inference, lacking, locking, regroup, spelling, tokens, walk,
+};
 
 /// How deep statements may nest.
 const DEPTH_MAX: usize = 160;
+
+fn parse<T>(
+    tokens: &[TokenWithSpan],
+    whole: &str,
+    rule: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
+) -> SqlResult<T> {
+    let tokens =
+        assignments::to_calls(spelling::known(crate::clauses::known(tokens::plain(tokens)))?);
+    let mut parser = Parser::new(&Postgres)
+        .with_recursion_limit(DEPTH_MAX)
+        .with_tokens_with_locations(tokens.clone());
+    let error = match (rule(&mut parser), parser.peek_token()) {
+        (Ok(tree), next) if next.token == Token::EOF => return Ok(tree),
+        (Ok(_), next) => tokens::error_near(&next, whole),
+        (Err(error), _) => tokens::syntax_error(&error, &tokens, whole),
+    };
+    Err(lacking::refusal(&tokens).unwrap_or(error))
+}
 
 /// Parses the tokens of one statement of the text `whole`.
 ///
 /// # Errors
 /// `42601` with a position, or `0A000` for syntax that PostgreSQL has.
 pub fn tree(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
-    let tokens = assignments::to_calls(spelling::known(tokens::plain(tokens))?);
-    let mut parser = Parser::new(&Postgres)
-        .with_recursion_limit(DEPTH_MAX)
-        .with_tokens_with_locations(tokens.clone());
-    let error = match (parser.parse_statement(), parser.peek_token()) {
-        (Ok(tree), next) if next.token == sqlparser::tokenizer::Token::EOF => {
-            return Ok(tree);
+    parse(tokens, whole, |parser| parser.parse_statement())
+}
+
+/// Parses a statement for the binder: with PostgreSQL's precedence, and checked for what only
+/// sqlparser accepts.
+///
+/// # Errors
+/// As [`tree`].
+pub fn statement(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statement> {
+    let tokens = inference::named(Cow::Borrowed(tokens), whole)?;
+    let mut statement = tree(&tokens, whole)?;
+    chains::balance(&mut statement);
+    check::check(&statement)?;
+    regroup_all(&mut statement);
+    chains::balance(&mut statement);
+    locking::mark(&mut statement, tokens::lock_strengths(&tokens));
+    Ok(statement)
+}
+
+fn regroup_all(tree: &mut impl ast::VisitMut) {
+    struct Regroup;
+    impl ast::VisitorMut for Regroup {
+        type Break = ();
+
+        fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+            regroup::regroup(expr);
+            ControlFlow::Continue(())
         }
-        (Ok(_), next) => tokens::error_near(&next, whole),
-        (Err(error), _) => tokens::syntax_error(&error, &tokens, whole),
-    };
-    Err(lacking::refusal(&tokens).unwrap_or(error))
+    }
+    let _ = walk::visit_mut(tree, &mut Regroup);
+}
+
+fn tokens_of(sql: &str) -> SqlResult<Vec<TokenWithSpan>> {
+    let mut all = tokens::split(tokens::tokenize(sql)?);
+    match (all.pop(), all.is_empty()) {
+        (Some(mut tokens), true) => {
+            tokens::cut_names(&mut tokens);
+            Ok(tokens)
+        }
+        _ => Err(SqlError::syntax("one query or expression is expected")),
+    }
+}
+
+/// Parses the query of a view.
+///
+/// # Errors
+/// As [`tree`].
+pub fn query(sql: &str) -> SqlResult<Box<ast::Query>> {
+    match statement(&tokens_of(sql)?, sql)? {
+        ast::Statement::Query(query) => Ok(query),
+        _ => Err(SqlError::syntax("a query is expected")),
+    }
+}
+
+/// Parses an expression of a definition.
+///
+/// # Errors
+/// As [`tree`].
+pub fn expression(sql: &str) -> SqlResult<ast::Expr> {
+    let mut expr = parse(&tokens_of(sql)?, sql, |parser| parser.parse_expr())?;
+    regroup_all(&mut expr);
+    Ok(expr)
 }

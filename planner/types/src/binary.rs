@@ -1,11 +1,6 @@
 //! Values in the binary form of the wire: what PostgreSQL's send and receive functions do.
 
-use arrow::array::{Array, AsArray};
-use arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type,
-    Int64Type, IntervalUnit, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType, UInt32Type,
-    i256,
-};
+use arrow::datatypes::i256;
 
 use crate::datetime::{self, Interval, POSTGRES_EPOCH_DAYS};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -127,9 +122,8 @@ pub fn to_binary(value: &Datum<'_>, ty: PgType) -> SqlResult<Option<Vec<u8>>> {
     if *value == Datum::Null {
         return Ok(None);
     }
-    let array = value.to_array(ty)?;
     let mut out = Vec::new();
-    write_binary(&array, 0, ty, &mut out)?;
+    write_binary(value, ty, &mut out)?;
     Ok(Some(out))
 }
 
@@ -143,75 +137,46 @@ fn stamp_from_binary(since_2000: i64) -> SqlResult<i64> {
 }
 
 /// Appends one cell in binary.
-pub fn write_binary(array: &dyn Array, row: usize, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
-    macro_rules! number {
-        ($ty:ty) => {
-            out.extend_from_slice(&array.as_primitive::<$ty>().value(row).to_be_bytes())
-        };
-    }
-    match array.data_type() {
-        DataType::Boolean => out.push(u8::from(array.as_boolean().value(row))),
-        DataType::Int16 => number!(Int16Type),
-        DataType::Int32 => number!(Int32Type),
-        DataType::Int64 => number!(Int64Type),
-        DataType::UInt32 => number!(UInt32Type),
-        DataType::Float32 => number!(Float32Type),
-        DataType::Float64 => number!(Float64Type),
-        DataType::Decimal128(_, scale) => {
-            let value = array.as_primitive::<Decimal128Type>().value(row);
-            numeric_to_binary(Numeric::of_decimal(value, *scale), out)?;
-        }
-        DataType::LargeBinary => {
-            numeric_to_binary(Numeric::from_bytes(array.as_binary::<i64>().value(row))?, out)?;
-        }
-        DataType::Binary => out.extend_from_slice(array.as_binary::<i32>().value(row)),
-        DataType::FixedSizeBinary(16) => {
-            out.extend_from_slice(array.as_fixed_size_binary().value(row));
-        }
-        DataType::Date32 => {
-            let days = match array.as_primitive::<Date32Type>().value(row) {
-                extreme @ (i32::MAX | i32::MIN) => extreme,
-                days => days - POSTGRES_EPOCH_DAYS,
-            };
-            out.extend_from_slice(&days.to_be_bytes());
-        }
-        DataType::Timestamp(TimeUnit::Microsecond, _) => {
-            let micros = match array.as_primitive::<TimestampMicrosecondType>().value(row) {
-                extreme @ (i64::MAX | i64::MIN) => extreme,
-                micros => micros.saturating_sub(EPOCH_MICROS),
-            };
-            out.extend_from_slice(&micros.to_be_bytes());
-        }
-        DataType::Interval(IntervalUnit::MonthDayNano) => {
-            let value = cell::interval_at(array, row);
+pub fn write_binary(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
+    match (value, ty.plain()) {
+        (Datum::Bool(value), _) => out.push(u8::from(*value)),
+        (Datum::Int(_), PgType::Enum(_)) => cell::write_text(value, ty, out)?,
+        (Datum::Int(value), ty) => write_int(*value, ty, out),
+        (Datum::Float4(value), _) => out.extend_from_slice(&value.to_be_bytes()),
+        (Datum::Float8(value), _) => out.extend_from_slice(&value.to_be_bytes()),
+        (_, PgType::Numeric(_)) => numeric_to_binary(crate::value::exact(value, ty)?, out)?,
+        (Datum::Interval(value), _) => {
             out.extend_from_slice(&value.micros.to_be_bytes());
             out.extend_from_slice(&value.days.to_be_bytes());
             out.extend_from_slice(&value.months.to_be_bytes());
         }
-        DataType::Utf8 if ty == PgType::Byte => {
-            out.push(text::byte_of(array.as_string::<i32>().value(row)));
+        (Datum::Bytes(bytes), PgType::Byte) => {
+            out.push(text::byte_of(&String::from_utf8_lossy(bytes)))
         }
-        DataType::Utf8 | DataType::LargeUtf8 | DataType::Time64(TimeUnit::Nanosecond) => {
-            cell::write_text(array, row, ty, out)?;
+        (Datum::Bytes(bytes), PgType::Simple(own)) => own.send(bytes, out)?,
+        (Datum::Bytes(bytes), PgType::Array(of)) => {
+            crate::array::PgArray::from_bytes(bytes, of.ty())?.write_binary(of.ty(), out)?;
         }
-        DataType::Utf8View => {
-            if ty == PgType::Jsonb {
-                out.push(1);
-            }
-            out.extend_from_slice(array.as_string_view().value(row).as_bytes());
+        (Datum::Bytes(bytes), ty) => {
+            // The version of the format.
+            out.extend((ty == PgType::Jsonb).then_some(1));
+            out.extend_from_slice(bytes);
         }
-        DataType::Time64(TimeUnit::Microsecond) => number!(Time64MicrosecondType),
-        DataType::BinaryView if let PgType::Simple(own) = ty.plain() => {
-            own.send(array.as_binary_view().value(row), out)?;
-        }
-        DataType::BinaryView => {
-            let element = crate::array::element_of(ty).unwrap_or(PgType::Text);
-            let bytes = array.as_binary_view().value(row);
-            crate::array::PgArray::from_bytes(bytes, element)?.write_binary(element, out)?;
-        }
-        other => return Err(cell::wrong_array(other, ty)),
+        (Datum::Null | Datum::Decimal(_), _) => return Err(cell::wrong_value(ty)),
     }
     Ok(())
+}
+
+fn write_int(value: i64, ty: PgType, out: &mut Vec<u8>) {
+    let (value, width) = match (ty, value) {
+        (PgType::Int2, _) => (value, 2),
+        (PgType::Date, _) if [i32::MIN, i32::MAX].contains(&(value as i32)) => (value, 4),
+        (PgType::Date, _) => (value - i64::from(POSTGRES_EPOCH_DAYS), 4),
+        (PgType::Int8 | PgType::Time, _) | (_, i64::MIN | i64::MAX) => (value, 8),
+        (PgType::Timestamp | PgType::TimestampTz, _) => (value.saturating_sub(EPOCH_MICROS), 8),
+        _ => (value, 4),
+    };
+    out.extend_from_slice(&value.to_be_bytes()[8 - width..]);
 }
 
 /// Groups of four digits, the weight of the first, sign and display scale.

@@ -1,11 +1,7 @@
 //! Encodes cells of Arrow arrays directly in the wire formats.
 
 use arrow::array::{Array, AsArray};
-use arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type,
-    Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, Time64MicrosecondType,
-    Time64NanosecondType, TimeUnit, TimestampMicrosecondType, UInt32Type,
-};
+use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType};
 
 use crate::datetime::{self, Interval};
 use crate::error::{SqlError, SqlResult};
@@ -32,90 +28,62 @@ pub fn parse_value(bytes: &[u8], ty: PgType, format: Format) -> SqlResult<Datum<
     }
 }
 
-/// Appends one cell as bytes of the wire. The cell must not be NULL.
+/// Appends a value as bytes of the wire. The value must not be NULL.
 pub fn encode_cell(
-    array: &dyn Array,
-    row: usize,
+    value: &Datum<'_>,
     ty: PgType,
     format: Format,
     out: &mut Vec<u8>,
 ) -> SqlResult<()> {
     match format {
-        Format::Text => write_text(array, row, ty, out),
-        Format::Binary => binary::write_binary(array, row, ty, out),
+        Format::Text => write_text(value, ty, out),
+        Format::Binary => binary::write_binary(value, ty, out),
     }
 }
 
-/// Appends one cell as text.
-pub fn write_text(array: &dyn Array, row: usize, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
-    macro_rules! number {
-        ($ty:ty) => {{
-            use std::io::Write;
-            let value = array.as_primitive::<$ty>().value(row);
-            write!(out, "{value}").map_err(|e| SqlError::internal(e.to_string()))?;
-        }};
-    }
-    match array.data_type() {
-        DataType::Boolean => out.push(if array.as_boolean().value(row) { b't' } else { b'f' }),
-        DataType::Int16 => number!(Int16Type),
-        DataType::Int32 => number!(Int32Type),
-        DataType::Int64 => number!(Int64Type),
-        DataType::UInt32 if ty == PgType::RegType => {
-            text::write_regtype(array.as_primitive::<UInt32Type>().value(row), out);
+/// Appends a value as text. The value must not be NULL.
+pub fn write_text(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
+    match (value, ty.plain()) {
+        (Datum::Bool(value), _) => out.push(if *value { b't' } else { b'f' }),
+        (Datum::Int(value), ty) => write_int(*value, ty, out)?,
+        (Datum::Float4(value), _) => text::write_float4(*value, out),
+        (Datum::Float8(value), _) => text::write_float8(*value, out),
+        (Datum::Decimal(value), PgType::Numeric(Some((_, scale)))) => {
+            numeric::write_decimal(*value, scale, out);
         }
-        DataType::UInt32 if ty == PgType::RegClass => {
-            let name = crate::relations::name_of(array.as_primitive::<UInt32Type>().value(row));
-            out.extend_from_slice(name.as_bytes());
-        }
-        DataType::UInt32 => number!(UInt32Type),
-        DataType::Float32 => {
-            text::write_float4(array.as_primitive::<Float32Type>().value(row), out);
-        }
-        DataType::Float64 => {
-            text::write_float8(array.as_primitive::<Float64Type>().value(row), out);
-        }
-        DataType::Decimal128(_, scale) => {
-            let value = array.as_primitive::<Decimal128Type>().value(row);
-            numeric::write_decimal(value, *scale, out);
-        }
-        DataType::LargeBinary => text::write_numeric(array.as_binary::<i64>().value(row), out)?,
-        DataType::Utf8 => {
-            out.extend_from_slice(array.as_string::<i32>().value(row).as_bytes());
-        }
-        DataType::LargeUtf8 => {
-            out.extend_from_slice(array.as_string::<i64>().value(row).as_bytes());
-        }
-        DataType::Binary => text::write_bytea(array.as_binary::<i32>().value(row), out),
-        DataType::FixedSizeBinary(16) => {
-            text::write_uuid(array.as_fixed_size_binary().value(row), out);
-        }
-        DataType::Date32 => {
-            datetime::write_date(array.as_primitive::<Date32Type>().value(row), out);
-        }
-        DataType::Timestamp(TimeUnit::Microsecond, zone) => {
-            let micros = array.as_primitive::<TimestampMicrosecondType>().value(row);
-            let offset = zone.is_some().then(|| crate::zone::current().offset_at(micros));
-            datetime::write_timestamp(micros, offset, out);
-        }
-        DataType::Interval(IntervalUnit::MonthDayNano) => interval_at(array, row).write(out),
-        DataType::Utf8View => {
-            out.extend_from_slice(array.as_string_view().value(row).as_bytes());
-        }
-        DataType::Time64(TimeUnit::Microsecond) => {
-            crate::clock_time::write_time(
-                array.as_primitive::<Time64MicrosecondType>().value(row),
-                out,
-            );
-        }
-        DataType::Time64(TimeUnit::Nanosecond) => {
-            let PgType::Enum(own) = ty else { return Err(wrong_array(array.data_type(), ty)) };
-            let place = array.as_primitive::<Time64NanosecondType>().value(row);
-            out.extend_from_slice(own.label(place)?.as_bytes());
-        }
-        DataType::BinaryView => write_bytes(array.as_binary_view().value(row), ty, out)?,
-        other => return Err(wrong_array(other, ty)),
+        (Datum::Interval(value), _) => value.write(out),
+        (Datum::Bytes(bytes), PgType::Numeric(None)) => text::write_numeric(bytes, out)?,
+        (Datum::Bytes(bytes), PgType::Bytea) => text::write_bytea(bytes, out),
+        (Datum::Bytes(bytes), PgType::Uuid) => text::write_uuid(bytes, out),
+        (Datum::Bytes(bytes), PgType::Array(_) | PgType::Simple(_)) => write_bytes(bytes, ty, out)?,
+        (Datum::Bytes(bytes), _) => out.extend_from_slice(bytes),
+        (Datum::Null | Datum::Decimal(_), _) => return Err(wrong_value(ty)),
     }
     Ok(())
+}
+
+fn write_int(value: i64, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
+    use std::io::Write as _;
+    match ty {
+        PgType::RegType => text::write_regtype(value as u32, out),
+        PgType::RegClass => {
+            out.extend_from_slice(crate::relations::name_of(value as u32).as_bytes())
+        }
+        PgType::Date => datetime::write_date(value as i32, out),
+        PgType::Timestamp => datetime::write_timestamp(value, None, out),
+        PgType::TimestampTz => {
+            datetime::write_timestamp(value, Some(crate::zone::current().offset_at(value)), out);
+        }
+        PgType::Time => crate::clock_time::write_time(value, out),
+        PgType::Enum(own) => out.extend_from_slice(own.label(value)?.as_bytes()),
+        _ => write!(out, "{value}").expect("a vector takes every byte"),
+    }
+    Ok(())
+}
+
+/// `XX000` for a value whose representation is not that of its type.
+pub(crate) fn wrong_value(ty: PgType) -> SqlError {
+    SqlError::internal(format!("a value is not of its type {ty}"))
 }
 
 fn write_bytes(bytes: &[u8], ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
@@ -128,11 +96,6 @@ fn write_bytes(bytes: &[u8], ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> {
         PgType::Array(own) if own.is_vector() => array.write_vector(element, out),
         _ => array.write(element, out),
     }
-}
-
-/// The error for an array that no type of ours has.
-pub fn wrong_array(array: &DataType, ty: PgType) -> SqlError {
-    SqlError::unsupported(format_args!("a column of {array} as {ty}"))
 }
 
 /// An interval of an array.

@@ -49,6 +49,9 @@ elements! {
     Oid => 1028, "_oid", "oid[]";
     Json => 199, "_json", "json[]";
     Jsonb => 3807, "_jsonb", "jsonb[]";
+    Byte => 1002, "_char", "\"char\"[]";
+    RegClass => 2210, "_regclass", "regclass[]";
+    RegType => 2211, "_regtype", "regtype[]";
     Int2Vector => 22, "int2vector", "int2vector";
     OidVector => 30, "oidvector", "oidvector";
 }
@@ -78,6 +81,9 @@ impl Element {
             Self::Oid => PgType::Oid,
             Self::Json => PgType::Json,
             Self::Jsonb => PgType::Jsonb,
+            Self::Byte => PgType::Byte,
+            Self::RegClass => PgType::RegClass,
+            Self::RegType => PgType::RegType,
             Self::Int2Vector => PgType::Int2,
             Self::OidVector => PgType::Oid,
             Self::Enum(own) => PgType::Enum(own),

@@ -96,7 +96,35 @@ impl<'a> Datum<'a> {
     }
 }
 
+impl Datum<'static> {
+    /// Overwrites the value, and reuses its buffer.
+    pub fn assign(&mut self, value: &Datum<'_>) {
+        match (&mut *self, value) {
+            (Datum::Bytes(Cow::Owned(own)), Datum::Bytes(new)) => {
+                watchdog::progress(new.len());
+                own.clear();
+                own.extend_from_slice(new);
+            }
+            _ => *self = owned(value.borrowed()),
+        }
+    }
+}
+
 impl Datum<'_> {
+    /// The same value, without a copy of its bytes.
+    #[inline]
+    pub fn borrowed(&self) -> Datum<'_> {
+        match self {
+            Datum::Bytes(bytes) => Datum::Bytes(Cow::Borrowed(bytes)),
+            other => other.clone(),
+        }
+    }
+
+    /// Whether the value is NULL.
+    #[inline]
+    pub fn is_null(&self) -> bool {
+        matches!(self, Datum::Null)
+    }
     /// The value's length in bytes, beyond its fixed size.
     pub fn length(&self) -> usize {
         match self {

@@ -55,6 +55,7 @@ pub mod keyenc;
 pub mod letters;
 pub mod memory;
 pub mod numeric;
+pub mod order;
 pub mod pattern;
 pub mod powers;
 pub mod recode;

@@ -62,9 +62,8 @@ pub fn to_text(value: &Datum<'_>, ty: PgType) -> SqlResult<Option<String>> {
     if *value == Datum::Null {
         return Ok(None);
     }
-    let array = value.to_array(ty)?;
     let mut out = Vec::new();
-    cell::write_text(&array, 0, ty, &mut out)?;
+    cell::write_text(value, ty, &mut out)?;
     String::from_utf8(out).map(Some).map_err(|_| SqlError::corrupt("text that is no UTF-8"))
 }
 

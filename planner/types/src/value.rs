@@ -127,6 +127,18 @@ pub fn value_from(bytes: &[u8], ty: PgType) -> SqlResult<Datum<'_>> {
     })
 }
 
+/// The value of an integer or a `numeric`.
+pub fn exact(value: &Datum<'_>, ty: PgType) -> SqlResult<crate::numeric::Numeric> {
+    use crate::numeric::Numeric;
+    match (value, ty) {
+        (Datum::Int(value), _) => Ok(Numeric::of_int(*value)),
+        (Datum::Decimal(value), PgType::Numeric(Some((_, scale)))) => {
+            Ok(Numeric::of_decimal(*value, scale))
+        }
+        _ => Numeric::from_bytes(value.bytes()?),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -21,18 +21,34 @@ async fn data_of_every_released_format_opens_and_answers_as_before() {
     assert!(!opened.contains(&false), "a format failed, see above");
 }
 
-fn opens_and_answers(format: &Path) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_of_definitions_as_text_is_restored_and_answers_as_before() {
+    let _permit = permit::light().await;
+    let format = root().join("tests/compat/format-12-definitions");
+    let folder = unpacked(&format.join("backup.tar.gz"));
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let client = quorate_tests::bank::connect(demo.url()).await.expect("it answers");
+    let restore = format!("RESTORE FROM 'file://{}/backup'", folder.path().display());
+    client.batch_execute(&restore).await.expect("it is restored");
+    answers(&format, demo);
+}
+
+fn unpacked(archive: &Path) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let unpacked = Command::new("tar")
-        .arg("xzf")
-        .arg(format.join("data.tar.gz"))
-        .arg("-C")
-        .arg(folder.path())
-        .status();
-    assert!(unpacked.expect("tar can be run").success(), "{}", format.display());
+    let unpacked =
+        Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(folder.path()).status();
+    assert!(unpacked.expect("tar can be run").success(), "{}", archive.display());
+    folder
+}
+
+fn opens_and_answers(format: &Path) {
+    let folder = unpacked(&format.join("data.tar.gz"));
     let data = folder.path().join("data");
     let data = data.to_str().expect("temporary folders have plain names");
-    let mut demo = Demo::start(&["--data-dir", data]).expect("it opens");
+    answers(format, Demo::start(&["--data-dir", data]).expect("it opens"));
+}
+
+fn answers(format: &Path, mut demo: Demo) {
     let asked = Command::new(cluster::binary())
         .args(["sql", "--no-align", "--tuples-only", "--file", "ask.sql", demo.url()])
         .current_dir(format)

@@ -79,6 +79,8 @@ async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
         |name: &str| own.rsplit_once('/').map(|(node, _)| format!("{node}/{name}")).expect("a URL");
 
     let first = dump(&pg_dump, &own);
+    let one = Command::new(&pg_dump).args(["-t", "author", &own]).output().expect("it starts");
+    assert_eq!(String::from_utf8_lossy(&one.stdout).matches("CREATE TABLE").count(), 1, "{one:?}");
     restore(&psql, &of("copied"), &first);
     // Conditions are printed slightly differently after a restore, so only the lengths are
     // compared.

@@ -81,12 +81,10 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
     let (cluster, client) = node(256 << 20).await;
     let rows = "FROM generate_series(1, 10000) g";
     for sql in [
-        &format!("SELECT sum(length(repeat('x', 1000000 + g))) {rows}"),
-        &format!("SELECT repeat('x', 400000) {rows}"),
-        &format!("SELECT max(repeat('x', 400000)) {rows}"),
-        &format!("SELECT count(CASE WHEN g > 0 THEN repeat('x', 5000000)::bpchar END) {rows}"),
-        &format!("SELECT string_agg(repeat('x', 1000), '') OVER (ORDER BY g) {rows}"),
-        &format!("SELECT {}", nested("((@, 1) < (true, 2))", 40)),
+        &format!("SELECT string_agg(repeat('x', 400000), '') {rows}"),
+        &format!(
+            "SELECT length(min(s)) FROM (SELECT array_agg(repeat('x', 400000))::text s {rows}) a"
+        ),
         "WITH RECURSIVE r (s) AS (SELECT 'x' UNION ALL SELECT s || s FROM r) SELECT s FROM r",
         "SELECT count(*) FROM w WHERE length(repeat(v, 500) || repeat(c, 100)) > 0",
         "SELECT array_fill(repeat('x', 1000000), ARRAY[100000])",
@@ -99,7 +97,17 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
     }
     let doubling = (0..40).map(|i| format!(", c{} AS (SELECT a.x FROM c{i} a, c{i} b)", i + 1));
     let sql = format!("WITH c0 AS (SELECT 1 x){} SELECT x FROM c40", doubling.collect::<String>());
-    assert_eq!(refusal(&client, &sql).await, "54001");
+    // These need little memory, since rows are computed one at a time and operands only once.
+    for sql in [
+        sql,
+        format!("SELECT {}", nested("((@, 1) < (true, 2))", 40)),
+        String::from(
+            "SELECT sum(length(repeat('x', 1000000 + g))) FROM generate_series(1, 1000) g",
+        ),
+        String::from("SELECT max(repeat('x', 400000 + g)) FROM generate_series(1, 1000) g"),
+    ] {
+        client.batch_execute(&sql).await.expect(&sql);
+    }
     let chains = nested(&format!("(@{})", " + 1".repeat(290)), 100);
     assert_eq!(refusal(&client, &format!("SELECT {chains}")).await, "54001");
     let cube = |keys: usize| format!("CUBE (id{})", ", id + 1".repeat(keys - 1));

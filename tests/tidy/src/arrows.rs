@@ -49,14 +49,29 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {
+        crate_folder: "planner/rows",
+        may_use: &["bind", "catalog", "syntax", "functions", "types", "txn", "proto"],
+        knows_nothing_of: WITHOUT_DATAFUSION,
+    },
+    Arrow {
         crate_folder: "planner/batch",
-        may_use: &["catalog", "syntax", "functions", "types", "txn", "proto"],
+        may_use: &["rows", "bind", "catalog", "functions", "types", "txn", "proto"],
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
         crate_folder: "planner",
-        may_use: &["batch", "bind", "catalog", "syntax", "functions", "types", "txn", "proto"],
-        knows_nothing_of: WITHOUT_IO,
+        may_use: &[
+            "batch",
+            "rows",
+            "bind",
+            "catalog",
+            "syntax",
+            "functions",
+            "types",
+            "txn",
+            "proto",
+        ],
+        knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {
         crate_folder: "shard",
@@ -71,7 +86,7 @@ const ARROWS: &[Arrow] = &[
     Arrow {
         crate_folder: "gateway",
         may_use: &["backup-store", "planner", "txn", "proto"],
-        knows_nothing_of: &["rocksdb", "raft", "raft-engine"],
+        knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion"],
     },
 ];
 

@@ -53,6 +53,14 @@ pub fn leftovers(files: &[RustFile]) -> Vec<Finding> {
     findings
 }
 
+/// Uses of DataFusion's SQL planner. The binder is the only way from SQL to a plan.
+pub fn second_fronts(sources: &[Source]) -> Vec<Finding> {
+    // Spelt in two parts, or this file would find itself.
+    let name = ["SqlTo", "Rel"].concat();
+    let found = sources.iter().filter(|source| source.text.contains(&name));
+    found.map(|source| Finding::at(&source.path, 1, "names DataFusion's SQL planner")).collect()
+}
+
 /// `.unwrap()` outside tests: `expect` says why it holds.
 pub fn bare_unwraps(files: &[RustFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -94,6 +102,12 @@ pub fn machine_paths(sources: &[Source]) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_front_is_found() {
+        let found = |text: &str| second_fronts(&[Source::new("planner/src/a.rs", text)]).len();
+        assert_eq!((found(&["SqlTo", "Rel::new"].concat()), found("Binder::new")), (1, 0));
+    }
 
     fn file(text: &str) -> [RustFile; 1] {
         [RustFile::parse(&Source::new("txn/src/a.rs", text)).unwrap()]

@@ -35,6 +35,11 @@ fn nothing_is_left_over() {
 }
 
 #[test]
+fn sql_has_one_front() {
+    assert_none(&text::second_fronts(&SOURCES));
+}
+
+#[test]
 fn no_bare_unwrap_outside_tests() {
     assert_none(&text::bare_unwraps(&RUST));
 }
@@ -75,6 +80,7 @@ fn few_files_import_one_another() {
         ("planner/syntax", 4),
         ("planner/catalog", 12),
         ("planner/bind", 8),
+        ("planner/rows", 23),
         ("planner/batch", 12),
         ("gateway", 8),
         ("shard", 4),

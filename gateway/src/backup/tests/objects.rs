@@ -28,8 +28,8 @@ async fn types_conditions_and_sequences_come_back_with_their_tables() {
         assert_eq!(to.ok(query).await, from.ok(query).await, "{query}");
     }
     let next = "INSERT INTO counted (m) VALUES ('happy') RETURNING id > 2";
-    assert_eq!(to.ok(next).await, ["true"]);
-    assert_eq!(to.ok("SELECT nextval('alone') > 5").await, ["true"]);
+    assert_eq!(to.ok(next).await, ["t"]);
+    assert_eq!(to.ok("SELECT nextval('alone') > 5").await, ["t"]);
     for wrong in ["INSERT INTO counted (d) VALUES ('sad')", "INSERT INTO counted (id) VALUES (100)"]
     {
         assert_eq!(to.refused(wrong).await.sqlstate, SqlState::CHECK_VIOLATION, "{wrong}");
@@ -102,7 +102,7 @@ async fn roles_come_back_with_their_rights() {
     from.ok("CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t VALUES (1, 2)").await;
     from.ok("ALTER TABLE t OWNER TO ann; GRANT SELECT (a) ON t TO bob").await;
     from.ok(&format!("BACKUP INTO {url}")).await;
-    for (what, can) in [("", "ann|true|1"), ("TABLE t ", "ann|false|0")] {
+    for (what, can) in [("", "ann|t|1"), ("TABLE t ", "ann|f|0")] {
         let to = cluster();
         to.ok(&format!("RESTORE {what}FROM {url}")).await;
         // A role that comes with a single table owns it, and cannot do anything else.
@@ -113,6 +113,30 @@ async fn roles_come_back_with_their_rights() {
         let denied = to.refused("SET ROLE bob; SELECT b FROM t").await;
         assert_eq!(denied.sqlstate, SqlState::INSUFFICIENT_PRIVILEGE);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn settings_of_databases_and_references_of_views_come_back() {
+    let (from, to, (_folder, url)) = (cluster(), cluster(), place());
+    from.ok("CREATE DATABASE shop").await;
+    from.ok(
+        "CREATE ROLE ann IN ROLE pg_read_all_data; ALTER ROLE ann IN DATABASE shop SET app.a = 1",
+    )
+    .await;
+    from.ok("ALTER DATABASE quorate SET app.b = 2").await;
+    from.ok("CREATE TABLE t (a int); INSERT INTO t VALUES (7); CREATE VIEW v AS SELECT a FROM t")
+        .await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    // Here the ids of the backup belong to other tables.
+    for name in ["x", "y", "z"] {
+        to.ok(&format!("CREATE TABLE {name} (a int)")).await;
+    }
+    to.ok(&format!("RESTORE FROM {url}")).await;
+    let settings = "SELECT datname, setrole > 0, setconfig::text FROM pg_db_role_setting
+        JOIN pg_database d ON d.oid = setdatabase ORDER BY 1";
+    assert_eq!(to.ok(settings).await, ["quorate|f|{app.b=2}", "shop|t|{app.a=1}"]);
+    to.ok("ALTER TABLE t RENAME TO u").await;
+    assert_eq!(to.ok("SET ROLE ann; SELECT a FROM v").await, ["7"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -190,7 +214,7 @@ async fn composite_types_and_hash_partitions_come_back() {
     from.ok(&format!("BACKUP TABLE u, h INTO {url}")).await;
     to.ok("CREATE TABLE other (a int)").await;
     to.ok(&format!("RESTORE TABLE u, h FROM {url}")).await;
-    assert_eq!(to.ok("SELECT (p[1]).m = 'sad'::mood FROM u WHERE k = '1.0'").await, ["true"]);
+    assert_eq!(to.ok("SELECT (p[1]).m = 'sad'::mood FROM u WHERE k = '1.0'").await, ["t"]);
     let twice = to.refused("INSERT INTO u VALUES ('2', NULL, '1')").await;
     assert_eq!(twice.sqlstate, SqlState::UNIQUE_VIOLATION);
     to.ok("INSERT INTO h VALUES (7)").await;

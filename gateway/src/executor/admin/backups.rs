@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use datafusion::common::ScalarValue;
 use quorate_planner::error::SqlError;
+use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{AsOf, BackupCommand};
 use quorate_planner::types::{PgType, style};
 use quorate_proto::Timestamp;
@@ -42,9 +42,9 @@ fn shape(command: &BackupCommand) -> &'static [(&'static str, PgType)] {
     }
 }
 
-fn value(summary: &Summary, column: &str) -> ScalarValue {
+fn value(summary: &Summary, column: &str) -> Datum<'static> {
     match column {
-        "kind" => ScalarValue::Utf8(Some(summary.kind.word().to_owned())),
+        "kind" => Datum::from(summary.kind.word().to_owned()),
         "tables" => int8(summary.tables as u64),
         "rows" => int8(summary.rows),
         "bytes" => int8(summary.bytes),
@@ -85,7 +85,7 @@ impl Admin<'_> {
         warnings.iter().for_each(|warning| self.notices.note(warning));
         let shape = shape(command);
         let row = |summary| shape.iter().map(|(name, _)| value(summary, name)).collect();
-        let rows = RowSource::of_values(shape, &found.iter().map(row).collect::<Vec<_>>())?;
+        let rows = RowSource::of_values(shape, found.iter().map(row).collect::<Vec<_>>());
         Ok(Outcome::Command { tag: String::from(tag), rows: Some(rows) })
     }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use datafusion::common::ScalarValue;
 use quorate_planner::catalog::{CatalogSnapshot, describe_bound};
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{ClusterCommand, SplitTarget, key_prefix};
 use quorate_planner::types::PgType;
 use quorate_proto::Timestamp;
@@ -79,15 +79,15 @@ fn shape(command: &ClusterCommand) -> Option<&'static [(&'static str, PgType)]> 
 }
 
 /// The id of a node or range; NULL for 0.
-fn id(n: u64) -> ScalarValue {
-    if n == 0 { ScalarValue::Int64(None) } else { int8(n) }
+fn id(n: u64) -> Datum<'static> {
+    if n == 0 { Datum::Null } else { int8(n) }
 }
 
-fn text(text: impl Into<String>) -> ScalarValue {
-    ScalarValue::Utf8(Some(text.into()))
+fn text(text: impl Into<String>) -> Datum<'static> {
+    Datum::from(text.into())
 }
 
-fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<ScalarValue> {
+fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<Datum<'static>> {
     let state = match (load.up, node.standing()) {
         (_, pb::NodeStanding::Leaving) => String::from("leaving"),
         (_, pb::NodeStanding::Drained) => String::from("drained"),
@@ -110,7 +110,7 @@ fn node_row(node: &pb::NodeInfo, load: &pb::NodeLoad) -> Vec<ScalarValue> {
     ]
 }
 
-fn move_row(moved: &pb::RangeMove, columns: usize) -> Vec<ScalarValue> {
+fn move_row(moved: &pb::RangeMove, columns: usize) -> Vec<Datum<'static>> {
     let state = match moved.state() {
         State::Planned => "planned",
         State::Running => "running",
@@ -134,9 +134,9 @@ fn move_row(moved: &pb::RangeMove, columns: usize) -> Vec<ScalarValue> {
 }
 
 /// A range boundary in readable form: `account (id)=(500)`.
-fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> ScalarValue {
+fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> Datum<'static> {
     if key.is_empty() {
-        return ScalarValue::Utf8(None);
+        return Datum::Null;
     }
     text(match describe_bound(catalog, key) {
         Some(found) if found.columns.is_empty() => found.place(),
@@ -145,7 +145,7 @@ fn bound(catalog: &CatalogSnapshot, key: &Bytes) -> ScalarValue {
     })
 }
 
-fn range_row(catalog: &CatalogSnapshot, placed: &PlacedRange) -> Vec<ScalarValue> {
+fn range_row(catalog: &CatalogSnapshot, placed: &PlacedRange) -> Vec<Datum<'static>> {
     let mut nodes: Vec<u64> = placed.descriptor.replicas.iter().map(|r| r.node_id).collect();
     nodes.sort_unstable();
     let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
@@ -228,7 +228,7 @@ impl Admin<'_> {
             }
         };
         let shape = shape(command).unwrap_or_default();
-        let rows = Some(RowSource::of_values(shape, &rows)?);
+        let rows = Some(RowSource::of_values(shape, rows));
         Ok(Outcome::Command { tag: String::from(done), rows })
     }
 
@@ -283,7 +283,7 @@ impl Admin<'_> {
         self.restrictions.check_may_write(what)
     }
 
-    async fn node_rows(&self) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
+    async fn node_rows(&self) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
         let report = self.gateway.cluster.report().await?;
         let stay = report.nodes.iter().filter(|n| n.standing() != pb::NodeStanding::Removed);
         let row = |node: &pb::NodeInfo| {
@@ -296,7 +296,7 @@ impl Admin<'_> {
     async fn range_rows(
         &self,
         of: Option<&SplitTarget>,
-    ) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
+    ) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
         let catalog = self.gateway.catalog().refresh().await?;
         let (start, end) = self.keys_of(&catalog, of)?;
         let placed = self.gateway.cluster.placed_ranges(&start, &end).await?;

@@ -1,7 +1,7 @@
 //! `SHOW JOBS`, and `PAUSE`, `RESUME` and `CANCEL JOB`.
 
-use datafusion::common::ScalarValue;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::JobAction;
 use quorate_planner::types::PgType;
 use quorate_proto::pb::job::State;
@@ -41,21 +41,21 @@ fn moves_job(moves: &pb::MovesResponse) -> Option<pb::Job> {
     })
 }
 
-fn row(job: pb::Job) -> Vec<ScalarValue> {
-    let of_node = |n| if job.node_id == 0 { ScalarValue::Int64(None) } else { int8(n) };
+fn row(job: pb::Job) -> Vec<Datum<'static>> {
+    let of_node = |n| if job.node_id == 0 { Datum::Null } else { int8(n) };
     vec![
         int8(job.job_id),
         of_node(job.node_id),
-        job.description.as_str().into(),
+        job.description.clone().into(),
         word(job.state()).into(),
         of_node(job.rows),
         timestamptz(Some(Timestamp(job.began)).filter(|began| !began.is_zero())),
-        job.error.as_str().into(),
+        job.error.clone().into(),
     ]
 }
 
 impl Admin<'_> {
-    pub(crate) async fn job_rows(&self) -> Result<Vec<Vec<ScalarValue>>, SqlError> {
+    pub(crate) async fn job_rows(&self) -> Result<Vec<Vec<Datum<'static>>>, SqlError> {
         let moves = self.gateway.cluster.moves(pb::MovesRequest::default()).await?;
         let jobs = self.gateway.jobs.list(pb::JobsRequest::default()).await?;
         Ok(moves_job(&moves).into_iter().chain(jobs).map(row).collect())

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::common::ScalarValue;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{BackupCommand, ScheduleCommand};
 use quorate_planner::types::PgType;
 use quorate_proto::Timestamp;
@@ -30,8 +30,8 @@ pub(crate) fn columns(command: &ScheduleCommand) -> Option<Arc<[OutColumn]>> {
     (*command == ScheduleCommand::Show).then(|| typed_columns(&SHOWN))
 }
 
-fn shown(schedule: &Schedule) -> Vec<ScalarValue> {
-    let text = |text: &str| ScalarValue::Utf8(Some(text.to_owned()));
+fn shown(schedule: &Schedule) -> Vec<Datum<'static>> {
+    let text = |text: &str| Datum::from(text.to_owned());
     let full = if schedule.always_full { Some("ALWAYS") } else { schedule.full.as_deref() };
     let state = match (schedule.running, schedule.paused) {
         (Some(_), _) => "running",
@@ -42,11 +42,11 @@ fn shown(schedule: &Schedule) -> Vec<ScalarValue> {
         text(&schedule.name),
         text(&schedule.statement()),
         text(&schedule.recurring),
-        ScalarValue::Utf8(full.map(String::from)),
+        full.map(String::from).map_or(Datum::Null, Datum::from),
         text(state),
         timestamptz(schedule.next()),
         timestamptz(schedule.last),
-        ScalarValue::Utf8(schedule.error.clone()),
+        schedule.error.clone().map_or(Datum::Null, Datum::from),
     ]
 }
 
@@ -70,7 +70,7 @@ impl Admin<'_> {
         match command {
             ScheduleCommand::Show => {
                 let rows: Vec<_> = self.gateway.schedules.list().await?.iter().map(shown).collect();
-                let rows = RowSource::of_values(&SHOWN, &rows)?;
+                let rows = RowSource::of_values(&SHOWN, rows);
                 Ok(Outcome::Command { tag: String::from("SHOW"), rows: Some(rows) })
             }
             ScheduleCommand::Create { name, if_not_exists, backup, recurring, full } => {

@@ -59,13 +59,13 @@ impl Admin<'_> {
             _ if let Some(report) = report => report,
             Some(name) => {
                 let value = self.shown(name)?;
-                RowSource::of_texts(&[&spelled(name)?], vec![vec![value]])?
+                RowSource::of_texts(&[&spelled(name)?], vec![vec![value]])
             }
             None => {
                 let row =
                     |(name, value): (&str, String)| vec![name.to_string(), value, String::new()];
                 let rows = self.settings.all().into_iter().map(row).collect();
-                RowSource::of_texts(&["name", "setting", "description"], rows)?
+                RowSource::of_texts(&["name", "setting", "description"], rows)
             }
         };
         Ok(Outcome::Command { tag: String::from("SHOW"), rows: Some(rows) })
@@ -89,11 +89,11 @@ impl Admin<'_> {
                     (&a.key, !a.granted, b.age_ms).cmp(&(&b.key, !b.granted, a.age_ms))
                 });
                 let rows = locks.iter().map(|lock| self.lock_row(lock)).collect();
-                Some(RowSource::of_texts(LOCK_COLUMNS, rows)?)
+                Some(RowSource::of_texts(LOCK_COLUMNS, rows))
             }
             LAST_TRANSACTION => {
                 let last = self.recorder.last_transaction(self.txn.is_idle());
-                Some(RowSource::of_texts(timeline::COLUMNS, last.rows())?)
+                Some(RowSource::of_texts(timeline::COLUMNS, last.rows()))
             }
             _ => None,
         })

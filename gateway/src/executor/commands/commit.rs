@@ -1,9 +1,11 @@
 //! Begins, commits and rolls back the transaction of a session.
 
-use quorate_planner::dml::deferred;
+use std::sync::Arc;
+
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::local;
-use quorate_planner::parse::{TxnModes, parse};
+use quorate_planner::parse::TxnModes;
+use quorate_planner::rows::write::deferred;
 
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
@@ -130,6 +132,23 @@ impl Executor {
         self.txn.state = State::Implicit(self.txn.begin_txn(&self.settings, false));
     }
 
+    /// Adds a hint to a conflict that PostgreSQL's default level would not have had.
+    pub(crate) fn advised(&self, error: SqlError) -> SqlError {
+        const DEFAULT: &str = "default_transaction_isolation";
+        let is_conflict = error.sqlstate == SqlState::SERIALIZATION_FAILURE
+            && error.message.contains("concurrent");
+        let is_default =
+            |name| self.settings.get(name).is_ok_and(|level| level == "repeatable read");
+        if !is_conflict || !is_default(DEFAULT) || !is_default("transaction_isolation") {
+            return error;
+        }
+        let database = quorate_planner::print::identifier(&self.client.database);
+        error.with_hint(format!(
+            "Retry the transaction. For PostgreSQL's default level, run ALTER DATABASE \
+                {database} SET {DEFAULT} = 'read committed' and reconnect."
+        ))
+    }
+
     /// Handles an error: rolls back an implicit transaction, or marks the block as failed.
     pub fn fail(&mut self) {
         self.in_use = None;
@@ -251,11 +270,11 @@ impl Executor {
         if deferred.is_empty() {
             return Ok(());
         }
-        let statement = parse("SET CONSTRAINTS ALL IMMEDIATE")?.swap_remove(0);
-        let mut context = self.dml_context(&statement)?;
+        let mut context = self.surroundings()?;
         if all {
-            context.session.deferred = None;
+            Arc::make_mut(&mut context.session).deferred = None;
         }
-        deferred::check(&deferred, &context).await
+        let run = context.into_run();
+        quorate_planner::rows::supervised(&*run.session, deferred::check(&deferred, &run)).await
     }
 }

@@ -105,10 +105,12 @@ impl Executor {
             return Err(SqlError::syntax("a query is expected"));
         };
         self.planner_settings.fills = true;
-        let adding = BulkInsert::begin(self, &query, &Copy::into_table(relation));
+        let adding = BulkInsert::begin(self, &Copy::into_table(relation));
         self.planner_settings.fills = false;
         let mut adding = adding?;
-        while let Some(batch) = rows.next_batch().await? {
+        while let batch = rows.take(8192, 4 << 20).await?
+            && !batch.is_empty()
+        {
             adding.add(self, batch).await?;
         }
         let count = adding.finish(self).await?;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::settings::CursorRow;
 use quorate_planner::parse::{Declare, StatementKind, parse};
+use quorate_planner::session::settings::CursorRow;
 
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{Params, micros};
@@ -16,6 +16,7 @@ impl Executor {
     pub(crate) async fn declared(
         &mut self,
         declare: &Declare,
+        param_types: &[Option<quorate_planner::types::PgType>],
     ) -> Result<Arc<PreparedStatement>, SqlError> {
         let moved = |error: SqlError| match error.position {
             Some(place) => error.at(place + declare.offset),
@@ -27,7 +28,7 @@ impl Executor {
             _ => return Err(SqlError::syntax("a cursor is of a query")),
         };
         query.of_cursor = true;
-        let prepared = Box::pin(self.prepare(query, &[])).await.map_err(moved)?;
+        let prepared = Box::pin(self.prepare(query, param_types)).await.map_err(moved)?;
         match &prepared.plan {
             Some(plan) if plan.writes_by().is_none() => Ok(prepared),
             _ => Err(SqlError::syntax("a cursor is of a query")),
@@ -60,10 +61,15 @@ impl Executor {
             name: name.clone(),
             statement: declared,
             holds: declare.holds,
-            scrolls: declare.scrolls,
+            scrolls: declare.scrolls == Some(true),
             declared_us: micros(self.gateway.kv().clock().physical()),
         };
-        self.cursors.insert(shown, rows, keyed_by, self.txn.savepoints_set());
+        self.cursors.insert(
+            shown,
+            (rows, declare.scrolls != Some(false)),
+            keyed_by,
+            self.txn.savepoints_set(),
+        );
         Ok(tag("DECLARE CURSOR"))
     }
 }

@@ -93,18 +93,11 @@ impl Executor {
             let outcome = self.run(&prepared, Vec::new(), situation).await?;
             if let Outcome::Rows(mut rows) | Outcome::Command { rows: Some(mut rows), .. } = outcome
             {
-                while let Some((batch, row)) = rows.next().await? {
-                    let column = batch.columns().first();
-                    last = column.map(|column| {
-                        if column.is_null(row) {
-                            return Ok(String::new());
-                        }
-                        let text = datafusion::arrow::util::display::array_value_to_string;
-                        text(column, row).map(|text| if text == "true" { "t".into() } else { text })
-                    });
+                while rows.next().await? {
+                    last = rows.texts()?.into_iter().next().flatten();
                 }
             }
         }
-        Ok(last.transpose()?)
+        Ok(last)
     }
 }

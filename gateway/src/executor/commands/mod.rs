@@ -9,9 +9,8 @@ mod set;
 use std::sync::Arc;
 
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::advisory::AdvisoryAccess;
-use quorate_planner::exec::run::NotifyAccess as _;
 use quorate_planner::parse::{ChannelCommand, LockTable, StatementKind};
+use quorate_planner::session::notify::NotifyAccess as _;
 
 use super::Executor;
 use super::admin::Admin;
@@ -144,7 +143,7 @@ impl Executor {
     async fn discard_all(&mut self) -> Result<Outcome, SqlError> {
         self.restrictions().outside_a_block("DISCARD ALL")?;
         self.settings.reset_all(false);
-        self.advisory.unlock_all();
+        self.advisory.unlock_all().await;
         self.channels.unlisten();
         self.sequences = Arc::default();
         self.discard_temporary().await?;

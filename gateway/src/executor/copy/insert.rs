@@ -3,18 +3,15 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::RecordBatch;
 use quorate_planner::catalog::DdlOp;
 use quorate_planner::copy::Copy;
 use quorate_planner::copy::plan::CopyIn;
-use quorate_planner::dml::foreign::Touched;
-use quorate_planner::dml::run::DmlContext;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
-use quorate_planner::parse::Statement;
+use quorate_planner::rows::write::Unsettled;
+use quorate_planner::rows::{RowBuffer, Run};
 
 use crate::executor::Executor;
-use crate::executor::rows::Params;
 use crate::executor::transaction::State;
 use crate::kvclient::buffer::BUFFER_BYTES_MAX;
 use crate::kvclient::internal::write_all;
@@ -39,15 +36,14 @@ enum Target {
     /// Storage that the block has created.
     Own,
     /// New storage for the table.
-    New(Box<Load>, Box<DmlContext>),
+    New(Box<Load>, Run),
 }
 
 /// A running bulk insert.
 pub struct BulkInsert {
     pub(crate) plan: CopyIn,
     copy: Copy,
-    touched: Vec<Touched>,
-    statement: Statement,
+    touched: Unsettled,
     target: Target,
     /// The transaction had no earlier writes.
     is_first: bool,
@@ -63,11 +59,7 @@ fn moved(write: WriteOp, from: usize, to: &[u8]) -> WriteOp {
 
 impl BulkInsert {
     /// Starts a bulk insert in the open transaction.
-    pub(crate) fn begin(
-        executor: &Executor,
-        statement: &Statement,
-        copy: &Copy,
-    ) -> Result<Self, SqlError> {
+    pub(crate) fn begin(executor: &Executor, copy: &Copy) -> Result<Self, SqlError> {
         executor.privileges().check_copy(copy)?;
         let catalog = executor.txn.catalog();
         let planner = executor.gateway.planner();
@@ -79,9 +71,8 @@ impl BulkInsert {
             State::Implicit(open) | State::Block(open) => open.txn.written_bytes() == 0,
             _ => false,
         };
-        let (copy, statement) = (copy.clone(), statement.clone());
-        let (touched, target) = (vec![], Target::Buffer);
-        Ok(Self { plan, copy, touched, statement, target, is_first, rows: 0 })
+        let (touched, target) = (Unsettled::default(), Target::Buffer);
+        Ok(Self { plan, copy: copy.clone(), touched, target, is_first, rows: 0 })
     }
 
     /// Inserts a batch of rows.
@@ -92,26 +83,22 @@ impl BulkInsert {
     pub(crate) async fn add(
         &mut self,
         executor: &mut Executor,
-        rows: RecordBatch,
+        rows: RowBuffer,
     ) -> Result<(), SqlError> {
-        let Self { plan, touched, target, statement, rows: added, .. } = self;
+        let Self { plan, touched, target, rows: added, .. } = self;
         *added += match target {
             Target::Buffer | Target::Block | Target::BufferOnly => {
-                let context = executor.dml_context(statement)?;
-                plan.write(rows, &context, touched).await?
+                plan.write(rows, executor.surroundings()?.into_run(), touched).await?
             }
             Target::Own | Target::New(..) => {
                 // Not begun as a block: the commit detects duplicate keys, so they are not read
                 // first.
                 let txn = Arc::new(Txn::begin(executor.gateway.kv().clone(), false));
-                let context = match target {
-                    Target::New(_, context) => {
-                        let (session, catalog) = (context.session.clone(), context.catalog.clone());
-                        DmlContext::new(txn.clone(), Params::new(), session, catalog)
-                    }
-                    _ => DmlContext { txn: txn.clone(), ..executor.dml_context(statement)? },
+                let run = match target {
+                    Target::New(_, run) => run.clone(),
+                    _ => executor.surroundings()?.into_run(),
                 };
-                let count = plan.write(rows, &context, touched).await?;
+                let count = plan.write(rows, Run { txn: txn.clone(), ..run }, touched).await?;
                 txn.commit_writes().await?;
                 count
             }
@@ -176,7 +163,7 @@ impl BulkInsert {
     async fn switch_target(&mut self, executor: &mut Executor) -> Result<(), SqlError> {
         let (table, span) = (self.plan.table(), self.plan.span());
         self.target = Target::BufferOnly;
-        let context = executor.dml_context(&self.statement)?;
+        let run = executor.surroundings()?.into_run();
         let alone = matches!(executor.txn.state, State::Implicit(_)) && !executor.situation.in_list;
         let (State::Implicit(open) | State::Block(open)) = &mut executor.txn.state else {
             return Ok(());
@@ -207,8 +194,8 @@ impl BulkInsert {
         let new = self.plan.span().start;
         let writes = writes.into_iter().map(|write| moved(write, span.start.len(), &new));
         write_all(executor.gateway.kv(), writes.collect()).await?;
-        let context = DmlContext { catalog: load.done.clone(), ..context };
-        self.target = Target::New(Box::new(load), Box::new(context));
+        let run = Run { catalog: load.done.clone(), ..run };
+        self.target = Target::New(Box::new(load), run);
         Ok(())
     }
 
@@ -223,8 +210,8 @@ impl BulkInsert {
                 late.iter().for_each(|late| executor.notices.note(late));
             }
             _ => {
-                let context = executor.dml_context(&self.statement)?;
-                self.plan.finish(&context, self.touched).await?;
+                let run = executor.surroundings()?.into_run();
+                quorate_planner::rows::supervised(&*run.session, self.touched.settle(&run)).await?;
             }
         }
         Ok(self.rows)

@@ -10,9 +10,9 @@ use quorate_planner::copy::plan::query_of;
 use quorate_planner::copy::rows::RowMaker;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::activity::CopyProgress;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind, parse};
+use quorate_planner::session::activity::CopyProgress;
 
 use super::Executor;
 use super::outcome::Outcome;
@@ -57,7 +57,7 @@ impl Incoming {
         self.maker.push(bytes, last)?;
         executor.client.activity.add_copy_progress(bytes.len(), 0, 0);
         while let Some(rows) = self.maker.next(last)? {
-            let (read, before) = (rows.num_rows(), self.adding.rows);
+            let (read, before) = (rows.len(), self.adding.rows);
             let added = self.adding.add(executor, rows).await;
             added.map_err(|error| error.in_context(self.maker.of_lines()))?;
             let added = self.adding.rows - before;
@@ -142,7 +142,7 @@ impl Executor {
         }
         self.txn.next_statement(&self.settings, &statement.text);
         self.in_use = Some(self.settings_in_use());
-        let adding = BulkInsert::begin(self, statement, copy)?;
+        let adding = BulkInsert::begin(self, copy)?;
         let maker = adding.plan.rows(self.settings.style())?;
         Ok(Copying::In(Box::new(Incoming { adding, maker })))
     }

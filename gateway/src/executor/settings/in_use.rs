@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::executor::Listed;
 use parking_lot::Mutex;
 use quorate_planner::error::SqlError;
-use quorate_planner::exec::settings::{CursorRow, SettingRow, SettingsAccess};
+use quorate_planner::session::settings::{CursorRow, PreparedRow, SettingRow, SettingsAccess};
 
 use super::{SessionSettings, is_per_transaction};
 use crate::executor::privileges::Privileges;
@@ -20,6 +21,7 @@ struct State {
     /// The session's roles.
     privileges: Privileges,
     cursors: Vec<CursorRow>,
+    listed: Arc<Listed>,
     changes: Vec<Change>,
 }
 
@@ -36,8 +38,15 @@ impl InUse {
         settings: SessionSettings,
         privileges: Privileges,
         cursors: Vec<CursorRow>,
+        listed: Arc<Listed>,
     ) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(State { settings, privileges, cursors, changes: Vec::new() })))
+        Arc::new(Self(Mutex::new(State {
+            settings,
+            privileges,
+            cursors,
+            listed,
+            changes: Vec::new(),
+        })))
     }
 
     /// Removes and returns the changes that `set_config` has made.
@@ -67,6 +76,10 @@ impl SettingsAccess for InUse {
 
     fn all(&self) -> Vec<SettingRow> {
         self.0.lock().settings.rows()
+    }
+
+    fn prepared(&self) -> Vec<PreparedRow> {
+        self.0.lock().listed.rows()
     }
 
     fn cursors(&self) -> Vec<CursorRow> {

@@ -11,9 +11,9 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::settings::SettingRow;
 use quorate_planner::fulltext::config::Config;
 use quorate_planner::parse::SearchPath;
+use quorate_planner::session::settings::SettingRow;
 use quorate_planner::types::style::{DateStyle, IntervalStyle};
 use quorate_planner::types::{FormatSettings, Zone};
 

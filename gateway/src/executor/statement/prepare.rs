@@ -3,14 +3,12 @@
 
 use std::sync::Arc;
 
-use datafusion::common::ScalarValue;
 use parking_lot::Mutex;
-use quorate_planner::batch::error::OrSql as _;
 use quorate_planner::catalog::{DdlOp, type_named};
+use quorate_planner::ddl::{OpenDefault, open_defaults, with_values};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::cast::{Context, allowed};
 use quorate_planner::parse::{Statement, StatementKind, parse};
-use quorate_planner::plan::ddl::{OpenDefault, open_defaults, with_values};
 use quorate_planner::types::PgType;
 
 use super::prepared::PreparedStatement;
@@ -72,7 +70,7 @@ impl Executor {
             _ => (None, None),
         };
         let query = match &statement.kind {
-            StatementKind::Declare(declare) => Some(self.declared(declare).await?),
+            StatementKind::Declare(declare) => Some(self.declared(declare, &param_types).await?),
             _ => None,
         };
         Ok(Arc::new(PreparedStatement {
@@ -207,12 +205,10 @@ impl Executor {
         let Outcome::Rows(mut rows) = outcome else {
             return Err(SqlError::internal("a SELECT gives rows"));
         };
-        let Some((batch, row)) = rows.next().await? else {
+        if !rows.next().await? {
             return Err(SqlError::internal("a SELECT without FROM gives a row"));
-        };
-        let columns = batch.columns().iter();
-        let values = columns.map(|column| ScalarValue::try_from_array(column, row));
-        let values = values.collect::<Result<Params, _>>().or_sql()?;
+        }
+        let values = rows.values().cloned().collect();
         self.statement_ended(1);
         Ok(values)
     }

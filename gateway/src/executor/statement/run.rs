@@ -3,15 +3,12 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::util::display::array_value_to_string;
-use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::dml::run::DmlContext;
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::exec::SessionValues;
-use quorate_planner::exec::settings::SettingsAccess;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{ExecContext, Execution, Prepared};
+use quorate_planner::session::SessionValues;
+use quorate_planner::session::settings::SettingsAccess;
 
 use super::prepared::PreparedStatement;
 use crate::executor::outcome::Outcome;
@@ -85,7 +82,7 @@ impl Executor {
             self.restrictions().check_may_write(&format!("SELECT {}", strength.clause()))?;
         }
         if let Some((cursor, table)) = &plan.current_of {
-            params.extend(self.cursors.current(cursor, table)?);
+            params.push(self.cursors.current(cursor, table)?);
         }
         self.lock_if_contended(&plan).await?;
         let portions = situation.in_portions && plan.writes_by().is_none();
@@ -102,8 +99,8 @@ impl Executor {
     /// output.
     async fn with_commit(&mut self, mut rows: RowSource) -> Result<Outcome, SqlError> {
         let mut lines = Vec::new();
-        while let Some((batch, row)) = rows.next().await? {
-            lines.push(vec![array_value_to_string(batch.column(0), row)?]);
+        while rows.next().await? {
+            lines.push(rows.texts()?.into_iter().flatten().collect());
         }
         if let State::Implicit(open) = &self.txn.state {
             let (txn, before) = (open.txn.clone(), open.txn.costs());
@@ -114,7 +111,7 @@ impl Executor {
                 cost.ranges, cost.rpc_rounds, cost.consensus_rounds
             )]);
         }
-        Ok(Outcome::Rows(RowSource::of_texts(&["QUERY PLAN"], lines)?))
+        Ok(Outcome::Rows(RowSource::of_texts(&["QUERY PLAN"], lines)))
     }
 
     /// An autocommit statement locks no rows: its commit follows at once, and after a conflict it
@@ -157,23 +154,14 @@ impl Executor {
         self.txn.next_statement(&self.settings, &statement.text);
         let mut again = 0;
         let locks = plan.asks_for_advisory_locks();
-        if locks {
-            let can_stop = plan.writes_by().is_none();
-            let info = self.txn.statement_info(&self.settings, &statement.text);
-            self.advisory.begins(info, can_stop, self.situation.had_conflict);
-        } else {
-            self.advisory.cannot_stop();
-        }
         loop {
+            if locks {
+                let info = self.txn.statement_info(&self.settings, &statement.text);
+                self.advisory.begins(info, self.situation.had_conflict || again > 0);
+            }
             self.in_use = Some(self.settings_in_use());
-            let context = self.context(statement, params.clone(), portions)?;
-            match attempt(plan, context, locks).await {
-                Err(_) if locks && self.advisory.must_wait() => {
-                    if let Err(error) = Box::pin(self.advisory.wait()).await {
-                        self.statement_failed(&error);
-                        return Err(error);
-                    }
-                }
+            let context = self.context(params.clone(), portions)?;
+            match attempt(plan, context, statement).await {
                 Err(_) if again < ATTEMPTS_MAX && self.txn.was_overtaken() => again += 1,
                 Err(error) => {
                     self.statement_failed(&error);
@@ -183,32 +171,25 @@ impl Executor {
                     if let State::Implicit(open) | State::Block(open) = &self.txn.state {
                         open.txn.mark_returned();
                     }
-                    self.advisory.cannot_stop();
+
                     return Ok(outcome);
                 }
             }
         }
     }
 
-    fn context(
-        &self,
-        statement: &Statement,
-        params: Params,
-        portions: bool,
-    ) -> Result<ExecContext, SqlError> {
+    fn context(&self, params: Params, portions: bool) -> Result<ExecContext, SqlError> {
         let (State::Implicit(open) | State::Block(open)) = &self.txn.state else {
             return Err(SqlError::internal("a plan runs without a transaction"));
         };
         let begun = micros(open.txn.begun_at());
         let Privileges { role, newer, .. } = self.privileges();
         // The statement must not see writes made between its portions.
-        let txn =
-            if portions { Arc::new(open.txn.snapshot_of_writes()?) } else { open.txn.clone() };
+        let txn = if portions { Arc::new(open.txn.snapshot_of_writes()) } else { open.txn.clone() };
         Ok(ExecContext {
             txn,
             params,
-            lifted: statement.lifted.clone(),
-            session: SessionValues {
+            session: Arc::new(SessionValues {
                 user: self.client.role_name(&self.settings).to_owned(),
                 session_user: self.client.user.clone(),
                 role,
@@ -218,7 +199,7 @@ impl Executor {
                 statement_time_us: micros(self.gateway.kv().clock().physical()),
                 node_started_us: micros(self.gateway.began),
                 style: self.settings.style(),
-                schema: self.planner_settings.path.iter().find(|own| !is_temporary(own)).cloned(),
+
                 names: Some((open.catalog().clone(), self.planner_settings.path.clone())),
                 settings: self.in_use.clone().map(|in_use| in_use as Arc<dyn SettingsAccess>),
                 sequences: Some(Arc::new(
@@ -233,29 +214,33 @@ impl Executor {
                 )),
                 notify: Some(open.notifications.clone()),
                 activity: Some(self.gateway.cancels.clone()),
+                node: Some(self.gateway.cluster.clone()),
+                addresses: self.client.addresses,
                 advisory: Some(self.advisory.clone()),
                 deferred: Some(open.deferred.clone()),
                 interrupt: Some(self.client.interrupts.clone()),
-                handed: Arc::default(),
-            },
+            }),
             catalog: open.catalog().clone(),
         })
     }
 
-    pub(crate) fn dml_context(&self, statement: &Statement) -> Result<DmlContext, SqlError> {
-        let ExecContext { txn, params, session, catalog, .. } =
-            self.context(statement, Params::new(), false)?;
-        Ok(DmlContext::new(txn, params, session, catalog))
+    /// The surroundings for work of the current statement that has no plan of its own.
+    pub(crate) fn surroundings(&self) -> Result<ExecContext, SqlError> {
+        self.context(Params::new(), false)
     }
 }
 
 /// Makes one attempt at a statement. A statement that takes any locks acquires them all before it
 /// returns a row, because it may have to be restarted.
-async fn attempt(plan: &Prepared, context: ExecContext, locks: bool) -> Result<Outcome, SqlError> {
+async fn attempt(
+    plan: &Prepared,
+    context: ExecContext,
+    statement: &Statement,
+) -> Result<Outcome, SqlError> {
     let columns = plan.columns.clone().unwrap_or_default();
-    Ok(match plan.execute(context).await? {
+    Ok(match plan.execute(context, &statement.lifted).await? {
         Execution::Rows(stream)
-            if locks || plan.locks_rows().is_some() || plan.writes_by().is_some() =>
+            if plan.asks_for_advisory_locks() || plan.locks_rows().is_some() =>
         {
             Outcome::Rows(RowSource::taken(columns, stream).await?)
         }

@@ -60,8 +60,7 @@ async fn unended(
         let ready = session.prepare(statement, &[]).await?;
         count = 0;
         if let Outcome::Rows(mut rows) = session.run(&ready, Vec::new(), situation).await? {
-            while let Some((batch, row)) = rows.next().await? {
-                debug_assert!(row < batch.num_rows());
+            while rows.next().await? {
                 count += 1;
             }
         }

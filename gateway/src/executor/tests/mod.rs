@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use datafusion::arrow::array::Array as _;
-use datafusion::arrow::util::display::array_value_to_string;
 use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
@@ -46,7 +44,7 @@ pub(super) async fn run(session: &mut Executor, text: &str) -> Result<usize, Sql
         if let Outcome::Rows(mut rows) =
             session.run(&ready, Vec::new(), Situation::default()).await?
         {
-            while rows.next().await?.is_some() {
+            while rows.next().await? {
                 count += 1;
             }
         }
@@ -130,10 +128,8 @@ async fn value(session: &mut Executor, text: &str) -> Result<Option<String>, Sql
         else {
             continue;
         };
-        if let Some((batch, row)) = rows.next().await? {
-            let column = batch.column(0);
-            let text = array_value_to_string(column, row)?;
-            found = column.is_valid(row).then_some(text);
+        if rows.next().await? {
+            found = rows.texts()?.swap_remove(0);
         }
         if !session.txn.in_block() {
             session.finish_implicit().await?;
@@ -182,7 +178,7 @@ async fn a_transaction_is_known_by_its_id() {
         assert_eq!(error.sqlstate, SqlState::FEATURE_NOT_SUPPORTED, "{beside}: {error}");
     }
     let error = value(&mut one, "SELECT lengthh('a')").await.unwrap_err();
-    assert_eq!(error.message, "function lengthh does not exist");
+    assert_eq!(error.message, "function lengthh(unknown) does not exist");
     assert_eq!((error.sqlstate, error.position), (SqlState::UNDEFINED_FUNCTION, Some(8)));
     let error = value(&mut one, "SELECT pg_xact_status('x')").await.unwrap_err();
     assert_eq!(error.sqlstate, SqlState::INVALID_TEXT_REPRESENTATION);

@@ -67,6 +67,8 @@ const DENIED: &str = "SELECT * FROM t
     CREATE DATABASE n
     ALTER ROLE nobody SUPERUSER
     ALTER SYSTEM RESET hba
+    ALTER DATABASE quorate SET search_path = mine
+    ALTER ROLE quorate IN DATABASE quorate RESET ALL
     GRANT SELECT ON t TO nobody
     COMMENT ON TABLE t IS ''";
 
@@ -124,6 +126,75 @@ async fn every_kind_of_statement_is_denied_to_a_role_without_rights() {
         kinds.extend(guarded(&parse(line).unwrap().pop().unwrap().kind));
     }
     assert_eq!(kinds, (1..=GUARDED).collect());
+}
+
+fn session_of(other: &Executor, user: &str, database: &str) -> Executor {
+    let hello =
+        Hello { user: user.to_owned(), database: database.to_owned(), settings: Vec::new() };
+    Executor::open(other.gateway.clone(), hello).unwrap()
+}
+
+#[tokio::test]
+async fn the_most_specific_stored_setting_applies() {
+    let mut first = superuser().await;
+    run(&mut first, "CREATE DATABASE shop").await.unwrap();
+    for (sql, wanted) in [
+        ("ALTER SYSTEM SET app.v = 'system'", ["system", "system", "system"]),
+        ("ALTER DATABASE shop SET app.v = 'shop'", ["shop", "system", "shop"]),
+        ("ALTER ROLE nobody SET app.v = 'role'", ["role", "role", "shop"]),
+        ("ALTER ROLE nobody IN DATABASE shop SET app.v TO 'both'", ["both", "role", "shop"]),
+        ("ALTER ROLE ALL IN DATABASE shop RESET ALL", ["both", "role", "system"]),
+        ("ALTER ROLE nobody IN DATABASE shop RESET app.v", ["role", "role", "system"]),
+    ] {
+        run(&mut first, sql).await.expect(sql);
+        let sessions = [("nobody", "shop"), ("nobody", "quorate"), ("quorate", "shop")];
+        assert_eq!(
+            sessions.map(|(user, database)| session_of(&first, user, database)
+                .settings
+                .get("app.v")
+                .unwrap()),
+            wanted,
+            "{sql}"
+        );
+    }
+    for (sql, state) in [
+        ("ALTER DATABASE none SET app.v = 1", SqlState::INVALID_CATALOG_NAME),
+        (
+            "ALTER DATABASE shop SET default_transaction_isolation = 'x'",
+            SqlState::INVALID_PARAMETER_VALUE,
+        ),
+    ] {
+        assert_eq!(run(&mut first, sql).await.unwrap_err().sqlstate, state, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn a_conflict_under_the_default_level_says_how_to_change_it() {
+    let mut first = superuser().await;
+    let mut other = session(&first.gateway);
+    run(&mut other, "BEGIN; SELECT * FROM t").await.unwrap();
+    run(&mut first, "UPDATE t SET c = 2").await.unwrap();
+    let error = run(&mut other, "UPDATE t SET c = 3; COMMIT").await.unwrap_err();
+    let hint = other.advised(error.clone()).hint.clone().unwrap_or_default();
+    assert!(
+        hint.contains("ALTER DATABASE quorate SET default_transaction_isolation"),
+        "{error}: {hint}"
+    );
+    run(&mut first, "SET default_transaction_isolation = serializable").await.unwrap();
+    assert_eq!(first.advised(error.clone()).hint, error.hint);
+}
+
+#[tokio::test]
+async fn a_session_keeps_the_rights_of_its_renamed_role() {
+    let mut first = superuser().await;
+    run(&mut first, "GRANT SELECT ON t TO nobody").await.unwrap();
+    let mut nobody = session_of(&first, "nobody", "quorate");
+    run(&mut first, "ALTER ROLE nobody RENAME TO somebody").await.unwrap();
+    run(&mut nobody, "SELECT * FROM t").await.unwrap();
+    assert_eq!(
+        run(&mut nobody, "DELETE FROM t").await.unwrap_err().sqlstate,
+        SqlState::INSUFFICIENT_PRIVILEGE
+    );
 }
 
 #[tokio::test]

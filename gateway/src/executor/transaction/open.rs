@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
-use quorate_planner::exec::deferred::Deferred;
+use quorate_planner::rows::write::queue::Deferred;
 
 use super::savepoints::Savepoint;
 use crate::executor::advisory::{Advisory, OfTransaction};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::common::ScalarValue;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{SetValue, TokenSource, TxnStatusCall, TxnStatusQuery};
 use quorate_planner::plan::OutColumn;
 use quorate_planner::types::PgType;
@@ -82,12 +82,12 @@ impl Transaction {
         &mut self,
         settings: &SessionSettings,
         call: &TxnStatusCall,
-        params: &[ScalarValue],
+        params: &[Datum<'static>],
     ) -> Result<RowSource, SqlError> {
         let token = match &call.query {
             TxnStatusQuery::XactId { assign } => {
                 let id = self.xact_id(settings, *assign).await?;
-                return RowSource::of_number(&call.column, id);
+                return Ok(RowSource::of_number(&call.column, id));
             }
             TxnStatusQuery::TxnStatus(source) => given(source, params)?,
             TxnStatusQuery::XactStatus(source) => {
@@ -101,7 +101,7 @@ impl Transaction {
         };
         let status = self.kv.token_status(&token).await?;
         let rows = vec![vec![status.word().to_string()]];
-        RowSource::of_texts(&[&call.column], rows)
+        Ok(RowSource::of_texts(&[&call.column], rows))
     }
 
     /// The id of the current transaction, which is the number in a commit token generated for this
@@ -161,11 +161,13 @@ pub(crate) fn parameters(query: &TxnStatusQuery) -> &'static [PgType] {
     }
 }
 
-fn given(source: &TokenSource, params: &[ScalarValue]) -> Result<String, SqlError> {
+fn given(source: &TokenSource, params: &[Datum<'static>]) -> Result<String, SqlError> {
     match (source, params.first()) {
         (TokenSource::Text(text), _) => Ok(text.clone()),
-        (TokenSource::Parameter, Some(ScalarValue::Utf8(Some(text)))) => Ok(text.clone()),
-        (TokenSource::Parameter, Some(ScalarValue::Int64(Some(id)))) => Ok(id.to_string()),
+        (TokenSource::Parameter, Some(Datum::Bytes(text))) => {
+            Ok(String::from_utf8_lossy(text).into_owned())
+        }
+        (TokenSource::Parameter, Some(Datum::Int(id))) => Ok(id.to_string()),
         (TokenSource::Parameter, _) => {
             let message = "the transaction that is asked about must not be NULL";
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))

@@ -243,10 +243,6 @@ impl KvTxn for Txn {
         self.own.lock().check_size(bytes)
     }
 
-    fn write_snapshot(&self) -> Result<Arc<dyn KvTxn>, SqlError> {
-        Ok(Arc::new(self.snapshot_of_writes()?))
-    }
-
     async fn lock(&self, keys: Vec<Bytes>, how: RowLock) -> Result<BTreeSet<Bytes>, SqlError> {
         let read_at = self.read_ts();
         let keys: Vec<Bytes> = {

@@ -6,10 +6,14 @@
 //! parameters replaced by their values; functions travel by name and must be ones every node has.
 //! The output is an Arrow IPC stream.
 //!
-//! A node of an older release ignores a [`Summary`] or a sample and puts out the rows. So the
+//! A node of an older release ignores aggregates or a sample and puts out the rows. So the
 //! output is tagged with its kind, and the gateway does what was left undone.
 
 mod codec;
+mod filter;
+mod functions;
+mod membership;
+mod reader;
 mod summary;
 
 use std::collections::HashMap;
@@ -18,10 +22,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::{concat_batches, filter_record_batch};
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::arrow::ipc::reader::StreamReader;
+use datafusion::common::cast::as_boolean_array;
+
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::physical_expr::PhysicalExpr;
 use quorate_catalog::kv::ScanProgram;
@@ -30,10 +35,11 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::watchdog::watched;
 use serde::{Deserialize, Serialize};
 
-use crate::exec::fetch::RowReader;
-use crate::exec::filter::evaluate_filter;
+use crate::error::OrSql as _;
 
-pub use summary::{Aggregates, Summary};
+pub(crate) use reader::{Reader, Rows};
+pub(crate) use summary::Aggregates;
+use summary::Summary;
 
 /// In the metadata of an output that has states of aggregates.
 const STATES: &str = "quorate.states";
@@ -48,7 +54,7 @@ const VERSION: u8 = 1;
 const PROGRAM_BYTES_MAX: usize = 1 << 20;
 
 /// What a program's bytes hold, after the version.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 struct Parts {
     layout: RowLayout,
     filter: Vec<u8>,
@@ -60,64 +66,13 @@ struct Parts {
     halvings: u32,
 }
 
-/// What a program shall do with the columns that it decodes.
-pub struct Task<'a> {
-    /// The filter that selects rows.
-    pub filter: &'a Arc<dyn PhysicalExpr>,
-    /// The columns to return.
-    pub projection: &'a [usize],
-    /// The most rows to return.
-    pub limit: Option<usize>,
-    /// The partial aggregates to return instead of rows.
-    pub summary: Option<&'a Summary>,
-    /// For a sample: the program keeps one row in 2^`halvings`.
-    pub halvings: u32,
-}
-
-/// A program for a scan; `None` if its filter cannot travel.
-pub fn build(reader: &RowReader, task: &Task<'_>) -> SqlResult<Option<Arc<ScanProgram>>> {
-    let Some(filter) = codec::encode(task.filter)? else { return Ok(None) };
-    let parts = Parts {
-        layout: reader.row_layout().clone(),
-        filter,
-        projection: task.projection.to_vec(),
-        limit: task.limit.map(|n| n as u64),
-        aggregates: task.summary.map(|summary| summary.aggregates().clone()),
-        halvings: task.halvings,
-    };
-    let mut bytes = vec![VERSION];
-    serde_json::to_writer(&mut bytes, &parts)
-        .map_err(|error| SqlError::internal(format!("a scan program: {error}")))?;
-    Ok((bytes.len() <= PROGRAM_BYTES_MAX).then(|| Arc::new(ScanProgram::from_bytes(bytes))))
-}
-
-/// What a program has put out for a page.
-pub enum Output {
-    /// Rows.
-    Rows(RecordBatch),
-    /// The aggregate states that the program's [`Summary`] computed.
-    States(RecordBatch),
-}
-
-impl Output {
-    /// Decodes the output of a program with this row schema and summary.
-    pub fn decode(bytes: &[u8], rows: &SchemaRef, summary: Option<&Summary>) -> SqlResult<Self> {
-        if bytes.is_empty() {
-            return Ok(Self::Rows(RecordBatch::new_empty(Arc::clone(rows))));
-        }
-        let reader = StreamReader::try_new(bytes, None)?;
-        let summary = summary.filter(|_| reader.schema().metadata().contains_key(STATES));
-        let schema = summary.map_or(rows, Summary::schema);
-        let batches = reader.map(|batch| with_schema(&batch?, schema));
-        let batch = concat_batches(schema, &batches.collect::<SqlResult<Vec<_>>>()?)?;
-        Ok(if summary.is_some() { Self::States(batch) } else { Self::Rows(batch) })
+impl Parts {
+    fn program(&self) -> SqlResult<Arc<ScanProgram>> {
+        let mut bytes = vec![VERSION];
+        serde_json::to_writer(&mut bytes, self)
+            .map_err(|error| SqlError::internal(format!("a scan program: {error}")))?;
+        Ok(Arc::new(ScanProgram::from_bytes(bytes)))
     }
-}
-
-/// Renames the columns of a batch.
-fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> SqlResult<RecordBatch> {
-    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), batch.columns().to_vec(), &options)?)
 }
 
 /// Runs programs. Whatever the bytes, it returns an error and never panics.
@@ -213,8 +168,11 @@ impl ProgramRun {
             return Ok(());
         }
         let batch = self.decoder.finish()?;
-        let mask = guarded(|| evaluate_filter(&self.filter, &batch))?;
-        let mut kept = filter_record_batch(&batch, &mask)?.project(&self.projection)?;
+        let mask = guarded(|| {
+            self.filter.evaluate(&batch).and_then(|own| own.into_array(batch.num_rows())).or_sql()
+        })?;
+        let mut kept = filter_record_batch(&batch, as_boolean_array(&mask).or_sql()?)?
+            .project(&self.projection)?;
         if let Some(left) = &mut self.left {
             let rows = kept.num_rows().min(usize::try_from(*left).unwrap_or(usize::MAX));
             kept = kept.slice(0, rows);

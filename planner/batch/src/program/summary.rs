@@ -14,10 +14,14 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion::physical_plan::empty::EmptyExec;
 use futures::TryStreamExt as _;
+use quorate_functions::aggregates;
+use quorate_functions::call::Arg;
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 use serde::{Deserialize, Serialize};
 
 use super::codec::FUNCTIONS;
+use crate::aggregates::{Call, Input};
 use crate::at_once::run_to_end;
 use crate::error::OrSql as _;
 
@@ -33,7 +37,6 @@ pub struct Aggregates {
 /// [`Aggregates`] ready for rows.
 #[derive(Debug)]
 pub struct Summary {
-    aggregates: Aggregates,
     /// The aggregation, over an empty input.
     plan: AggregateExec,
     schema: SchemaRef,
@@ -51,9 +54,14 @@ impl Summary {
         let groups = PhysicalGroupBy::new_single(groups.collect::<SqlResult<_>>()?);
         let mut calls = Vec::new();
         for (name, place) in &aggregates.calls {
-            let function = FUNCTIONS.aggregate_functions().get(name);
-            let function = Arc::clone(function.ok_or_else(|| unknown("aggregate"))?);
             let argument = place.map_or_else(|| Ok(lit(1_i64)), column)?;
+            let ty = PgType::of_field(&*argument.return_field(rows).or_sql()?)?.plain();
+            let name = aggregates::named(name).ok_or_else(|| unknown("aggregate"))?;
+            let ret = aggregates::resolve(name, &[Arg { ty, literal: None }])?.ret;
+            if !Call::is_mergeable(name, ret) {
+                return Err(unknown("aggregate"));
+            }
+            let function = Arc::new(Call::new(name, vec![ty], ret, Input::Values).udaf());
             let call = AggregateExprBuilder::new(function, vec![argument]).schema(Arc::clone(rows));
             calls.push(Arc::new(call.alias(format!("call {}", calls.len())).build().or_sql()?));
         }
@@ -61,12 +69,7 @@ impl Summary {
         let mode = AggregateMode::Partial;
         let plan = AggregateExec::try_new(mode, groups, calls, filters, none, Arc::clone(rows))
             .or_sql()?;
-        Ok(Self { aggregates, schema: plan.schema(), plan })
-    }
-
-    /// The aggregates that the summary computes.
-    pub fn aggregates(&self) -> &Aggregates {
-        &self.aggregates
+        Ok(Self { schema: plan.schema(), plan })
     }
 
     /// The columns of the groups, then the states of each call.

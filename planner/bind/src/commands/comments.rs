@@ -35,13 +35,12 @@ pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
                 return Err(r.error());
             }
             match r.take("domain") {
-                true => {
-                    r.object()?;
-                    Commented::Other(kind)
-                }
+                true => Commented::Other(kind, Some(r.object()?)),
                 false => Commented::Constraint(name, r.object()?),
             }
         }
+        "sequence" | "type" | "domain" => Commented::Other(kind, Some(r.object()?)),
+        "role" | "database" => Commented::Other(kind, Some(r.name()?)),
         _ => {
             // Whatever it is called, with the types of its arguments perhaps.
             while !r.take("is") {
@@ -49,7 +48,7 @@ pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
                     return Err(r.error());
                 }
             }
-            return Ok(DdlOp::Comment { on: Commented::Other(kind), text: text(r)? });
+            return Ok(DdlOp::Comment { on: Commented::Other(kind, None), text: text(r)? });
         }
     };
     if !r.take("is") {

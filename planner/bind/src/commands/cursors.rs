@@ -13,8 +13,8 @@ use crate::StatementKind;
 pub struct Declare {
     /// The cursor's name.
     pub name: String,
-    /// `SCROLL`
-    pub scrolls: bool,
+    /// `SCROLL` or `NO SCROLL`, if either is given.
+    pub scrolls: Option<bool>,
     /// `WITH HOLD`
     pub holds: bool,
     /// The query.
@@ -60,15 +60,15 @@ pub(super) fn command(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKin
 
 fn declare(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     let name = r.name()?;
-    let mut scrolls = false;
+    let mut scrolls = None;
     loop {
         if r.take("binary") {
             return Err(SqlError::unsupported("a binary cursor")
                 .with_hint("Ask for the format when rows are fetched."));
         } else if r.take_all(&["no", "scroll"]) {
-            scrolls = false;
+            scrolls = Some(false);
         } else if r.take("scroll") {
-            scrolls = true;
+            scrolls = Some(true);
         } else if !r.take("insensitive") && !r.take("asensitive") {
             break;
         }

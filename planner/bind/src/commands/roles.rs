@@ -13,6 +13,11 @@ use crate::StatementKind;
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.
 pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
+    if verb == "alter"
+        && let Some(op) = in_database(r)?
+    {
+        return Ok(Some(DdlOp::Role(op)));
+    }
     let for_all: [&[&str]; 3] = [&["system"], &["role", "all"], &["user", "all"]];
     if verb == "alter" && for_all.iter().any(|words| r.take_all(words)) {
         let (setting, value) = assignment(r)?.ok_or_else(|| r.error())?;
@@ -34,6 +39,24 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
     };
     r.end()?;
     Ok(Some(DdlOp::Role(op)))
+}
+
+/// `DATABASE d SET …` or `ROLE r IN DATABASE d SET …`. Nothing is consumed if neither follows.
+fn in_database(r: &mut Reader<'_>) -> SqlResult<Option<RoleOp>> {
+    let start = r.at;
+    let is_role = r.take("role") || r.take("user");
+    let name = if is_role && !r.take("all") { role(r).ok() } else { None };
+    if (!is_role || r.take("in")) && r.take("database") {
+        let database = r.name()?;
+        if !r.take_all(&["set", "tablespace"])
+            && let Some((setting, value)) = assignment(r)?
+        {
+            r.end()?;
+            return Ok(Some(RoleOp::SetInDatabase { database, role: name, setting, value }));
+        }
+    }
+    r.at = start;
+    Ok(None)
 }
 
 fn create(r: &mut Reader<'_>, user: bool) -> SqlResult<RoleOp> {
@@ -62,9 +85,7 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<RoleOp> {
     if r.take_all(&["rename", "to"]) {
         return Ok(RoleOp::Rename(name, r.name()?));
     }
-    if r.take_all(&["in", "database"]) {
-        return Err(SqlError::unsupported("settings of a role in one database"));
-    }
+
     if let Some((setting, value)) = assignment(r)? {
         return Ok(RoleOp::Set { name, setting, value });
     }

@@ -1,4 +1,4 @@
-//! Stored rows into record batches.
+//! Stored rows into values and record batches.
 
 use std::sync::Arc;
 
@@ -107,6 +107,59 @@ impl Decoding {
         &self.layout
     }
 
+    /// Calls `each` with the place and the value of every column of a row.
+    pub fn decode(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        mut each: impl FnMut(usize, &Datum<'_>) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        if self.reads_key {
+            self.decode_key(key, value, &mut each)?;
+        }
+        if self.in_value.is_empty() {
+            return Ok(());
+        }
+        // The columns of a value come by id, and so do those that are wanted of it.
+        let mut wanted = self.in_value.iter().copied().peekable();
+        read_columns(value, |id, bytes| {
+            while let Some((own, at)) = wanted.next_if(|(own, _)| *own <= id) {
+                let value = match bytes {
+                    _ if own != id => self.missing(own, at)?,
+                    Some(bytes) => value_from(bytes, self.ty(at))?,
+                    None => Datum::Null,
+                };
+                each(at, &value)?;
+            }
+            Ok(())
+        })?;
+        wanted.try_for_each(|(own, at)| each(at, &self.missing(own, at)?))
+    }
+
+    fn decode_key(
+        &self,
+        key: &[u8],
+        stored: &[u8],
+        each: &mut impl FnMut(usize, &Datum<'_>) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        let mut rest = key
+            .strip_prefix(self.layout.prefix.as_slice())
+            .ok_or_else(|| corrupt("the key of another table"))?;
+        for (i, (id, ty)) in self.layout.key.iter().enumerate() {
+            let (mut value, after) = keyenc::decode(rest, *ty)?;
+            rest = after;
+            if keyenc::drops_blanks(*ty) {
+                value = column_of(stored, *id, *ty)?.unwrap_or(value);
+            }
+            for (at, source) in self.sources.iter().enumerate() {
+                if *source == Source::Key(i) {
+                    each(at, &value)?;
+                }
+            }
+        }
+        if rest.is_empty() { Ok(()) } else { Err(corrupt("a key with bytes left over")) }
+    }
+
     fn ty(&self, at: usize) -> PgType {
         self.layout.columns[at].1
     }
@@ -148,52 +201,9 @@ impl TableDecoder {
 
     /// Decodes one row. After an error the decoder must not be used again.
     pub fn append(&mut self, key: &[u8], value: &[u8]) -> SqlResult<()> {
-        if self.decoding.reads_key {
-            self.append_key(key, value)?;
-        }
-        if !self.decoding.in_value.is_empty() {
-            self.append_value(value)?;
-        }
+        self.decoding.decode(key, value, |at, own| self.builders[at].append(own))?;
         self.rows += 1;
         Ok(())
-    }
-
-    fn append_key(&mut self, key: &[u8], stored: &[u8]) -> SqlResult<()> {
-        let Decoding { layout, sources, .. } = &*self.decoding;
-        let mut rest = key
-            .strip_prefix(layout.prefix.as_slice())
-            .ok_or_else(|| corrupt("the key of another table"))?;
-        for (i, (id, ty)) in layout.key.iter().enumerate() {
-            let (mut value, after) = keyenc::decode(rest, *ty)?;
-            rest = after;
-            if keyenc::drops_blanks(*ty) {
-                value = column_of(stored, *id, *ty)?.unwrap_or(value);
-            }
-            for (at, source) in sources.iter().enumerate() {
-                if *source == Source::Key(i) {
-                    self.builders[at].append(&value)?;
-                }
-            }
-        }
-        if rest.is_empty() { Ok(()) } else { Err(corrupt("a key with bytes left over")) }
-    }
-
-    /// The columns of a value come by id, and so do those that are wanted of it.
-    fn append_value(&mut self, value: &[u8]) -> SqlResult<()> {
-        let Self { decoding, builders, .. } = self;
-        let mut wanted = decoding.in_value.iter().copied().peekable();
-        read_columns(value, |id, bytes| {
-            while let Some((own, at)) = wanted.next_if(|(own, _)| *own <= id) {
-                let value = match bytes {
-                    _ if own != id => decoding.missing(own, at)?,
-                    Some(bytes) => value_from(bytes, decoding.ty(at))?,
-                    None => Datum::Null,
-                };
-                builders[at].append(&value)?;
-            }
-            Ok(())
-        })?;
-        wanted.try_for_each(|(own, at)| builders[at].append(&decoding.missing(own, at)?))
     }
 
     /// The rows so far as a batch; the decoder starts again.

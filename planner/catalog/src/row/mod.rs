@@ -11,7 +11,6 @@
 
 mod decoder;
 
-use arrow::array::RecordBatch;
 use bytes::Bytes;
 use quorate_types::value::{corrupt, value_bytes, value_from};
 
@@ -202,8 +201,8 @@ fn put_value(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()> 
     Ok(())
 }
 
-/// How rows of a table become keys and values, worked out once. The rows are of batches that have
-/// the table's columns in its order.
+/// How rows of a table become keys and values, worked out once. A row has the
+/// table's columns in its order.
 #[derive(Debug)]
 pub struct Encoding {
     prefix: Bytes,
@@ -235,21 +234,19 @@ impl Encoding {
     }
 
     /// The key of a row.
-    pub fn key(&self, batch: &RecordBatch, row: usize) -> SqlResult<Bytes> {
+    pub fn key(&self, row: &[Datum<'_>]) -> SqlResult<Bytes> {
         let mut key = Vec::with_capacity(self.prefix.len() + 12 * self.key.len());
         key.extend_from_slice(&self.prefix);
         for (place, ty) in &self.key {
-            keyenc::encode(&Datum::of_cell(batch.column(*place), row)?, *ty, &mut key)?;
+            keyenc::encode(&row[*place], *ty, &mut key)?;
         }
         Ok(key.into())
     }
 
     /// The value of a row.
-    pub fn value(&self, batch: &RecordBatch, row: usize) -> SqlResult<Bytes> {
+    pub fn value(&self, row: &[Datum<'_>]) -> SqlResult<Bytes> {
         encode_columns(
-            self.value
-                .iter()
-                .map(|(id, place, ty)| Ok((*id, *ty, Datum::of_cell(batch.column(*place), row)?))),
+            self.value.iter().map(|(id, place, ty)| Ok((*id, *ty, row[*place].borrowed()))),
         )
     }
 }

@@ -76,12 +76,11 @@ fn values(texts: &[Option<&str>]) -> HashMap<ColumnId, Datum<'static>> {
 /// The entry of a row.
 fn entry(table: &TableDef, row: &HashMap<ColumnId, Datum<'static>>) -> (Bytes, Bytes) {
     let columns = table.columns.iter();
-    let cells = columns.map(|c| (&c.name, row[&c.id].to_array(c.ty).expect("an array")));
-    let batch = RecordBatch::try_from_iter(cells).expect("a batch");
+    let cells: Vec<_> = columns.map(|c| row[&c.id].clone()).collect();
     let encoding = Encoding::of(table).expect("a table");
-    let key = encoding.key(&batch, 0).expect("a key");
+    let key = encoding.key(&cells).expect("a key");
     assert_eq!(key, primary_key(table, &|id| Ok(row[&id].clone())).expect("a key"));
-    (key, encoding.value(&batch, 0).expect("a value"))
+    (key, encoding.value(&cells).expect("a value"))
 }
 
 fn decoder_of(layout: RowLayout) -> TableDecoder {

@@ -66,7 +66,8 @@ pub fn undefined(name: &str, args: &[Arg]) -> SqlError {
     }
 }
 
-fn undefined_operator(op: &str, args: &[Arg]) -> SqlError {
+/// The error for an operator that does not exist with these arguments.
+pub fn undefined_operator(op: &str, args: &[Arg]) -> SqlError {
     let shown: Vec<String> = args.iter().map(|a| a.ty.sql_name().to_owned()).collect();
     let call = match shown.as_slice() {
         [one] => format!("{op} {one}"),
@@ -80,7 +81,7 @@ fn undefined_operator(op: &str, args: &[Arg]) -> SqlError {
 }
 
 /// The error of a call that several functions or operators fit.
-fn not_unique(name: &str, args: &[Arg]) -> SqlError {
+pub(crate) fn not_unique(name: &str, args: &[Arg]) -> SqlError {
     let types: Vec<&str> = args.iter().map(|a| a.ty.sql_name()).collect();
     let (kind, call) = match (names::operator_symbol(name), types.as_slice()) {
         ("", _) => ("function", format!("{name}({})", types.join(", "))),

@@ -6,6 +6,7 @@ pub(crate) mod bytes;
 pub(crate) mod collations;
 pub(crate) mod crypto;
 pub(crate) mod format;
+pub mod like;
 mod number_format;
 pub mod patterns;
 pub mod strings;

@@ -1,0 +1,124 @@
+//! A leaf of DataFusion's plan whose rows come from the row executor.
+//!
+//! A row operator needs the frame, which a stream cannot borrow. So the stream only asks for a
+//! batch, and the operator that polls the plan produces it between two polls.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::PartitionStream;
+use parking_lot::Mutex;
+use quorate_bind::tree::Col;
+use quorate_rows::ops::{Boxed, Reset};
+use quorate_rows::{Frame, Slot};
+use quorate_types::PgType;
+use quorate_types::column::ColumnBuilder;
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
+
+use crate::values;
+
+/// The most rows of a batch, and about the most bytes.
+const ROWS_MAX: usize = 4096;
+const BYTES_MAX: usize = 4 << 20;
+
+#[derive(Debug, Default)]
+struct Exchange {
+    /// Set while the stream waits for a batch.
+    waker: Option<Waker>,
+    batch: Option<RecordBatch>,
+    is_done: bool,
+}
+
+/// The stream's end of a feed.
+#[derive(Debug)]
+pub struct Outlet {
+    schema: SchemaRef,
+    exchange: Arc<Mutex<Exchange>>,
+}
+
+impl PartitionStream for Outlet {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let exchange = Arc::clone(&self.exchange);
+        let batches = futures::stream::poll_fn(move |cx| {
+            let mut exchange = exchange.lock();
+            if exchange.batch.is_some() || exchange.is_done {
+                return Poll::Ready(exchange.batch.take().map(Ok));
+            }
+            exchange.waker = Some(cx.waker().clone());
+            Poll::Pending
+        });
+        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
+    }
+}
+
+/// The row executor's end of a feed.
+pub struct Feed {
+    pub outlet: Arc<Outlet>,
+    source: Boxed,
+    columns: Vec<(Slot, PgType)>,
+    /// The batch that is being filled, with its rows and bytes.
+    builders: Vec<ColumnBuilder>,
+    size: (usize, usize),
+    /// The source's last row. The engine's output overwrites the slots between two batches.
+    last: Vec<Datum<'static>>,
+}
+
+impl Feed {
+    pub fn new(source: Boxed, columns: &[(Col, PgType)], schema: SchemaRef) -> Self {
+        let outlet = Arc::new(Outlet { schema, exchange: Arc::default() });
+        let columns = columns.iter().map(|(col, ty)| (Slot::from(*col), *ty)).collect();
+        Self { outlet, source, columns, builders: Vec::new(), size: (0, 0), last: Vec::new() }
+    }
+
+    /// Whether the stream waits for a batch.
+    pub fn is_wanted(&self) -> bool {
+        self.outlet.exchange.lock().waker.is_some()
+    }
+
+    /// Produces the next batch.
+    pub fn fill(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Poll<SqlResult<()>> {
+        self.last.drain(..).zip(&self.columns).for_each(|(value, (slot, _))| frame[*slot] = value);
+        if self.builders.is_empty() {
+            self.builders = self
+                .columns
+                .iter()
+                .map(|(_, ty)| ColumnBuilder::new(*ty, 0))
+                .collect::<SqlResult<_>>()?;
+        }
+        let is_full = |(rows, bytes): (usize, usize)| rows >= ROWS_MAX || bytes >= BYTES_MAX;
+        while !is_full(self.size) && ready!(self.source.next(frame, cx))? {
+            for (builder, (slot, _)) in self.builders.iter_mut().zip(&self.columns) {
+                builder.append(&frame[*slot])?;
+                self.size.1 += frame[*slot].length();
+            }
+            self.size.0 += 1;
+        }
+        self.last.extend(self.columns.iter().map(|(slot, _)| frame[*slot].clone()));
+        let (size, arrays) = (
+            std::mem::take(&mut self.size),
+            self.builders.drain(..).map(|mut own| own.finish()).collect(),
+        );
+        let batch = values::batch(&self.outlet.schema, arrays, size.0)?;
+        let new =
+            Exchange { waker: None, batch: (size.0 > 0).then_some(batch), is_done: !is_full(size) };
+        let old = std::mem::replace(&mut *self.outlet.exchange.lock(), new);
+        old.waker.into_iter().for_each(Waker::wake);
+        Poll::Ready(Ok(()))
+    }
+
+    /// Goes back to before the first row.
+    pub fn rewind(&mut self) {
+        *self.outlet.exchange.lock() = Exchange::default();
+        (self.builders, self.size, self.last) = Default::default();
+        self.source.reset(Reset::Rescan);
+    }
+}

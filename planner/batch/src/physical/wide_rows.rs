@@ -1,0 +1,85 @@
+//! Joins of rows with long values.
+//!
+//! A join copies a row for each of its matches into a batch of 8,192 rows, and DataFusion accounts
+//! for that batch only after allocating it. One value of a megabyte would take 8 GiB at once. So
+//! the inputs of DataFusion's joins are measured, and when a row is too wide for the batch size,
+//! the execution begins again with smaller batches ([`BatchRows`]).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, OffsetSizeTrait, RecordBatch};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{DataFusionError, Result as DfResult};
+use datafusion::execution::TaskContext;
+
+/// Bytes that the copies of the widest row may have in one batch.
+const BATCH_BYTES_MAX: usize = 64 << 20;
+
+/// The batch size that the joins of one plan instance need. It is part of the task context.
+#[derive(Debug, Default)]
+pub struct BatchRows {
+    /// Whether the execution has returned rows, and so cannot begin again.
+    is_final: AtomicBool,
+    /// The smaller size that a join has asked for; 0 if none has.
+    wanted: AtomicUsize,
+}
+
+impl BatchRows {
+    /// Records that the execution cannot begin again.
+    pub fn forbid_restart(&self) {
+        self.is_final.store(true, Relaxed);
+    }
+
+    /// The batch size with which a failed execution must begin again, if that is why it failed.
+    pub fn take_wanted(&self) -> Option<usize> {
+        Some(self.wanted.swap(0, Relaxed)).filter(|rows| *rows > 0)
+    }
+}
+
+/// Measures the batches that go into a join.
+pub struct Measure {
+    shared: Option<Arc<BatchRows>>,
+    /// The batch size of this execution.
+    rows: usize,
+}
+
+impl Measure {
+    /// For an execution with this context.
+    pub fn new(context: &TaskContext) -> Self {
+        let config = context.session_config();
+        Self { shared: config.get_extension(), rows: config.batch_size() }
+    }
+
+    /// # Errors
+    /// The execution must begin again with smaller batches.
+    pub fn check(&self, batch: &RecordBatch) -> DfResult<()> {
+        let restarts = |shared: &&Arc<BatchRows>| self.rows > 1 && !shared.is_final.load(Relaxed);
+        let Some(shared) = self.shared.as_ref().filter(restarts) else { return Ok(()) };
+        let widest = |column: &ArrayRef| {
+            lengths(column).and_then(|length| (0..column.len()).map(length).max())
+        };
+        let width: usize = batch.columns().iter().filter_map(widest).sum();
+        if width.saturating_mul(self.rows) <= BATCH_BYTES_MAX {
+            return Ok(());
+        }
+        // A quarter of what fits, so that slightly wider rows cause no further restart.
+        shared.wanted.store((BATCH_BYTES_MAX / width / 4).max(1), Relaxed);
+        Err(DataFusionError::ResourcesExhausted(String::from("the rows of a join are too wide")))
+    }
+}
+
+/// The bytes that a copy of each row takes; `None` if they are fixed, or shared by the copies.
+fn lengths(column: &dyn Array) -> Option<impl Fn(usize) -> usize> {
+    fn length<O: OffsetSizeTrait>(offsets: &[O], row: usize) -> usize {
+        (offsets[row + 1] - offsets[row]).as_usize()
+    }
+    let (short, long): (&[i32], &[i64]) = match column.data_type() {
+        DataType::Utf8 => (column.as_string::<i32>().value_offsets(), &[]),
+        DataType::Binary => (column.as_binary::<i32>().value_offsets(), &[]),
+        DataType::LargeUtf8 => (&[], column.as_string::<i64>().value_offsets()),
+        _ => return None,
+    };
+    Some(move |row| if long.is_empty() { length(short, row) } else { length(long, row) })
+}

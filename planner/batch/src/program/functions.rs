@@ -1,0 +1,100 @@
+//! The registry's functions in scan programs, where they travel by name.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{Result as DfResult, ScalarValue};
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use quorate_bind::tree::Function;
+use quorate_functions::registry::REGISTRY;
+use quorate_rows::eval::apply;
+use quorate_types::column::ColumnBuilder;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{FormatSettings, PgType, style, watchdog};
+
+use super::membership;
+use crate::error::{OrDf as _, OrSql as _, to_datafusion};
+use crate::{kernels, values};
+
+/// The functions of one name. The types of the arguments select one of them.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Named {
+    name: &'static str,
+    signature: Signature,
+}
+
+/// A function for each name of the registry.
+pub(super) fn all() -> impl Iterator<Item = Arc<ScalarUDF>> {
+    let named = |name| Named { name, signature: Signature::variadic_any(Volatility::Immutable) };
+    REGISTRY.names().map(move |name| Arc::new(ScalarUDF::new_from_impl(named(name))))
+}
+
+impl ScalarUDFImpl for Named {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
+        Err(to_datafusion(SqlError::internal("a scan program states the type of each call")))
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        style::with(FormatSettings::default(), || invoke(self.name, &args)).or_df()
+    }
+}
+
+fn invoke(name: &'static str, call: &ScalarFunctionArgs) -> SqlResult<ColumnarValue> {
+    if let ("pg_label", Some(value)) = (name, call.args.first()) {
+        return Ok(value.clone());
+    }
+    let is_constant = call.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)))
+        && !REGISTRY.is_evaluated_each_time(name);
+    let types = call
+        .arg_fields
+        .iter()
+        .map(|field| PgType::of_field(field).map(|ty| ty.plain()))
+        .collect::<SqlResult<Vec<_>>>()?;
+    let arrays =
+        call.args.iter().map(|value| value.to_array(1)).collect::<DfResult<Vec<_>>>().or_sql()?;
+    let rows = if is_constant { 1 } else { call.number_rows };
+    let array = evaluate(name, (&types, PgType::of_field(&call.return_field)?), &arrays, rows)?;
+    Ok(if is_constant {
+        ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0).or_sql()?)
+    } else {
+        ColumnarValue::Array(array)
+    })
+}
+
+fn evaluate(
+    name: &'static str,
+    (types, ret): (&[PgType], PgType),
+    arrays: &[ArrayRef],
+    rows: usize,
+) -> SqlResult<ArrayRef> {
+    watchdog::progress(rows);
+    if let Some(done) = kernels::vectorized(name, arrays, ret, rows)
+        .map_or_else(|| membership::of_rows(name, types, arrays), |own| Ok(Some(own)))?
+    {
+        return Ok(done);
+    }
+    let function = REGISTRY
+        .find(name, types)
+        .ok_or_else(|| SqlError::corrupt(format!("a scan program calls {name}")))?;
+    let (mut builder, mut cells) =
+        (ColumnBuilder::new(ret, rows)?, Vec::with_capacity(arrays.len()));
+    for row in 0..rows {
+        cells.clear();
+        arrays
+            .iter()
+            .try_for_each(|array| values::argument(array, row).map(|value| cells.push(value)))?;
+        builder.append(&apply(Function(function), types, ret, &cells)?)?;
+    }
+    Ok(builder.finish())
+}

@@ -1,0 +1,147 @@
+//! The gateway's side of a scan program: what to send, and how to read the pages that come back.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::compute::concat_batches;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::ipc::reader::StreamReader;
+use quorate_bind::tree::{Col, Expr, Table};
+use quorate_catalog::kv::{ScanPage, ScanProgram};
+use quorate_catalog::row::RowLayout;
+use quorate_rows::{Pushed, RowBuffer};
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::owned;
+
+use super::{Aggregates, PROGRAM_BYTES_MAX, Parts, ProgramEngine, STATES, Summary, codec, filter};
+use crate::values;
+
+/// A scan program with the columns that it returns.
+#[derive(Debug)]
+pub struct Reader {
+    parts: Parts,
+    program: Arc<ScanProgram>,
+    columns: Vec<(usize, Col)>,
+    rows: SchemaRef,
+    summary: Option<Summary>,
+}
+
+impl Reader {
+    /// A program that returns at least the `wanted` columns of the rows that meet some conditions.
+    /// If not all of these can travel, the rest is returned, and the program returns all columns.
+    pub fn new(
+        table: &Table,
+        conditions: &[Expr],
+        wanted: &[(usize, Col)],
+    ) -> SqlResult<(Self, Vec<Expr>)> {
+        let ids: Vec<_> =
+            table.columns.iter().map(|(place, _)| table.def.columns[*place].id).collect();
+        let layout = RowLayout::new(&table.def, &ids)?;
+        let (own, schema) =
+            (Vec::from_iter(table.columns.iter().map(|(_, col)| *col)), layout.schema());
+        let (filter, mut rest) = filter::travelling(conditions, &own, &schema);
+        let mut filter = codec::encode(&filter)?;
+        // JSON takes up to four characters for a byte.
+        if filter.len() > PROGRAM_BYTES_MAX / 8 {
+            (filter, rest) =
+                (codec::encode(&filter::travelling(&[], &own, &schema).0)?, conditions.to_vec());
+        }
+        let columns = if rest.is_empty() { wanted.to_vec() } else { table.columns.clone() };
+        let projection: Vec<usize> = columns
+            .iter()
+            .filter_map(|(_, col)| own.iter().position(|other| other == col))
+            .collect();
+        let rows = Arc::new(schema.project(&projection)?);
+        let parts =
+            Parts { layout, filter, projection, limit: None, aggregates: None, halvings: 0 };
+        Ok((Self { program: parts.program()?, parts, columns, rows, summary: None }, rest))
+    }
+
+    /// The program returns the states of aggregates instead of rows.
+    pub fn summarizing(mut self, aggregates: Aggregates) -> SqlResult<Self> {
+        self.summary = Some(Summary::new(aggregates.clone(), &self.rows)?);
+        self.parts.aggregates = Some(aggregates);
+        Ok(Self { program: self.parts.program()?, ..self })
+    }
+
+    /// The program keeps one row in 2^`halvings`.
+    pub fn sampling(&mut self, halvings: u32) -> SqlResult<()> {
+        self.parts.halvings = halvings;
+        self.parts.program().map(|program| self.program = program)
+    }
+
+    /// The bytes to send.
+    pub fn program(&self) -> Arc<ScanProgram> {
+        Arc::clone(&self.program)
+    }
+
+    /// The columns of the rows, each with its place in the table.
+    pub fn columns(&self) -> &[(usize, Col)] {
+        &self.columns
+    }
+
+    /// The columns of [`Reader::page`].
+    pub fn schema(&self) -> &SchemaRef {
+        self.summary.as_ref().map_or(&self.rows, Summary::schema)
+    }
+
+    /// The output for a page. What the page's source has left undone is done here.
+    pub fn page(&self, page: &ScanPage) -> SqlResult<RecordBatch> {
+        if let Some(output) = &page.output {
+            return self.decode(output);
+        }
+        let mut run = ProgramEngine.start(self.program.bytes())?;
+        page.rows.iter().try_for_each(|(key, value)| run.row(key, value).map(drop))?;
+        self.decode(&run.output()?)
+    }
+
+    fn decode(&self, output: &[u8]) -> SqlResult<RecordBatch> {
+        if output.is_empty() {
+            return Ok(RecordBatch::new_empty(Arc::clone(self.schema())));
+        }
+        let reader = StreamReader::try_new(output, None)?;
+        let has_states = reader.schema().metadata().contains_key(STATES);
+        let schema = if has_states { self.schema() } else { &self.rows };
+        let batches = reader.map(|batch| {
+            batch
+                .map_err(Into::into)
+                .and_then(|own| values::batch(schema, own.columns().to_vec(), own.num_rows()))
+        });
+        let batch = concat_batches(schema, &batches.collect::<SqlResult<Vec<_>>>()?)?;
+        self.summary
+            .as_ref()
+            .filter(|_| !has_states)
+            .map_or(Ok(batch.clone()), |summary| summary.of(&batch))
+    }
+}
+
+/// A program for the row executor's scan.
+pub struct Rows {
+    pub reader: Reader,
+    pub is_exact: bool,
+}
+
+impl Pushed for Rows {
+    fn program(&self) -> Arc<ScanProgram> {
+        self.reader.program()
+    }
+
+    fn columns(&self) -> &[(usize, Col)] {
+        self.reader.columns()
+    }
+
+    fn is_exact(&self) -> bool {
+        self.is_exact
+    }
+
+    fn decode(&self, output: &[u8], rows: &mut RowBuffer) -> SqlResult<()> {
+        let (batch, mut cells) = (self.reader.decode(output)?, Vec::new());
+        for row in 0..batch.num_rows() {
+            batch.columns().iter().try_for_each(|array| {
+                values::cell(array, row).map(|value| cells.push(owned(value)))
+            })?;
+            rows.push(cells.drain(..));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,56 @@
+//! A leaf of DataFusion's plan that reads spans of a table's rows through a scan program.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::PartitionStream;
+use futures::stream;
+use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
+use quorate_rows::ops::pages::Pages;
+use quorate_types::error::SqlResult;
+
+use crate::error::OrDf as _;
+use crate::program::Reader;
+use crate::values;
+
+/// The rows of some spans, or the states of aggregates over them.
+#[derive(Debug, Clone)]
+pub struct TableScan {
+    pub txn: Arc<dyn KvTxn>,
+    pub spans: Vec<Span>,
+    pub reader: Arc<Reader>,
+    /// The reader's columns under the plan's names.
+    pub schema: SchemaRef,
+}
+
+impl TableScan {
+    async fn next(&self, pages: &mut Pages) -> SqlResult<Option<RecordBatch>> {
+        let request =
+            |span| ScanRequest { program: Some(self.reader.program()), ..ScanRequest::all(span) };
+        while let Some(page) = pages.next(&self.txn, request, true).await? {
+            let batch = self.reader.page(&page)?;
+            if batch.num_rows() > 0 {
+                return values::batch(&self.schema, batch.columns().to_vec(), batch.num_rows())
+                    .map(Some);
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl PartitionStream for TableScan {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let start = (self.clone(), Pages::new(self.spans.clone()));
+        let batches = stream::try_unfold(start, |(scan, mut pages)| async move {
+            Ok(scan.next(&mut pages).await.or_df()?.map(|batch| (batch, (scan, pages))))
+        });
+        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
+    }
+}

@@ -1,0 +1,287 @@
+//! Calls of aggregates. The query that an aggregate belongs to computes it, and the expression
+//! reads its result as a column.
+
+use quorate_functions::aggregates;
+use quorate_functions::resolve::postgres;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::can_be_key;
+use quorate_types::order::Direction;
+use sqlparser::ast::{self, FunctionArgumentClause, FunctionArguments};
+
+use super::items::Place;
+use super::{Binder, error};
+use crate::tree::{AggregateCall, Cols, Expr, Kind, SortKey};
+
+/// Aggregates of an ordered set. The registry has them as functions of a sorted array.
+pub(super) fn is_ordered_set(name: &str) -> bool {
+    matches!(name, "mode" | "percentile_cont" | "percentile_disc")
+}
+
+/// What stands in the brackets of a call; `None` without brackets.
+pub(super) fn list_of(call: &ast::Function) -> SqlResult<Option<&ast::FunctionArgumentList>> {
+    match &call.args {
+        FunctionArguments::None => Ok(None),
+        FunctionArguments::List(list) => Ok(Some(list)),
+        FunctionArguments::Subquery(_) => {
+            Err(SqlError::syntax("syntax error at or near \"SELECT\""))
+        }
+    }
+}
+
+pub(super) fn is_distinct(call: &ast::Function) -> bool {
+    let FunctionArguments::List(list) = &call.args else { return false };
+    list.duplicate_treatment == Some(ast::DuplicateTreatment::Distinct)
+}
+
+pub(super) fn order_of(call: &ast::Function) -> &[ast::OrderByExpr] {
+    let FunctionArguments::List(list) = &call.args else { return &[] };
+    let order = list.clauses.iter().find_map(|clause| match clause {
+        FunctionArgumentClause::OrderBy(order) => Some(order.as_slice()),
+        _ => None,
+    });
+    order.unwrap_or_default()
+}
+
+fn has_star(call: &ast::Function) -> bool {
+    let FunctionArguments::List(list) = &call.args else { return false };
+    matches!(list.args.as_slice(), [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Wildcard)])
+}
+
+/// Refuses what only an aggregate may have.
+pub(super) fn refuse_clauses(name: &str, call: &ast::Function) -> SqlResult<()> {
+    let clause = match () {
+        () if has_star(call) => format!("{name}(*)"),
+        () if is_distinct(call) => String::from("DISTINCT"),
+        () if !order_of(call).is_empty() => String::from("ORDER BY"),
+        () if call.filter.is_some() => String::from("FILTER"),
+        () => return Ok(()),
+    };
+    error(
+        SqlState::WRONG_OBJECT_TYPE,
+        format!("{clause} specified, but {name} is not an aggregate function"),
+    )
+}
+
+/// Refuses a type that cannot be sorted or grouped. `operator` says which is needed.
+pub(super) fn check_key(ty: PgType, operator: &str) -> SqlResult<()> {
+    if can_be_key(ty) {
+        return Ok(());
+    }
+    let message = format!("could not identify an {operator} operator for type {}", ty.sql_name());
+    error(SqlState::UNDEFINED_FUNCTION, message)
+}
+
+/// The error for an untyped argument of a polymorphic function.
+pub(super) fn untyped() -> SqlError {
+    SqlError::new(
+        SqlState::DATATYPE_MISMATCH,
+        "could not determine polymorphic type because input has type unknown",
+    )
+}
+
+pub(super) fn direction(options: &ast::OrderByOptions) -> Direction {
+    let descending = options.asc == Some(false);
+    Direction { descending, nulls_first: options.nulls_first.unwrap_or(descending) }
+}
+
+impl Binder<'_> {
+    /// A sort key for a bound expression, in its collation.
+    pub(super) fn sort_key(&mut self, expr: Expr, direction: Direction) -> SqlResult<SortKey> {
+        let (language, expr) = (self.language_of([&expr])?, self.known(expr)?);
+        check_key(expr.ty, "ordering")?;
+        Ok(SortKey { expr: self.collated(expr, language.as_deref())?, direction })
+    }
+
+    /// An `ORDER BY` whose items are expressions only.
+    pub(super) fn sort_keys(&mut self, order: &[ast::OrderByExpr]) -> SqlResult<Vec<SortKey>> {
+        let key = |own: &ast::OrderByExpr| {
+            let expr = self.expr(&own.expr)?;
+            self.sort_key(expr, direction(&own.options))
+        };
+        order.iter().map(key).collect()
+    }
+
+    /// The arguments of an aggregate in their resolved types, and the type of its result.
+    pub(super) fn resolve_aggregate(
+        &mut self,
+        name: &'static str,
+        args: Vec<Expr>,
+        call: &ast::Function,
+    ) -> SqlResult<(Vec<Expr>, PgType)> {
+        if name == "count" && args.is_empty() && !has_star(call) {
+            let message = "count(*) must be used to call a parameterless aggregate function";
+            return error(SqlState::WRONG_OBJECT_TYPE, message);
+        }
+        let resolved =
+            aggregates::resolve(name, &args.iter().map(Expr::as_arg).collect::<Vec<_>>())?;
+        let convert = |(arg, ty)| self.convert(arg, ty, false);
+        Ok((
+            args.into_iter().zip(resolved.args).map(convert).collect::<SqlResult<_>>()?,
+            resolved.ret,
+        ))
+    }
+
+    pub(super) fn filter_of(&mut self, call: &ast::Function) -> SqlResult<Option<Expr>> {
+        let bind =
+            |own| self.in_place(Place::plain("FILTER"), |binder| binder.condition(own, "FILTER"));
+        call.filter.as_deref().map(bind).transpose()
+    }
+
+    pub(super) fn aggregate(&mut self, name: &str, call: &ast::Function) -> SqlResult<Expr> {
+        // An aggregate of an enclosing query may stand in the arguments; `register` checks that.
+        let place = self.level().place;
+        let within = Place { has_aggregates: true, has_windows: true, has_sets: true, ..place };
+        let (windows, sets) = (self.level().windows.len(), self.level().sets.len());
+        let (args, order) = self.in_place(within, |binder| {
+            let args = binder.arguments(name, list_of(call)?.map_or(&[], |own| &own.args))?.values;
+            let order =
+                if call.within_group.is_empty() { order_of(call) } else { &call.within_group };
+            if let ([key], "mode" | "percentile_disc") = (order, name)
+                && matches!(key.expr, ast::Expr::Value(_))
+                && binder.expr(&key.expr)?.ty == PgType::Unknown
+            {
+                return Err(untyped());
+            }
+            Ok((args, binder.sort_keys(order)?))
+        })?;
+        if self.level().windows.len() > windows {
+            return error(
+                SqlState::GROUPING_ERROR,
+                "aggregate function calls cannot contain window function calls",
+            );
+        }
+        if self.level().sets.len() > sets {
+            let message = "aggregate function calls cannot contain set-returning function calls";
+            return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+        }
+        let filter = self.filter_of(call)?;
+        match aggregates::named(name) {
+            _ if name == "grouping" => self.grouping(args),
+            Some(name) if call.within_group.is_empty() => {
+                self.plain_aggregate(name, args, (order, filter), call)
+            }
+            _ => self.ordered_set(name, args, order, filter),
+        }
+    }
+
+    fn plain_aggregate(
+        &mut self,
+        name: &'static str,
+        mut args: Vec<Expr>,
+        (order, filter): (Vec<SortKey>, Option<Expr>),
+        call: &ast::Function,
+    ) -> SqlResult<Expr> {
+        let is_distinct = is_distinct(call);
+        let is_argument = |key: &SortKey| {
+            args.iter().any(|arg| {
+                *arg == key.expr || key.expr.contains(&|own| matches!(own.kind, Kind::Collate(_)))
+            })
+        };
+        if is_distinct && !order.iter().all(is_argument) {
+            let message =
+                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+            return error(SqlState::INVALID_COLUMN_REFERENCE, message);
+        }
+        let language = if matches!(name, "min" | "max") { self.language_of(&args)? } else { None };
+        if let (Some(language), [arg]) = (&language, args.as_mut_slice()) {
+            *arg = self.collated(std::mem::take(arg), Some(language))?;
+        }
+        let (args, ty) = self.resolve_aggregate(name, args, call)?;
+        if is_distinct {
+            args.iter().try_for_each(|arg| check_key(arg.ty, "equality"))?;
+        }
+        let result = self.register(AggregateCall { name, args, ty, is_distinct, filter, order })?;
+        if language.is_some() { self.call("pg_collated_text", vec![result]) } else { Ok(result) }
+    }
+
+    fn ordered_set(
+        &mut self,
+        name: &str,
+        direct: Vec<Expr>,
+        order: Vec<SortKey>,
+        filter: Option<Expr>,
+    ) -> SqlResult<Expr> {
+        let ([key], true) = (order.as_slice(), is_ordered_set(name)) else {
+            return match name {
+                "rank" | "dense_rank" | "percent_rank" | "cume_dist" => {
+                    self.hypothetical(name, direct, &order, filter)
+                }
+                _ if postgres::knows(name) && !is_ordered_set(name) => {
+                    let message = format!(
+                        "{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP"
+                    );
+                    error(SqlState::WRONG_OBJECT_TYPE, message)
+                }
+                _ => error(
+                    SqlState::UNDEFINED_FUNCTION,
+                    format!("function {name} does not exist with these arguments"),
+                ),
+            };
+        };
+        let resolved = aggregates::resolve("array_agg", &[key.expr.as_arg()])?;
+        let args = vec![self.convert(key.expr.clone(), resolved.args[0], false)?];
+        let call = AggregateCall {
+            name: "array_agg",
+            args,
+            ty: resolved.ret,
+            is_distinct: false,
+            filter,
+            order,
+        };
+        let values = self.register(call)?;
+        self.call(name, direct.into_iter().chain([values]).collect())
+    }
+
+    /// The level of the innermost query whose columns some expressions read.
+    fn level_of(&self, columns: &Cols, what: &str) -> SqlResult<usize> {
+        let innermost = columns.iter().map(|col| self.facts[col.index()].level).max();
+        let place = innermost.unwrap_or(usize::MAX).min(self.levels.len() - 1);
+        let level = &self.levels[place];
+        if level.aggregates.iter().any(|(col, _)| columns.contains(col)) {
+            return error(SqlState::GROUPING_ERROR, "aggregate function calls cannot be nested");
+        }
+        if !level.place.has_aggregates {
+            return error(
+                SqlState::GROUPING_ERROR,
+                format!("{what} are not allowed in {}", level.place.name),
+            );
+        }
+        Ok(place)
+    }
+
+    /// Adds a call to the query that it belongs to, and returns its column.
+    pub(super) fn register(&mut self, call: AggregateCall) -> SqlResult<Expr> {
+        let mut columns = Cols::new();
+        let parts =
+            || call.args.iter().chain(&call.filter).chain(call.order.iter().map(|key| &key.expr));
+        parts().for_each(|part| part.add_columns(&mut columns));
+        let level = self.level_of(&columns, "aggregate functions")?;
+        let known = self.levels[level].aggregates.iter().find(|(_, own)| *own == call);
+        if let Some((col, _)) = known.filter(|_| !parts().any(Expr::is_volatile)) {
+            return Ok(self.column(*col));
+        }
+        let col = self.new_column(call.name, call.ty);
+        self.facts[col.index()].level = level;
+        self.levels[level].aggregates.push((col, call));
+        Ok(self.column(col))
+    }
+
+    fn grouping(&mut self, args: Vec<Expr>) -> SqlResult<Expr> {
+        if args.len() > 31 {
+            return error(
+                SqlState::TOO_MANY_ARGUMENTS,
+                "GROUPING must have fewer than 32 arguments",
+            );
+        }
+        let level =
+            self.level_of(&args.iter().flat_map(Expr::columns).collect(), "grouping operations")?;
+        if let Some((col, _)) = self.levels[level].groupings.iter().find(|(_, own)| *own == args) {
+            return Ok(self.column(*col));
+        }
+        let col = self.new_column("grouping", PgType::Int4);
+        self.facts[col.index()].level = level;
+        self.levels[level].groupings.push((col, args));
+        Ok(self.column(col))
+    }
+}

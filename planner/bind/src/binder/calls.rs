@@ -1,0 +1,539 @@
+//! Calls of functions, and the constructs of the grammar that stand for one.
+
+use std::borrow::Cow;
+
+use quorate_catalog::expressions::parts_of_name;
+use quorate_catalog::named::is_temporary;
+use quorate_functions::registry::{Code, REGISTRY, Signature};
+use quorate_functions::resolve::{self, postgres};
+use quorate_functions::session::{
+    CHANGED_SETTING, CURRENT_SETTING, CURRVAL, NEXTVAL, QUALIFIED_EXPR, QUALIFIED_TYPE,
+    RELATION_SIZES, SET_CONFIG, SETVAL,
+};
+use quorate_functions::{aggregates, call::Arg, names};
+use quorate_syntax::names::folded;
+use quorate_syntax::spelling::VARIADIC;
+use quorate_types::array::{PgArray, array_of, element_of};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::PUBLIC;
+use quorate_types::keyenc::Datum;
+use quorate_types::{Moment, PgType};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
+
+use super::expr::name_parts;
+use super::literals::unknown;
+use super::operators::share;
+use super::{Binder, error};
+use crate::tree::{CompareOp, Expr, Function, Kind, SetCall, SubqueryKind, WindowFunction};
+
+const ANCESTORS: &str = "pg_partition_ancestors";
+
+/// Functions whose arguments have names, and whether one that is left out is 0.
+const PARAMETERS: &[(&str, &[&str], bool)] = &[
+    ("make_interval", &["years", "months", "weeks", "days", "hours", "mins", "secs"], true),
+    ("make_date", &["year", "month", "day"], false),
+    ("make_time", &["hour", "min", "sec"], false),
+    ("make_timestamp", &["year", "month", "mday", "hour", "min", "sec"], false),
+    ("make_timestamptz", &["year", "month", "mday", "hour", "min", "sec", "timezone"], false),
+    ("jsonb_set", &["jsonb_in", "path", "replacement", "create_if_missing"], false),
+    (
+        "jsonb_set_lax",
+        &["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"],
+        false,
+    ),
+    ("jsonb_insert", &["jsonb_in", "path", "replacement", "insert_after"], false),
+    ("jsonb_path_query", &["target", "path", "vars", "silent"], false),
+    ("jsonb_path_query_array", &["target", "path", "vars", "silent"], false),
+    ("jsonb_path_query_first", &["target", "path", "vars", "silent"], false),
+    ("jsonb_path_exists", &["target", "path", "vars", "silent"], false),
+    ("jsonb_path_match", &["target", "path", "vars", "silent"], false),
+];
+
+/// Functions that are operators of `jsonb`. Some drivers cannot send a `?`.
+const OPERATORS: [(&str, &str); 8] = [
+    ("jsonb_contains", "@>"),
+    ("jsonb_contained", "<@"),
+    ("jsonb_exists", "?"),
+    ("jsonb_exists_any", "?|"),
+    ("jsonb_exists_all", "?&"),
+    ("jsonb_concat", "||"),
+    ("jsonb_delete", "-"),
+    ("jsonb_delete_path", "#-"),
+];
+
+/// The arguments of `ROW(…)`.
+pub(super) fn row_arguments(call: &ast::Function) -> Option<&[FunctionArg]> {
+    let FunctionArguments::List(list) = &call.args else { return None };
+    is_keyword(&call.name, "row").then_some(list.args.as_slice())
+}
+
+fn is_keyword(name: &ast::ObjectName, word: &str) -> bool {
+    matches!(name.0.as_slice(), [ast::ObjectNamePart::Identifier(own)]
+        if own.quote_style.is_none() && own.value.eq_ignore_ascii_case(word))
+}
+
+/// The argument of an expression that is written like a call with one argument.
+pub(super) fn argument_of<'e>(expr: &'e ast::Expr, word: &str) -> Option<Cow<'e, ast::Expr>> {
+    let ast::Expr::Function(call) = expr else { return None };
+    match &call.args {
+        _ if !is_keyword(&call.name, word) => None,
+        FunctionArguments::Subquery(query) => Some(Cow::Owned(ast::Expr::Subquery(query.clone()))),
+        FunctionArguments::List(list) => match list.args.as_slice() {
+            [FunctionArg::Unnamed(FunctionArgExpr::Expr(only))] => Some(Cow::Borrowed(only)),
+            _ => None,
+        },
+        FunctionArguments::None => None,
+    }
+}
+
+/// The name of an argument, if it has one, and its value.
+fn split_argument(arg: &FunctionArg) -> (Option<String>, Cow<'_, FunctionArgExpr>) {
+    match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::BinaryOp {
+            left,
+            op: ast::BinaryOperator::Assignment,
+            right,
+        })) if let ast::Expr::Identifier(name) = &**left => {
+            (Some(folded(name)), Cow::Owned(FunctionArgExpr::Expr((**right).clone())))
+        }
+        FunctionArg::Unnamed(value) => (None, Cow::Borrowed(value)),
+        FunctionArg::Named { name, arg, .. } => (Some(folded(name)), Cow::Borrowed(arg)),
+        FunctionArg::ExprNamed { name, arg, .. } => (Some(name.to_string()), Cow::Borrowed(arg)),
+    }
+}
+
+fn missing_function(name: &str, args: &[Arg]) -> SqlError {
+    match postgres::has(name, args) {
+        true => postgres::refusal(name, args),
+        false => resolve::undefined_function(name, args),
+    }
+}
+
+/// Whether a name is that of a set-returning function.
+pub(super) fn returns_set(name: &str) -> bool {
+    REGISTRY.named(name).iter().any(|own| matches!(own.code, Code::Set(_)))
+        || !REGISTRY.named(&format!("{}{name}", names::ROWS_OF)).is_empty()
+}
+
+/// The bound arguments of a call.
+pub(super) struct Arguments {
+    pub values: Vec<Expr>,
+    /// Whether the last one is an array that `VARIADIC` precedes.
+    pub is_variadic: bool,
+}
+
+impl Binder<'_> {
+    /// The name of a function in the registry. Extensions put theirs into `public`.
+    pub(super) fn function_name(&self, name: &ast::ObjectName) -> SqlResult<String> {
+        let parts = name_parts(name);
+        match parts.as_slice() {
+            [name] => Ok(name.clone()),
+            [.., schema, name] if schema == "pg_catalog" => Ok(name.clone()),
+            [.., schema, name] if schema == PUBLIC && !postgres::knows(name) => Ok(name.clone()),
+            [.., schema, _] if !self.context.catalog.has_schema(schema) => {
+                error(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
+            }
+            _ => Ok(parts.join(".")),
+        }
+    }
+
+    pub(super) fn function(&mut self, call: &ast::Function) -> SqlResult<Expr> {
+        let name = self.function_name(&call.name)?;
+        if row_arguments(call).is_some() {
+            let fields = self.row_fields(&ast::Expr::Function(call.clone()))?;
+            return self.numbered_row(fields.unwrap_or_default());
+        }
+        if let (FunctionArguments::Subquery(query), true) =
+            (&call.args, is_keyword(&call.name, "array"))
+        {
+            return self.single_column(query, SubqueryKind::Array);
+        }
+        if call.over.is_some() {
+            return self.window_call(&name, call);
+        }
+        if aggregates::is_one(&name) || name == "grouping" || !call.within_group.is_empty() {
+            return self.aggregate(&name, call);
+        }
+        let (sets, list) = (self.level().sets.len(), super::aggregates::list_of(call)?);
+        let Arguments { values, is_variadic } =
+            self.arguments(&name, list.map_or(&[], |own| &own.args))?;
+        if WindowFunction::named(&name).is_some() {
+            return error(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("window function {name} requires an OVER clause"),
+            );
+        }
+        if super::aggregates::is_ordered_set(&name) && (name == "mode" || values.len() > 1) {
+            let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");
+            return error(SqlState::WRONG_OBJECT_TYPE, message);
+        }
+        let bound = match name.as_str() {
+            _ if is_variadic => self.variadic(&name, values)?,
+            "coalesce" if !values.is_empty() => {
+                self.refuse_sets_since(sets, "COALESCE")?;
+                let (values, ty) = self.unify("COALESCE", values)?;
+                Expr::new(Kind::Coalesce, ty, values)
+            }
+            _ if returns_set(&name) => self.set_in_list(&name, values)?,
+            _ => self.named_call(&name, values)?,
+        };
+        super::aggregates::refuse_clauses(&name, call).map(|()| bound)
+    }
+
+    pub(super) fn arguments(
+        &mut self,
+        function: &str,
+        args: &[FunctionArg],
+    ) -> SqlResult<Arguments> {
+        let (mut values, mut named, mut is_variadic) = (Vec::new(), Vec::new(), false);
+        for (place, arg) in args.iter().enumerate() {
+            let (name, value) = split_argument(arg);
+            let value = match &*value {
+                FunctionArgExpr::Expr(ast::Expr::Identifier(form))
+                    if function == "normalize"
+                        && place == 1
+                        && form.value.to_uppercase().starts_with("NF") =>
+                {
+                    unknown(&form.value.to_uppercase())
+                }
+                FunctionArgExpr::Expr(own) => self.expr(own)?,
+                FunctionArgExpr::QualifiedWildcard(name) => {
+                    self.whole_row(&self.item(&name_parts(name))?.clone())?
+                }
+                _ if args.len() == 1 => continue,
+                _ => return Err(SqlError::syntax("syntax error at or near \"*\"")),
+            };
+            match name {
+                Some(name) if name == VARIADIC && place + 1 == args.len() => {
+                    is_variadic = true;
+                    values.push(value);
+                }
+                Some(name) => named.push((name, value)),
+                None if named.is_empty() => values.push(value),
+                None => {
+                    return Err(SqlError::syntax(
+                        "positional argument cannot follow named argument",
+                    ));
+                }
+            }
+        }
+        Ok(Arguments { values: in_order(function, values, named)?, is_variadic })
+    }
+
+    /// A call of a scalar function by a name that SQL text has.
+    pub(super) fn named_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
+        match (name, args.as_slice()) {
+            ("nullif", [_, _]) => self.nullif(args),
+            ("pg_typeof", [value]) => {
+                Ok(Expr::constant(Datum::Int(value.ty.oid().into()), PgType::RegType))
+            }
+            ("greatest" | "least", [_, ..]) if let Some(language) = self.language_of(&args)? => {
+                let keys = args.into_iter().map(|own| self.collated(own, Some(&language)));
+                let keys = keys.collect::<SqlResult<_>>()?;
+                let best = self.call(name, keys)?;
+                self.call("pg_collated_text", vec![best])
+            }
+            (_, [_, _])
+                if let Some((_, symbol)) = OPERATORS.iter().find(|(own, _)| *own == name) =>
+            {
+                let left = self.argument(args.remove(0), PgType::Jsonb, name)?;
+                self.operator(symbol, left, args.remove(0))
+            }
+            (_, [base, _])
+                if name.contains("_populate_record")
+                    && quorate_types::RowType::in_type(base.ty).is_some() =>
+            {
+                self.populated_row(name, args)
+            }
+            ("concat" | "concat_ws" | "num_nulls" | "num_nonnulls", []) => {
+                Err(resolve::undefined_function(name, &[]))
+            }
+            ("age", [_]) => {
+                args.insert(0, self.call("current_date", Vec::new())?);
+                self.call(name, args)
+            }
+            ("uuidv7" | "uuid_generate_v7", []) => {
+                let now = self.call("clock_timestamp", Vec::new())?;
+                self.call("pg_uuid_at", vec![now])
+            }
+            ("current_timestamp" | "localtimestamp" | "current_time" | "localtime", [digits])
+                if let Some(Datum::Int(digits @ 0..)) = digits.as_const() =>
+            {
+                let (now, digits) = (self.call(name, Vec::new())?, (*digits).min(6) as u8);
+                let moment = Moment::of(now.ty)
+                    .ok_or_else(|| SqlError::internal("a clock without digits"))?;
+                self.cast(now, PgType::Rounded(moment, digits))
+            }
+            (_, [_])
+                if REGISTRY.named(name).is_empty()
+                    && let Some(ty) = PgType::by_name(name) =>
+            {
+                self.cast(args.remove(0), ty.without_modifier())
+            }
+            _ => self.system_call(name, args),
+        }
+    }
+
+    /// A call whose form may depend on the catalog or the session.
+    fn system_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
+        let hides_public = !self.reader.path.iter().any(|schema| schema == PUBLIC);
+        match (name, args.as_slice()) {
+            // The value may change during the statement, so it cannot be read once.
+            (CURRENT_SETTING, _) if self.configures => self.call(CHANGED_SETTING, args),
+            ("pg_get_viewdef", [view, ..]) if view.ty.is_string() || view.ty == PgType::Unknown => {
+                args[0] = self.cast(args[0].clone(), PgType::RegClass)?;
+                self.call(name, args)
+            }
+            ("current_schemas", [_]) => self.current_schemas(args.remove(0)),
+            // Where `public` is not searched, names in it are shown with their schema.
+            ("pg_get_expr", _) if hides_public => self.call(QUALIFIED_EXPR, args),
+            ("format_type", _) if hides_public => self.call(QUALIFIED_TYPE, args),
+            (NEXTVAL | CURRVAL | SETVAL, [sequence, ..]) if sequence.ty == PgType::Unknown => {
+                // A stored default finds its sequence whatever the session's path is.
+                if let Some(text) = sequence.as_arg().text()
+                    && let Ok(Some(oid)) =
+                        parts_of_name(text).and_then(|own| self.relation_oid(&own))
+                {
+                    let value = Expr::constant(Datum::Int(oid.into()), PgType::RegClass);
+                    self.note_literal(sequence, &value);
+                    args[0] = value;
+                }
+                self.call(name, args)
+            }
+            (_, [relation, ..])
+                if RELATION_SIZES.contains(&name)
+                    && !relation.ty.is_oid()
+                    && !relation.ty.is_integer() =>
+            {
+                args[0] = self.cast(args[0].clone(), PgType::RegClass)?;
+                self.call(name, args)
+            }
+            _ if quorate_syntax::names::TXN_STATUS_FUNCTIONS.contains(&name) => {
+                Err(SqlError::unsupported(format_args!("{name} beside anything else"))
+                    .with_hint(format!("Call it alone: SELECT {name}(…)")))
+            }
+            _ => self.call(name, args),
+        }
+    }
+
+    /// The record of a call, with its arguments converted and the type of its result.
+    fn resolve(&mut self, name: &str, args: Vec<Expr>) -> SqlResult<(Function, Vec<Expr>, PgType)> {
+        let types: Vec<Arg> = args.iter().map(Expr::as_arg).collect();
+        let Some(first) = REGISTRY.named(name).first() else {
+            return Err(missing_function(name, &types));
+        };
+        if let Signature::Any(ret) = first.signature {
+            return Ok((Function(first), Vec::new(), ret));
+        }
+        let resolved = resolve::function(first.name, &types)?;
+        resolve::check_arguments(first.name, &types, &resolved)?;
+        let convert = |(arg, ty): (Expr, &PgType)| self.convert(arg, *ty, false);
+        let args: Vec<Expr> =
+            args.into_iter().zip(&resolved.args).map(convert).collect::<SqlResult<_>>()?;
+        let types: Vec<PgType> = args.iter().map(|arg| arg.ty.plain()).collect();
+        Ok((Function(REGISTRY.find(name, &types).unwrap_or(first)), args, resolved.ret))
+    }
+
+    /// A call of a scalar function of the registry.
+    pub(super) fn call(&mut self, name: &str, args: Vec<Expr>) -> SqlResult<Expr> {
+        let (function, args, ty) = self.resolve(name, args)?;
+        self.configures |= name == SET_CONFIG;
+        self.waits |= quorate_functions::advisory::Function::named(name).is_some();
+        match &function.0.code {
+            Code::Row(_) | Code::Session => Ok(Expr::new(Kind::Call(function), ty, args)),
+            Code::SessionValue(value) => Ok(Expr::new(Kind::Session(*value), ty, Vec::new())),
+            Code::Constant(value) => Ok(Expr::constant(value.clone(), ty)),
+            Code::Expanded | Code::Set(_) => Err(resolve::undefined_function(
+                name,
+                &args.iter().map(Expr::as_arg).collect::<Vec<_>>(),
+            )),
+        }
+    }
+
+    /// A call of a set-returning function, with a new column for its results.
+    pub(super) fn set_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<SetCall> {
+        // Such a function is defined as one that returns an array.
+        let as_array = format!("{}{name}", names::ROWS_OF);
+        if name == ANCESTORS {
+            args = args
+                .into_iter()
+                .map(|own| self.cast(own, PgType::RegClass))
+                .collect::<SqlResult<_>>()?;
+        }
+        let is_of_array = args.iter().any(|arg| {
+            element_of(arg.ty).is_some() || name == "unnest" && arg.ty == PgType::Unknown
+        });
+        let mut function = name;
+        if !is_of_array && !REGISTRY.named(&as_array).is_empty() {
+            (function, args) = ("unnest", vec![self.call(&as_array, args)?]);
+        }
+        let (function, args, ty) = self.resolve(function, args)?;
+        Ok(SetCall { function: Some(function), args, column: self.new_column(name, ty) })
+    }
+
+    /// A set-returning function in a select list.
+    pub(super) fn set_in_list(&mut self, name: &str, args: Vec<Expr>) -> SqlResult<Expr> {
+        let call = self.set_call(name, args)?;
+        let level = self.level();
+        if !level.place.has_sets {
+            let message =
+                format!("set-returning functions are not allowed in {}", level.place.name);
+            return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+        }
+        let is_same = |own: &&SetCall| own.function == call.function && own.args == call.args;
+        let known =
+            level.sets.iter().find(is_same).filter(|own| !own.args.iter().any(Expr::is_volatile));
+        let column = known.map_or(call.column, |own| own.column);
+        if column == call.column {
+            level.sets.push(call);
+        }
+        Ok(self.column(column))
+    }
+
+    fn variadic(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
+        let mut array = args.pop().unwrap_or_default();
+        if array.ty == PgType::Unknown && name.contains("extract_path") {
+            array = self.convert(array, array_of(PgType::Text)?, false)?;
+        }
+        let Some(element) = element_of(array.ty) else {
+            return error(SqlState::DATATYPE_MISMATCH, "VARIADIC argument must be an array");
+        };
+        // Two placeholders stand for the elements, since some functions take pairs.
+        let fixed = args.len();
+        args.extend(std::iter::repeat_n(Expr::new(Kind::Row, element, Vec::new()), 2));
+        let (function, mut args, ty) = self.resolve(name, args)?;
+        let wanted = array_of(args.get(fixed).map_or(element, |own| own.ty).without_modifier())?;
+        args.truncate(fixed);
+        args.push(self.convert(array, wanted, false)?);
+        Ok(Expr::new(Kind::Variadic(function), ty, args))
+    }
+
+    fn nullif(&mut self, mut args: Vec<Expr>) -> SqlResult<Expr> {
+        let (other, value) = (args.remove(1), args.remove(0));
+        let mut ty = resolve::nullif_type(&value.as_arg(), &other.as_arg())?;
+        ty = if value.ty.plain() == ty { value.ty } else { ty };
+        share(vec![value], |own| {
+            let is_equal = self.compare(CompareOp::Eq, own[0].clone(), other)?;
+            let value = self.convert(own[0].clone(), ty, false)?;
+            let null = match self.declared_type(&value) == ty {
+                true => self.cast(Expr::default(), ty)?,
+                false => Expr::null(ty),
+            };
+            Ok(Expr::new(Kind::Case, ty, vec![is_equal, null, value]))
+        })
+    }
+
+    fn current_schemas(&mut self, with_implicit: Expr) -> SqlResult<Expr> {
+        let path = self.context.path;
+        let ty = array_of(PgType::Name)?;
+        let array = |names: Vec<&str>| {
+            let names = names.into_iter().map(|name| Datum::from(name.to_owned())).collect();
+            PgArray::of(names).datum(PgType::Name).map(|value| Expr::constant(value, ty))
+        };
+        let (temporary, own): (Vec<&str>, Vec<&str>) =
+            path.iter().map(String::as_str).partition(|own| is_temporary(own));
+        let system = (!own.contains(&"pg_catalog")).then_some("pg_catalog");
+        let all = temporary.into_iter().chain(system).chain(own.clone()).collect();
+        let condition = self.argument(with_implicit, PgType::Bool, "current_schemas")?;
+        Ok(Expr::new(Kind::Case, ty, vec![condition, array(all)?, array(own)?]))
+    }
+
+    /// Constructs such as `EXTRACT(… FROM …)`, as the calls that they stand for.
+    pub(super) fn special_call(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
+        use ast::Expr as E;
+        let one = Box::new(E::value(ast::Value::Number("1".into(), false)));
+        let (name, args): (&str, Vec<&E>) = match expr {
+            E::Extract { field, expr, .. } => {
+                let field = unknown(&field.to_string().trim_matches('\'').to_lowercase());
+                let args = vec![field, self.expr(expr)?];
+                return self.call("extract", args);
+            }
+            E::IsNormalized { expr, form, negated } => {
+                let args =
+                    [self.expr(expr)?].into_iter().chain(form.map(|own| unknown(&own.to_string())));
+                return self
+                    .call("is_normalized", args.collect())
+                    .map(|is| if *negated { is.negated() } else { is });
+            }
+            E::AtTimeZone { timestamp, time_zone } => ("timezone", vec![time_zone, timestamp]),
+            E::Position { expr, r#in } => ("strpos", vec![r#in, expr]),
+            E::Ceil {
+                expr,
+                field: ast::CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime),
+            } => ("ceil", vec![expr]),
+            E::Floor {
+                expr,
+                field: ast::CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime),
+            } => ("floor", vec![expr]),
+            E::Substring { expr, substring_from, substring_for, shorthand, .. } => {
+                let from = substring_from.as_ref().or(substring_for.as_ref().map(|_| &one));
+                let args = [expr].into_iter().chain(from).chain(substring_for);
+                (if *shorthand { "substr" } else { "substring" }, args.map(|own| &**own).collect())
+            }
+            E::Overlay { expr, overlay_what, overlay_from, overlay_for } => (
+                "overlay",
+                [expr, overlay_what, overlay_from]
+                    .into_iter()
+                    .chain(overlay_for)
+                    .map(|own| &**own)
+                    .collect(),
+            ),
+            E::Trim { trim_where, trim_what, expr, trim_characters } => {
+                let name = match trim_where {
+                    Some(ast::TrimWhereField::Leading) => "ltrim",
+                    Some(ast::TrimWhereField::Trailing) => "rtrim",
+                    Some(ast::TrimWhereField::Both) | None => "btrim",
+                };
+                (
+                    name,
+                    [&**expr]
+                        .into_iter()
+                        .chain(trim_what.as_deref())
+                        .chain(trim_characters.iter().flatten())
+                        .collect(),
+                )
+            }
+            other => {
+                let text = other.to_string();
+                let word = text.split(['(', ' ']).next().unwrap_or_default();
+                return Err(SqlError::syntax(format!("syntax error at or near \"{word}\"")));
+            }
+        };
+        let args = self.exprs(args)?;
+        self.call(name, args)
+    }
+}
+
+/// Puts named arguments in their places after the positional ones.
+fn in_order(
+    function: &str,
+    positional: Vec<Expr>,
+    named: Vec<(String, Expr)>,
+) -> SqlResult<Vec<Expr>> {
+    let known = PARAMETERS.iter().find(|(own, ..)| *own == function);
+    let (names, has_zeros) = known.map_or((&[][..], false), |(_, names, zeros)| (*names, *zeros));
+    if named.is_empty() && !has_zeros {
+        return Ok(positional);
+    }
+    let undefined = || {
+        let message = format!("function {function} does not exist with these arguments");
+        SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+    };
+    let mut places: Vec<Option<Expr>> = positional.into_iter().map(Some).collect();
+    places.resize(places.len().max(names.len()), None);
+    for (name, value) in named {
+        let place = names.iter().position(|own| *own == name).ok_or_else(undefined)?;
+        if places[place].replace(value).is_some() {
+            return Err(undefined());
+        }
+    }
+    while !has_zeros && places.pop_if(|last| last.is_none()).is_some() {}
+    let filled = |(place, value): (usize, Option<Expr>)| match value {
+        Some(value) => Ok(value),
+        None if has_zeros => Ok(Expr::int(0)),
+        None if names[place] == "vars" => Ok(unknown("{}")),
+        None if names[place] == "create_if_missing" => Ok(Expr::boolean(true)),
+        None => Err(undefined()),
+    };
+    places.into_iter().enumerate().map(filled).collect()
+}

@@ -1,0 +1,322 @@
+//! Conversions: implicit ones, assignments and explicit casts.
+
+use quorate_catalog::expressions::parts_of_name;
+use quorate_catalog::named::with_names_of;
+use quorate_catalog::{DomainUse, object_name, pg_type, type_oid};
+use quorate_functions::cast::{Context, allowed, keeps_value, string};
+use quorate_functions::resolve::common::common_type;
+use quorate_functions::session::{OBJECT_NAME, OBJECT_OID, RELATION_NAME, RELATION_OID, TYPE_OID};
+use quorate_syntax::names::folded;
+use quorate_types::array::element_of;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::text::from_text;
+use quorate_types::{PgType, RowType};
+use sqlparser::ast;
+
+use super::literals::{signed_number, unknown};
+use super::{Binder, error};
+use crate::tree::{Expr, Kind, Scope};
+
+/// Types that show an oid as a name, beside `regclass`, `regtype` and `regproc`.
+const OBJECT_TYPES: [&str; 7] = [
+    "regprocedure",
+    "regoper",
+    "regoperator",
+    "regnamespace",
+    "regrole",
+    "regcollation",
+    "regdictionary",
+];
+
+fn cast(expr: Expr, to: PgType, is_explicit: bool) -> Expr {
+    Expr::new(Kind::Cast { is_explicit }, to, vec![expr])
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Whether a literal's value depends on the time at which it is read.
+fn is_moment(text: &str, ty: PgType) -> bool {
+    use PgType::{Date, Time, Timestamp, TimestampTz};
+    let is_word = |word: &str| {
+        ["now", "today", "tomorrow", "yesterday"].iter().any(|own| word.eq_ignore_ascii_case(own))
+    };
+    matches!(
+        ty,
+        Date | Time | Timestamp | TimestampTz | PgType::Simple(quorate_types::Simple::TimeTz)
+    ) && text.split_whitespace().any(is_word)
+}
+
+impl Binder<'_> {
+    /// Runs a function of the catalog that looks up names.
+    pub(super) fn with_names<T>(&self, work: impl FnOnce() -> T) -> T {
+        with_names_of(self.context.catalog, &self.reader.path, work)
+    }
+
+    /// Converts an expression, whether or not its context permits that.
+    pub(super) fn convert(&mut self, expr: Expr, to: PgType, is_explicit: bool) -> SqlResult<Expr> {
+        let from = expr.ty;
+        if from == to || to == PgType::Unknown {
+            return Ok(expr);
+        }
+        if from == PgType::Unknown {
+            let typed = self.typed(expr, to.without_modifier())?;
+            return self.convert(typed, to, is_explicit);
+        }
+        if let (Kind::Row, Some(own)) = (&expr.kind, RowType::in_type(to))
+            && own.types().len() == expr.args.len()
+        {
+            let fields = expr.args.into_iter().map(|value| (String::new(), value)).collect();
+            return self.row_of_type(fields, own, is_explicit);
+        }
+        let through = |binder: &mut Self, name, expr| {
+            let value = binder.call(name, vec![expr])?;
+            Ok(if value.ty == to { value } else { cast(value, to, is_explicit) })
+        };
+        match (from, to) {
+            (PgType::RegClass, _) if to.is_string() => through(self, RELATION_NAME, expr),
+            (_, PgType::RegClass) if from.is_string() => through(self, RELATION_OID, expr),
+            (_, PgType::RegType) if from.is_string() => through(self, TYPE_OID, expr),
+            _ if keeps_value(from, to) => Ok(expr),
+            _ => Ok(cast(expr, to, is_explicit)),
+        }
+    }
+
+    /// Gives a type without a modifier to a literal or a parameter that has none.
+    fn typed(&mut self, mut expr: Expr, ty: PgType) -> SqlResult<Expr> {
+        match &expr.kind {
+            Kind::Const(Datum::Null) => Ok(Expr::null(ty)),
+            Kind::Const(value) => {
+                self.typed_literal(string(value)?, ty).inspect(|own| self.note_literal(&expr, own))
+            }
+            Kind::Param(place) => {
+                // A relation's name needs the catalog, which only a function has.
+                let own = if ty == PgType::RegClass { PgType::Text } else { ty };
+                let known = *self.params[*place].get_or_insert(own);
+                if allowed(known, ty) != Some(Context::Implicit) && !known.is_string() {
+                    let message =
+                        format!("inconsistent types deduced for parameter ${}", place + 1);
+                    let error = SqlError::new(SqlState::AMBIGUOUS_PARAMETER, message);
+                    return Err(error.with_detail(format!(
+                        "{} versus {}",
+                        known.sql_name(),
+                        ty.sql_name()
+                    )));
+                }
+                Ok(Expr { ty: known, ..expr })
+            }
+            Kind::Collate(_) => {
+                let inner = self.typed(expr.args.remove(0), ty)?;
+                Ok(Expr::new(expr.kind, inner.ty, vec![inner]))
+            }
+            _ => Ok(Expr { ty: PgType::Text, ..expr }),
+        }
+    }
+
+    fn typed_literal(&mut self, text: &str, ty: PgType) -> SqlResult<Expr> {
+        let oid = |oid: u32| Datum::Int(oid.into());
+        let value = match ty {
+            PgType::RegClass | PgType::RegType if text == "-" => oid(0),
+            PgType::RegClass | PgType::RegType if is_digits(text) => from_text(text, PgType::Oid)?,
+            PgType::RegClass => match self.relation_oid(&parts_of_name(text)?)? {
+                Some(found) => oid(found),
+                None => {
+                    return error(
+                        SqlState::UNDEFINED_TABLE,
+                        format!("relation \"{text}\" does not exist"),
+                    );
+                }
+            },
+            PgType::RegType => oid(self.with_names(|| type_oid(text))?),
+            _ if is_moment(text, ty) => {
+                self.has_moments = true;
+                return Ok(cast(Expr::text(text), ty, true));
+            }
+            _ => self.with_names(|| from_text(text, ty))?,
+        };
+        Ok(Expr::constant(value, ty))
+    }
+
+    /// Converts a value for a column.
+    pub(super) fn assign(&mut self, expr: Expr, to: PgType, column: &str) -> SqlResult<Expr> {
+        if is_assignable(&expr, to, Context::Assignment) {
+            return self.convert(expr, to, false);
+        }
+        let (to, from) = (to.sql_name(), expr.ty.sql_name());
+        let message =
+            format!("column \"{column}\" is of type {to} but expression is of type {from}");
+        Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+            .with_hint("You will need to rewrite or cast the expression."))
+    }
+
+    /// Converts the argument of a clause or a construct.
+    pub(super) fn argument(&mut self, expr: Expr, to: PgType, of: &str) -> SqlResult<Expr> {
+        if is_assignable(&expr, to, Context::Assignment) {
+            return self.convert(expr, to, false);
+        }
+        let message = format!(
+            "argument of {of} must be type {}, not type {}",
+            to.sql_name(),
+            expr.ty.sql_name()
+        );
+        error(SqlState::DATATYPE_MISMATCH, message)
+    }
+
+    pub(super) fn condition(&mut self, expr: &ast::Expr, of: &str) -> SqlResult<Expr> {
+        let bound = self.expr(expr)?;
+        self.argument(bound, PgType::Bool, of)
+    }
+
+    /// Makes text of a literal or a parameter that nothing has given a type.
+    pub(super) fn known(&mut self, expr: Expr) -> SqlResult<Expr> {
+        if expr.ty == PgType::Unknown { self.convert(expr, PgType::Text, false) } else { Ok(expr) }
+    }
+
+    /// Converts values to their common type, as `CASE` and `UNION` do.
+    pub(super) fn unify(
+        &mut self,
+        what: &str,
+        values: Vec<Expr>,
+    ) -> SqlResult<(Vec<Expr>, PgType)> {
+        let mut ty = common_type(what, &values.iter().map(Expr::as_arg).collect::<Vec<_>>())?;
+        if values.iter().all(|own| own.ty == values[0].ty && own.ty.plain() == ty) {
+            ty = values[0].ty;
+        }
+        let values = values.into_iter().map(|value| self.convert(value, ty, false));
+        Ok((values.collect::<SqlResult<_>>()?, ty))
+    }
+
+    /// `CAST(operand AS target)`
+    pub(super) fn explicit_cast(
+        &mut self,
+        operand: &ast::Expr,
+        target: &ast::DataType,
+    ) -> SqlResult<Expr> {
+        if let ast::DataType::Custom(name, _) = target
+            && let Some(name) = name.0.last().and_then(|part| part.as_ident()).map(folded)
+            && OBJECT_TYPES.contains(&name.as_str())
+        {
+            return self.object_cast(operand, &name);
+        }
+        let ty = self.data_type(target)?;
+        let operand = self.expr_for(operand, ty)?;
+        self.cast_to(operand, target)
+    }
+
+    pub(super) fn data_type(&mut self, ty: &ast::DataType) -> SqlResult<PgType> {
+        self.note_type(ty);
+        self.with_names(|| pg_type(ty).or_else(|error| self.row_type(ty).unwrap_or(Err(error))))
+    }
+
+    /// The type of a table's or a view's rows, or of arrays of them.
+    fn row_type(&self, ty: &ast::DataType) -> Option<SqlResult<PgType>> {
+        match ty {
+            ast::DataType::Custom(name, modifiers) if modifiers.is_empty() => {
+                Some(Ok(self.context.catalog.row_type(&object_name(name).ok()?)?.ty()))
+            }
+            ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(inner, _)) => {
+                Some(self.row_type(inner)?.and_then(quorate_types::array::array_of))
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn cast_to(&mut self, operand: Expr, target: &ast::DataType) -> SqlResult<Expr> {
+        let ty = self.data_type(target)?;
+        let value = self.cast(operand, ty)?;
+        let ast::DataType::Custom(name, _) = target else { return Ok(value) };
+        let name = self.with_names(|| object_name(name));
+        let domain = name.ok().and_then(|name| self.context.catalog.user_type(&name)?.domain());
+        domain.map_or(Ok(value.clone()), |domain| self.in_domain(value, &domain))
+    }
+
+    pub(super) fn cast(&mut self, operand: Expr, ty: PgType) -> SqlResult<Expr> {
+        if !is_assignable(&operand, ty, Context::Explicit) {
+            let message =
+                format!("cannot cast type {} to {}", operand.ty.sql_name(), ty.sql_name());
+            return error(SqlState::CANNOT_COERCE, message);
+        }
+        let value = self.convert(operand, ty, true)?;
+        // The node records the type and modifier even if the value stays the same.
+        Ok(if value.ty == ty && self.declared_type(&value) == ty {
+            value
+        } else {
+            cast(value, ty, true)
+        })
+    }
+
+    /// Binds an expression whose type is known to be wanted, which helps the constructors.
+    pub(super) fn expr_for(&mut self, expr: &ast::Expr, ty: PgType) -> SqlResult<Expr> {
+        match (super::expr::unnested(expr), ty) {
+            // As a `numeric` it might have more digits than one can have here.
+            (_, PgType::Float4 | PgType::Float8)
+                if let Some(digits) =
+                    signed_number(expr).filter(|own| own.contains(['e', 'E'])) =>
+            {
+                Ok(unknown(&digits))
+            }
+            (ast::Expr::Array(array), _) if element_of(ty).is_some() => self.array(array, Some(ty)),
+            (row, _)
+                if let Some(own) = RowType::in_type(ty)
+                    && let Some(fields) = self.row_fields(row)? =>
+            {
+                let count = own.types().len();
+                if fields.len() != count {
+                    let amount = if fields.len() < count { "few" } else { "many" };
+                    let message = format!("cannot cast type record to {}", ty.sql_name());
+                    let error = SqlError::new(SqlState::CANNOT_COERCE, message);
+                    return Err(error.with_detail(format!("Input has too {amount} columns.")));
+                }
+                let field = |(value, ty)| self.cast(value, ty);
+                let args =
+                    fields.into_iter().zip(own.types()).map(field).collect::<SqlResult<_>>()?;
+                Ok(Expr::new(Kind::Row, ty, args))
+            }
+            _ => self.expr(expr),
+        }
+    }
+
+    /// A cast between the oid of an object and its name.
+    fn object_cast(&mut self, operand: &ast::Expr, kind: &str) -> SqlResult<Expr> {
+        let operand = self.expr(operand)?;
+        match operand.as_arg().text() {
+            // The catalog has functions by their names.
+            Some(text) if kind == "regprocedure" => {
+                let name = text.split('(').next().unwrap_or_default().trim();
+                Ok(Expr::text(name.trim_start_matches("pg_catalog.")))
+            }
+            Some(text) => self.call(OBJECT_OID, vec![Expr::text(text), Expr::text(kind)]),
+            None => self.call(OBJECT_NAME, vec![operand, Expr::text(kind)]),
+        }
+    }
+
+    /// The value, once it has passed the constraints of a domain.
+    fn in_domain(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
+        let ty = value.ty;
+        let operand = Expr::new(Kind::Operand(Scope::Domain, 0), ty, Vec::new());
+        let mut conditions = Vec::new();
+        if !domain.nullable {
+            conditions.push(("", operand.clone().is_null().negated()));
+        }
+        for check in &domain.checks {
+            conditions.push((&check.name, self.domain_condition(&check.sql, operand.clone())?));
+        }
+        if conditions.is_empty() {
+            return Ok(value);
+        }
+        let mut body = operand;
+        for (name, condition) in conditions {
+            body = self.call(
+                "pg_domain",
+                vec![body, condition, Expr::text(&domain.name), Expr::text(name)],
+            )?;
+        }
+        Ok(Expr::new(Kind::Let(Scope::Domain), ty, vec![value, body]))
+    }
+}
+
+fn is_assignable(expr: &Expr, to: PgType, context: Context) -> bool {
+    allowed(expr.ty, to).is_some_and(|needed| needed <= context)
+}

@@ -1,0 +1,450 @@
+//! Expressions, by their syntax.
+
+use quorate_syntax::names::folded;
+use quorate_types::array::{PgArray, element_of};
+use quorate_types::collation::{BYTEWISE, ICU_SUFFIX};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::{PgType, RowType, watchdog};
+use sqlparser::ast::{self, AccessExpr, Subscript};
+
+use super::literals::{number, signed_number, unknown};
+use super::operators::share;
+use super::query::{Bound, Output};
+use super::{Binder, error};
+use crate::tree::{CompareOp, Expr, Kind, Subquery, SubqueryKind};
+
+/// Functions that SQL calls without brackets, and that sqlparser reads as names.
+const VALUE_FUNCTIONS: [&str; 6] =
+    ["current_role", "current_schema", "current_catalog", "current_user", "session_user", "user"];
+
+/// An expression without the brackets around it.
+pub(super) fn unnested(mut expr: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}
+
+pub(super) fn name_parts(name: &ast::ObjectName) -> Vec<String> {
+    name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect()
+}
+
+pub(super) fn is_default(expr: &ast::Expr) -> bool {
+    matches!(unnested(expr), ast::Expr::Identifier(name)
+        if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
+}
+
+fn is_star(step: &AccessExpr) -> bool {
+    matches!(step, AccessExpr::Dot(ast::Expr::Identifier(name)) if name.value == "*")
+}
+
+impl Binder<'_> {
+    #[recursive::recursive]
+    pub(super) fn expr(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
+        use ast::Expr as E;
+        watchdog::step();
+        match expr {
+            E::Identifier(name) => self.identifier(name),
+            E::CompoundIdentifier(parts) => {
+                self.named_value(&parts.iter().map(folded).collect::<Vec<_>>())
+            }
+            E::QualifiedWildcard(name, _) => self.whole_row(&self.item(&name_parts(name))?.clone()),
+            E::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
+            E::Nested(inner) => self.expr(inner),
+            E::Value(value) => self.literal(&value.value).map(|own| self.placed(own, value)),
+            E::UnaryOp { .. } if let Some(digits) = signed_number(expr) => number(&digits),
+            E::UnaryOp { op, expr } => self.unary(*op, expr),
+            E::BinaryOp { left, op, right } => self.binary(left, op, right),
+            E::Cast {
+                kind: ast::CastKind::Cast | ast::CastKind::DoubleColon,
+                expr,
+                data_type,
+                ..
+            } => self.explicit_cast(expr, data_type),
+            E::TypedString(typed) => {
+                self.explicit_cast(&E::Value(typed.value.clone()), &typed.data_type)
+            }
+            E::Interval(interval) => self.interval(interval),
+            E::Collate { expr, collation } => self.collate(expr, collation),
+            E::Function(call) => self.function(call),
+            E::Case { operand, conditions, else_result, .. } => {
+                self.case(operand.as_deref(), conditions, else_result.as_deref())
+            }
+            E::Tuple(_) => {
+                let fields = self.row_fields(expr)?.unwrap_or_default();
+                self.numbered_row(fields)
+            }
+            E::Array(array) => self.array(array, None),
+            E::Subquery(query) => self.single_column(query, SubqueryKind::Scalar),
+            E::Exists { subquery, negated } => {
+                let rel = self.subquery(subquery)?.rel;
+                let subquery =
+                    Subquery { kind: SubqueryKind::Exists, rel, value: Expr::boolean(true) };
+                let exists = Expr::test(Kind::Subquery(Box::new(subquery)), []);
+                Ok(if *negated { exists.negated() } else { exists })
+            }
+            other => match self.predicate(other)? {
+                Some(bound) => Ok(bound),
+                None => self.special_call(other),
+            },
+        }
+    }
+
+    pub(super) fn exprs<'e>(
+        &mut self,
+        all: impl IntoIterator<Item = &'e ast::Expr>,
+    ) -> SqlResult<Vec<Expr>> {
+        all.into_iter().map(|expr| self.expr(expr)).collect()
+    }
+
+    fn identifier(&mut self, ident: &ast::Ident) -> SqlResult<Expr> {
+        let name = folded(ident);
+        match (ident.quote_style, name.as_str()) {
+            (None, "default") => Err(SqlError::syntax("DEFAULT is not allowed in this context")),
+            (None, name) if VALUE_FUNCTIONS.contains(&name) => self.call(name, Vec::new()),
+            _ => self.named_value(&[name]),
+        }
+    }
+
+    /// `INTERVAL '1' DAY`
+    fn interval(&mut self, interval: &ast::Interval) -> SqlResult<Expr> {
+        let value = self.expr(&interval.value)?;
+        if interval.last_field.is_some() || interval.leading_precision.is_some() {
+            return Err(SqlError::unsupported("an interval literal with a range of fields"));
+        }
+        let arg = value.as_arg();
+        let value = match (arg.text(), &interval.leading_field) {
+            (Some(text), Some(unit)) => {
+                unknown(&format!("{text} {}", unit.to_string().to_lowercase()))
+            }
+            (None, _) if value.ty != PgType::Unknown => {
+                return Err(SqlError::syntax(format!(
+                    "syntax error at or near \"{}\"",
+                    interval.value
+                )));
+            }
+            _ => value,
+        };
+        self.cast(value, PgType::Interval)
+    }
+
+    fn collate(&mut self, expr: &ast::Expr, collation: &ast::ObjectName) -> SqlResult<Expr> {
+        let value = self.expr(expr)?;
+        let ty = element_of(value.ty).unwrap_or(value.ty);
+        if !quorate_functions::cast::is_text(ty) {
+            let message = format!("collations are not supported by type {}", value.ty.sql_name());
+            return error(SqlState::DATATYPE_MISMATCH, message);
+        }
+        let name = name_parts(collation).pop().unwrap_or_default();
+        Ok(Expr::new(Kind::Collate(name), value.ty, vec![value]))
+    }
+
+    /// The explicit collation of a text, which functions of texts pass on.
+    #[recursive::recursive]
+    pub(super) fn collation_of(&self, expr: &Expr) -> Option<String> {
+        match &expr.kind {
+            _ if !quorate_functions::cast::is_text(expr.ty) => None,
+            Kind::Collate(name) => Some(name.clone()),
+            Kind::Column(col) => self.facts[col.index()].collation.clone(),
+            Kind::Subquery(own) => self.collation_of(&own.value),
+            _ => expr.args.iter().find_map(|arg| self.collation_of(arg)),
+        }
+    }
+
+    /// The collation by which some texts are ordered, unless it is that of their bytes.
+    pub(super) fn language_of<'e>(
+        &self,
+        all: impl IntoIterator<Item = &'e Expr>,
+    ) -> SqlResult<Option<String>> {
+        let mut names = all.into_iter().filter_map(|expr| self.collation_of(expr));
+        let Some(first) = names.next() else { return Ok(None) };
+        let is_bytewise = |name: &str| BYTEWISE.contains(&name) || !name.ends_with(ICU_SUFFIX);
+        if let Some(other) =
+            names.find(|own| *own != first && !(is_bytewise(own) && is_bytewise(&first)))
+        {
+            let message = format!(
+                "collation mismatch between explicit collations \"{first}\" and \"{other}\""
+            );
+            return error(SqlState::COLLATION_MISMATCH, message);
+        }
+        Ok(Some(first).filter(|name| !is_bytewise(name)))
+    }
+
+    /// A value that sorts by its bytes as a text sorts in a language.
+    pub(super) fn collated(&mut self, expr: Expr, language: Option<&str>) -> SqlResult<Expr> {
+        let Some(language) = language else { return Ok(expr) };
+        let mut key = self.call("pg_collation_key", vec![expr, Expr::text(language)])?;
+        key = Expr::new(Kind::Collate(String::from("C")), key.ty, vec![key]);
+        Ok(key)
+    }
+
+    fn case(
+        &mut self,
+        operand: Option<&ast::Expr>,
+        branches: &[ast::CaseWhen],
+        otherwise: Option<&ast::Expr>,
+    ) -> SqlResult<Expr> {
+        let sets = self.level().sets.len();
+        let operand =
+            operand.map(|own| self.expr(own).and_then(|own| self.known(own))).transpose()?;
+        let case = share(operand.into_iter().collect(), |operand| {
+            let (mut conditions, mut results) = (Vec::new(), vec![Expr::default()]);
+            for branch in branches {
+                conditions.push(match operand.first() {
+                    Some(operand) => {
+                        let value = self.expr(&branch.condition)?;
+                        self.compare(CompareOp::Eq, operand.clone(), value)?
+                    }
+                    None => self.condition(&branch.condition, "CASE/WHEN")?,
+                });
+                results.push(self.expr(&branch.result)?);
+            }
+            // PostgreSQL looks at ELSE first.
+            results[0] = otherwise.map_or(Ok(Expr::default()), |own| self.expr(own))?;
+            let (mut results, ty) = self.unify("CASE", results)?;
+            let otherwise = results.remove(0);
+            let pairs = conditions.into_iter().zip(results).flat_map(<[Expr; 2]>::from);
+            Ok(Expr::new(Kind::Case, ty, pairs.chain([otherwise]).collect()))
+        })?;
+        self.refuse_sets_since(sets, "CASE").map(|()| case)
+    }
+
+    pub(super) fn refuse_sets_since(&mut self, count: usize, within: &str) -> SqlResult<()> {
+        if self.level().sets.len() == count {
+            return Ok(());
+        }
+        let message = format!("set-returning functions are not allowed in {within}");
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
+            "You might be able to move the set-returning function into a LATERAL FROM item.",
+        ))
+    }
+
+    /// The fields of a row constructor; `None` for any other expression.
+    pub(super) fn row_fields(&mut self, expr: &ast::Expr) -> SqlResult<Option<Vec<Expr>>> {
+        let mut fields = Vec::new();
+        match unnested(expr) {
+            ast::Expr::Tuple(items) => {
+                for item in items {
+                    fields.extend(self.expanded(item)?.into_iter().map(|own| own.expr));
+                }
+            }
+            ast::Expr::Function(call) if let Some(args) = super::calls::row_arguments(call) => {
+                for arg in args {
+                    let all = match arg {
+                        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(own)) => {
+                            self.expanded(own)?
+                        }
+                        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::QualifiedWildcard(
+                            name,
+                        )) => self.star(&name_parts(name))?,
+                        _ => {
+                            return Err(SqlError::syntax(format!(
+                                "syntax error at or near \"{arg}\""
+                            )));
+                        }
+                    };
+                    fields.extend(all.into_iter().map(|own| own.expr));
+                }
+            }
+            _ => return Ok(None),
+        }
+        Ok(Some(fields))
+    }
+
+    pub(super) fn numbered_row(&mut self, fields: Vec<Expr>) -> SqlResult<Expr> {
+        self.row((1..).map(|n| format!("f{n}")).zip(fields).collect())
+    }
+
+    /// The values of an item of a list: several for `t.*` and `(row).*`, otherwise one.
+    pub(super) fn expanded(&mut self, expr: &ast::Expr) -> SqlResult<Vec<Output>> {
+        match expr {
+            ast::Expr::QualifiedWildcard(name, _) => self.star(&name_parts(name)),
+            ast::Expr::CompoundFieldAccess { root, access_chain }
+                if let Some((last, before)) = access_chain.split_last()
+                    && is_star(last) =>
+            {
+                let row = self.access(root, before)?;
+                self.all_fields(row)
+            }
+            _ => Ok(vec![Output {
+                name: quorate_syntax::names::column_name(expr),
+                expr: self.expr(expr)?,
+            }]),
+        }
+    }
+
+    pub(super) fn star(&mut self, qualifier: &[String]) -> SqlResult<Vec<Output>> {
+        let columns = self.item(qualifier)?.columns.clone();
+        Ok(columns
+            .iter()
+            .map(|own| Output { name: own.name.clone(), expr: self.read(own) })
+            .collect())
+    }
+
+    pub(super) fn all_fields(&mut self, row: Expr) -> SqlResult<Vec<Output>> {
+        let Some(ty) = RowType::in_type(row.ty) else {
+            return error(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("type {} is not composite", row.ty.sql_name()),
+            );
+        };
+        let field = |(place, (name, ty)): (usize, &(String, PgType))| Output {
+            name: name.clone(),
+            expr: Expr::new(Kind::Field(place), *ty, vec![row.clone()]),
+        };
+        Ok(ty.def().fields.iter().enumerate().map(field).collect())
+    }
+
+    /// A value followed by subscripts and field names.
+    fn access(&mut self, root: &ast::Expr, mut steps: &[AccessExpr]) -> SqlResult<Expr> {
+        let mut value = match root {
+            ast::Expr::Identifier(first) => {
+                let mut name = vec![folded(first)];
+                while let [AccessExpr::Dot(ast::Expr::Identifier(part)), rest @ ..] = steps {
+                    name.push(folded(part));
+                    steps = rest;
+                }
+                self.named_value(&name)?
+            }
+            _ => self.expr(root)?,
+        };
+        for run in steps
+            .chunk_by(|a, b| matches!((a, b), (AccessExpr::Subscript(_), AccessExpr::Subscript(_))))
+        {
+            value = match &run[0] {
+                step if is_star(step) => value,
+                AccessExpr::Dot(ast::Expr::Identifier(name)) => field(value, &folded(name))?,
+                AccessExpr::Dot(other) => {
+                    return Err(SqlError::syntax(format!("syntax error at or near \"{other}\"")));
+                }
+                AccessExpr::Subscript(_) => self.subscripts(value, run)?,
+            };
+        }
+        Ok(value)
+    }
+
+    fn subscripts(&mut self, value: Expr, steps: &[AccessExpr]) -> SqlResult<Expr> {
+        let is_array = element_of(value.ty).is_some();
+        if !is_array && !matches!(value.ty, PgType::Jsonb | PgType::Name) {
+            let ty = value.ty.sql_name();
+            let message =
+                format!("cannot subscript type {ty} because it does not support subscripting");
+            return error(SqlState::DATATYPE_MISMATCH, message);
+        }
+        let is_slice =
+            steps.iter().any(|step| matches!(step, AccessExpr::Subscript(Subscript::Slice { .. })));
+        if is_slice && !is_array {
+            let message = format!("{} subscript does not support slices", value.ty.sql_name());
+            return error(SqlState::DATATYPE_MISMATCH, message);
+        }
+        let mut args = vec![value];
+        for step in steps {
+            match step {
+                AccessExpr::Subscript(Subscript::Index { index }) => {
+                    args.extend(is_slice.then(|| Expr::int(1)));
+                    args.push(self.expr(index)?);
+                }
+                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) => {
+                    for (bound, end) in [(lower_bound, i32::MIN), (upper_bound, i32::MAX)] {
+                        args.push(bound.as_ref().map_or(Ok(Expr::int(end)), |own| self.expr(own))?);
+                    }
+                }
+                AccessExpr::Dot(_) => {}
+            }
+        }
+        if is_array && args[1..].iter().any(|own| !own.ty.is_number() && own.ty != PgType::Unknown)
+        {
+            return error(SqlState::DATATYPE_MISMATCH, "array subscript must have type integer");
+        }
+        self.call(if is_slice { "pg_slice" } else { "pg_subscript" }, args)
+    }
+
+    /// `ARRAY[…]`; `target` is the type that it is cast to.
+    #[recursive::recursive]
+    pub(super) fn array(&mut self, array: &ast::Array, target: Option<PgType>) -> SqlResult<Expr> {
+        let element = target.and_then(element_of);
+        if array.elem.is_empty() {
+            let Some((ty, element)) = target.zip(element) else {
+                return Err(SqlError::new(
+                    SqlState::INDETERMINATE_DATATYPE,
+                    "cannot determine type of empty array",
+                )
+                .with_hint(
+                    "Explicitly cast to the desired type, for example ARRAY[]::integer[].",
+                ));
+            };
+            return Ok(Expr::constant(PgArray::of(Vec::<Datum<'_>>::new()).datum(element)?, ty));
+        }
+        let mut items = Vec::with_capacity(array.elem.len());
+        for item in &array.elem {
+            items.push(match (item, element) {
+                (ast::Expr::Array(inner), _) => self.array(inner, target)?,
+                (_, Some(element)) => self.expr_for(item, element)?,
+                _ => self.expr(item)?,
+            });
+        }
+        let is_nested = items.iter().any(|item| element_of(item.ty).is_some());
+        if let Some(ty) = if is_nested { target } else { element } {
+            let cast = |item| self.cast(item, ty.without_modifier());
+            items = items.into_iter().map(cast).collect::<SqlResult<_>>()?;
+        }
+        self.call("pg_array", items)
+    }
+
+    /// Binds a subquery of an expression.
+    pub(super) fn subquery(&mut self, query: &ast::Query) -> SqlResult<Bound> {
+        let place = self.level().place;
+        if !place.has_subqueries {
+            let message = format!("cannot use subquery in {}", place.name.trim_end_matches('s'));
+            return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+        }
+        self.typed_query(query)
+    }
+
+    /// `(SELECT …)` or `ARRAY(SELECT …)`
+    pub(super) fn single_column(
+        &mut self,
+        query: &ast::Query,
+        kind: SubqueryKind,
+    ) -> SqlResult<Expr> {
+        let Bound { rel, mut outputs, .. } = self.subquery(query)?;
+        let (Some(Output { expr: mut value, .. }), true) = (outputs.pop(), outputs.is_empty())
+        else {
+            return Err(SqlError::syntax("subquery must return only one column"));
+        };
+        let mut ty = value.ty;
+        if kind == SubqueryKind::Array {
+            let bare = ty.without_modifier();
+            value = self.convert(value, bare, false)?;
+            ty = if element_of(bare).is_some() {
+                bare
+            } else {
+                quorate_types::array::array_of(bare)?
+            };
+        }
+        Ok(Expr::new(Kind::Subquery(Box::new(Subquery { kind, rel, value })), ty, Vec::new()))
+    }
+}
+
+/// A field of a composite value.
+fn field(row: Expr, name: &str) -> SqlResult<Expr> {
+    let shown = row.ty.sql_name();
+    let Some(ty) = RowType::in_type(row.ty) else {
+        let message = format!(
+            "column notation .{name} applied to type {shown}, which is not a composite type"
+        );
+        return error(SqlState::WRONG_OBJECT_TYPE, message);
+    };
+    match ty.def().fields.iter().position(|(own, _)| own == name) {
+        Some(place) => Ok(Expr::new(Kind::Field(place), ty.def().fields[place].1, vec![row])),
+        None if ty.is_anonymous() => error(
+            SqlState::UNDEFINED_COLUMN,
+            format!("could not identify column \"{name}\" in record data type"),
+        ),
+        None => error(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" not found in data type {shown}"),
+        ),
+    }
+}

@@ -1,0 +1,282 @@
+//! `FROM`: its items and their joins.
+
+use quorate_syntax::names::folded;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
+
+use super::expr::name_parts;
+use super::items::{Attribute, Item, Place, check_names};
+use super::{Binder, error};
+use crate::tree::{CompareOp, Expr, JoinKind, Kind, Rel};
+
+/// A relation with the items that it brings into scope. The last one has all of its columns.
+pub(super) type Source = (Rel, Vec<Item>);
+
+/// Which sides of a join keep their rows without a match.
+#[derive(Debug, Clone, Copy)]
+struct Keeps {
+    left: bool,
+    right: bool,
+}
+
+fn shown(items: &[Item]) -> &[Attribute] {
+    items.last().map_or(&[], |item| &item.columns)
+}
+
+impl Binder<'_> {
+    /// Binds a list of `FROM` items, and adds them to the current query.
+    pub(super) fn from(&mut self, list: &[ast::TableWithJoins]) -> SqlResult<Rel> {
+        let mut rel = Rel::default();
+        for own in list {
+            let (next, items) = self.joins(own)?;
+            check_names(&self.level().items, &items)?;
+            self.level().items.extend(items);
+            rel = if rel == Rel::default() {
+                next
+            } else {
+                rel.join(JoinKind::Inner, next, Vec::new())
+            };
+        }
+        Ok(rel)
+    }
+
+    #[recursive::recursive]
+    fn joins(&mut self, table: &ast::TableWithJoins) -> SqlResult<Source> {
+        let (mut rel, mut items) = self.factor(&table.relation)?;
+        for join in &table.joins {
+            let (keeps, constraint) = match &join.join_operator {
+                JoinOperator::Join(on) | JoinOperator::Inner(on) | JoinOperator::CrossJoin(on) => {
+                    ((false, false), on)
+                }
+                JoinOperator::Left(on) | JoinOperator::LeftOuter(on) => ((true, false), on),
+                JoinOperator::Right(on) | JoinOperator::RightOuter(on) => ((false, true), on),
+                JoinOperator::FullOuter(on) => ((true, true), on),
+                _ => return Err(SqlError::syntax("syntax error at or near \"JOIN\"")),
+            };
+            // A lateral item on the right sees those on the left.
+            let known = self.level().items.len();
+            self.level().items.append(&mut items);
+            let right = self.factor(&join.relation);
+            items = self.level().items.split_off(known);
+            (rel, items) = self.join(
+                (rel, items),
+                right?,
+                Keeps { left: keeps.0, right: keeps.1 },
+                constraint,
+            )?;
+        }
+        Ok((rel, items))
+    }
+
+    pub(super) fn factor(&mut self, factor: &TableFactor) -> SqlResult<Source> {
+        let (rel, item) = match factor {
+            TableFactor::Table { name, alias, args: None, sample, .. } => {
+                let (rel, item) = self.relation(name, alias.as_ref())?;
+                let rel =
+                    sample.iter().try_fold(rel, |rel, sample| self.sampled(rel, &item, sample))?;
+                (rel, item.aliased(alias.as_ref())?)
+            }
+            TableFactor::Derived { lateral, subquery, alias, .. } => {
+                let before = std::mem::replace(&mut self.level().is_sealed, !lateral);
+                let bound = self.typed_query(subquery);
+                self.level().is_sealed = before;
+                let (rel, item) = bound?.into_item();
+                (
+                    rel,
+                    Item { name: Some(String::from("unnamed_subquery")), ..item }
+                        .aliased(alias.as_ref())?,
+                )
+            }
+            TableFactor::NestedJoin { table_with_joins, alias } => {
+                let (rel, mut items) = self.joins(table_with_joins)?;
+                let (Some(_), Some(mut item)) = (alias, items.last().cloned()) else {
+                    return Ok((rel, items));
+                };
+                item.stored.rows = items.drain(..).flat_map(|own| own.stored.rows).collect();
+                (rel, item.aliased(alias.as_ref())?)
+            }
+            other => self.in_place(Place::with_sets("functions in FROM"), |binder| {
+                binder.table_function(other)
+            })?,
+        };
+        Ok((rel, vec![self.adopt(item)]))
+    }
+
+    fn join(
+        &mut self,
+        left: Source,
+        right: Source,
+        keeps: Keeps,
+        constraint: &JoinConstraint,
+    ) -> SqlResult<Source> {
+        check_names(&left.1, &right.1)?;
+        if keeps.right && !right.0.outer_columns().is_disjoint(&left.0.defined()) {
+            return Err(SqlError::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                "invalid reference to FROM-clause entry",
+            )
+            .with_detail(
+                "The combining JOIN type must be INNER or LEFT for a LATERAL reference.",
+            ));
+        }
+        let mut alias = None;
+        let names: Vec<String> = match constraint {
+            JoinConstraint::Using(names) => {
+                let mut names: Vec<Vec<String>> = names.iter().map(name_parts).collect();
+                alias = names
+                    .pop_if(|own| own[0] == quorate_syntax::clauses::JOIN_ALIAS)
+                    .and_then(|mut own| own.pop());
+                names.into_iter().filter_map(|mut own| own.pop()).collect()
+            }
+            JoinConstraint::Natural => {
+                let is_common =
+                    |own: &&Attribute| shown(&right.1).iter().any(|other| other.name == own.name);
+                shown(&left.1).iter().filter(is_common).map(|own| own.name.clone()).collect()
+            }
+            _ => Vec::new(),
+        };
+        let (mut on, mut columns) = self.using(&names, [shown(&left.1), shown(&right.1)], keeps)?;
+        let others = shown(&left.1).iter().chain(shown(&right.1));
+        columns.extend(others.filter(|own| !names.contains(&own.name)).cloned());
+        let (mut left, mut right) = (left, right);
+        if let JoinConstraint::On(condition) = constraint {
+            let count = left.1.len();
+            left.1.append(&mut right.1);
+            let outside = std::mem::replace(&mut self.level().items, left.1);
+            let bound = self.in_place(Place::plain("JOIN conditions"), |binder| {
+                binder.condition(condition, "JOIN/ON")
+            });
+            left.1 = std::mem::replace(&mut self.level().items, outside);
+            right.1 = left.1.split_off(count);
+            on = bound?.conjuncts();
+        }
+        let (left, right) = (self.nullable(left, keeps.right), self.nullable(right, keeps.left));
+        let rel = match keeps {
+            Keeps { left: false, right: false } => left.0.join(JoinKind::Inner, right.0, on),
+            Keeps { left: true, right: false } => left.0.join(JoinKind::Left, right.0, on),
+            Keeps { left: false, right: true } => right.0.join(JoinKind::Left, left.0, on),
+            Keeps { left: true, right: true } => left.0.join(JoinKind::Full, right.0, on),
+        };
+        // A merged column that is no column of a side is computed above the join.
+        let mut merged = Vec::new();
+        for column in columns.iter_mut().filter(|own| own.expr.as_column().is_none()) {
+            let col = self.column_for(&column.name, &column.expr);
+            merged.push((col, std::mem::replace(&mut column.expr, self.column(col))));
+        }
+        let (alias, mut sides) =
+            ([Item::new(alias, columns[..names.len()].to_vec())], [left.1, right.1].concat());
+        check_names(&sides, &alias)?;
+        sides.extend(alias);
+        let sides = sides.into_iter().filter(|item| item.name.is_some());
+        let items =
+            sides.map(|item| Item { is_joined: true, ..item }).chain([Item::new(None, columns)]);
+        Ok((rel.compute(merged), items.collect()))
+    }
+
+    /// The conditions of `USING`, and its merged columns.
+    fn using(
+        &mut self,
+        names: &[String],
+        sides: [&[Attribute]; 2],
+        keeps: Keeps,
+    ) -> SqlResult<(Vec<Expr>, Vec<Attribute>)> {
+        let (mut on, mut merged) = (Vec::new(), Vec::<Attribute>::new());
+        for name in names {
+            if merged.iter().any(|own| own.name == *name) {
+                return error(
+                    SqlState::DUPLICATE_COLUMN,
+                    format!("column name \"{name}\" appears more than once in USING clause"),
+                );
+            }
+            let mut both = Vec::new();
+            for (side, word) in sides.into_iter().zip(["left", "right"]) {
+                let mut found = side.iter().filter(|own| own.name == *name);
+                both.push(match (found.next(), found.next()) {
+                    (Some(only), None) => self.read(only),
+                    (None, _) => {
+                        let message = format!(
+                            "column \"{name}\" specified in USING clause does \
+                            not exist in {word} table"
+                        );
+                        return error(SqlState::UNDEFINED_COLUMN, message);
+                    }
+                    _ => {
+                        let message = format!(
+                            "common column name \"{name}\" appears more than \
+                            once in {word} table"
+                        );
+                        return error(SqlState::AMBIGUOUS_COLUMN, message);
+                    }
+                });
+            }
+            let (mut values, ty) = self.unify("JOIN/USING", both.clone())?;
+            on.push(self.compare(CompareOp::Eq, both.remove(0), both.remove(0))?);
+            let value = match keeps {
+                Keeps { left: true, right: true } => Expr::new(Kind::Coalesce, ty, values),
+                Keeps { right: true, .. } => values.remove(1),
+                Keeps { left: false, .. }
+                    if values[0].as_column().is_none() && values[1].as_column().is_some() =>
+                {
+                    values.remove(1)
+                }
+                _ => values.remove(0),
+            };
+            let value =
+                if value.ty == ty { value } else { Expr::new(Kind::Coalesce, ty, vec![value]) };
+            merged.push(Attribute::new(name, value));
+        }
+        Ok((on, merged))
+    }
+
+    /// Marks the items of a side that an outer join may fill with NULL.
+    fn nullable(&mut self, (rel, mut items): Source, is_nullable: bool) -> Source {
+        if !is_nullable {
+            return (rel, items);
+        }
+        let presence = self.new_column("presence", PgType::Bool);
+        for item in &mut items {
+            item.presence.get_or_insert(presence);
+            if !item.stored.rows.is_empty() {
+                item.stored.obstacle = Some("the nullable side of an outer join");
+            }
+        }
+        (rel.compute(vec![(presence, Expr::boolean(true))]), items)
+    }
+
+    /// `TABLESAMPLE` draws each row by itself, for `SYSTEM` too: there are no pages.
+    fn sampled(&mut self, rel: Rel, item: &Item, sample: &ast::TableSampleKind) -> SqlResult<Rel> {
+        use ast::TableSampleMethod::{Bernoulli, System};
+        let (ast::TableSampleKind::BeforeTableAlias(sample)
+        | ast::TableSampleKind::AfterTableAlias(sample)) = sample;
+        let (Some(Bernoulli | System), Some(ast::TableSampleQuantity { value, unit: None, .. })) =
+            (&sample.name, &sample.quantity)
+        else {
+            return Err(SqlError::unsupported(
+                "TABLESAMPLE other than BERNOULLI (n) and SYSTEM (n)",
+            ));
+        };
+        let ([row], Some(_)) = (item.stored.rows.as_slice(), &item.schema) else {
+            let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
+            return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+        };
+        let draw = match &sample.seed {
+            Some(seed) => {
+                let seed = self
+                    .literal(&seed.value.value)
+                    .and_then(|own| self.cast(own, PgType::Float8))?;
+                let text = self.call("concat", vec![seed, self.column(row.key)])?;
+                self.call("pg_sample_draw", vec![text])?
+            }
+            None => self.call("random", Vec::new())?,
+        };
+        let percent = self.expr(value)?;
+        let share = self.call("pg_sample_share", vec![percent])?;
+        Ok(rel.filter(vec![self.compare(CompareOp::Lt, draw, share)?]))
+    }
+}
+
+/// The name under which an alias or a relation's own name makes it known.
+pub(super) fn known_as(name: &ast::ObjectName, alias: Option<&ast::Ident>) -> String {
+    alias.map(folded).or_else(|| name_parts(name).pop()).unwrap_or_default()
+}

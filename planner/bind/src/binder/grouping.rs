@@ -1,0 +1,262 @@
+//! `GROUP BY`: the keys and grouping sets, and the check that nothing else is read above them.
+
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast;
+
+use super::aggregates::check_key;
+use super::items::Place;
+use super::query::Output;
+use super::select::Listed;
+use super::{Binder, error};
+use crate::tree::{AggregateCall, Col, Cols, CompareOp, Expr, Kind, Op, Rel};
+
+/// Grouping sets that a query may have (PostgreSQL's limit).
+const SETS_MAX: usize = 4096;
+
+/// The keys of a `GROUP BY`, and its grouping sets as places among them.
+#[derive(Debug, Default)]
+pub(super) struct Grouping {
+    pub keys: Vec<Expr>,
+    pub sets: Vec<Vec<usize>>,
+}
+
+fn too_many_sets<T>() -> SqlResult<T> {
+    error(
+        SqlState::STATEMENT_TOO_COMPLEX,
+        format!("too many grouping sets present (maximum {SETS_MAX})"),
+    )
+}
+
+impl Binder<'_> {
+    /// `None` without a `GROUP BY`.
+    pub(super) fn group_by(
+        &mut self,
+        clause: &ast::GroupByExpr,
+        list: &mut Listed<'_>,
+    ) -> SqlResult<Option<Grouping>> {
+        let items = match clause {
+            ast::GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
+            _ => return Err(SqlError::syntax("syntax error at or near \"GROUP\"")),
+        };
+        let (mut keys, mut sets) = (Vec::new(), vec![Vec::new()]);
+        for item in items {
+            let own = self.in_place(Place::with_sets("GROUP BY"), |binder| {
+                binder.sets_of(item, list, &mut keys)
+            })?;
+            if sets.len() * own.len() > SETS_MAX {
+                return too_many_sets();
+            }
+            sets = sets
+                .iter()
+                .flat_map(|set| own.iter().map(move |more| [&set[..], more].concat()))
+                .collect();
+        }
+        for set in &mut sets {
+            set.sort_unstable();
+            set.dedup();
+        }
+        Ok((!items.is_empty()).then_some(Grouping { keys, sets }))
+    }
+
+    /// The grouping sets that one item stands for.
+    fn sets_of(
+        &mut self,
+        item: &ast::Expr,
+        list: &mut Listed<'_>,
+        keys: &mut Vec<Expr>,
+    ) -> SqlResult<Vec<Vec<usize>>> {
+        let mut parts = |lists: &[Vec<ast::Expr>]| -> SqlResult<Vec<Vec<usize>>> {
+            let mut part = |own: &Vec<ast::Expr>| {
+                own.iter().map(|expr| self.key_of(expr, list, keys)).collect()
+            };
+            lists.iter().map(&mut part).collect()
+        };
+        Ok(match item {
+            ast::Expr::Rollup(lists) => {
+                let parts = parts(lists)?;
+                (0..=parts.len()).rev().map(|count| parts[..count].concat()).collect()
+            }
+            ast::Expr::Cube(lists) if lists.len() > 12 => {
+                return error(SqlState::TOO_MANY_COLUMNS, "CUBE is limited to 12 elements");
+            }
+            ast::Expr::Cube(lists) => {
+                let parts = parts(lists)?;
+                let chosen = |mask: usize| {
+                    parts.iter().rev().enumerate().filter(move |(i, _)| mask >> i & 1 == 1)
+                };
+                (0..1 << parts.len())
+                    .rev()
+                    .map(|mask| chosen(mask).flat_map(|(_, own)| own.clone()).collect())
+                    .collect()
+            }
+            ast::Expr::GroupingSets(lists) => parts(lists)?,
+            ast::Expr::Tuple(items) => parts(std::slice::from_ref(items))?,
+            single => vec![vec![self.key_of(single, list, keys)?]],
+        })
+    }
+
+    /// The place of an expression among the keys. A column of `FROM` comes before an output's name.
+    fn key_of(
+        &mut self,
+        expr: &ast::Expr,
+        list: &mut Listed<'_>,
+        keys: &mut Vec<Expr>,
+    ) -> SqlResult<usize> {
+        let is_input = match super::expr::unnested(expr) {
+            ast::Expr::Identifier(name) => {
+                let level = self.levels.last().expect("a query has a level");
+                Self::column_in(level, &quorate_syntax::names::folded(name))?.is_some()
+            }
+            _ => false,
+        };
+        let key =
+            if is_input { self.expr(expr)? } else { self.listed_or_new(expr, list, "GROUP BY")? };
+        let (key, level) = (self.known(key)?, self.level());
+        let columns = key.columns();
+        if level.aggregates.iter().any(|(col, _)| columns.contains(col)) {
+            return error(
+                SqlState::GROUPING_ERROR,
+                "aggregate functions are not allowed in GROUP BY",
+            );
+        }
+        if level.windows.iter().any(|(col, ..)| columns.contains(col)) {
+            return error(
+                SqlState::WINDOWING_ERROR,
+                "window functions are not allowed in GROUP BY",
+            );
+        }
+        check_key(key.ty, "equality")?;
+        Ok(keys.iter().position(|own| *own == key).unwrap_or_else(|| {
+            keys.push(key);
+            keys.len() - 1
+        }))
+    }
+
+    /// Groups the rows, and makes the expressions above read the groups' columns. `first_cte` is
+    /// the first `WITH` query that was bound within them.
+    pub(super) fn aggregated(
+        &mut self,
+        rel: Rel,
+        Grouping { keys, sets }: Grouping,
+        above: Vec<&mut Expr>,
+        first_cte: usize,
+    ) -> SqlResult<Rel> {
+        let keys: Vec<(Col, Expr)> =
+            keys.into_iter().map(|key| (self.key_column(&key), key)).collect();
+        let mut calls = std::mem::take(&mut self.level().aggregates);
+        let (inputs, dependent) = (rel.defined(), self.dependent_columns(&keys, &sets));
+        let mut ungrouped = None;
+        let mut grouped = |part: &Expr| {
+            if let Some((col, key)) = keys.iter().find(|(_, key)| {
+                key == part && !matches!(key.kind, Kind::Const(_)) | (sets.len() > 1)
+            }) {
+                return Some(Expr::column(*col, key.ty));
+            }
+            let col = part.as_column().filter(|col| inputs.contains(col))?;
+            if !dependent.contains(&col) {
+                ungrouped.get_or_insert(col);
+            }
+            // All rows of a group have the same value, so any of them will do.
+            let call = AggregateCall {
+                name: "any_value",
+                args: vec![part.clone()],
+                ty: part.ty,
+                is_distinct: false,
+                filter: None,
+                order: Vec::new(),
+            };
+            let known = calls.iter().find(|(_, own)| *own == call).map(|(col, _)| *col);
+            let own = known.unwrap_or_else(|| self.key_column(part));
+            calls.extend(known.is_none().then_some((own, call)));
+            Some(Expr::column(own, part.ty))
+        };
+        above.into_iter().for_each(|expr| expr.replace(&mut grouped));
+        if let Some(col) = ungrouped {
+            let name = &self.columns[col.index()].name;
+            let message = format!(
+                "column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate \
+                    function"
+            );
+            return error(SqlState::GROUPING_ERROR, message);
+        }
+        // A `WITH` query in a subquery lists the outer columns that it reads, which were checked.
+        for cte in self.ctes[first_cte..].iter_mut().flatten() {
+            let mut renamed = |part: &Expr| {
+                let dependent = calls.iter().filter(|(_, call)| call.name == "any_value");
+                let dependent = dependent.map(|(col, call)| (col, &call.args[0]));
+                let mut all = keys.iter().map(|(col, key)| (col, key)).chain(dependent);
+                let found = all.find(|(_, key)| *key == part && part.as_column().is_some());
+                found.map(|(col, _)| Expr::column(*col, part.ty))
+            };
+            cte.rel.replace(&mut renamed);
+            cte.outputs.iter_mut().for_each(|own| own.replace(&mut renamed));
+        }
+        let set = (sets.len() > 1).then(|| self.new_column("set", PgType::Int4));
+        let groupings = std::mem::take(&mut self.level().groupings).into_iter();
+        let groupings =
+            groupings.map(|(col, args)| Ok((col, grouping_bits(&args, &keys, &sets, set)?)));
+        let groupings = groupings.collect::<SqlResult<_>>()?;
+        Ok(rel
+            .then(Op::Aggregate { keys, calls, sets: set.map(|col| (sets, col)) })
+            .compute(groupings))
+    }
+
+    fn key_column(&mut self, key: &Expr) -> Col {
+        let name = key.as_column().map_or("key", |col| &self.columns[col.index()].name).to_owned();
+        self.column_for(&name, key)
+    }
+
+    /// The columns of the tables whose primary key is in every grouping set.
+    fn dependent_columns(&mut self, keys: &[(Col, Expr)], sets: &[Vec<usize>]) -> Cols {
+        let is_grouped = |col: &Col| {
+            sets.iter().all(|set| set.iter().any(|place| keys[*place].1.as_column() == Some(*col)))
+        };
+        let items = self.level().items.iter();
+        let items = items
+            .filter(|item| !item.primary_key.is_empty() && item.primary_key.iter().all(is_grouped));
+        items
+            .flat_map(|item| {
+                item.columns.iter().filter_map(|own| own.expr.as_column()).chain(item.presence)
+            })
+            .collect()
+    }
+}
+
+/// The value of `GROUPING(…)`: a bit for each argument that the row's set lacks.
+fn grouping_bits(
+    args: &[Expr],
+    keys: &[(Col, Expr)],
+    sets: &[Vec<usize>],
+    set: Option<Col>,
+) -> SqlResult<Expr> {
+    let places = args.iter().map(|arg| keys.iter().position(|(_, key)| key == arg));
+    let Some(places) = places.collect::<Option<Vec<usize>>>() else {
+        let message =
+            "arguments to GROUPING must be grouping expressions of the associated query level";
+        return error(SqlState::GROUPING_ERROR, message);
+    };
+    let Some(set) = set else { return Ok(Expr::int(0)) };
+    let branch = |(number, own): (i32, &Vec<usize>)| {
+        let is_it = Expr::test(
+            Kind::Compare(CompareOp::Eq),
+            [Expr::column(set, PgType::Int4), Expr::int(number)],
+        );
+        [
+            is_it,
+            Expr::int(
+                places.iter().fold(0, |bits, place| bits << 1 | i32::from(!own.contains(place))),
+            ),
+        ]
+    };
+    Ok(Expr::new(
+        Kind::Case,
+        PgType::Int4,
+        (0..).zip(sets).flat_map(branch).chain([Expr::int(0)]).collect(),
+    ))
+}
+
+/// The values of some outputs.
+pub(super) fn values_of(outputs: &mut [Output]) -> impl Iterator<Item = &mut Expr> {
+    outputs.iter_mut().map(|own| &mut own.expr)
+}

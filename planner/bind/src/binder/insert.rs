@@ -1,0 +1,473 @@
+//! `INSERT`, `ON CONFLICT`, and the rows of `COPY`.
+
+use std::sync::Arc;
+
+use quorate_catalog::roles::Rights;
+use quorate_catalog::{ColumnDef, IndexDef, IndexId, IndexState, TableDef};
+use quorate_syntax::inference::Inference;
+use quorate_syntax::spelling::Overriding;
+use quorate_syntax::tree::expression;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+use sqlparser::ast::{self, SetExpr};
+
+use super::expr::name_parts;
+use super::from::known_as;
+use super::items::{Attribute, Item, Place};
+use super::modify::{Writing, generated_always, place_of};
+use super::query::Tail;
+use super::{Binder, error};
+use crate::implication::is_implied;
+use crate::tree::{
+    Action, Body, Bound, Col, Command, Conflict, Effect, Expr, Modify, Op, Rel, RowShape,
+};
+use quorate_syntax::assignments::{PART, WHOLE};
+
+/// The columns that an `INSERT` gives values for.
+pub(super) struct Targets<'t> {
+    def: &'t TableDef,
+    places: Vec<usize>,
+    /// If some values are parts of columns: each one's column, and the expression that sets it.
+    parts: Vec<(usize, Option<String>)>,
+    /// Whether the statement lists them.
+    is_listed: bool,
+    overriding: Overriding,
+}
+
+impl<'t> Targets<'t> {
+    pub fn new(
+        def: &'t TableDef,
+        names: &[ast::ObjectName],
+        overriding: Overriding,
+    ) -> SqlResult<Self> {
+        let (mut places, mut parts) = (Vec::new(), Vec::<(usize, Option<String>)>::new());
+        for name in names {
+            let place = place_of(def, &ast::ObjectName(name.0[..1].to_vec()))?;
+            let part = name.0.get(1).and_then(|own| own.as_ident()).map(|own| own.value.clone());
+            if parts.iter().any(|(own, other)| *own == place && (other.is_none() || part.is_none()))
+            {
+                let message =
+                    format!("column \"{}\" specified more than once", def.columns[place].name);
+                return error(SqlState::DUPLICATE_COLUMN, message);
+            }
+            places.extend((!places.contains(&place)).then_some(place));
+            parts.push((place, part));
+        }
+        if parts.iter().all(|(_, part)| part.is_none()) {
+            parts.clear();
+        }
+        if names.is_empty() {
+            places.extend((0..def.columns.len()).filter(|place| !def.columns[*place].hidden));
+        }
+        Ok(Self { def, places, parts, is_listed: !names.is_empty(), overriding })
+    }
+
+    /// Keeps as many columns as there are values.
+    fn fit(&mut self, width: usize) -> SqlResult<()> {
+        let wanted = self.places.len().max(self.parts.len());
+        if width > wanted {
+            return Err(SqlError::syntax("INSERT has more expressions than target columns"));
+        }
+        if width < wanted && self.is_listed {
+            return Err(SqlError::syntax("INSERT has more target columns than expressions"));
+        }
+        self.places.truncate(width);
+        Ok(())
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn insert(&mut self, insert: &ast::Insert) -> SqlResult<Writing> {
+        let ast::TableObject::TableName(name) = &insert.table else {
+            return Err(SqlError::unsupported("INSERT into a function"));
+        };
+        if insert.overwrite || insert.partitioned.is_some() || insert.replace_into {
+            return Err(SqlError::unsupported("this form of INSERT"));
+        }
+        let def = self.target(&name_parts(name))?;
+        let mut targets = Targets::new(&def, &insert.columns, Overriding::of(insert))?;
+        let (source, given) = self.insert_source(&mut targets, insert.source.as_deref())?;
+        let actions = vec![self.insert_action(&targets, given)?];
+        let old = (self.row_columns(&def, local(&def.name)), self.new_column("key", PgType::Bytea));
+        let mut modify = Modify { source, actions, ..self.new_modify(Command::Insert, &def, old)? };
+        let access = self.unread_access(def.id);
+        let name = known_as(name, insert.table_alias.as_ref().map(|own| &own.alias));
+        let schema = insert
+            .table_alias
+            .is_none()
+            .then(|| quorate_types::full_name::parts(&def.name).0.to_owned());
+        let item = Item {
+            name: Some(name),
+            schema,
+            ..self.table_item(&def, &modify.old, Some(access), u32::MAX)
+        };
+        self.level().items.push(item);
+        modify.conflict = match &insert.on {
+            None => None,
+            Some(ast::OnInsert::OnConflict(conflict)) => {
+                Some(self.conflict(conflict, &modify, access)?)
+            }
+            Some(_) => return Err(SqlError::unsupported("ON DUPLICATE KEY")),
+        };
+        self.returning(modify, insert.returning.as_deref())
+    }
+
+    /// The rows, and their values in the types of the columns.
+    fn insert_source(
+        &mut self,
+        targets: &mut Targets<'_>,
+        query: Option<&ast::Query>,
+    ) -> SqlResult<(Rel, Vec<Expr>)> {
+        let Some(query) = query else {
+            targets.places.clear();
+            return Ok((Rel::default(), Vec::new()));
+        };
+        let (SetExpr::Values(values), true) = (&*query.body, Tail::of(query)?.is_empty()) else {
+            let bound = self.query(query)?;
+            targets.fit(bound.outputs.len())?;
+            return Ok((
+                bound.rel,
+                self.insert_row(
+                    targets,
+                    bound.outputs.into_iter().map(|own| Some(own.expr)).collect(),
+                )?,
+            ));
+        };
+        let (first, mut rows) = (self.named.len(), Vec::with_capacity(values.rows.len()));
+        self.define(query.with.as_ref())?;
+        let place = Place { has_sets: values.rows.len() == 1, ..Place::plain("VALUES") };
+        for row in &values.rows {
+            if row.len() != values.rows[0].len() {
+                return Err(SqlError::syntax("VALUES lists must all be the same length"));
+            }
+            rows.push(self.in_place(place, |binder| binder.values_row(targets, row))?);
+        }
+        self.undefine(first, &mut |_| {});
+        if rows.len() == 1 {
+            let sets = std::mem::take(&mut self.level().sets);
+            return Ok((super::select::with_sets(Rel::default(), sets), rows.remove(0)));
+        }
+        let columns = targets.places.iter().map(|place| &targets.def.columns[*place]);
+        let columns: Vec<Col> = columns.map(|own| self.new_column(&own.name, own.ty)).collect();
+        let given = columns.iter().map(|col| self.column(*col)).collect();
+        Ok((Rel::leaf(Op::Values(columns, rows)), given))
+    }
+
+    pub(super) fn values_row(
+        &mut self,
+        targets: &mut Targets<'_>,
+        row: &[ast::Expr],
+    ) -> SqlResult<Vec<Expr>> {
+        let mut values = Vec::with_capacity(row.len());
+        for cell in row {
+            let is_star = quorate_syntax::names::is_star(cell);
+            match targets.places.get(values.len()).filter(|_| !is_star && targets.parts.is_empty())
+            {
+                Some(place) => {
+                    values.push(self.value_or_default(cell, &targets.def.columns[*place])?)
+                }
+                None if super::expr::is_default(cell) => values.push(None),
+                None => values.extend(self.expanded(cell)?.into_iter().map(|own| Some(own.expr))),
+            }
+        }
+        targets.fit(values.len())?;
+        self.insert_row(targets, values)
+    }
+
+    /// Puts the values for elements and fields together.
+    fn whole_columns(
+        &mut self,
+        targets: &Targets<'_>,
+        values: Vec<Option<Expr>>,
+    ) -> SqlResult<Vec<Option<Expr>>> {
+        let mut whole: Vec<Option<Expr>> = vec![None; targets.def.columns.len()];
+        for ((place, part), value) in targets.parts.iter().zip(values) {
+            whole[*place] = match (part, value) {
+                (None, value) => value,
+                (Some(_), None) => {
+                    return error(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        "cannot set an array element or a subfield to DEFAULT",
+                    );
+                }
+                (Some(sql), Some(value)) => {
+                    let old =
+                        whole[*place].take().unwrap_or(Expr::null(targets.def.columns[*place].ty));
+                    let item = Item::new(
+                        None,
+                        vec![Attribute::new(WHOLE, old), Attribute::new(PART, value)],
+                    );
+                    Some(self.in_level(Place::plain("INSERT"), |binder| {
+                        binder.level().items.push(item);
+                        binder.expr(&expression(sql)?)
+                    })?)
+                }
+            };
+        }
+        Ok(targets.places.iter().map(|place| whole[*place].take()).collect())
+    }
+
+    /// Converts values for their columns. `None` stands for `DEFAULT`.
+    fn insert_row(
+        &mut self,
+        targets: &Targets<'_>,
+        values: Vec<Option<Expr>>,
+    ) -> SqlResult<Vec<Expr>> {
+        let values =
+            if targets.parts.is_empty() { values } else { self.whole_columns(targets, values)? };
+        let value = |(value, place): (Option<Expr>, &usize)| {
+            let column = &targets.def.columns[*place];
+            let is_fixed = column.generated.is_some()
+                || column.identity == Some(true) && targets.overriding != Overriding::System;
+            match value
+                .filter(|_| column.identity.is_none() || targets.overriding != Overriding::User)
+            {
+                None => self.default_of(column),
+                Some(_) if is_fixed => {
+                    let error = generated_always(
+                        column,
+                        format!(
+                            "cannot insert a non-DEFAULT value into column \"{}\"",
+                            column.name
+                        ),
+                    );
+                    Err(if column.identity.is_some() {
+                        error.with_hint("Use OVERRIDING SYSTEM VALUE to override.")
+                    } else {
+                        error
+                    })
+                }
+                Some(value) => self.assign(value, column.ty, &column.name),
+            }
+        };
+        values.into_iter().zip(&targets.places).map(value).collect()
+    }
+
+    /// Adds the defaults of the other columns, and records the privilege to insert.
+    pub(super) fn insert_action(
+        &mut self,
+        targets: &Targets<'_>,
+        given: Vec<Expr>,
+    ) -> SqlResult<Action> {
+        let Targets { def, places, .. } = targets;
+        self.require(
+            def.id,
+            Rights::INSERT,
+            Some(places.iter().map(|place| def.columns[*place].id).collect()),
+        );
+        let mut values: Vec<(usize, Expr)> = places.iter().copied().zip(given).collect();
+        for (place, column) in def.columns.iter().enumerate() {
+            if column.default.is_some() && !places.contains(&place) {
+                values.push((place, self.default_of(column)?));
+            }
+        }
+        values.sort_by_key(|(place, _)| *place);
+        Ok(Action::always(Effect::Insert, values))
+    }
+
+    fn conflict(
+        &mut self,
+        conflict: &ast::OnConflict,
+        modify: &Modify,
+        access: usize,
+    ) -> SqlResult<Conflict> {
+        let (def, target) = (&modify.table, conflict.conflict_target.as_ref());
+        let mut arbiters = Vec::new();
+        for leaf in &modify.leaves {
+            arbiters.push(match target {
+                Some(target) => self.arbiters(target, leaf, def)?,
+                None => leaf.def.indexes.iter().map(|index| index.id).collect(),
+            });
+        }
+        let excluded = self.row_columns(def, "excluded");
+        // The statement reveals whether a row with the key exists.
+        for (leaf, indexes) in modify.leaves.iter().zip(&arbiters).filter(|_| target.is_some()) {
+            let parts = indexes
+                .iter()
+                .filter_map(|id| leaf.def.index(*id))
+                .flat_map(|index| &index.columns);
+            let columns =
+                parts.filter_map(|part| def.column_named(&leaf.def.column(part.column)?.name));
+            columns.for_each(|column| self.accesses[access].read(column.id));
+        }
+        let ast::OnConflictAction::DoUpdate(update) = &conflict.action else {
+            return Ok(Conflict {
+                arbiters,
+                excluded,
+                action: Action::always(Effect::Nothing, Vec::new()),
+            });
+        };
+        if target.is_none() {
+            let message =
+                "ON CONFLICT DO UPDATE requires inference specification or constraint name";
+            return Err(
+                SqlError::syntax(message).with_hint("For example, ON CONFLICT (column_name).")
+            );
+        }
+        let item = Item {
+            name: Some(String::from("excluded")),
+            ..self.table_item(def, &excluded, Some(access), u32::MAX)
+        };
+        self.level().items.push(item);
+        let values = self.assignments(def, &update.assignments)?;
+        let condition = update.selection.as_ref().map(|own| {
+            self.in_place(Place::plain("WHERE"), |binder| binder.condition(own, "WHERE"))
+        });
+        let condition = condition.unwrap_or(Ok(Expr::boolean(true)))?;
+        self.level().items.pop();
+        Ok(Conflict {
+            arbiters,
+            excluded,
+            action: Action { condition, effect: Effect::Update, values },
+        })
+    }
+
+    /// The unique indexes of a leaf that a conflict target means.
+    fn arbiters(
+        &mut self,
+        target: &ast::ConflictTarget,
+        leaf: &RowShape,
+        named: &TableDef,
+    ) -> SqlResult<Vec<IndexId>> {
+        let def = &leaf.def;
+        let (parts, condition) = parts_of(target, named)?;
+        let item = Item {
+            name: self.level().items[0].name.clone(),
+            ..self.table_item(def, &leaf.row, None, u32::MAX)
+        };
+        let (wanted, given) = self.in_level(Place::stored("index expressions"), |binder| {
+            binder.level().items.push(item);
+            let given =
+                condition.map(|sql| binder.condition(&expression(&sql)?, "WHERE")).transpose()?;
+            Ok((binder.exprs(&parts)?, given.map(Expr::conjuncts).unwrap_or_default()))
+        })?;
+        let part = |id| {
+            def.part_place(id).map(|place| match place.checked_sub(def.columns.len()) {
+                Some(computed) => leaf.parts[computed].clone(),
+                None => self.column(leaf.row[place]),
+            })
+        };
+        let fits = |index: &&IndexDef| {
+            let own: Vec<Expr> = index
+                .columns
+                .iter()
+                .filter_map(|own| part(own.column))
+                .map(crate::implication::bare)
+                .collect();
+            let wanted: Vec<Expr> = wanted.iter().cloned().map(crate::implication::bare).collect();
+            own.iter().all(|part| wanted.contains(part))
+                && wanted.iter().all(|part| own.contains(part))
+                && index
+                    .predicate
+                    .and_then(part)
+                    .is_none_or(|predicate| is_implied(&predicate, &given))
+        };
+        let found: Vec<&IndexDef> = unique_indexes(def).filter(fits).collect();
+        if found.iter().any(|index| index.deferred.is_some()) {
+            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
+                constraints as arbiters";
+            return error(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+        }
+        if found.is_empty() {
+            let message =
+                "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+            return error(SqlState::INVALID_COLUMN_REFERENCE, message);
+        }
+        Ok(found.iter().map(|index| index.id).collect())
+    }
+
+    /// Binds `COPY … FROM`: an `INSERT` of rows that the caller supplies for the returned columns.
+    pub fn copy_from(
+        mut self,
+        table: &Arc<TableDef>,
+        names: &[String],
+        condition: Option<&str>,
+    ) -> SqlResult<(Bound, Vec<ColumnDef>)> {
+        let listed: Vec<ast::ObjectName> =
+            names.iter().map(|name| vec![ast::Ident::with_quote('"', name)].into()).collect();
+        let mut targets = Targets::new(table, &listed, Overriding::System)?;
+        targets
+            .places
+            .retain(|place| !names.is_empty() || table.columns[*place].generated.is_none());
+        let columns: Vec<ColumnDef> =
+            targets.places.iter().map(|place| table.columns[*place].clone()).collect();
+        if let Some(column) = columns.iter().find(|own| own.generated.is_some()) {
+            let message = format!("column \"{}\" is a generated column", column.name);
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+                .with_detail("Generated columns cannot be used in COPY."));
+        }
+        let inputs: Vec<Col> = columns
+            .iter()
+            .map(|own| self.new_column(&own.name, own.ty.without_modifier()))
+            .collect();
+        let given = inputs.iter().map(|col| Some(self.column(*col))).collect();
+        let given = self.insert_row(&targets, given)?;
+        let mut action = self.insert_action(&targets, given)?;
+        // The condition sees the row with its defaults.
+        let row = self.row_columns(table, local(&table.name));
+        let mut values: Vec<(Col, Expr)> =
+            row.iter().map(|col| (*col, Expr::null(self.column(*col).ty))).collect();
+        for (place, value) in &mut action.values {
+            values[*place].1 = std::mem::replace(value, self.column(row[*place]));
+        }
+        let mut source = Rel::leaf(Op::Input(inputs)).compute(values);
+        if let Some(sql) = condition {
+            let (condition, item) =
+                (expression(sql)?, self.table_item(table, &row, None, u32::MAX));
+            let condition =
+                self.in_level(Place::stored("COPY FROM WHERE conditions"), |binder| {
+                    binder.level().items.push(item);
+                    binder.condition(&condition, "WHERE")
+                })?;
+            source = source.filter(condition.conjuncts());
+        }
+        let old = (self.row_columns(table, "old"), self.new_column("key", PgType::Bytea));
+        let modify = Modify {
+            source,
+            actions: vec![action],
+            ..self.new_modify(Command::Insert, table, old)?
+        };
+        Ok((self.finish(Body::Modify(Box::new(modify)), None, None)?, columns))
+    }
+}
+
+/// The expressions that a conflict target names, and its condition.
+fn parts_of(
+    target: &ast::ConflictTarget,
+    def: &TableDef,
+) -> SqlResult<(Vec<ast::Expr>, Option<String>)> {
+    let constraint = match target {
+        ast::ConflictTarget::Columns(names) => {
+            return Ok((names.iter().cloned().map(ast::Expr::Identifier).collect(), None));
+        }
+        ast::ConflictTarget::OnConstraint(name) => name_parts(name).pop().unwrap_or_default(),
+    };
+    if let Some(Inference { parts, condition }) = Inference::of_name(&constraint) {
+        return Ok((parts.iter().map(|sql| expression(sql)).collect::<SqlResult<_>>()?, condition));
+    }
+    let name = |own: &ColumnDef| ast::Expr::Identifier(ast::Ident::with_quote('"', &own.name));
+    Ok((constraint_columns(def, &constraint)?.map(name).collect(), None))
+}
+
+fn unique_indexes(def: &TableDef) -> impl Iterator<Item = &IndexDef> {
+    let is_hidden = |index: &IndexDef| index.id == IndexId::PRIMARY && def.has_hidden_key();
+    let is_unique = |index: &IndexDef| index.is_declared_unique() || index.id == IndexId::PRIMARY;
+    def.indexes.iter().filter(move |index| {
+        is_unique(index) && index.state == IndexState::Public && !is_hidden(index)
+    })
+}
+
+/// The columns of a unique constraint. Each partition has an index of its own on them.
+fn constraint_columns<'t>(
+    def: &'t TableDef,
+    name: &str,
+) -> SqlResult<impl Iterator<Item = &'t ColumnDef> + use<'t>> {
+    match unique_indexes(def).find(|index| index.constraint && local(&index.name) == name) {
+        Some(index) => Ok(index.columns.iter().filter_map(|part| def.column(part.column))),
+        None => error(
+            SqlState::UNDEFINED_OBJECT,
+            format!("constraint \"{name}\" for table \"{}\" does not exist", def.name),
+        ),
+    }
+}

@@ -1,0 +1,102 @@
+//! Constants and parameters.
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::numeric::Numeric;
+use quorate_types::text::from_text;
+use quorate_types::{NUMERIC_PRECISION_MAX, PgType, Simple};
+use sqlparser::ast::{self, UnaryOperator, Value};
+
+use super::{Binder, error};
+use crate::tree::{Expr, Kind};
+
+/// Parameters a statement may have (the wire protocol's limit).
+const PARAMS_MAX: usize = 65_535;
+
+/// The digits of a number with the signs before it, which belong to the constant.
+pub(super) fn signed_number(expr: &ast::Expr) -> Option<String> {
+    match expr {
+        ast::Expr::Nested(inner) => signed_number(inner),
+        ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
+            signed_number(expr).map(|digits| {
+                digits.strip_prefix('-').map_or_else(|| format!("-{digits}"), String::from)
+            })
+        }
+        ast::Expr::Value(ast::ValueWithSpan { value: Value::Number(digits, _), .. }) => {
+            Some(digits.replace('_', ""))
+        }
+        _ => None,
+    }
+}
+
+/// A number, in the first of `integer`, `bigint` and `numeric` that holds it.
+pub(super) fn number(digits: &str) -> SqlResult<Expr> {
+    if let Ok(value) = digits.parse::<i64>() {
+        let ty = if i32::try_from(value).is_ok() { PgType::Int4 } else { PgType::Int8 };
+        return Ok(Expr::constant(Datum::Int(value), ty));
+    }
+    let value = Numeric::parse(digits)?;
+    // A number with limits is computed with faster.
+    if let Numeric::Finite { mantissa, scale } = value
+        && let Some(small) = mantissa.to_i128()
+        && let digits = small.unsigned_abs().checked_ilog10().map_or(1, |log| log + 1)
+        && let precision @ ..NUMERIC_PRECISION_MAX = digits.max(scale.into())
+    {
+        let ty = PgType::Numeric(Some((precision as u8, scale as i8)));
+        return Ok(Expr::constant(Datum::Decimal(small), ty));
+    }
+    Ok(Expr::constant(value.to_bytes(), PgType::Numeric(None)))
+}
+
+/// A string literal, which gets its type from its context.
+pub(super) fn unknown(text: &str) -> Expr {
+    Expr::constant(text.to_owned(), PgType::Unknown)
+}
+
+impl Binder<'_> {
+    pub(super) fn literal(&mut self, value: &Value) -> SqlResult<Expr> {
+        let bits = |text: String| {
+            let ty = PgType::Simple(Simple::Bit(None));
+            Ok(Expr::constant(from_text(&text, ty)?, ty))
+        };
+        match value {
+            Value::Null => Ok(Expr::null(PgType::Unknown)),
+            Value::Boolean(value) => Ok(Expr::boolean(*value)),
+            Value::Number(digits, _) => number(&digits.replace('_', "")),
+            Value::SingleQuotedString(text)
+            | Value::EscapedStringLiteral(text)
+            | Value::UnicodeStringLiteral(text)
+            | Value::DollarQuotedString(ast::DollarQuotedString { value: text, .. }) => {
+                Ok(unknown(text))
+            }
+            Value::NationalStringLiteral(text) => {
+                Ok(Expr::constant(text.clone(), PgType::Char(None)))
+            }
+            Value::HexStringLiteral(digits) => bits(format!("x{digits}")),
+            Value::SingleQuotedByteStringLiteral(digits) => bits(format!("b{digits}")),
+            Value::Placeholder(name) => self.parameter(name),
+            other => Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
+        }
+    }
+
+    fn parameter(&mut self, name: &str) -> SqlResult<Expr> {
+        let Some(number) = name.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok())
+        else {
+            return Err(SqlError::syntax(format!("syntax error at or near \"{name}\"")));
+        };
+        if !(1..=PARAMS_MAX).contains(&number) || self.reader.is_stored {
+            return error(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {name}"));
+        }
+        if self.params.len() < number {
+            self.params.resize(number, None);
+        }
+        let ty = self.params[number - 1].unwrap_or(PgType::Unknown);
+        Ok(Expr::new(Kind::Param(number - 1), ty, Vec::new()))
+    }
+
+    /// A new parameter after those of the statement's text.
+    pub(super) fn extra_parameter(&mut self, ty: PgType) -> Expr {
+        self.params.push(Some(ty));
+        Expr::new(Kind::Param(self.params.len() - 1), ty, Vec::new())
+    }
+}

@@ -1,0 +1,121 @@
+//! `MERGE`: an outer join of the source with the table, and an action for each `WHEN`.
+
+use quorate_catalog::TableDef;
+use quorate_catalog::roles::Rights;
+use quorate_syntax::spelling::{NOTHING, Overriding};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
+use sqlparser::ast::{self, MergeAction, MergeClauseKind};
+
+use super::Binder;
+use super::expr::name_parts;
+use super::insert::Targets;
+use super::items::{Item, Place, check_names};
+use super::modify::Writing;
+use crate::tree::{Action, Command, Effect, Expr, JoinKind, Modify};
+
+/// Whether an action is the spelling of `DO NOTHING`.
+fn does_nothing(action: &MergeAction) -> bool {
+    let is_mark = |name: &ast::ObjectName| name_parts(name) == [NOTHING];
+    match action {
+        MergeAction::Insert(insert) => insert.columns.iter().any(is_mark),
+        MergeAction::Update(update) => update.assignments.iter().any(
+            |own| matches!(&own.target, ast::AssignmentTarget::ColumnName(name) if is_mark(name)),
+        ),
+        MergeAction::Delete { .. } => false,
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn merge(&mut self, merge: &ast::Merge) -> SqlResult<Writing> {
+        if merge.output.is_some() {
+            return Err(SqlError::unsupported("RETURNING of MERGE"));
+        }
+        let (def, target) = self.open_target(&merge.table, Rights::UPDATE)?;
+        let (source, sources) = self.factor(&merge.source)?;
+        let targets = vec![target.item];
+        check_names(&targets, &sources)?;
+        let both = [&targets[..], &sources].concat();
+        self.level().items.clone_from(&both);
+        let on = self.in_place(Place::plain("JOIN conditions"), |binder| {
+            binder.condition(&merge.on, "JOIN/ON")
+        })?;
+        let presence = self.new_column("presence", PgType::Bool);
+        let (has_source, has_target) = (
+            self.column(presence).is_null().negated(),
+            self.column(target.key).is_null().negated(),
+        );
+        let (mut actions, mut closed, mut keeps) = (Vec::new(), Vec::new(), (false, false));
+        for clause in &merge.clauses {
+            let (items, case): (&[Item], _) = match clause.clause_kind {
+                MergeClauseKind::Matched => {
+                    (&both, Expr::all(vec![has_source.clone(), has_target.clone()]))
+                }
+                MergeClauseKind::NotMatchedBySource => {
+                    keeps.1 = true;
+                    (&targets, has_source.clone().negated())
+                }
+                MergeClauseKind::NotMatched | MergeClauseKind::NotMatchedByTarget => {
+                    keeps.0 = true;
+                    (&sources, has_target.clone().negated())
+                }
+            };
+            if closed.contains(&case) {
+                return Err(SqlError::syntax(
+                    "unreachable WHEN clause specified after unconditional WHEN clause",
+                ));
+            }
+            closed.extend(clause.predicate.is_none().then(|| case.clone()));
+            self.level().items = items.to_vec();
+            actions.push(self.merge_action(&def, clause, case)?);
+        }
+        let (source, on) = (source.compute(vec![(presence, Expr::boolean(true))]), on.conjuncts());
+        let source = match keeps {
+            (false, false) => source.join(JoinKind::Inner, target.rel, on),
+            (true, false) => source.join(JoinKind::Left, target.rel, on),
+            (false, true) => target.rel.join(JoinKind::Left, source, on),
+            (true, true) => source.join(JoinKind::Full, target.rel, on),
+        };
+        let modify = self.new_modify(Command::Merge, &def, (target.columns, target.key))?;
+        Ok((Modify { source, actions, ..modify }, Vec::new()))
+    }
+
+    fn merge_action(
+        &mut self,
+        def: &TableDef,
+        clause: &ast::MergeClause,
+        case: Expr,
+    ) -> SqlResult<Action> {
+        let place = Place::plain("MERGE WHEN conditions");
+        let own = clause
+            .predicate
+            .as_ref()
+            .map(|own| self.in_place(place, |binder| binder.condition(own, "WHEN")));
+        let condition = Expr::all([case].into_iter().chain(own.transpose()?).collect());
+        let action = match &clause.action {
+            action if does_nothing(action) => Action::always(Effect::Nothing, Vec::new()),
+            MergeAction::Update(update) => {
+                Action::always(Effect::Update, self.assignments(def, &update.assignments)?)
+            }
+            MergeAction::Delete { .. } => {
+                self.require(def.id, Rights::DELETE, None);
+                Action::always(Effect::Delete, Vec::new())
+            }
+            MergeAction::Insert(ast::MergeInsertExpr {
+                columns,
+                kind: ast::MergeInsertKind::Values(values),
+                ..
+            }) if values.rows.len() == 1 => {
+                let mut targets = Targets::new(def, columns, Overriding::Nothing)?;
+                let given = self.in_place(Place::plain("VALUES"), |binder| {
+                    binder.values_row(&mut targets, &values.rows[0])
+                })?;
+                self.insert_action(&targets, given)?
+            }
+            MergeAction::Insert(_) => {
+                return Err(SqlError::syntax("the INSERT of a MERGE takes one row of VALUES"));
+            }
+        };
+        Ok(Action { condition, ..action })
+    }
+}

@@ -1,0 +1,286 @@
+//! The binder: from sqlparser's tree to the [bound tree](crate::tree), by PostgreSQL's rules.
+//!
+//! * Names: `items`, `scope`; relations and privileges: `relations`, `access`; joins: `from`.
+//! * Expressions: `expr`, `operators`, `calls`, `casts`, `literals`, `aggregates`,
+//!   `hypothetical`, `windows`.
+//! * Queries: `query`, `select`, `grouping`, `with`, `walks`.
+//! * Writes: `modify`, `insert`, `merge`; definitions: `stored`, `references`.
+
+mod access;
+mod aggregates;
+mod calls;
+mod casts;
+mod expr;
+mod from;
+mod grouping;
+mod hypothetical;
+mod insert;
+mod items;
+mod literals;
+mod merge;
+mod modify;
+mod operators;
+mod query;
+mod references;
+mod relations;
+mod scope;
+mod select;
+mod stored;
+mod table_functions;
+mod walks;
+mod windows;
+mod with;
+
+use std::sync::Arc;
+
+use quorate_catalog::defs::Reads;
+use quorate_catalog::named::Path;
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_syntax::locking::LockStrength;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast;
+
+use crate::tree::{
+    Body, Bound, Col, ColumnInfo, Cte, CteId, Expr, Kind, Modify, OutColumn, Query, SystemTable,
+};
+use access::{Access, Reader};
+use items::{Level, Named, Output};
+
+pub use modify::Referring;
+pub use stored::Definition;
+
+/// The tables of `pg_catalog` and `information_schema`.
+pub trait SystemTables {
+    /// The table of a name, with the rows that it has for a catalog.
+    fn table(
+        &self,
+        schema: &str,
+        name: &str,
+        context: &Context<'_>,
+    ) -> SqlResult<Option<Arc<SystemTable>>>;
+
+    /// The oid of a table of `pg_catalog`.
+    fn oid(&self, name: &str) -> Option<u32>;
+}
+
+/// What the names of a statement refer to.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    /// The catalog.
+    pub catalog: &'a Arc<CatalogSnapshot>,
+    /// The schemas in which unqualified names are looked up.
+    pub path: &'a Path,
+    /// `current_database()`
+    pub database: &'a str,
+    /// The system tables.
+    pub system: &'a dyn SystemTables,
+}
+
+/// What a statement is bound for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Purpose {
+    /// The statement reads at a past timestamp, when newer indexes did not exist.
+    pub past: bool,
+    /// The statement fills a materialized view.
+    pub fills: bool,
+    /// The statement is the query of a cursor.
+    pub cursor: bool,
+}
+
+/// What the binder knows of a column beyond [`ColumnInfo`].
+#[derive(Debug, Clone)]
+struct Facts {
+    /// The query level whose rows have the column.
+    level: usize,
+    /// The type that a client receives, which has a modifier only if a user declared one.
+    declared: PgType,
+    /// The oid of the table and the number of the column, if it is a table's.
+    origin: (u32, i16),
+    /// The explicit collation of its expression.
+    collation: Option<String>,
+}
+
+/// The state of binding one statement.
+pub struct Binder<'a> {
+    context: Context<'a>,
+    purpose: Purpose,
+    columns: Vec<ColumnInfo>,
+    facts: Vec<Facts>,
+    params: Vec<Option<PgType>>,
+    /// The enclosing queries, the innermost last.
+    levels: Vec<Level>,
+    /// Whose definition is being bound, and so whose names and privileges apply.
+    reader: Reader,
+    accesses: Vec<Access>,
+    reads: Reads,
+    /// The references of the text, if they are wanted.
+    references: Option<Vec<quorate_catalog::references::Reference>>,
+    ctes: Vec<Option<Cte>>,
+    /// The `WITH` queries in scope, the innermost last.
+    named: Vec<Named>,
+    writes: Vec<(CteId, Modify)>,
+    locks: Option<LockStrength>,
+    current_of: Option<(String, Arc<TableDef>)>,
+    has_moments: bool,
+    waits: bool,
+    /// Whether the statement has called `set_config` so far.
+    configures: bool,
+}
+
+/// An error with a code and a message.
+fn error<T>(state: SqlState, message: impl Into<String>) -> SqlResult<T> {
+    Err(SqlError::new(state, message))
+}
+
+impl<'a> Binder<'a> {
+    /// A binder for a statement whose parameters have these types, as far as they are known.
+    pub fn new(context: Context<'a>, purpose: Purpose, params: Vec<Option<PgType>>) -> Self {
+        Self {
+            context,
+            purpose,
+            columns: Vec::new(),
+            facts: Vec::new(),
+            params: params.into_iter().map(|ty| ty.filter(|ty| *ty != PgType::Unknown)).collect(),
+            levels: Vec::new(),
+            reader: Reader::of_statement(context.path),
+            accesses: Vec::new(),
+            reads: Vec::new(),
+            references: None,
+            ctes: Vec::new(),
+            named: Vec::new(),
+            writes: Vec::new(),
+            locks: None,
+            current_of: None,
+            has_moments: false,
+            waits: false,
+            configures: false,
+        }
+    }
+
+    /// Binds as the query of a stored view, which does not see columns that are younger than it.
+    #[must_use]
+    pub fn within_view(mut self, reads: &Reads) -> Self {
+        self.reader.known.clone_from(reads);
+        self
+    }
+
+    /// Binds a query or a command that writes rows.
+    pub fn statement(mut self, statement: &ast::Statement) -> SqlResult<Bound> {
+        let (modify, outputs) = match statement {
+            ast::Statement::Query(query) if modify::written_by(&query.body).is_none() => {
+                return self.top_query(query);
+            }
+            ast::Statement::Query(query) => self.modifying_query(query)?,
+            other => self.modify(other)?,
+        };
+        let results = modify.returning.is_some().then(|| self.results(&outputs));
+        self.finish(Body::Modify(Box::new(modify)), results, None)
+    }
+
+    fn top_query(mut self, query: &ast::Query) -> SqlResult<Bound> {
+        let mut bound = self.typed_query(query)?;
+        let results = self.results(&bound.outputs);
+        let mut outputs = self.as_declared(std::mem::take(&mut bound.outputs))?;
+        let keyed = bound.only_table().filter(|_| self.purpose.cursor);
+        outputs.extend(keyed.map(|(_, key)| self.column(key)));
+        let body = Body::Query(Query { rel: bound.rel, outputs });
+        self.finish(body, Some(results), keyed.map(|(table, _)| table))
+    }
+
+    fn results(&self, outputs: &[Output]) -> Vec<OutColumn> {
+        let column = |Output { name, expr }: &Output| {
+            let facts = expr.as_column().map(|col| &self.facts[col.index()]);
+            let (table_oid, column_no) = facts.map_or((0, 0), |facts| facts.origin);
+            OutColumn { name: name.clone(), ty: self.declared_type(expr), table_oid, column_no }
+        };
+        outputs.iter().map(column).collect()
+    }
+
+    /// The values of a result in the types that are described to the client.
+    fn as_declared(&mut self, outputs: Vec<Output>) -> SqlResult<Vec<Expr>> {
+        let value = |Output { expr, .. }| {
+            let ty = self.declared_type(&expr);
+            self.convert(expr, ty, false)
+        };
+        outputs.into_iter().map(value).collect()
+    }
+
+    /// PostgreSQL's `exprTypmod`. Other modifiers only describe how a value is represented.
+    #[recursive::recursive]
+    fn declared_type(&self, expr: &Expr) -> PgType {
+        let agreed = |branches: &mut dyn Iterator<Item = &Expr>| {
+            let is_same = branches.map(|own| self.declared_type(own)).all(|ty| ty == expr.ty);
+            if is_same { expr.ty } else { expr.ty.without_modifier() }
+        };
+        match &expr.kind {
+            _ if expr.ty == PgType::Unknown => PgType::Text,
+            Kind::Column(col) => self.facts[col.index()].declared,
+            Kind::Cast { .. } | Kind::Field(_) | Kind::Operand(..) => expr.ty,
+            Kind::Collate(_) => self.declared_type(&expr.args[0]),
+            Kind::Subquery(own) if own.value.ty == expr.ty => self.declared_type(&own.value),
+            Kind::Coalesce => agreed(&mut expr.args.iter()),
+            Kind::Call(own) if matches!(own.0.name, "greatest" | "least") => {
+                agreed(&mut expr.args.iter())
+            }
+            Kind::Call(own) if matches!(own.0.name, "pg_subscript" | "pg_slice" | "pg_domain") => {
+                expr.ty
+            }
+            Kind::Case => agreed(&mut expr.args.iter().skip(1).step_by(2).chain(expr.args.last())),
+            Kind::Let(_) => expr.args.last().map_or(expr.ty, |body| self.declared_type(body)),
+            _ => expr.ty.without_modifier(),
+        }
+    }
+
+    fn finish(
+        self,
+        body: Body,
+        results: Option<Vec<OutColumn>>,
+        keyed_by: Option<ObjectId>,
+    ) -> SqlResult<Bound> {
+        Ok(Bound {
+            body,
+            results,
+            keyed_by,
+            needs: self.needs(),
+            ctes: self.ctes,
+            writes: self.writes,
+            columns: self.columns,
+            // A parameter that nothing has given a type is text.
+            params: self.params.iter().map(|ty| ty.unwrap_or(PgType::Text)).collect(),
+            reads: self.reads,
+            locks: self.locks,
+            current_of: self.current_of,
+            has_moments: self.has_moments,
+            waits: self.waits,
+        })
+    }
+
+    /// A new column of the current query level.
+    fn new_column(&mut self, name: &str, ty: PgType) -> Col {
+        let col = Col(u32::try_from(self.columns.len()).expect("a text has fewer names"));
+        self.columns.push(ColumnInfo { name: name.to_owned(), ty });
+        let level = self.levels.len().saturating_sub(1);
+        self.facts.push(Facts {
+            level,
+            declared: ty.without_modifier(),
+            origin: (0, 0),
+            collation: None,
+        });
+        col
+    }
+
+    /// A new column that holds the value of an expression.
+    fn column_for(&mut self, name: &str, expr: &Expr) -> Col {
+        let col = self.new_column(name, expr.ty);
+        let origin = expr.as_column().map_or((0, 0), |own| self.facts[own.index()].origin);
+        let (declared, collation) = (self.declared_type(expr), self.collation_of(expr));
+        let facts = &mut self.facts[col.index()];
+        (facts.declared, facts.origin, facts.collation) = (declared, origin, collation);
+        col
+    }
+
+    fn column(&self, col: Col) -> Expr {
+        Expr::column(col, self.columns[col.index()].ty)
+    }
+}

@@ -1,0 +1,442 @@
+//! `UPDATE` and `DELETE`, and what all commands that write have in common.
+
+use std::sync::Arc;
+
+use quorate_catalog::defs::{Action as Referential, ForeignKeyDef};
+use quorate_catalog::roles::Rights;
+use quorate_catalog::views::refuse_write;
+use quorate_catalog::{ColumnDef, TableDef};
+use quorate_syntax::names::folded;
+use quorate_syntax::spelling::CURRENT_OF;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, RowType};
+use sqlparser::ast::{self, SetExpr, TableFactor};
+
+use super::expr::{is_default, name_parts, unnested};
+use super::items::{Item, Place, check_names};
+use super::query::Output;
+use super::relations::{Opened, Relation};
+use super::{Binder, error};
+use crate::tree::{
+    Action, Body, Bound, Col, Command, CompareOp, Effect, Expr, JoinKind, Kind, Modify, Op, Query,
+    Rel, Subquery, SubqueryKind,
+};
+
+/// A command that writes, with the names of what it returns.
+pub(super) type Writing = (Modify, Vec<Output>);
+
+/// The rows that refer to a row which is deleted, or whose key changes.
+#[derive(Debug, Clone, Copy)]
+pub struct Referring<'t> {
+    /// Their table.
+    pub table: &'t Arc<TableDef>,
+    /// The foreign key.
+    pub key: &'t ForeignKeyDef,
+    /// What happens to them.
+    pub action: Referential,
+    /// Whether the key changes. The parameters are its old values, and then its new ones.
+    pub is_update: bool,
+}
+
+/// The command that the body of a query is, if it writes.
+pub(super) fn written_by(body: &SetExpr) -> Option<&ast::Statement> {
+    match body {
+        SetExpr::Insert(own)
+        | SetExpr::Update(own)
+        | SetExpr::Delete(own)
+        | SetExpr::Merge(own) => Some(own),
+        _ => None,
+    }
+}
+
+pub(super) fn place_of(table: &TableDef, name: &ast::ObjectName) -> SqlResult<usize> {
+    let name = name_parts(name).into_iter().next().unwrap_or_default();
+    table.columns.iter().position(|own| !own.hidden && own.name == name).ok_or_else(|| {
+        let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+    })
+}
+
+/// `428C9` for a value of a column that always gets its own.
+pub(super) fn generated_always(column: &ColumnDef, message: String) -> SqlError {
+    let (error, name) = (SqlError::new(SqlState::GENERATED_ALWAYS, message), &column.name);
+    match column.generated {
+        Some(_) => error.with_detail(format!("Column \"{name}\" is a generated column.")),
+        None => error.with_detail(format!(
+            "Column \"{name}\" is an identity column defined as GENERATED ALWAYS."
+        )),
+    }
+}
+
+impl Action {
+    pub(super) fn always(effect: Effect, values: Vec<(usize, Expr)>) -> Self {
+        Self { condition: Expr::boolean(true), effect, values }
+    }
+}
+
+impl Binder<'_> {
+    /// A command that writes, after its `WITH`.
+    pub(super) fn modifying_query(&mut self, query: &ast::Query) -> SqlResult<Writing> {
+        let first = self.named.len();
+        self.define(query.with.as_ref())?;
+        let statement = written_by(&query.body)
+            .ok_or_else(|| SqlError::internal("a query that does not write"))?;
+        let mut writing = self.modify(statement)?;
+        self.undefine(first, &mut |each| each(&mut writing.0.source));
+        Ok(writing)
+    }
+
+    pub(super) fn modify(&mut self, statement: &ast::Statement) -> SqlResult<Writing> {
+        self.in_level(
+            Place::plain("FROM clause of their own query level"),
+            |binder| match statement {
+                ast::Statement::Insert(insert) => binder.insert(insert),
+                ast::Statement::Update(update) => binder.update(update),
+                ast::Statement::Delete(delete) => binder.delete(delete),
+                ast::Statement::Merge(merge) => binder.merge(merge),
+                other => {
+                    let word = other
+                        .to_string()
+                        .split_whitespace()
+                        .next()
+                        .unwrap_or("this")
+                        .to_uppercase();
+                    Err(SqlError::unsupported(format_args!("the statement {word}")))
+                }
+            },
+        )
+    }
+
+    /// The table that a command writes to.
+    pub(super) fn target(&self, name: &[String]) -> SqlResult<Arc<TableDef>> {
+        match self.find_relation(name)? {
+            Relation::Table(def) if self.purpose.fills => Ok(Arc::clone(def)),
+            Relation::Table(def) => refuse_write(def).map(|()| Arc::clone(def)),
+            Relation::View(_) => Err(SqlError::unsupported("writing to a view")),
+            Relation::Sequence(def) => error(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot change sequence \"{}\"", def.name),
+            ),
+            Relation::System(_, table) => error(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied: \"{}\" is a system catalog", table.name),
+            ),
+        }
+    }
+
+    pub(super) fn open_target(
+        &mut self,
+        factor: &TableFactor,
+        rights: Rights,
+    ) -> SqlResult<(Arc<TableDef>, Opened)> {
+        let TableFactor::Table { name, alias, args: None, .. } = factor else {
+            return Err(SqlError::syntax("a table is expected"));
+        };
+        let def = self.target(&name_parts(name))?;
+        let alias = alias.as_ref().map(|own| folded(&own.name));
+        self.open_table(&def, alias.as_deref(), rights).map(|opened| (def, opened))
+    }
+
+    /// A command without actions.
+    pub(super) fn new_modify(
+        &mut self,
+        command: Command,
+        table: &Arc<TableDef>,
+        old: (Vec<Col>, Col),
+    ) -> SqlResult<Modify> {
+        let leaves =
+            self.leaves(table).iter().map(|leaf| self.row_shape(leaf)).collect::<SqlResult<_>>()?;
+        Ok(Modify {
+            command,
+            table: Arc::clone(table),
+            leaves,
+            source: Rel::default(),
+            key: old.1,
+            old: old.0,
+            actions: Vec::new(),
+            conflict: None,
+            new: self.row_columns(table, "new"),
+            taken: self.new_column("action", PgType::Text),
+            returning: None,
+        })
+    }
+
+    /// The target joined with other tables, under a condition.
+    fn rows_to_change(
+        &mut self,
+        (def, target): (&Arc<TableDef>, &mut Opened),
+        others: &[ast::TableWithJoins],
+        condition: Option<&ast::Expr>,
+    ) -> SqlResult<Rel> {
+        let others = self.from(others)?;
+        check_names(&self.level().items, std::slice::from_ref(&target.item))?;
+        self.level().items.insert(0, target.item.clone());
+        let mut rel = std::mem::take(&mut target.rel);
+        if others != Rel::default() {
+            rel = rel.join(JoinKind::Inner, others, Vec::new());
+        }
+        let condition = match condition {
+            None => return Ok(rel),
+            Some(ast::Expr::CompoundIdentifier(parts))
+                if let [mark, cursor] = parts.as_slice()
+                    && mark.value == CURRENT_OF =>
+            {
+                self.current_of = Some((folded(cursor), Arc::clone(def)));
+                Expr::test(
+                    Kind::Compare(CompareOp::Eq),
+                    [self.column(target.key), self.extra_parameter(PgType::Bytea)],
+                )
+            }
+            Some(own) => {
+                self.in_place(Place::plain("WHERE"), |binder| binder.condition(own, "WHERE"))?
+            }
+        };
+        Ok(rel.filter(condition.conjuncts()))
+    }
+
+    fn update(&mut self, update: &ast::Update) -> SqlResult<Writing> {
+        if !update.table.joins.is_empty()
+            || update.limit.is_some()
+            || update.or.is_some()
+            || !update.order_by.is_empty()
+        {
+            return Err(SqlError::unsupported("this form of UPDATE"));
+        }
+        let (def, mut target) = self.open_target(&update.table.relation, Rights::UPDATE)?;
+        let others = match &update.from {
+            Some(
+                ast::UpdateTableFromKind::BeforeSet(own) | ast::UpdateTableFromKind::AfterSet(own),
+            ) => own.as_slice(),
+            None => &[],
+        };
+        let source = self.rows_to_change((&def, &mut target), others, update.selection.as_ref())?;
+        let actions =
+            vec![Action::always(Effect::Update, self.assignments(&def, &update.assignments)?)];
+        let modify = self.new_modify(Command::Update, &def, (target.columns, target.key))?;
+        self.returning(Modify { source, actions, ..modify }, update.returning.as_deref())
+    }
+
+    fn delete(&mut self, delete: &ast::Delete) -> SqlResult<Writing> {
+        let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
+            &delete.from;
+        let [ast::TableWithJoins { relation, joins }] = from.as_slice() else {
+            return Err(SqlError::syntax("DELETE names one table"));
+        };
+        if !joins.is_empty()
+            || !delete.tables.is_empty()
+            || !delete.order_by.is_empty()
+            || delete.limit.is_some()
+        {
+            return Err(SqlError::unsupported("this form of DELETE"));
+        }
+        let (def, mut target) = self.open_target(relation, Rights::DELETE)?;
+        self.require(def.id, Rights::DELETE, None);
+        let source = self.rows_to_change(
+            (&def, &mut target),
+            delete.using.as_deref().unwrap_or_default(),
+            delete.selection.as_ref(),
+        )?;
+        let actions = vec![Action::always(Effect::Delete, Vec::new())];
+        let modify = self.new_modify(Command::Delete, &def, (target.columns, target.key))?;
+        self.returning(Modify { source, actions, ..modify }, delete.returning.as_deref())
+    }
+
+    /// The list after `SET`. Records the privilege to update its columns.
+    pub(super) fn assignments(
+        &mut self,
+        def: &TableDef,
+        list: &[ast::Assignment],
+    ) -> SqlResult<Vec<(usize, Expr)>> {
+        let mut all: Vec<(usize, Expr)> = Vec::new();
+        for ast::Assignment { target, value } in list {
+            let names = match target {
+                ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
+                ast::AssignmentTarget::Tuple(names) => names,
+            };
+            let places: Vec<usize> =
+                names.iter().map(|name| place_of(def, name)).collect::<SqlResult<_>>()?;
+            let values = self.in_place(Place::plain("UPDATE"), |binder| match target {
+                ast::AssignmentTarget::ColumnName(_) => {
+                    Ok(vec![binder.value_or_default(value, &def.columns[places[0]])?])
+                }
+                ast::AssignmentTarget::Tuple(_) => binder.row_source(def, &places, value),
+            })?;
+            for (place, value) in places.into_iter().zip(values) {
+                let column = &def.columns[place];
+                if all.iter().any(|(own, _)| *own == place) {
+                    return Err(SqlError::syntax(format!(
+                        "multiple assignments to same column \"{}\"",
+                        column.name
+                    )));
+                }
+                if value.is_some() && (column.generated.is_some() || column.identity == Some(true))
+                {
+                    return Err(generated_always(
+                        column,
+                        format!("column \"{}\" can only be updated to DEFAULT", column.name),
+                    ));
+                }
+                all.push((
+                    place,
+                    match value {
+                        Some(value) => self.assign(value, column.ty, &column.name)?,
+                        None => self.default_of(column)?,
+                    },
+                ));
+            }
+        }
+        all.sort_by_key(|(place, _)| *place);
+        self.require(
+            def.id,
+            Rights::UPDATE,
+            Some(all.iter().map(|(place, _)| def.columns[*place].id).collect()),
+        );
+        Ok(all)
+    }
+
+    /// `None` for `DEFAULT`.
+    pub(super) fn value_or_default(
+        &mut self,
+        expr: &ast::Expr,
+        column: &ColumnDef,
+    ) -> SqlResult<Option<Expr>> {
+        (!is_default(expr)).then(|| self.expr_for_column(expr, column)).transpose()
+    }
+
+    /// The values of `SET (a, b) = …`.
+    fn row_source(
+        &mut self,
+        def: &TableDef,
+        places: &[usize],
+        source: &ast::Expr,
+    ) -> SqlResult<Vec<Option<Expr>>> {
+        let values: Vec<Option<Expr>> = match unnested(source) {
+            ast::Expr::Tuple(items) if items.len() == places.len() => items
+                .iter()
+                .zip(places)
+                .map(|(own, place)| self.value_or_default(own, &def.columns[*place]))
+                .collect::<SqlResult<_>>()?,
+            ast::Expr::Subquery(query) => {
+                let super::query::Bound { rel, outputs, .. } = self.subquery(query)?;
+                let value = self.numbered_row(outputs.into_iter().map(|own| own.expr).collect())?;
+                let (ty, subquery) =
+                    (value.ty, Subquery { kind: SubqueryKind::Scalar, rel, value });
+                let row = Expr::new(Kind::Subquery(Box::new(subquery)), ty, Vec::new());
+                let types = RowType::in_type(ty).into_iter().flat_map(RowType::types);
+                types
+                    .enumerate()
+                    .map(|(place, ty)| Some(Expr::new(Kind::Field(place), ty, vec![row.clone()])))
+                    .collect()
+            }
+            other => match self.row_fields(other)? {
+                Some(fields) => fields.into_iter().map(Some).collect(),
+                None => {
+                    let message = "source for a multiple-column UPDATE item must be a sub-SELECT \
+                        or ROW() expression";
+                    return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+                }
+            },
+        };
+        if values.len() != places.len() {
+            return Err(SqlError::syntax("number of columns does not match number of values"));
+        }
+        Ok(values)
+    }
+
+    /// Binds `RETURNING`. The first item of the current query is the table, with its old row.
+    pub(super) fn returning(
+        &mut self,
+        mut modify: Modify,
+        list: Option<&[ast::SelectItem]>,
+    ) -> SqlResult<Writing> {
+        let Some(list) = list else { return Ok((modify, Vec::new())) };
+        let (def, access) = (&modify.table, self.unread_access(modify.table.id));
+        let [old, new] =
+            [&modify.old, &modify.new].map(|row| self.table_item(def, row, Some(access), u32::MAX));
+        let items = &mut self.level().items;
+        if modify.command != Command::Delete {
+            items[0].columns.clone_from(&new.columns);
+        }
+        // A row that an `INSERT` or a `DELETE` lacks is NULL as a whole, and its key is never NULL.
+        let key = def.primary().columns.first().and_then(|part| def.position(part.column));
+        for (name, item, row) in [("old", old, &modify.old), ("new", new, &modify.new)] {
+            let item = Item { presence: key.map(|place| row[place]), ..item };
+            if items.iter().all(|own| own.name.as_deref() != Some(name)) {
+                items.push(Item { name: Some(name.to_owned()), is_joined: true, ..item });
+            }
+        }
+        let mut outputs =
+            self.in_place(Place::plain("RETURNING"), |binder| binder.select_list(list))?.outputs;
+        for own in &mut outputs {
+            own.expr = self.known(std::mem::take(&mut own.expr))?;
+        }
+        let values = self.as_declared(outputs.clone())?;
+        for (own, value) in outputs.iter_mut().zip(&values) {
+            // Readers of the result see it in the declared type.
+            let col = self.column_for(&own.name, &own.expr);
+            self.columns[col.index()].ty = self.declared_type(&own.expr);
+            debug_assert_eq!(
+                value.ty.without_modifier(),
+                self.columns[col.index()].ty.without_modifier()
+            );
+            own.expr = self.column(col);
+        }
+        modify.returning = Some(values);
+        Ok((modify, outputs))
+    }
+
+    /// Binds the action of a foreign key, or a query for one row that refers to the key. It needs
+    /// no privileges.
+    pub fn referring(
+        mut self,
+        Referring { table, key, action, is_update }: Referring<'_>,
+    ) -> SqlResult<Bound> {
+        let target = self.open_table(table, None, Rights::REFERENCES)?;
+        let places: Vec<usize> = key.columns.iter().filter_map(|id| table.position(*id)).collect();
+        let parent = self
+            .context
+            .catalog
+            .table_by_id(key.parent)
+            .ok_or_else(|| SqlError::internal("a key's table is gone"))?;
+        let types: Vec<PgType> =
+            key.parent_columns.iter().filter_map(|id| Some(parent.column(*id)?.ty)).collect();
+        let (mut conditions, mut values) = (Vec::new(), Vec::new());
+        for (place, ty) in places.iter().zip(&types) {
+            let (column, old) = (self.column(target.columns[*place]), self.extra_parameter(*ty));
+            conditions.push(self.compare(CompareOp::Eq, column, old)?);
+        }
+        let source = target.rel.filter(conditions);
+        for (place, ty) in places.into_iter().zip(types) {
+            let (column, new) = (&table.columns[place], self.extra_parameter(ty));
+            values.push((
+                place,
+                match action {
+                    Referential::Cascade => self.convert(new, column.ty, false)?,
+                    Referential::SetDefault => self.default_of(column)?,
+                    _ => Expr::null(column.ty),
+                },
+            ));
+        }
+        let (command, own) = match action {
+            Referential::NoAction | Referential::Restrict => {
+                let (count, offset) = (Expr::int(1), Expr::null(PgType::Int8));
+                let rel = source.then(Op::Limit { count, offset, ties: Vec::new() });
+                return self.finish(
+                    Body::Query(Query { rel, outputs: Vec::new() }),
+                    Some(Vec::new()),
+                    None,
+                );
+            }
+            Referential::Cascade if !is_update => {
+                (Command::Delete, Action::always(Effect::Delete, Vec::new()))
+            }
+            _ => (Command::Update, Action::always(Effect::Update, values)),
+        };
+        let modify = self.new_modify(command, table, (target.columns, target.key))?;
+        self.finish(
+            Body::Modify(Box::new(Modify { source, actions: vec![own], ..modify })),
+            None,
+            None,
+        )
+    }
+}

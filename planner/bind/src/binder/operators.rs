@@ -1,0 +1,605 @@
+//! Operators and predicates.
+
+use quorate_functions::cast::is_text;
+use quorate_functions::names::operator_function;
+use quorate_functions::resolve::common::common_type;
+use quorate_functions::resolve::{comparable, postgres, undefined_operator};
+use quorate_syntax::spelling::SYMMETRIC;
+use quorate_types::array::{array_of, element_of};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::order::Comparator;
+use quorate_types::{PgType, RowType, Simple};
+use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
+
+use super::expr::unnested;
+use super::query::Bound;
+use super::{Binder, error};
+use crate::tree::{CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
+
+const CITEXT: PgType = PgType::Simple(Simple::Citext);
+
+/// Builds an expression that reads some values several times, and evaluates each once.
+pub(super) fn share(
+    values: Vec<Expr>,
+    body: impl FnOnce(Vec<Expr>) -> SqlResult<Expr>,
+) -> SqlResult<Expr> {
+    let mut args = Vec::new();
+    let operands = values.into_iter().map(|value| as_operand(value, &mut args)).collect();
+    let body = body(operands)?;
+    if args.is_empty() {
+        return Ok(body);
+    }
+    let ty = body.ty;
+    args.push(body);
+    Ok(Expr::new(Kind::Let(Scope::Construct), ty, args))
+}
+
+/// A small pure expression is repeated instead, so that it can still match an index.
+fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
+    let parts = std::cell::Cell::new(0);
+    let is_large = value.contains(&|part| {
+        parts.set(parts.get() + 1);
+        parts.get() > 8 || matches!(part.kind, Kind::Operand(..) | Kind::Subquery(_))
+    });
+    if value.ty == PgType::Unknown || !is_large && !value.is_volatile() {
+        return value;
+    }
+    let operand = Expr::new(Kind::Operand(Scope::Construct, args.len()), value.ty, Vec::new());
+    args.push(value);
+    operand
+}
+
+fn symbol_of(op: &BinaryOperator) -> String {
+    match op {
+        BinaryOperator::PGCustomBinaryOperator(parts) => match parts.as_slice() {
+            [schema, symbol] if schema.eq_ignore_ascii_case("pg_catalog") => symbol.clone(),
+            _ => parts.join("."),
+        },
+        other => other.to_string(),
+    }
+}
+
+fn comparison(symbol: &str) -> Option<CompareOp> {
+    use CompareOp::{Eq, Ge, Gt, Le, Lt, Ne};
+    let symbol = if symbol == "!=" { "<>" } else { symbol };
+    [Eq, Ne, Lt, Le, Gt, Ge].into_iter().find(|op| op.symbol() == symbol)
+}
+
+fn negated_if(is_negated: bool, expr: Expr) -> Expr {
+    if is_negated { expr.negated() } else { expr }
+}
+
+/// An operand of a comparison: a row constructor is compared field by field.
+enum Side {
+    Value(Expr),
+    Fields(Vec<Expr>),
+}
+
+impl Binder<'_> {
+    fn side(&mut self, expr: &ast::Expr) -> SqlResult<Side> {
+        Ok(match self.row_fields(expr)? {
+            Some(fields) => Side::Fields(fields),
+            None => Side::Value(self.expr(expr)?),
+        })
+    }
+
+    fn side_value(&mut self, side: Side) -> SqlResult<Expr> {
+        match side {
+            Side::Value(value) => Ok(value),
+            Side::Fields(fields) => self.numbered_row(fields),
+        }
+    }
+
+    pub(super) fn unary(&mut self, op: UnaryOperator, operand: &ast::Expr) -> SqlResult<Expr> {
+        let name = match op {
+            UnaryOperator::Not => return Ok(self.condition(operand, "NOT")?.negated()),
+            UnaryOperator::Minus => "pg_neg",
+            UnaryOperator::Plus => "pg_plus",
+            UnaryOperator::BitwiseNot => "pg_bitnot",
+            UnaryOperator::PGSquareRoot => "sqrt",
+            UnaryOperator::PGCubeRoot => "cbrt",
+            UnaryOperator::PGAbs => "abs",
+            UnaryOperator::PGPrefixFactorial => "pg_ts_not",
+            other => return Err(no_operator(&other.to_string(), &[self.expr(operand)?])),
+        };
+        let mut operand = self.expr(operand)?;
+        if name == "sqrt" && operand.ty.is_number() {
+            operand = self.convert(operand, PgType::Float8, false)?;
+        }
+        self.call(name, vec![operand])
+    }
+
+    pub(super) fn binary(
+        &mut self,
+        left: &ast::Expr,
+        op: &BinaryOperator,
+        right: &ast::Expr,
+    ) -> SqlResult<Expr> {
+        let symbol = symbol_of(op);
+        if matches!(op, BinaryOperator::And | BinaryOperator::Or) {
+            let both = vec![self.condition(left, &symbol)?, self.condition(right, &symbol)?];
+            return Ok(if *op == BinaryOperator::And { Expr::all(both) } else { Expr::any(both) });
+        }
+        let left = self.side(left)?;
+        if let (Side::Fields(fields), ast::Expr::Subquery(query)) = (&left, unnested(right))
+            && let Some(op) = comparison(&symbol)
+        {
+            return self.quantified_query(
+                fields.clone(),
+                op.symbol(),
+                query,
+                SubqueryKind::Scalar,
+                false,
+            );
+        }
+        match (left, self.side(right)?, comparison(&symbol)) {
+            (Side::Fields(left), Side::Fields(right), Some(op)) => {
+                self.compare_rows(op, left, right)
+            }
+            (Side::Fields(left), Side::Fields(right), _) if *op == BinaryOperator::Overlaps => {
+                match (left.len(), right.len()) {
+                    (2, 2) => self.call("overlaps", [left, right].concat()),
+                    _ => Err(SqlError::syntax(
+                        "wrong number of parameters on left side of OVERLAPS expression",
+                    )),
+                }
+            }
+            (left, right, _) => {
+                let (left, right) = (self.side_value(left)?, self.side_value(right)?);
+                self.operator(&symbol, left, right)
+            }
+        }
+    }
+
+    /// A binary operator, by its symbol.
+    pub(super) fn operator(&mut self, symbol: &str, left: Expr, right: Expr) -> SqlResult<Expr> {
+        if let Some(op) = comparison(symbol) {
+            return self.compare(op, left, right);
+        }
+        let plain = symbol.strip_prefix('!').unwrap_or(symbol);
+        if matches!(plain, "~~" | "~~*" | "~" | "~*") {
+            let found = self.pattern_match(plain, left, right).map_err(|mut error| {
+                error.message =
+                    error.message.replace(&format!(" {plain} "), &format!(" {symbol} "));
+                error
+            });
+            return Ok(negated_if(plain != symbol, found?));
+        }
+        match operator_function(symbol) {
+            Some(name) => self.call(name, vec![left, right]),
+            None => Err(no_operator(symbol, &[left, right])),
+        }
+    }
+
+    /// `LIKE`, `ILIKE` and the operators of regular expressions.
+    fn pattern_match(&mut self, symbol: &str, value: Expr, pattern: Expr) -> SqlResult<Expr> {
+        let is_bytes = |own: &Expr| matches!(own.ty, PgType::Bytea | PgType::Unknown);
+        if symbol == "~~"
+            && is_bytes(&value)
+            && is_bytes(&pattern)
+            && (value.ty, pattern.ty) != (PgType::Unknown, PgType::Unknown)
+        {
+            return self.call("like", vec![value, pattern]);
+        }
+        if !is_text(value.ty) || !is_text(pattern.ty) {
+            return Err(no_operator(symbol, &[value, pattern]));
+        }
+        let ignores_case = symbol.ends_with('*') || value.ty == CITEXT;
+        // The blanks at the end of a `char(n)` count in the value, but not in the pattern.
+        let value = match value.ty {
+            PgType::Char(_) => self.call("pg_raw", vec![value])?,
+            _ => self.convert(value, PgType::Text, false)?,
+        };
+        let mut args = vec![value, self.convert(pattern, PgType::Text, false)?];
+        if !symbol.starts_with("~~") {
+            return self.call(if ignores_case { "pg_imatch" } else { "pg_match" }, args);
+        }
+        if ignores_case {
+            args = args
+                .into_iter()
+                .map(|own| self.call("lower", vec![own]))
+                .collect::<SqlResult<_>>()?;
+        }
+        self.call("like", args)
+    }
+
+    /// Converts the operands of a comparison as far as a comparator needs it. A column that stays
+    /// unconverted can be looked up in an index.
+    pub(super) fn comparable(
+        &mut self,
+        symbol: &str,
+        left: Expr,
+        right: Expr,
+    ) -> SqlResult<[Expr; 2]> {
+        let ty = comparable(&left.as_arg(), &right.as_arg(), symbol)?.without_modifier();
+        let mut side = |own: Expr| match Comparator::of(own.ty, ty) {
+            Some(_) => Ok(own),
+            None => self.convert(own, ty, false).map(|own| relabelled(own, ty)),
+        };
+        Ok([side(left)?, side(right)?])
+    }
+
+    pub(super) fn compare(&mut self, op: CompareOp, left: Expr, right: Expr) -> SqlResult<Expr> {
+        let language = self.language_of([&left, &right])?;
+        let [mut left, mut right] = self.comparable(op.symbol(), left, right)?;
+        if !matches!(op, CompareOp::Eq | CompareOp::Ne) {
+            left = self.collated(left, language.as_deref())?;
+            right = self.collated(right, language.as_deref())?;
+        }
+        Ok(Expr::test(Kind::Compare(op), [left, right]))
+    }
+
+    fn compare_rows(
+        &mut self,
+        op: CompareOp,
+        left: Vec<Expr>,
+        right: Vec<Expr>,
+    ) -> SqlResult<Expr> {
+        check_lengths(&left, &right)?;
+        if matches!(op, CompareOp::Eq | CompareOp::Ne) {
+            let pairs = left.into_iter().zip(right).map(|(a, b)| self.compare(op, a, b));
+            let pairs = pairs.collect::<SqlResult<_>>()?;
+            return Ok(if op == CompareOp::Eq { Expr::all(pairs) } else { Expr::any(pairs) });
+        }
+        let strict =
+            if matches!(op, CompareOp::Lt | CompareOp::Le) { CompareOp::Lt } else { CompareOp::Gt };
+        let count = left.len();
+        share([left, right].concat(), |all| {
+            let mut pair =
+                |op, at: usize| self.compare(op, all[at].clone(), all[count + at].clone());
+            // The first pair that is not equal decides, even if it is NULL.
+            let mut rest = pair(op, count - 1)?;
+            for at in (0..count - 1).rev() {
+                rest = Expr::any(vec![
+                    pair(strict, at)?,
+                    Expr::all(vec![pair(CompareOp::Eq, at)?, rest]),
+                ]);
+            }
+            Ok(rest)
+        })
+    }
+
+    /// The expression if it is a predicate with a syntax of its own.
+    pub(super) fn predicate(&mut self, expr: &ast::Expr) -> SqlResult<Option<Expr>> {
+        use ast::Expr as E;
+        let mut truth = |operand: &ast::Expr, name: &str, wanted: Datum<'static>| {
+            let args = [self.condition(operand, name)?, Expr::constant(wanted, PgType::Bool)];
+            Ok(negated_if(name.contains("NOT"), Expr::test(Kind::Same, args)))
+        };
+        match expr {
+            E::IsTrue(own) => truth(own, "IS TRUE", Datum::Bool(true)),
+            E::IsNotTrue(own) => truth(own, "IS NOT TRUE", Datum::Bool(true)),
+            E::IsFalse(own) => truth(own, "IS FALSE", Datum::Bool(false)),
+            E::IsNotFalse(own) => truth(own, "IS NOT FALSE", Datum::Bool(false)),
+            E::IsUnknown(own) => truth(own, "IS UNKNOWN", Datum::Null),
+            E::IsNotUnknown(own) => truth(own, "IS NOT UNKNOWN", Datum::Null),
+            E::IsNull(own) => self.null_test(own, true),
+            E::IsNotNull(own) => self.null_test(own, false),
+            E::IsDistinctFrom(left, right) => self.same(left, right).map(Expr::negated),
+            E::IsNotDistinctFrom(left, right) => self.same(left, right),
+            E::Between { expr, negated, low, high } => {
+                self.between(expr, low, high).map(|own| negated_if(*negated, own))
+            }
+            E::InList { expr, list, negated } => {
+                self.in_list(expr, list).map(|own| negated_if(*negated, own))
+            }
+            E::InSubquery { expr, subquery, negated } => {
+                let left = self.fields_or_value(expr)?;
+                self.quantified_query(left, "=", subquery, SubqueryKind::Any, false)
+                    .map(|own| negated_if(*negated, own))
+            }
+            E::AnyOp { left, compare_op, right, .. } => {
+                self.quantified(left, &symbol_of(compare_op), right, false)
+            }
+            E::AllOp { left, compare_op, right } => {
+                self.quantified(left, &symbol_of(compare_op), right, true)
+            }
+            E::Like { negated, any, expr, pattern, escape_char } => self.like(
+                (if *negated { "!~~" } else { "~~" }, *any),
+                expr,
+                pattern,
+                escape_char.as_ref(),
+            ),
+            E::ILike { negated, any, expr, pattern, escape_char } => self.like(
+                (if *negated { "!~~*" } else { "~~*" }, *any),
+                expr,
+                pattern,
+                escape_char.as_ref(),
+            ),
+            E::SimilarTo { negated, expr, pattern, escape_char } => {
+                let (value, mut args) = (self.expr(expr)?, vec![self.expr(pattern)?]);
+                args.extend(escape_char.as_ref().map(|own| self.literal(&own.value)).transpose()?);
+                let pattern = self.call("similar_to_escape", args)?;
+                self.operator(if *negated { "!~" } else { "~" }, value, pattern)
+            }
+            _ => return Ok(None),
+        }
+        .map(Some)
+    }
+
+    fn like(
+        &mut self,
+        (symbol, is_any): (&str, bool),
+        value: &ast::Expr,
+        pattern: &ast::Expr,
+        escape: Option<&ast::ValueWithSpan>,
+    ) -> SqlResult<Expr> {
+        // sqlparser reads `LIKE ALL (…)` as a call.
+        if let Some(array) = super::calls::argument_of(pattern, "all") {
+            return self.quantified(value, symbol, &array, true);
+        }
+        if is_any {
+            return self.quantified(value, symbol, pattern, false);
+        }
+        let (value, mut pattern) = (self.expr(value)?, self.expr(pattern)?);
+        if let Some(escape) = escape {
+            let args = vec![pattern, self.literal(&escape.value)?];
+            pattern = self.call("pg_like_escape", args)?;
+        }
+        self.operator(symbol, value, pattern)
+    }
+
+    fn fields_or_value(&mut self, expr: &ast::Expr) -> SqlResult<Vec<Expr>> {
+        Ok(match self.side(expr)? {
+            Side::Value(value) => vec![value],
+            Side::Fields(fields) => fields,
+        })
+    }
+
+    /// A row is NULL if all its fields are, and not NULL if none is.
+    fn null_test(&mut self, operand: &ast::Expr, is_null: bool) -> SqlResult<Expr> {
+        let test = |own: Expr| negated_if(!is_null, own.is_null());
+        match self.side(operand)? {
+            Side::Fields(fields) => Ok(Expr::all(fields.into_iter().map(test).collect())),
+            Side::Value(row) if RowType::in_type(row.ty).is_some() => {
+                self.call("pg_row_is", vec![row, Expr::boolean(is_null)])
+            }
+            // The one value of `void` is represented as NULL.
+            Side::Value(value) => Ok(negated_if(value.ty == PgType::Void, test(value))),
+        }
+    }
+
+    /// `IS NOT DISTINCT FROM`
+    fn same(&mut self, left: &ast::Expr, right: &ast::Expr) -> SqlResult<Expr> {
+        let (left, right) = match (self.side(left)?, self.side(right)?) {
+            (Side::Fields(left), Side::Fields(right)) => (left, right),
+            (left, right) => (vec![self.side_value(left)?], vec![self.side_value(right)?]),
+        };
+        check_lengths(&left, &right)?;
+        let pair = |(left, right): (Expr, Expr)| match (left, right) {
+            (null, value) | (value, null) if null == Expr::default() => Ok(value.is_null()),
+            (left, right) => Ok(Expr::test(Kind::Same, self.comparable("=", left, right)?)),
+        };
+        Ok(Expr::all(left.into_iter().zip(right).map(pair).collect::<SqlResult<_>>()?))
+    }
+
+    fn between(&mut self, value: &ast::Expr, low: &ast::Expr, high: &ast::Expr) -> SqlResult<Expr> {
+        let symmetric = super::calls::argument_of(low, SYMMETRIC);
+        let low = symmetric.as_deref().unwrap_or(low);
+        let within = |binder: &mut Self, low, high| -> SqlResult<Expr> {
+            let above = binder.binary(value, &BinaryOperator::GtEq, low)?;
+            Ok(Expr::all(vec![above, binder.binary(value, &BinaryOperator::LtEq, high)?]))
+        };
+        // PostgreSQL evaluates the value once for each bound. Nested, that takes exponential time.
+        let is_nested = |own: &ast::Expr| match own {
+            ast::Expr::Between { .. } => std::ops::ControlFlow::Break(()),
+            _ => std::ops::ControlFlow::Continue(()),
+        };
+        if symmetric.is_none() && quorate_syntax::walk::expressions(value, is_nested).is_break() {
+            let (value, low, high) = (self.expr(value)?, self.expr(low)?, self.expr(high)?);
+            return share(vec![value], |own| {
+                let above = self.compare(CompareOp::Ge, own[0].clone(), low)?;
+                Ok(Expr::all(vec![above, self.compare(CompareOp::Le, own[0].clone(), high)?]))
+            });
+        }
+        let mut ranges = vec![within(self, low, high)?];
+        ranges.extend(symmetric.is_some().then(|| within(self, high, low)).transpose()?);
+        Ok(Expr::any(ranges))
+    }
+
+    fn in_list(&mut self, value: &ast::Expr, list: &[ast::Expr]) -> SqlResult<Expr> {
+        let value = match self.side(value)? {
+            Side::Value(value) => value,
+            Side::Fields(fields) => {
+                return share(fields, |fields| {
+                    let equal = |item| match self.side(item)? {
+                        Side::Fields(own) => self.compare_rows(CompareOp::Eq, fields.clone(), own),
+                        Side::Value(own) => {
+                            let row = self.numbered_row(fields.clone())?;
+                            self.compare(CompareOp::Eq, row, own)
+                        }
+                    };
+                    Ok(Expr::any(list.iter().map(equal).collect::<SqlResult<_>>()?))
+                });
+            }
+        };
+        let (mut constants, mut others): (Vec<_>, Vec<_>) =
+            self.exprs(list)?.into_iter().partition(|item| item.columns().is_empty());
+        // Several constants take the type that they and the value have in common.
+        let args: Vec<_> = [&value].into_iter().chain(&constants).map(Expr::as_arg).collect();
+        let common = common_type("IN", &args)
+            .ok()
+            .filter(|ty| constants.len() > 1 && RowType::in_type(*ty).is_none());
+        let Some(ty) = common.map(|ty| ty.without_modifier()) else {
+            constants.append(&mut others);
+            return share(vec![value], |own| self.equals_any(&own[0], constants).map(Expr::any));
+        };
+        let list = |binder: &mut Self, value: Expr| {
+            let [value, wanted] = binder.comparable("=", value, Expr::null(ty))?;
+            let mut args = vec![value];
+            for item in constants {
+                let is_exact = item.ty != PgType::Unknown && matches!(ty, PgType::Numeric(_));
+                let item = if is_exact { item } else { binder.convert(item, ty, false)? };
+                args.push(binder.comparable("=", item, wanted.clone()).map(|[item, _]| item)?);
+            }
+            Ok(Expr::test(Kind::In, args))
+        };
+        if others.is_empty() {
+            return list(self, value);
+        }
+        share(vec![value], |own| {
+            let listed = list(self, own[0].clone())?;
+            Ok(Expr::any([vec![listed], self.equals_any(&own[0], others)?].concat()))
+        })
+    }
+
+    fn equals_any(&mut self, value: &Expr, items: Vec<Expr>) -> SqlResult<Vec<Expr>> {
+        items.into_iter().map(|item| self.compare(CompareOp::Eq, value.clone(), item)).collect()
+    }
+
+    /// `left op ANY (right)`, or `ALL`, which is false where any comparison is false.
+    fn quantified(
+        &mut self,
+        left: &ast::Expr,
+        symbol: &str,
+        right: &ast::Expr,
+        is_all: bool,
+    ) -> SqlResult<Expr> {
+        if let ast::Expr::Subquery(query) = unnested(right) {
+            let left = self.fields_or_value(left)?;
+            return self.quantified_query(left, symbol, query, SubqueryKind::Any, is_all);
+        }
+        let (value, array) = (self.expr(left)?, self.expr(right)?);
+        let element = match element_of(array.ty) {
+            Some(element) => element,
+            None if array.ty == PgType::Unknown => PgType::Unknown,
+            None => {
+                return error(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    "op ANY/ALL (array) requires array on right side",
+                );
+            }
+        };
+        let Some(op) = comparison(symbol) else {
+            return self.quantified_elements(value, symbol, array, is_all);
+        };
+        let [value, wanted] = self.comparable(symbol, value, Expr::null(element))?;
+        let array = if wanted.ty == element {
+            array
+        } else {
+            self.convert(array, array_of(wanted.ty)?, false)?
+        };
+        let op = if is_all { op.negated() } else { op };
+        Ok(negated_if(is_all, Expr::test(Kind::AnyElement(op), [value, array])))
+    }
+
+    /// Any other operator is applied to the rows of `unnest`.
+    fn quantified_elements(
+        &mut self,
+        value: Expr,
+        symbol: &str,
+        array: Expr,
+        is_all: bool,
+    ) -> SqlResult<Expr> {
+        let value = self.known(value)?;
+        let array = match array.ty {
+            PgType::Unknown => {
+                self.convert(array, array_of(value.ty.without_modifier())?, false)?
+            }
+            _ => array,
+        };
+        let column = self.column_for("array", &array);
+        let call = self.set_call("unnest", vec![self.column(column)])?;
+        let element = self.column(call.column);
+        // One NULL element makes the result NULL for a NULL array, as PostgreSQL does.
+        let null = quorate_types::array::PgArray::of(vec![Datum::Null]).datum(element.ty)?;
+        let array = Expr::new(
+            Kind::Coalesce,
+            array.ty,
+            vec![array.clone(), Expr::constant(null, array.ty)],
+        );
+        let rows = crate::tree::Rel::leaf(crate::tree::Op::Sets(vec![call], None));
+        let rel = crate::tree::Rel::default().compute(vec![(column, array)]).join(
+            crate::tree::JoinKind::Inner,
+            rows,
+            Vec::new(),
+        );
+        self.over_rows(vec![value], symbol, (rel, vec![element]), SubqueryKind::Any, is_all)
+    }
+
+    fn quantified_query(
+        &mut self,
+        mut left: Vec<Expr>,
+        symbol: &str,
+        query: &ast::Query,
+        kind: SubqueryKind,
+        is_all: bool,
+    ) -> SqlResult<Expr> {
+        let Bound { rel, outputs, .. } = self.subquery(query)?;
+        let right: Vec<Expr> = outputs.into_iter().map(|own| own.expr).collect();
+        if left.len() > 1 && matches!(right.as_slice(), [one] if RowType::in_type(one.ty).is_some())
+        {
+            left = vec![self.numbered_row(left)?];
+        }
+        if left.len() != right.len() {
+            let amount = if left.len() < right.len() { "many" } else { "few" };
+            return Err(SqlError::syntax(format!("subquery has too {amount} columns")));
+        }
+        self.over_rows(left, symbol, (rel, right), kind, is_all)
+    }
+
+    fn over_rows(
+        &mut self,
+        left: Vec<Expr>,
+        symbol: &str,
+        (rel, mut right): (crate::tree::Rel, Vec<Expr>),
+        kind: SubqueryKind,
+        is_all: bool,
+    ) -> SqlResult<Expr> {
+        let (mut args, mut operands) = (Vec::new(), Vec::new());
+        for (own, other) in left.into_iter().zip(&right) {
+            let own = match comparison(symbol) {
+                Some(_) => self.comparable(symbol, own, other.clone()).map(|[own, _]| own)?,
+                None => self.known(own)?,
+            };
+            operands.push(Expr::new(
+                Kind::Operand(Scope::Construct, args.len()),
+                own.ty,
+                Vec::new(),
+            ));
+            args.push(own);
+        }
+        let test = match (comparison(symbol), right.len()) {
+            (_, 1) => self.operator(symbol, operands.remove(0), right.remove(0))?,
+            (Some(op), _) => self.compare_rows(op, operands, right)?,
+            _ => {
+                return Err(SqlError::unsupported(format_args!(
+                    "the operator {symbol} between rows"
+                )));
+            }
+        };
+        if test.ty != PgType::Bool {
+            return error(
+                SqlState::WRONG_OBJECT_TYPE,
+                "op ANY/ALL (array) requires operator to yield boolean",
+            );
+        }
+        let subquery = Subquery { kind, rel, value: negated_if(is_all, test) };
+        Ok(negated_if(is_all, Expr::test(Kind::Subquery(Box::new(subquery)), args)))
+    }
+}
+
+/// The expression with a type whose values are represented in the same way.
+fn relabelled(expr: Expr, ty: PgType) -> Expr {
+    match Comparator::of(expr.ty, ty) {
+        Some(_) => expr,
+        None => Expr::new(Kind::Cast { is_explicit: false }, ty, vec![expr]),
+    }
+}
+
+fn check_lengths(left: &[Expr], right: &[Expr]) -> SqlResult<()> {
+    match (left.len(), right.len()) {
+        (0, 0) => error(SqlState::FEATURE_NOT_SUPPORTED, "cannot compare rows of zero length"),
+        (a, b) if a == b => Ok(()),
+        _ => Err(SqlError::syntax("unequal number of entries in row expressions")),
+    }
+}
+
+fn no_operator(symbol: &str, operands: &[Expr]) -> SqlError {
+    let args: Vec<_> = operands.iter().map(Expr::as_arg).collect();
+    match postgres::has(symbol, &args) {
+        true => postgres::refusal(symbol, &args),
+        false => undefined_operator(symbol, &args),
+    }
+}

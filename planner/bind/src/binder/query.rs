@@ -1,0 +1,302 @@
+//! Queries: their `WITH`, set operations and `VALUES`.
+
+use std::borrow::Cow;
+
+use quorate_catalog::ObjectId;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, SetExpr};
+
+use super::aggregates::check_key;
+pub(super) use super::items::Output;
+use super::items::{Attribute, Item, Place, Stored};
+use super::select::Listed;
+use super::{Binder, error};
+use crate::tree::{Col, Expr, Op, Rel, SetOperator};
+
+/// A bound query. Each output is a column of its rows, or a literal or parameter without a type.
+#[derive(Debug)]
+pub(super) struct Bound {
+    pub rel: Rel,
+    pub outputs: Vec<Output>,
+    pub stored: Stored,
+}
+
+impl Bound {
+    /// The table and the key of the one stored row behind each row.
+    pub fn only_table(&self) -> Option<(ObjectId, Col)> {
+        match (self.stored.obstacle, self.stored.rows.as_slice()) {
+            (None, [row]) => Some((row.table, row.key)),
+            _ => None,
+        }
+    }
+
+    pub fn into_item(self) -> (Rel, Item) {
+        let columns =
+            self.outputs.into_iter().map(|own| Attribute::new(own.name, own.expr)).collect();
+        (self.rel, Item { stored: self.stored, ..Item::new(None, columns) })
+    }
+}
+
+/// The clauses after the body of a query.
+#[derive(Default, Clone)]
+pub(super) struct Tail<'q> {
+    pub order: &'q [ast::OrderByExpr],
+    pub count: Option<Cow<'q, ast::Expr>>,
+    pub offset: Option<&'q ast::Expr>,
+    pub locks: &'q [ast::LockClause],
+}
+
+impl<'q> Tail<'q> {
+    /// Adds the clauses of a query. Brackets around a query do not separate its clauses.
+    fn with(mut self, query: &'q ast::Query) -> SqlResult<Self> {
+        fn once(is_set: bool, clause: &str) -> SqlResult<()> {
+            if is_set {
+                Err(SqlError::syntax(format!("multiple {clause} clauses not allowed")))
+            } else {
+                Ok(())
+            }
+        }
+        if let Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(order), .. }) =
+            &query.order_by
+        {
+            self.order = once(!self.order.is_empty(), "ORDER BY").map(|()| order)?;
+        }
+        let (limit, offset) = match &query.limit_clause {
+            Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => {
+                (limit.as_ref(), offset.as_ref())
+            }
+            Some(_) => return Err(SqlError::syntax("LIMIT #,# syntax is not supported")),
+            None => (None, None),
+        };
+        let one = || Cow::Owned(ast::Expr::value(ast::Value::Number("1".into(), false)));
+        let fetched =
+            query.fetch.iter().map(|own| own.quantity.as_ref().map_or_else(one, Cow::Borrowed));
+        for count in limit.map(Cow::Borrowed).into_iter().chain(fetched) {
+            once(self.count.replace(count).is_some(), "LIMIT")?;
+        }
+        if let Some(offset) = offset {
+            once(self.offset.replace(&offset.value).is_some(), "OFFSET")?;
+        }
+        if !query.locks.is_empty() {
+            self.locks = &query.locks;
+        }
+        Ok(self)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.order.is_empty()
+            && self.count.is_none()
+            && self.offset.is_none()
+            && self.locks.is_empty()
+    }
+
+    pub fn of(query: &'q ast::Query) -> SqlResult<Self> {
+        Self::default().with(query)
+    }
+}
+
+/// The operator of a set operation, its name, and whether duplicates are dropped afterwards.
+fn operator_of(
+    op: ast::SetOperator,
+    quantifier: ast::SetQuantifier,
+) -> (SetOperator, &'static str, bool) {
+    let is_all = quantifier == ast::SetQuantifier::All;
+    match op {
+        ast::SetOperator::Union => (SetOperator::Append, "UNION", !is_all),
+        ast::SetOperator::Intersect => (SetOperator::Intersect(is_all), "INTERSECT", false),
+        ast::SetOperator::Except | ast::SetOperator::Minus => {
+            (SetOperator::Except(is_all), "EXCEPT", false)
+        }
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn query(&mut self, query: &ast::Query) -> SqlResult<Bound> {
+        self.query_with(query, Tail::default())
+    }
+
+    #[recursive::recursive]
+    fn query_with<'q>(&mut self, query: &'q ast::Query, outer: Tail<'q>) -> SqlResult<Bound> {
+        let (tail, first) = (outer.with(query)?, self.named.len());
+        self.define(query.with.as_ref())?;
+        let mut bound = self.body(&query.body, tail)?;
+        self.undefine(first, &mut |each| each(&mut bound.rel));
+        Ok(bound)
+    }
+
+    /// A query all of whose outputs are columns: an untyped one is text.
+    pub(super) fn typed_query(&mut self, query: &ast::Query) -> SqlResult<Bound> {
+        let bound = self.query(query)?;
+        self.with_known_types(bound)
+    }
+
+    pub(super) fn with_known_types(&mut self, mut bound: Bound) -> SqlResult<Bound> {
+        let mut values = Vec::new();
+        for Output { name, expr } in
+            bound.outputs.iter_mut().filter(|own| own.expr.ty == PgType::Unknown)
+        {
+            let value = self.known(std::mem::take(expr))?;
+            let col = self.column_for(name, &value);
+            *expr = self.column(col);
+            values.push((col, value));
+        }
+        Ok(Bound { rel: bound.rel.compute(values), ..bound })
+    }
+
+    #[recursive::recursive]
+    pub(super) fn body<'q>(&mut self, body: &'q SetExpr, tail: Tail<'q>) -> SqlResult<Bound> {
+        match body {
+            SetExpr::Select(select) => self
+                .in_level(Place::plain("FROM clause of their own query level"), |binder| {
+                    binder.select(select, &tail)
+                }),
+            SetExpr::Query(query) => self.query_with(query, tail),
+            SetExpr::Values(values) => {
+                let bound =
+                    self.in_level(Place::plain("VALUES"), |binder| binder.values(values))?;
+                self.with_tail(bound, &tail, "*VALUES*")
+            }
+            SetExpr::SetOperation { left, op, set_quantifier, right } => {
+                let sides = [self.branch(left)?, self.branch(right)?];
+                let bound = self.set_operation(*op, *set_quantifier, sides)?;
+                self.with_tail(bound, &tail, "")
+            }
+            SetExpr::Table(_) => Err(SqlError::syntax("syntax error at or near \"TABLE\"")),
+            _ => error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "WITH clause containing a data-modifying statement must be at the top level",
+            ),
+        }
+    }
+
+    /// One side of a set operation.
+    pub(super) fn branch(&mut self, side: &SetExpr) -> SqlResult<Bound> {
+        if let SetExpr::Query(query) = side
+            && !query.locks.is_empty()
+        {
+            return error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "FOR UPDATE is not allowed with UNION/INTERSECT/EXCEPT",
+            );
+        }
+        self.body(side, Tail::default())
+    }
+
+    /// Orders and limits `VALUES`, which has a name, or a set operation, which has none.
+    fn with_tail(&mut self, bound: Bound, tail: &Tail<'_>, name: &str) -> SqlResult<Bound> {
+        if tail.is_empty() {
+            return Ok(bound);
+        }
+        self.in_level(Place { has_sets: true, ..Place::plain("ORDER BY") }, |binder| {
+            let mut list = Listed::of(bound.outputs.clone());
+            let (rel, item) = bound.into_item();
+            let item = binder.adopt(Item { name: Some(name.to_owned()), ..item });
+            binder.level().items.push(item);
+            let finish = binder.order_and_distinct(tail, None, &mut list)?;
+            let is_listed = |own: &ast::OrderByExpr| {
+                matches!(
+                    super::expr::unnested(&own.expr),
+                    ast::Expr::Identifier(_) | ast::Expr::Value(_)
+                )
+            };
+            if name.is_empty() && !tail.order.iter().all(is_listed) {
+                return Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "invalid UNION/INTERSECT/EXCEPT ORDER BY clause",
+                )
+                .with_detail(
+                    "Only result column names can be used, not expressions or functions.",
+                ));
+            }
+            let obstacle = if name.is_empty() { "UNION/INTERSECT/EXCEPT" } else { "VALUES" };
+            binder.finished(rel, list, finish, (tail, Some(obstacle)))
+        })
+    }
+
+    fn values(&mut self, values: &ast::Values) -> SqlResult<Bound> {
+        let mut columns: Vec<Vec<Expr>> = Vec::new();
+        for (number, row) in values.rows.iter().enumerate() {
+            let mut cells = Vec::new();
+            for cell in &row.content {
+                cells.extend(self.expanded(cell)?.into_iter().map(|own| own.expr));
+            }
+            if number == 0 {
+                columns.resize(cells.len(), Vec::new());
+            } else if cells.len() != columns.len() {
+                return Err(SqlError::syntax("VALUES lists must all be the same length"));
+            }
+            columns.iter_mut().zip(cells).for_each(|(column, cell)| column.push(cell));
+        }
+        let (mut rows, mut outputs) = (vec![Vec::new(); values.rows.len()], Vec::new());
+        for (number, cells) in (1..).zip(columns) {
+            let (cells, output) =
+                self.unified_column("VALUES", format!("column{number}"), cells)?;
+            rows.iter_mut().zip(cells).for_each(|(row, cell)| row.push(cell));
+            outputs.push(output);
+        }
+        Ok(Bound {
+            rel: Rel::leaf(Op::Values(columns_of(&outputs), rows)),
+            outputs,
+            stored: Stored::default(),
+        })
+    }
+
+    /// A new column for values of several rows or queries, and the values in its type.
+    pub(super) fn unified_column(
+        &mut self,
+        what: &str,
+        name: String,
+        values: Vec<Expr>,
+    ) -> SqlResult<(Vec<Expr>, Output)> {
+        let declared: Vec<PgType> = values
+            .iter()
+            .map(|own| if own.ty == PgType::Unknown { own.ty } else { self.declared_type(own) })
+            .collect();
+        let (values, ty) = self.unify(what, values)?;
+        let col = self.new_column(&name, ty);
+        if declared.iter().all(|own| *own == ty) {
+            self.facts[col.index()].declared = ty;
+        }
+        self.facts[col.index()].collation = values.iter().find_map(|own| self.collation_of(own));
+        Ok((values, Output { name, expr: self.column(col) }))
+    }
+
+    pub(super) fn set_operation(
+        &mut self,
+        op: ast::SetOperator,
+        quantifier: ast::SetQuantifier,
+        [left, right]: [Bound; 2],
+    ) -> SqlResult<Bound> {
+        let (operator, word, is_distinct) = operator_of(op, quantifier);
+        if left.outputs.len() != right.outputs.len() {
+            return Err(SqlError::syntax(format!(
+                "each {word} query must have the same number of columns"
+            )));
+        }
+        let (mut lists, mut outputs) = (vec![Vec::new(), Vec::new()], Vec::new());
+        for (first, second) in left.outputs.into_iter().zip(right.outputs) {
+            let (values, output) =
+                self.unified_column(word, first.name, vec![first.expr, second.expr])?;
+            if is_distinct || operator != SetOperator::Append {
+                check_key(output.expr.ty, "equality")?;
+            }
+            lists.iter_mut().zip(values).for_each(|(list, value)| list.push(value));
+            outputs.push(output);
+        }
+        let op = Op::SetOperation(operator, columns_of(&outputs), lists);
+        let mut rel = Rel { op, inputs: vec![left.rel, right.rel] };
+        if is_distinct {
+            rel = rel.then(Op::Distinct(outputs.iter().map(|own| own.expr.clone()).collect()));
+        }
+        Ok(Bound {
+            rel,
+            outputs,
+            stored: Stored { rows: Vec::new(), obstacle: Some("UNION/INTERSECT/EXCEPT") },
+        })
+    }
+}
+
+pub(super) fn columns_of(outputs: &[Output]) -> Vec<Col> {
+    outputs.iter().filter_map(|own| own.expr.as_column()).collect()
+}

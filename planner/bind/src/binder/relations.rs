@@ -1,0 +1,465 @@
+//! Tables, views and sequences in a query, and the privileges that using them needs.
+
+use std::sync::Arc;
+
+use quorate_catalog::defs::{SequenceDef, ViewDef};
+use quorate_catalog::named::{TEMPORARY, is_temporary, public_alone};
+use quorate_catalog::privileges::Need;
+use quorate_catalog::roles::Rights;
+use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, TableDef};
+use quorate_functions::session::{IS_ACCESSIBLE, SEQUENCE_PLACE};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{self, in_schema};
+use quorate_types::keyenc::Datum;
+
+use quorate_catalog::references::Form;
+use quorate_syntax::byte_at;
+use sqlparser::ast;
+
+use super::access::{Access, Reader};
+use super::expr::name_parts;
+use super::items::{Attribute, Item, Stored, StoredRow};
+use super::references::offset_of;
+use super::{Binder, error};
+use crate::tree::{Col, CompareOp, Expr, Op, Rel, SetOperator, SystemTable, Table};
+
+/// Views within views that a statement may read.
+const VIEWS_DEEP_MAX: usize = 100;
+
+/// What the name of a relation refers to.
+pub(super) enum Relation<'c> {
+    Table(&'c Arc<TableDef>),
+    View(&'c Arc<ViewDef>),
+    Sequence(&'c SequenceDef),
+    System(String, Arc<SystemTable>),
+}
+
+impl Relation<'_> {
+    fn id(&self) -> Option<ObjectId> {
+        match self {
+            Self::Table(def) => Some(def.id),
+            Self::View(def) => Some(def.id),
+            Self::Sequence(def) => Some(def.id),
+            Self::System(..) => None,
+        }
+    }
+}
+
+/// A table in a query.
+pub(super) struct Opened {
+    pub rel: Rel,
+    pub item: Item,
+    /// A column for each of the table's, hidden ones included.
+    pub columns: Vec<Col>,
+    pub key: Col,
+}
+
+impl<'a> Binder<'a> {
+    /// Records that the current reader needs a privilege. An empty list of columns means any one.
+    pub(super) fn require(
+        &mut self,
+        relation: ObjectId,
+        rights: Rights,
+        columns: Option<Vec<ColumnId>>,
+    ) -> usize {
+        let need = Need { relation, rights, columns, role_of: self.reader.role_of };
+        self.accesses.push(Access { need, is_needed: true, through: None });
+        self.accesses.len() - 1
+    }
+
+    /// Locking a row needs the privilege to update its table, and the views that lead to it.
+    pub(super) fn lock_access(&mut self, access: usize) {
+        let Access { need, through, .. } = &self.accesses[access];
+        let (need, through) =
+            (Need { rights: Rights::UPDATE, columns: Some(Vec::new()), ..need.clone() }, *through);
+        self.accesses.push(Access { need, is_needed: true, through: None });
+        through.into_iter().for_each(|view| self.lock_access(view));
+    }
+
+    pub(super) fn needs(&self) -> Vec<Need> {
+        let mut seen = std::collections::HashSet::new();
+        let needed =
+            self.accesses.iter().filter(|access| access.is_needed).map(|access| &access.need);
+        needed.filter(|need| seen.insert(*need)).cloned().collect()
+    }
+
+    pub(super) fn check_database(&self, database: &str, name: &[String]) -> SqlResult<()> {
+        if database == self.context.database {
+            return Ok(());
+        }
+        let message =
+            format!("cross-database references are not implemented: \"{}\"", name.join("."));
+        error(SqlState::FEATURE_NOT_SUPPORTED, message)
+    }
+
+    /// The schemas in which a name is looked up, and its last part.
+    fn schemas_for<'n>(&'n self, name: &'n [String]) -> SqlResult<(Vec<&'n str>, &'n str)> {
+        let path = self.reader.path.iter().map(String::as_str);
+        Ok(match name {
+            // All system tables begin so, and making one to find that out is costly.
+            [table] if table.starts_with("pg_") => {
+                (["pg_catalog"].into_iter().chain(path).collect(), table)
+            }
+            [table] => (path.collect(), table),
+            [schema, table] if schema == TEMPORARY => {
+                (path.filter(|own| is_temporary(own)).collect(), table)
+            }
+            [schema, table] => (vec![schema], table),
+            [database, rest @ ..] if rest.len() == 2 => {
+                self.check_database(database, name).and_then(|()| self.schemas_for(rest))?
+            }
+            _ => {
+                return Err(SqlError::syntax(format!(
+                    "improper qualified name (too many dotted names): {}",
+                    name.join(".")
+                )));
+            }
+        })
+    }
+
+    pub(super) fn find_relation(&self, name: &[String]) -> SqlResult<Relation<'a>> {
+        let (catalog, (schemas, table)) = (&**self.context.catalog, self.schemas_for(name)?);
+        for schema in schemas {
+            let full = in_schema(schema, table);
+            let found = catalog
+                .table(&full)
+                .map(Relation::Table)
+                .or_else(|| catalog.view(&full).map(Relation::View));
+            if let Some(found) = found.or_else(|| catalog.sequence(&full).map(Relation::Sequence)) {
+                return Ok(found);
+            }
+            if let Some(found) = self.context.system.table(schema, table, &self.context)? {
+                return Ok(Relation::System(schema.to_owned(), found));
+            }
+            if catalog.index(&full).is_some() {
+                return error(SqlState::WRONG_OBJECT_TYPE, format!("\"{table}\" is an index"));
+            }
+        }
+        error(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.join(".")))
+    }
+
+    fn relation_by_id(&self, id: ObjectId) -> Option<Relation<'a>> {
+        let catalog = &**self.context.catalog;
+        let found = catalog
+            .table_by_id(id)
+            .map(Relation::Table)
+            .or_else(|| catalog.view_by_id(id).map(Relation::View));
+        found.or_else(|| catalog.sequences().find(|own| own.id == id).map(Relation::Sequence))
+    }
+
+    /// The oid of a relation of any kind. Knowing it needs no privilege.
+    pub(super) fn relation_oid(&self, name: &[String]) -> SqlResult<Option<u32>> {
+        let (catalog, (schemas, table)) = (&**self.context.catalog, self.schemas_for(name)?);
+        if let [.., schema, _] = name
+            && schema != TEMPORARY
+            && !catalog.has_schema(schema)
+        {
+            return error(
+                SqlState::INVALID_SCHEMA_NAME,
+                format!("schema \"{schema}\" does not exist"),
+            );
+        }
+        Ok(schemas.into_iter().find_map(|schema| {
+            let full = in_schema(schema, table);
+            let id = catalog
+                .table(&full)
+                .map(|own| own.id)
+                .or_else(|| catalog.view(&full).map(|own| own.id));
+            let oid = id.or_else(|| catalog.sequence(&full).map(|own| own.id)).map(ObjectId::oid);
+            let oid =
+                oid.or_else(|| catalog.index(&full).map(|(table, index)| table.index_oid(index)));
+            oid.or_else(|| self.context.system.oid(table).filter(|_| schema == "pg_catalog"))
+        }))
+    }
+
+    /// A relation that `FROM` names.
+    pub(super) fn relation(
+        &mut self,
+        written: &ast::ObjectName,
+        alias: Option<&ast::TableAlias>,
+    ) -> SqlResult<(Rel, Item)> {
+        let (name, at) = (name_parts(written), offset_of(written));
+        if let [name] = name.as_slice()
+            && let Some(found) = self.read_named(name)?
+        {
+            return Ok(found);
+        }
+        let referred = self
+            .reader
+            .references
+            .iter()
+            .find(|own| Some(own.at) == at)
+            .and_then(|own| self.relation_by_id(own.id));
+        let relation = referred.map_or_else(|| self.find_relation(&name), Ok)?;
+        self.note(at, relation.id(), Form::Relation(alias.map(|own| byte_at(own.name.span.start))));
+        match relation {
+            Relation::Table(def) => {
+                self.open_table(def, None, Rights::SELECT).map(|own| (own.rel, own.item))
+            }
+            Relation::View(view) => self.open_view(view),
+            Relation::Sequence(def) => self.open_sequence(def),
+            Relation::System(schema, table) => self.open_system(schema, table),
+        }
+    }
+
+    /// Records a dependency, and returns the size of the relation as the reader knows it.
+    fn note_read(&mut self, id: ObjectId, size: u32) -> u32 {
+        let size =
+            self.reader.known.iter().find(|(own, _)| *own == id).map_or(size, |(_, known)| *known);
+        if self.reader.depth == 0 && self.reads.iter().all(|(own, _)| *own != id) {
+            self.reads.push((id, size));
+        }
+        size
+    }
+
+    /// Opens a table for the current reader, who needs `rights` on it. This is the only way to a
+    /// table's rows. Reading a column needs `SELECT` on it in any case.
+    pub(super) fn open_table(
+        &mut self,
+        def: &Arc<TableDef>,
+        alias: Option<&str>,
+        rights: Rights,
+    ) -> SqlResult<Opened> {
+        let def = TableDef::readable(def);
+        let (schema, local) = full_name::parts(&def.name);
+        let name = alias.unwrap_or(local);
+        let access = self.require(def.id, Rights::SELECT, Some(Vec::new()));
+        self.accesses[access].is_needed = rights == Rights::SELECT;
+        let columns = self.row_columns(&def, name);
+        let (key, oid) =
+            (self.new_column("key", PgType::Bytea), self.new_column("tableoid", PgType::Oid));
+        let rel = match def.partitioning {
+            Some(_) => self.partitions(&def, &columns, [key, oid])?,
+            None => self.scan(&def, &columns, [key, oid])?,
+        };
+        let size = self.note_read(def.id, def.size_for_reads());
+        let next = def.first_unknown_column(size);
+        let mut item = self.table_item(&def, &columns, Some(access), next);
+        (item.name, item.schema) =
+            (Some(name.to_owned()), alias.is_none().then(|| schema.to_owned()));
+        item.system.push(Attribute::new("tableoid", self.column(oid)));
+        item.stored =
+            Stored { rows: vec![StoredRow { table: def.id, key, access }], obstacle: None };
+        Ok(Opened { rel, item, columns, key })
+    }
+
+    /// The access through which a write reads its own table, which no column has needed yet.
+    pub(super) fn unread_access(&mut self, table: ObjectId) -> usize {
+        let access = self.require(table, Rights::SELECT, Some(Vec::new()));
+        self.accesses[access].is_needed = false;
+        access
+    }
+
+    /// New columns for a row of a table.
+    pub(super) fn row_columns(&mut self, def: &TableDef, name: &str) -> Vec<Col> {
+        let column = |own: &ColumnDef| {
+            let col = self.new_column(&format!("{name}.{}", own.name), own.ty);
+            let facts = &mut self.facts[col.index()];
+            (facts.declared, facts.origin) = (own.ty, (def.id.oid(), def.column_number(own)));
+            col
+        };
+        def.columns.iter().map(column).collect()
+    }
+
+    /// An item for the columns of a table whose ids are below `next`.
+    pub(super) fn table_item(
+        &self,
+        def: &TableDef,
+        columns: &[Col],
+        access: Option<usize>,
+        next: u32,
+    ) -> Item {
+        let visible =
+            def.columns.iter().zip(columns).filter(|(own, _)| !own.hidden && own.id.0 < next);
+        let attribute = |(own, col): (&ColumnDef, &Col)| Attribute {
+            name: own.name.clone(),
+            expr: self.column(*col),
+            guard: access.map(|access| (access, own.id)),
+        };
+        let key =
+            def.indexes.iter().find(|index| def.is_primary_key(index) && index.deferred.is_none());
+        let key = key
+            .iter()
+            .flat_map(|index| &index.columns)
+            .filter_map(|part| def.position(part.column));
+        Item {
+            row_type: self.context.catalog.row_type(&def.name),
+            primary_key: key.map(|place| columns[place]).collect(),
+            ..Item::new(
+                Some(full_name::local(&def.name).to_owned()),
+                visible.map(attribute).collect(),
+            )
+        }
+    }
+
+    fn scan(
+        &mut self,
+        def: &Arc<TableDef>,
+        columns: &[Col],
+        [key, oid]: [Col; 2],
+    ) -> SqlResult<Rel> {
+        if def.materialized.as_ref().is_some_and(|own| !own.populated) && !self.purpose.fills {
+            let message = format!("materialized view \"{}\" has not been populated", def.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
+        }
+        let mut def = Arc::clone(def);
+        if self.purpose.past {
+            // Other indexes may be younger than what is read.
+            Arc::make_mut(&mut def).indexes.retain(|index| index.id == IndexId::PRIMARY);
+        }
+        let parts =
+            def.computed.iter().map(|part| part.id).zip(self.index_parts(&def, columns)?).collect();
+        let own = Expr::constant(Datum::Int(def.id.oid().into()), PgType::Oid);
+        let table = Table {
+            def,
+            columns: columns.iter().copied().enumerate().collect(),
+            key: Some(key),
+            parts,
+        };
+        Ok(Rel::leaf(Op::Table(Box::new(table))).compute(vec![(oid, own)]))
+    }
+
+    /// The tables that hold the rows of a table.
+    pub(super) fn leaves(&self, def: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
+        let mut all = self.context.catalog.with_partitions(def);
+        all.retain(|own| own.partitioning.is_none());
+        all
+    }
+
+    /// The rows of all partitions. The privileges on the table suffice for them.
+    fn partitions(
+        &mut self,
+        def: &Arc<TableDef>,
+        columns: &[Col],
+        extra: [Col; 2],
+    ) -> SqlResult<Rel> {
+        let (mut inputs, mut lists) = (Vec::new(), Vec::new());
+        for leaf in self.leaves(def).iter().map(TableDef::readable) {
+            let own = self.row_columns(&leaf, full_name::local(&leaf.name));
+            let own_extra =
+                [self.new_column("key", PgType::Bytea), self.new_column("tableoid", PgType::Oid)];
+            let value = |column: &ColumnDef| {
+                let place = leaf.columns.iter().position(|other| other.name == column.name);
+                place.map_or(Expr::null(column.ty), |place| self.column(own[place]))
+            };
+            lists.push(
+                def.columns
+                    .iter()
+                    .map(value)
+                    .chain(own_extra.map(|col| self.column(col)))
+                    .collect(),
+            );
+            inputs.push(self.scan(&leaf, &own, own_extra)?);
+        }
+        Ok(Rel {
+            op: Op::SetOperation(SetOperator::Append, [columns, &extra].concat(), lists),
+            inputs,
+        })
+    }
+
+    /// Runs `bind` for the text of a definition, which sees nothing of the statement.
+    pub(super) fn as_stored<T>(
+        &mut self,
+        view: Option<&ViewDef>,
+        bind: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        if self.reader.depth >= VIEWS_DEEP_MAX {
+            return error(SqlState::STATEMENT_TOO_COMPLEX, "views are nested too deeply");
+        }
+        let reader = Reader {
+            role_of: view.filter(|own| !own.security_invoker).map(|own| own.id),
+            path: public_alone(),
+            is_stored: true,
+            known: view.map(|own| own.reads.clone()).unwrap_or_default(),
+            references: view.map(|own| own.references.clone()).unwrap_or_default(),
+            first_level: self.levels.len(),
+            first_named: self.named.len(),
+            depth: self.reader.depth + 1,
+        };
+        let outer = std::mem::replace(&mut self.reader, reader);
+        let bound = bind(self);
+        self.reader = outer;
+        bound
+    }
+
+    fn open_view(&mut self, view: &ViewDef) -> SqlResult<(Rel, Item)> {
+        let access = self.require(view.id, Rights::SELECT, Some(Vec::new()));
+        let count = self.note_read(view.id, view.columns.len() as u32) as usize;
+        let query = quorate_syntax::tree::query(&view.sql)?;
+        let (rel, mut item) =
+            self.as_stored(Some(view), |binder| binder.typed_query(&query))?.into_item();
+        for inner in &mut self.accesses[access + 1..] {
+            inner.through.get_or_insert(access);
+        }
+        // The view's own columns, so that a client sees them as the view's.
+        let (schema, name) = full_name::parts(&view.name);
+        let (inner, mut values) = (std::mem::take(&mut item.columns), Vec::new());
+        for (number, (def, own)) in (1..).zip(view.columns.iter().zip(inner).take(count)) {
+            let value = match def.ty.without_modifier() == own.expr.ty.without_modifier() {
+                true => own.expr,
+                false => self.convert(own.expr, def.ty, false)?,
+            };
+            let col = self.column_for(&format!("{name}.{}", def.name), &value);
+            self.facts[col.index()].origin = (view.id.oid(), number);
+            item.columns.push(Attribute {
+                name: def.name.clone(),
+                expr: self.column(col),
+                guard: Some((access, def.id)),
+            });
+            values.push((col, value));
+        }
+        (item.name, item.schema) = (Some(name.to_owned()), Some(schema.to_owned()));
+        Ok((rel.compute(values), item))
+    }
+
+    fn open_sequence(&mut self, def: &SequenceDef) -> SqlResult<(Rel, Item)> {
+        self.require(def.id, Rights::SELECT, None);
+        self.note_read(def.id, 3);
+        let oid = Expr::constant(Datum::Int(def.id.oid().into()), PgType::Oid);
+        let mut place =
+            |is_called| self.call(SEQUENCE_PLACE, vec![oid.clone(), Expr::boolean(is_called)]);
+        let (last, called) = (place(false)?, place(true)?);
+        let row = vec![
+            last,
+            Expr::constant(Datum::Int(0), PgType::Int8),
+            self.compare(CompareOp::Eq, called, Expr::int(1))?,
+        ];
+        let names = ["last_value", "log_cnt", "is_called"];
+        let columns: Vec<Col> =
+            names.iter().zip(&row).map(|(name, value)| self.column_for(name, value)).collect();
+        let attributes = names
+            .iter()
+            .zip(&columns)
+            .map(|(name, col)| Attribute::new(*name, self.column(*col)))
+            .collect();
+        let item = Item::new(Some(full_name::local(&def.name).to_owned()), attributes);
+        Ok((Rel::leaf(Op::Values(columns, vec![row])), item))
+    }
+
+    /// Every role may read the system tables.
+    fn open_system(&mut self, schema: String, table: Arc<SystemTable>) -> SqlResult<(Rel, Item)> {
+        let mut item =
+            Item { schema: Some(schema), ..Item::new(Some(table.name.clone()), Vec::new()) };
+        let (mut columns, oid) = (Vec::new(), self.context.system.oid(&table.name).unwrap_or(0));
+        for (place, (name, ty)) in table.columns.iter().enumerate() {
+            let col = self.new_column(&format!("{}.{name}", table.name), *ty);
+            item.columns.push(Attribute::new(name, self.column(col)));
+            item.primary_key.extend((name == "oid").then_some(col));
+            columns.push((place, col));
+        }
+        let col = self.new_column("tableoid", PgType::Oid);
+        item.system.push(Attribute::new("tableoid", self.column(col)));
+        let mut rel = Rel::leaf(Op::System(table, columns));
+        if let Some(guard) = item.columns.pop_if(|own| own.name == SystemTable::GUARD) {
+            let column = item
+                .columns
+                .iter()
+                .find(|own| own.name == "column_name")
+                .map_or(Expr::text(""), |own| own.expr.clone());
+            rel = rel.filter(vec![self.call(IS_ACCESSIBLE, vec![guard.expr, column])?]);
+        }
+        Ok((rel.compute(vec![(col, Expr::constant(Datum::Int(oid.into()), PgType::Oid))]), item))
+    }
+}

@@ -1,0 +1,200 @@
+//! The names that are visible at a place in a query.
+
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, RowType};
+
+use super::items::{Attribute, Item, Level, Place, ambiguous};
+use super::{Binder, error};
+use crate::tree::{Expr, Kind};
+
+impl Binder<'_> {
+    /// Runs `bind` in a new query level.
+    pub(super) fn in_level<T>(
+        &mut self,
+        place: Place,
+        bind: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        self.levels.push(Level {
+            items: Vec::new(),
+            is_sealed: false,
+            place,
+            aggregates: Vec::new(),
+            groupings: Vec::new(),
+            windows: Vec::new(),
+            sets: Vec::new(),
+            named_windows: Vec::new(),
+        });
+        let bound = bind(self);
+        self.levels.pop();
+        bound
+    }
+
+    /// Runs `bind` for another clause of the current query.
+    pub(super) fn in_place<T>(
+        &mut self,
+        place: Place,
+        bind: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let before = std::mem::replace(&mut self.level().place, place);
+        let bound = bind(self);
+        self.level().place = before;
+        bound
+    }
+
+    pub(super) fn level(&mut self) -> &mut Level {
+        self.levels.last_mut().expect("expressions are bound within a level")
+    }
+
+    /// Records that the columns of an item are those of the current query's rows.
+    pub(super) fn adopt(&mut self, item: Item) -> Item {
+        let level = self.levels.len() - 1;
+        for column in item.columns.iter().filter_map(|own| own.expr.as_column()) {
+            self.facts[column.index()].level = level;
+        }
+        item
+    }
+
+    /// The value of a column. This is the only way to a stored column, and records the privilege.
+    pub(super) fn read(&mut self, attribute: &Attribute) -> Expr {
+        if let Some((access, column)) = attribute.guard {
+            self.accesses[access].read(column);
+        }
+        attribute.expr.clone()
+    }
+
+    fn open_levels(&self) -> impl Iterator<Item = &Level> {
+        self.levels[self.reader.first_level..].iter().rev().filter(|level| !level.is_sealed)
+    }
+
+    /// The column of an unqualified name, in the innermost query that has one.
+    pub(super) fn find_column(&self, name: &str) -> SqlResult<Option<Attribute>> {
+        self.open_levels().find_map(|level| Self::column_in(level, name).transpose()).transpose()
+    }
+
+    pub(super) fn column_in(level: &Level, name: &str) -> SqlResult<Option<Attribute>> {
+        let mut found = None;
+        for item in level.items.iter().filter(|item| !item.is_joined) {
+            if let Some(own) = item.find(name)?
+                && found.replace(own).is_some()
+            {
+                return ambiguous(name);
+            }
+        }
+        Ok(found.cloned())
+    }
+
+    /// The item of a name with up to three parts.
+    pub(super) fn find_item(&self, name: &[String]) -> SqlResult<Option<&Item>> {
+        let (schema, table) = match name {
+            [table] => (None, table),
+            [schema, table] => (Some(schema), table),
+            [database, schema, table] => {
+                (self.check_database(database, name).map(|()| Some(schema))?, table)
+            }
+            _ => return Err(SqlError::syntax("improper qualified name (too many dotted names)")),
+        };
+        let is_it = |item: &&Item| {
+            item.name.as_ref() == Some(table)
+                && schema.is_none_or(|own| item.schema.as_ref() == Some(own))
+        };
+        for level in self.open_levels() {
+            let mut found = level.items.iter().filter(is_it);
+            match (found.next(), found.next()) {
+                (None, _) => {}
+                (one, None) => return Ok(one),
+                _ => {
+                    return error(
+                        SqlState::AMBIGUOUS_ALIAS,
+                        format!("table reference \"{table}\" is ambiguous"),
+                    );
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn item(&self, name: &[String]) -> SqlResult<&Item> {
+        self.find_item(name)?.ok_or_else(|| {
+            let table = name.last().map_or("", String::as_str);
+            let mut items = self.levels.iter().flat_map(|level| &level.items);
+            let message = match items.any(|item| {
+                [&item.name, &item.hidden_name].iter().any(|own| own.as_deref() == Some(table))
+            }) {
+                true => format!("invalid reference to FROM-clause entry for table \"{table}\""),
+                false => format!("missing FROM-clause entry for table \"{table}\""),
+            };
+            SqlError::new(SqlState::UNDEFINED_TABLE, message)
+        })
+    }
+
+    /// The value of a name: a column, or the whole row of an item.
+    pub(super) fn named_value(&mut self, name: &[String]) -> SqlResult<Expr> {
+        let Some((last, qualifier)) = name.split_last() else {
+            return Err(SqlError::internal("a name without parts"));
+        };
+        let found = match qualifier {
+            [] => self.find_column(last)?,
+            _ => self.item(qualifier)?.find(last)?.cloned(),
+        };
+        if let Some(column) = found {
+            return Ok(self.read(&column));
+        }
+        if ["ctid", "xmin", "xmax", "cmin", "cmax"].contains(&last.as_str())
+            && self.open_levels().any(|level| !level.items.is_empty())
+        {
+            return Err(SqlError::unsupported(format_args!("the system column {last}")));
+        }
+        if !qualifier.is_empty() {
+            let table = &qualifier[qualifier.len() - 1];
+            return error(
+                SqlState::UNDEFINED_COLUMN,
+                format!("column {table}.{last} does not exist"),
+            );
+        }
+        match self.find_item(name)?.cloned() {
+            Some(item) => self.whole_row(&item),
+            None if self.level().place.name == super::stored::DEFAULT => error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use column reference in DEFAULT expression",
+            ),
+            None => error(SqlState::UNDEFINED_COLUMN, format!("column \"{last}\" does not exist")),
+        }
+    }
+
+    pub(super) fn whole_row(&mut self, item: &Item) -> SqlResult<Expr> {
+        if let Some(value) = &item.value {
+            return Ok(value.clone());
+        }
+        let fields = item.columns.iter().map(|own| (own.name.clone(), self.read(own))).collect();
+        let is_named = |ty: &RowType| {
+            ty.def().fields.iter().map(|own| &own.0).eq(item.columns.iter().map(|own| &own.name))
+        };
+        let row = match item.row_type.filter(is_named) {
+            Some(ty) => self.row_of_type(fields, ty, false)?,
+            None => self.row(fields)?,
+        };
+        let Some(presence) = item.presence else { return Ok(row) };
+        let (ty, is_missing) = (row.ty, self.column(presence).is_null());
+        Ok(Expr::new(Kind::Case, ty, vec![is_missing, Expr::null(ty), row]))
+    }
+
+    /// A composite value of an anonymous type.
+    pub(super) fn row(&mut self, fields: Vec<(String, Expr)>) -> SqlResult<Expr> {
+        let ty = |own: &Expr| {
+            if own.ty == PgType::Unknown { PgType::Text } else { own.ty.without_modifier() }
+        };
+        let types = fields.iter().map(|(name, value)| (name.clone(), ty(value))).collect();
+        self.row_of_type(fields, RowType::anonymous(types), false)
+    }
+
+    pub(super) fn row_of_type(
+        &mut self,
+        fields: Vec<(String, Expr)>,
+        ty: RowType,
+        is_explicit: bool,
+    ) -> SqlResult<Expr> {
+        let field = |((_, value), ty)| self.convert(value, ty, is_explicit);
+        let args = fields.into_iter().zip(ty.types()).map(field).collect::<SqlResult<_>>()?;
+        Ok(Expr::new(Kind::Row, ty.ty(), args))
+    }
+}

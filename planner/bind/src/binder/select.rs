@@ -1,0 +1,451 @@
+//! One `SELECT`, and the clauses that may follow any query.
+
+use quorate_catalog::kv::{LockWait, RowLock};
+use quorate_syntax::locking::Clause;
+use quorate_syntax::names::{column_name, folded};
+use quorate_syntax::spelling::WITH_TIES;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::order::Direction;
+use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind};
+
+use super::aggregates::{check_key, direction};
+use super::expr::{name_parts, unnested};
+use super::grouping::{Grouping, values_of};
+use super::items::{Place, Stored};
+use super::query::{Bound, Output, Tail};
+use super::{Binder, error};
+use crate::tree::{Col, Cols, Expr, JoinKind, Op, Rel, SetCall, SortKey, Window, WindowCall};
+
+/// Columns that a result may have (PostgreSQL's limit).
+const OUTPUTS_MAX: usize = 1664;
+
+/// A select list, with the syntax of the items that are single expressions.
+#[derive(Default)]
+pub(super) struct Listed<'q> {
+    pub outputs: Vec<Output>,
+    written: Vec<Option<&'q ast::Expr>>,
+}
+
+impl Listed<'_> {
+    pub fn of(outputs: Vec<Output>) -> Self {
+        Self { written: vec![None; outputs.len()], outputs }
+    }
+}
+
+/// What is done to the rows of a query once its values can be computed.
+#[derive(Default)]
+pub(super) struct Finish {
+    order: Vec<SortKey>,
+    /// The keys of `DISTINCT`, and whether they are those of `DISTINCT ON`.
+    distinct: Option<(Vec<Expr>, bool)>,
+}
+
+impl Binder<'_> {
+    pub(super) fn select_list<'q>(&mut self, items: &'q [SelectItem]) -> SqlResult<Listed<'q>> {
+        let mut list = Listed::default();
+        for item in items {
+            let (outputs, written) = match item {
+                SelectItem::UnnamedExpr(ast::Expr::Identifier(name))
+                    if name.value == quorate_syntax::spelling::NO_COLUMNS =>
+                {
+                    continue;
+                }
+                SelectItem::UnnamedExpr(expr) => (self.expanded(expr)?, Some(expr)),
+                SelectItem::ExprWithAlias { expr, alias } => match self.expanded(expr)? {
+                    mut one if one.len() == 1 && column_name(expr) != "*" => {
+                        one[0].name = folded(alias);
+                        (one, Some(expr))
+                    }
+                    several => (several, None),
+                },
+                SelectItem::QualifiedWildcard(
+                    SelectItemQualifiedWildcardKind::ObjectName(name),
+                    _,
+                ) => (self.star(&name_parts(name))?, None),
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), _) => {
+                    (self.expr(row).and_then(|row| self.all_fields(row))?, None)
+                }
+                SelectItem::Wildcard(_) => (self.all_columns()?, None),
+                SelectItem::ExprWithAliases { .. } => {
+                    return Err(SqlError::syntax("syntax error at or near \"(\""));
+                }
+            };
+            list.written.extend(outputs.iter().map(|_| written.filter(|_| outputs.len() == 1)));
+            list.outputs.extend(outputs);
+        }
+        if list.outputs.len() > OUTPUTS_MAX {
+            return error(
+                SqlState::TOO_MANY_COLUMNS,
+                format!("target lists can have at most {OUTPUTS_MAX} entries"),
+            );
+        }
+        Ok(list)
+    }
+
+    fn all_columns(&mut self) -> SqlResult<Vec<Output>> {
+        let items = &self.level().items;
+        if items.is_empty() {
+            return Err(SqlError::syntax("SELECT * with no tables specified is not valid"));
+        }
+        let columns: Vec<_> = items
+            .iter()
+            .filter(|item| !item.is_joined)
+            .flat_map(|item| item.columns.clone())
+            .collect();
+        Ok(columns
+            .iter()
+            .map(|own| Output { name: own.name.clone(), expr: self.read(own) })
+            .collect())
+    }
+
+    /// An item of `ORDER BY`, `GROUP BY` or `DISTINCT ON`: an output's name or number, or else an
+    /// expression.
+    pub(super) fn listed_or_new(
+        &mut self,
+        expr: &ast::Expr,
+        list: &mut Listed<'_>,
+        clause: &str,
+    ) -> SqlResult<Expr> {
+        let place = match (unnested(expr), super::literals::signed_number(expr)) {
+            (ast::Expr::Identifier(name), _) => {
+                let name = folded(name);
+                let mut named = list.outputs.iter().enumerate().filter(|(_, own)| own.name == name);
+                let first = named.next();
+                if named.any(|(_, own)| first.is_some_and(|(_, first)| first.expr != own.expr)) {
+                    return error(
+                        SqlState::AMBIGUOUS_COLUMN,
+                        format!("{clause} \"{name}\" is ambiguous"),
+                    );
+                }
+                first.map(|(place, _)| place)
+            }
+            (_, Some(digits)) if let Ok(number) = digits.parse::<i32>() => {
+                let place =
+                    usize::try_from(number - 1).ok().filter(|place| *place < list.outputs.len());
+                let message = || format!("{clause} position {number} is not in select list");
+                Some(
+                    place.ok_or_else(|| {
+                        SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message())
+                    })?,
+                )
+            }
+            (ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(_), .. }), _) => {
+                None
+            }
+            (ast::Expr::Value(_), _) | (_, Some(_)) => {
+                return Err(SqlError::syntax(format!("non-integer constant in {clause}")));
+            }
+            // Bound twice, a subquery would have other columns and so not be equal to itself.
+            (own, _) => list
+                .written
+                .iter()
+                .position(|written| written.is_some_and(|other| unnested(other) == own)),
+        };
+        let Some(place) = place else { return self.expr(expr) };
+        let output = &mut list.outputs[place].expr;
+        *output = self.known(std::mem::take(output))?;
+        Ok(output.clone())
+    }
+
+    #[recursive::recursive]
+    pub(super) fn select(&mut self, select: &ast::Select, tail: &Tail<'_>) -> SqlResult<Bound> {
+        if select.into.is_some() {
+            return Err(SqlError::unsupported("SELECT INTO in this place"));
+        }
+        let mut rel = self.from(&select.from)?;
+        if let Some(condition) = &select.selection {
+            let condition = self
+                .in_place(Place::plain("WHERE"), |binder| binder.condition(condition, "WHERE"))?;
+            rel = rel.filter(condition.conjuncts());
+        }
+        let first_cte = self.ctes.len();
+        self.level().place = Place::SELECT;
+        self.define_windows(&select.named_window)?;
+        let mut list = self.select_list(&select.projection)?;
+        let having = select.having.as_ref();
+        let having = having
+            .map(|own| self.in_place(Place::HAVING, |binder| binder.condition(own, "HAVING")));
+        let mut having = having.transpose()?;
+        let mut finish = self.order_and_distinct(tail, select.distinct.as_ref(), &mut list)?;
+        let grouping = self.group_by(&select.group_by, &mut list)?;
+        let level = self.level();
+        let is_grouped = grouping.is_some()
+            || having.is_some()
+            || !level.aggregates.is_empty()
+            || !level.groupings.is_empty();
+        let (mut sets, mut windows) =
+            (std::mem::take(&mut level.sets), std::mem::take(&mut level.windows));
+        let obstacle = [
+            (finish.distinct.is_some(), "DISTINCT clause"),
+            (grouping.is_some(), "GROUP BY clause"),
+            (having.is_some(), "HAVING clause"),
+            (is_grouped, "aggregate functions"),
+            (!windows.is_empty(), "window functions"),
+            (!sets.is_empty(), "set-returning functions in the target list"),
+        ];
+        let obstacle = obstacle.into_iter().find_map(|(has, what)| has.then_some(what));
+        if is_grouped {
+            let grouping =
+                grouping.unwrap_or(Grouping { keys: Vec::new(), sets: vec![Vec::new()] });
+            rel = with_sets(
+                rel,
+                take_sets(&mut sets, grouping.keys.iter().flat_map(Expr::columns).collect()),
+            );
+            let mut ops: Vec<Op> = windows
+                .iter()
+                .map(|(col, window, call)| Op::Window(window.clone(), vec![(*col, call.clone())]))
+                .collect();
+            let mut above: Vec<&mut Expr> =
+                values_of(&mut list.outputs).chain(&mut having).collect();
+            above.extend(finish.order.iter_mut().map(|key| &mut key.expr));
+            above.extend(finish.distinct.iter_mut().flat_map(|(keys, _)| keys));
+            above.extend(sets.iter_mut().flat_map(|call| &mut call.args));
+            above.extend(ops.iter_mut().flat_map(Op::exprs_mut));
+            rel = self.aggregated(rel, grouping, above, first_cte)?;
+            rel = rel.filter(having.map(Expr::conjuncts).unwrap_or_default());
+            for (own, op) in windows.iter_mut().zip(ops) {
+                if let Op::Window(window, mut calls) = op {
+                    (own.1, own.2) = (window, calls.remove(0).1);
+                }
+            }
+        }
+        self.level().sets = sets;
+        self.finished(with_windows(rel, windows), list, finish, (tail, obstacle))
+    }
+
+    pub(super) fn order_and_distinct(
+        &mut self,
+        tail: &Tail<'_>,
+        distinct: Option<&ast::Distinct>,
+        list: &mut Listed<'_>,
+    ) -> SqlResult<Finish> {
+        let (mut order, mut sorted) = (Vec::new(), Vec::new());
+        for item in tail.order {
+            let expr = self.listed_or_new(&item.expr, list, "ORDER BY")?;
+            order.push(self.sort_key(expr.clone(), direction(&item.options))?);
+            sorted.push(self.known(expr)?);
+        }
+        let invalid = |message| error(SqlState::INVALID_COLUMN_REFERENCE, message);
+        let distinct = match distinct {
+            None | Some(ast::Distinct::All) => None,
+            Some(ast::Distinct::Distinct) => {
+                for output in values_of(&mut list.outputs) {
+                    *output = self.known(std::mem::take(output))?;
+                }
+                if !sorted.iter().all(|key| list.outputs.iter().any(|own| own.expr == *key)) {
+                    return invalid(
+                        "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
+                    );
+                }
+                Some((list.outputs.iter().map(|own| own.expr.clone()).collect(), false))
+            }
+            Some(ast::Distinct::On(items)) => {
+                let key = |own| {
+                    self.listed_or_new(own, list, "DISTINCT ON").and_then(|own| self.known(own))
+                };
+                let keys: Vec<Expr> = items.iter().map(key).collect::<SqlResult<_>>()?;
+                let leading = sorted.iter().take_while(|own| keys.contains(own)).count();
+                for key in keys.iter().filter(|key| !sorted[..leading].contains(key)) {
+                    if leading < sorted.len() {
+                        return invalid(
+                            "SELECT DISTINCT ON expressions must match initial ORDER BY \
+                                expressions",
+                        );
+                    }
+                    order.push(self.sort_key(key.clone(), Direction::default())?);
+                }
+                Some((keys, true))
+            }
+        };
+        distinct
+            .iter()
+            .flat_map(|(keys, _)| keys)
+            .try_for_each(|key: &Expr| check_key(key.ty, "equality"))?;
+        Ok(Finish { order, distinct })
+    }
+
+    /// Computes the values of a query, then applies `DISTINCT`, the order, locks and limits.
+    /// `obstacle` is the construct that keeps its rows from being locked.
+    pub(super) fn finished(
+        &mut self,
+        mut rel: Rel,
+        Listed { mut outputs, .. }: Listed<'_>,
+        Finish { mut order, mut distinct }: Finish,
+        (tail, obstacle): (&Tail<'_>, Option<&'static str>),
+    ) -> SqlResult<Bound> {
+        let mut sets = std::mem::take(&mut self.level().sets);
+        let mut keys: Vec<&mut Expr> = order.iter_mut().map(|key| &mut key.expr).collect();
+        keys.extend(distinct.iter_mut().flat_map(|(keys, _)| keys));
+        // As in PostgreSQL, what is volatile, costly or a set is computed after the sort if it can
+        // be.
+        let set_columns: Cols = sets.iter().map(|call| call.column).collect();
+        let has_set =
+            |expr: &Expr| !set_columns.is_empty() && !expr.columns().is_disjoint(&set_columns);
+        if tail.order.is_empty() && !keys.is_empty() || keys.iter().any(|key| has_set(key)) {
+            rel = with_sets(rel, std::mem::take(&mut sets));
+        }
+        let (mut early, mut late) = (Vec::new(), Vec::new());
+        for Output { name, expr } in &mut outputs {
+            let is_late =
+                !sets.is_empty() && has_set(expr) || expr.is_volatile() || expr.has_subquery();
+            let is_key = keys.iter().any(|key| **key == *expr);
+            if expr.ty != PgType::Unknown {
+                self.materialize(
+                    name,
+                    expr,
+                    if is_late && !is_key { &mut late } else { &mut early },
+                    false,
+                );
+            }
+        }
+        for key in keys {
+            self.materialize("key", key, &mut early, true);
+        }
+        rel = rel.compute(early);
+        let ties = order.iter().map(|key| key.expr.clone()).collect();
+        if let Some((keys, _)) = distinct.take_if(|(_, is_on)| !*is_on) {
+            rel = rel.then(Op::Distinct(keys));
+        }
+        if !order.is_empty() {
+            rel = rel.then(Op::Sort(order));
+        }
+        if let Some((keys, _)) = distinct {
+            rel = rel.then(Op::Distinct(keys));
+        }
+        rel = self.locked(with_sets(rel, sets).compute(late), tail.locks, obstacle)?;
+        let mut stored = Stored { obstacle, ..Stored::default() };
+        for item in &self.level().items {
+            stored.rows.extend(&item.stored.rows);
+            stored.obstacle = stored.obstacle.or(item.stored.obstacle);
+        }
+        Ok(Bound { rel: self.limited(rel, tail, ties)?, outputs, stored })
+    }
+
+    /// Replaces an expression by a column of the current query that has its value. `may_share`
+    /// permits the column of an equal volatile expression.
+    fn materialize(
+        &mut self,
+        name: &str,
+        expr: &mut Expr,
+        values: &mut Vec<(Col, Expr)>,
+        may_share: bool,
+    ) {
+        if expr
+            .as_column()
+            .is_some_and(|col| self.facts[col.index()].level + 1 == self.levels.len())
+        {
+            return;
+        }
+        let known =
+            values.iter().find(|(_, own)| own == expr).filter(|_| may_share).map(|(col, _)| *col);
+        let col = known.unwrap_or_else(|| self.column_for(name, expr));
+        let value = std::mem::replace(expr, self.column(col));
+        values.extend(known.is_none().then_some((col, value)));
+    }
+
+    fn limited(&mut self, rel: Rel, tail: &Tail<'_>, ties: Vec<Expr>) -> SqlResult<Rel> {
+        let tied = tail.count.as_ref().and_then(|own| super::calls::argument_of(own, WITH_TIES));
+        if tied.is_some() && ties.is_empty() {
+            return Err(SqlError::syntax("WITH TIES cannot be specified without ORDER BY clause"));
+        }
+        let mut bind = |expr: Option<&ast::Expr>, clause: &'static str| {
+            let Some(expr) = expr else { return Ok(Expr::null(PgType::Int8)) };
+            let value = self.in_place(Place::plain(clause), |binder| binder.expr(expr))?;
+            self.refuse_own_columns(&value, clause)?;
+            self.argument(value, PgType::Int8, clause)
+        };
+        let (offset, count) = (
+            bind(tail.offset, "OFFSET")?,
+            bind(tied.as_deref().or(tail.count.as_deref()), "LIMIT")?,
+        );
+        Ok(match (&tail.count, tail.offset) {
+            (None, None) => rel,
+            _ => rel.then(Op::Limit {
+                count,
+                offset,
+                ties: if tied.is_some() { ties } else { Vec::new() },
+            }),
+        })
+    }
+
+    fn locked(
+        &mut self,
+        rel: Rel,
+        clauses: &[ast::LockClause],
+        obstacle: Option<&str>,
+    ) -> SqlResult<Rel> {
+        let mut locks: Vec<(Expr, RowLock)> = Vec::new();
+        for Clause { table, strength, wait } in clauses.iter().map(Clause::of) {
+            let word = strength.clause();
+            let items = self
+                .level()
+                .items
+                .iter()
+                .filter(|item| item.name.is_some() && (table.is_none() || item.name == table));
+            let items: Vec<Stored> = items.map(|item| item.stored.clone()).collect();
+            if let Some(what) = obstacle.or(items.iter().find_map(|own| own.obstacle)) {
+                let message = match what.starts_with("the ") {
+                    true => format!("{word} cannot be applied to {what}"),
+                    false => format!("{word} is not allowed with {what}"),
+                };
+                return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+            }
+            if let (Some(table), true) = (&table, items.is_empty()) {
+                let message =
+                    format!("relation \"{table}\" in {word} clause not found in FROM clause");
+                return error(SqlState::UNDEFINED_TABLE, message);
+            }
+            for row in items.iter().flat_map(|own| &own.rows) {
+                self.lock_access(row.access);
+                self.locks = self.locks.max(Some(strength));
+                let key = self.column(row.key);
+                match locks.iter_mut().find(|(own, _)| *own == key) {
+                    Some((_, own)) => {
+                        own.strength = own.strength.max(strength);
+                        own.wait = if [own.wait, wait].contains(&LockWait::NoWait) {
+                            LockWait::NoWait
+                        } else {
+                            own.wait.max(wait)
+                        };
+                    }
+                    None => locks.push((key, RowLock::of_query(strength, wait))),
+                }
+            }
+        }
+        Ok(if locks.is_empty() { rel } else { rel.then(Op::Lock(locks)) })
+    }
+}
+
+/// Takes the calls out of `sets` that some columns need.
+fn take_sets(sets: &mut Vec<SetCall>, mut needed: Cols) -> Vec<SetCall> {
+    for call in sets.iter().rev() {
+        if needed.contains(&call.column) {
+            needed.extend(call.args.iter().flat_map(Expr::columns));
+        }
+    }
+    sets.extract_if(.., |call| needed.contains(&call.column)).collect()
+}
+
+/// Joins each row with the results of set-returning functions. Calls of one depth run side by side.
+pub(super) fn with_sets(mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
+    while !sets.is_empty() {
+        let waiting: Cols = sets.iter().map(|call| call.column).collect();
+        let is_ready =
+            |call: &mut SetCall| call.args.iter().all(|arg| arg.columns().is_disjoint(&waiting));
+        let ready = sets.extract_if(.., is_ready).collect();
+        rel = rel.join(JoinKind::Inner, Rel::leaf(Op::Sets(ready, None)), Vec::new());
+    }
+    rel
+}
+
+fn with_windows(mut rel: Rel, mut windows: Vec<(Col, Window, WindowCall)>) -> Rel {
+    while let Some(window) = windows.last().map(|own| own.1.clone()) {
+        let calls = windows
+            .extract_if(.., |own| own.1 == window)
+            .map(|(col, _, call)| (col, call))
+            .collect();
+        rel = rel.then(Op::Window(window, calls));
+    }
+    rel
+}

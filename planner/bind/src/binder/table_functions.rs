@@ -1,0 +1,304 @@
+//! Functions in `FROM`.
+
+use quorate_functions::session::RELATION_OID;
+use quorate_syntax::names::folded;
+use quorate_syntax::spelling::{ROWS_FROM, UNNAMED_RECORD};
+use quorate_types::array::element_of;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, RowType};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, TableFactor};
+
+use super::aggregates::list_of;
+use super::calls::returns_set;
+use super::items::{Attribute, Item};
+use super::query::Output;
+use super::{Binder, error};
+use crate::tree::{CompareOp, Expr, Kind, Op, Rel, SetCall, SortKey};
+
+/// Functions whose rows are those of a system table.
+const TABLES: [(&str, &str); 2] =
+    [("pg_show_all_settings", "pg_settings"), ("pg_get_keywords", "pg_get_keywords")];
+
+/// A call with the values that it contributes to each row.
+type Called = (SetCall, Vec<Output>);
+
+/// The name of a function's only output, if it has one of its own.
+fn output_of(function: &str) -> Option<&'static str> {
+    match function {
+        "pg_partition_ancestors" => Some("relid"),
+        _ => function.contains("_elements").then_some("value"),
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn table_function(&mut self, factor: &TableFactor) -> SqlResult<(Rel, Item)> {
+        let arrays: Vec<FunctionArg>;
+        let (name, args, alias, is_numbered) = match factor {
+            TableFactor::Table {
+                name,
+                args: Some(ast::TableFunctionArgs { args, .. }),
+                alias,
+                with_ordinality,
+                ..
+            }
+            | TableFactor::Function { name, args, alias, with_ordinality, .. } => {
+                (self.function_name(name)?, args, alias, *with_ordinality)
+            }
+            TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
+                arrays = array_exprs
+                    .iter()
+                    .map(|own| FunctionArg::Unnamed(FunctionArgExpr::Expr(own.clone())))
+                    .collect();
+                (String::from("unnest"), &arrays, alias, *with_ordinality)
+            }
+            _ => return Err(SqlError::unsupported("this kind of FROM item")),
+        };
+        if let Some((rel, item)) = self.system_function(&name, args)? {
+            return Ok((
+                rel,
+                Item { name: Some(name), schema: None, ..item }.aliased(alias.as_ref())?,
+            ));
+        }
+        let mut defined = Vec::new();
+        for column in alias.iter().flat_map(|own| &own.columns) {
+            defined.extend(
+                column.data_type.as_ref().map(|ty| Ok((folded(&column.name), self.data_type(ty)?))),
+            );
+        }
+        let defined: Vec<(String, PgType)> = defined.into_iter().collect::<SqlResult<_>>()?;
+        let (calls, mut outputs): (Vec<SetCall>, Vec<Vec<Output>>) =
+            self.table_calls(&name, args, &defined)?.into_iter().unzip();
+        self.refuse_sets_since(0, "functions in FROM")?;
+        let own_name = outputs
+            .first()
+            .and_then(|own| own.first())
+            .filter(|_| name == ROWS_FROM)
+            .map_or(&name, |own| &own.name)
+            .clone();
+        let own_name = own_name.rsplit('.').next().unwrap_or_default().to_owned();
+        let alias = alias.as_ref().filter(|own| own.name.value != UNNAMED_RECORD);
+        let is_scalar = calls.len() == 1
+            && outputs[0].len() == 1
+            && outputs[0][0].expr.as_column() == Some(calls[0].column);
+        if let (true, Some(alias)) = (is_scalar && output_of(&name).is_none(), alias) {
+            outputs[0][0].name = folded(&alias.name);
+        }
+        let (mut values, mut columns) = (Vec::new(), Vec::new());
+        for Output { name, expr } in outputs.into_iter().flatten() {
+            let col = expr.as_column().unwrap_or_else(|| self.column_for(&name, &expr));
+            values.extend(expr.as_column().is_none().then_some((col, expr)));
+            columns.push(Attribute::new(name, self.column(col)));
+        }
+        let value =
+            columns.first().filter(|_| is_scalar && !is_numbered).map(|own| own.expr.clone());
+        let number = is_numbered.then(|| self.new_column("ordinality", PgType::Int8));
+        columns.extend(number.map(|col| Attribute::new("ordinality", self.column(col))));
+        let item = Item { value, ..Item::new(Some(own_name), columns) };
+        Ok((Rel::leaf(Op::Sets(calls, number)).compute(values), item.aliased(alias)?))
+    }
+
+    /// The calls that run side by side: those of `ROWS FROM`, or one for each array of `unnest`.
+    fn table_calls(
+        &mut self,
+        name: &str,
+        args: &[FunctionArg],
+        defined: &[(String, PgType)],
+    ) -> SqlResult<Vec<Called>> {
+        let mut calls = Vec::new();
+        if name == ROWS_FROM {
+            for arg in args {
+                let FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Function(call))) = arg
+                else {
+                    return Err(SqlError::syntax(format!("syntax error at or near \"{arg}\"")));
+                };
+                let (name, list) = (self.function_name(&call.name)?, list_of(call)?);
+                calls.extend(self.table_calls(
+                    &name,
+                    list.map_or(&[], |own| &own.args),
+                    defined,
+                )?);
+            }
+        } else if name == "unnest" && args.len() > 1 {
+            for arg in args.chunks(1) {
+                calls.extend(self.table_calls(name, arg, defined)?);
+            }
+        } else {
+            let args = self.arguments(name, args)?.values;
+            calls.push(self.table_call(name, args, defined)?);
+        }
+        Ok(calls)
+    }
+
+    fn table_call(
+        &mut self,
+        name: &str,
+        args: Vec<Expr>,
+        defined: &[(String, PgType)],
+    ) -> SqlResult<Called> {
+        if let Some(called) = self.json_records(name, &args, defined)? {
+            return Ok(called);
+        }
+        if quorate_functions::aggregates::is_one(name) {
+            return error(
+                SqlState::GROUPING_ERROR,
+                "aggregate functions are not allowed in functions in FROM",
+            );
+        }
+        let call = match name {
+            _ if returns_set(name) => self.set_call(name, args)?,
+            "coalesce" => self
+                .unify("COALESCE", args)
+                .map(|(args, ty)| self.single(name, Expr::new(Kind::Coalesce, ty, args)))?,
+            _ => self.named_call(name, args).map(|value| self.single(name, value))?,
+        };
+        let value = self.column(call.column);
+        let outputs = match RowType::in_type(value.ty) {
+            Some(_) => self.all_fields(value)?,
+            None if !defined.is_empty() => {
+                return Err(SqlError::syntax(
+                    "a column definition list is only allowed for functions returning \"record\"",
+                ));
+            }
+            None => vec![Output { name: output_of(name).unwrap_or(name).to_owned(), expr: value }],
+        };
+        Ok((call, outputs))
+    }
+
+    /// A scalar value as a set of one row.
+    fn single(&mut self, name: &str, value: Expr) -> SetCall {
+        SetCall { function: None, column: self.column_for(name, &value), args: vec![value] }
+    }
+
+    /// `json_to_record`, `json_populate_record`, and their forms for sets and `jsonb`.
+    fn json_records(
+        &mut self,
+        name: &str,
+        args: &[Expr],
+        defined: &[(String, PgType)],
+    ) -> SqlResult<Option<Called>> {
+        let Some((kind @ ("json" | "jsonb"), rest)) = name.split_once('_') else { return Ok(None) };
+        let (base, source) = match (rest.strip_suffix("set").unwrap_or(rest), args) {
+            ("to_record", [source]) => (None, source),
+            ("populate_record", [base, source]) => (Some(base), source),
+            _ => return Ok(None),
+        };
+        let fields =
+            base.and_then(|own| RowType::in_type(own.ty)).map_or(defined, |ty| &ty.def().fields);
+        if fields.is_empty() {
+            return Err(SqlError::syntax(
+                "a column definition list is required for functions returning \"record\"",
+            ));
+        }
+        let source = self.argument(
+            source.clone(),
+            if kind == "json" { PgType::Json } else { PgType::Jsonb },
+            name,
+        )?;
+        let call = match rest.ends_with("set") {
+            true => self.set_call(&format!("{kind}_array_elements"), vec![source])?,
+            false => self.single(name, source),
+        };
+        let row = self.populated(
+            base.filter(|own| RowType::in_type(own.ty).is_some()),
+            self.column(call.column),
+            fields,
+        )?;
+        Ok(Some((
+            call,
+            fields
+                .iter()
+                .zip(row)
+                .map(|((name, _), expr)| Output { name: name.clone(), expr })
+                .collect(),
+        )))
+    }
+
+    /// `json_populate_record` and its like in a select list.
+    pub(super) fn populated_row(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
+        let (kind, ty) = if name.starts_with("jsonb") {
+            ("jsonb", PgType::Jsonb)
+        } else {
+            ("json", PgType::Json)
+        };
+        let mut source = self.argument(args.remove(1), ty, name)?;
+        if name.ends_with("set") {
+            source = self.set_in_list(&format!("{kind}_array_elements"), vec![source])?;
+        }
+        let ty = args[0].ty;
+        super::operators::share(vec![args.remove(0), source], |own| {
+            let fields = RowType::in_type(ty).map_or(&[][..], |own| &own.def().fields);
+            let row =
+                Expr::new(Kind::Row, ty, self.populated(Some(&own[0]), own[1].clone(), fields)?);
+            Ok(Expr::new(Kind::Case, ty, vec![own[1].clone().is_null(), own[0].clone(), row]))
+        })
+    }
+
+    /// The fields of a row from the members of an object. One that it lacks comes from `base`.
+    pub(super) fn populated(
+        &mut self,
+        base: Option<&Expr>,
+        object: Expr,
+        fields: &[(String, PgType)],
+    ) -> SqlResult<Vec<Expr>> {
+        let mut row = Vec::new();
+        for (place, (name, ty)) in fields.iter().enumerate() {
+            let member = self.call("pg_json_get", vec![object.clone(), Expr::text(name)])?;
+            let text = self.call("pg_json_text", vec![object.clone(), Expr::text(name)])?;
+            let value = match RowType::in_type(*ty) {
+                Some(own) => Expr::new(
+                    Kind::Row,
+                    *ty,
+                    self.populated(None, member.clone(), &own.def().fields)?,
+                ),
+                None if matches!(ty, PgType::Json | PgType::Jsonb) => {
+                    self.convert(member.clone(), *ty, false)?
+                }
+                None if element_of(*ty).is_some() => self
+                    .call("pg_json_items", vec![member.clone()])
+                    .and_then(|own| self.convert(own, *ty, false))?,
+                None => self.convert(text.clone(), *ty, false)?,
+            };
+            let missing = base.map_or(Expr::null(*ty), |own| {
+                Expr::new(Kind::Field(place), *ty, vec![own.clone()])
+            });
+            let case = Expr::new(
+                Kind::Case,
+                *ty,
+                vec![member.is_null(), missing, text.is_null(), Expr::null(*ty), value],
+            );
+            row.push(self.cast(case, *ty)?);
+        }
+        Ok(row)
+    }
+
+    /// Functions whose rows come from a system table.
+    fn system_function(
+        &mut self,
+        name: &str,
+        args: &[FunctionArg],
+    ) -> SqlResult<Option<(Rel, Item)>> {
+        let table =
+            |name: &str| ast::ObjectName::from(["pg_catalog", name].map(ast::Ident::new).to_vec());
+        if let (Some((_, own)), []) = (TABLES.iter().find(|(own, _)| *own == name), args) {
+            return self.relation(&table(own), None).map(Some);
+        }
+        if name != "pg_partition_tree" || args.len() != 1 {
+            return Ok(None);
+        }
+        let of = self.arguments(name, args)?.values.remove(0);
+        let of = self.cast(of, PgType::Text).and_then(|own| self.call(RELATION_OID, vec![own]))?;
+        let (rel, mut item) = self.relation(&table("quorate_partitions"), None)?;
+        let column = |name: &str| {
+            item.columns
+                .iter()
+                .find(|own| own.name == name)
+                .map(|own| own.expr.clone())
+                .unwrap_or_default()
+        };
+        let (root, level) = (column("quorate_root"), column("level"));
+        let order = vec![SortKey { expr: level, direction: Default::default() }];
+        let rel = rel.filter(vec![self.compare(CompareOp::Eq, root, of)?]).then(Op::Sort(order));
+        item.columns.retain(|own| own.name != "quorate_root");
+        Ok(Some((rel, item)))
+    }
+}

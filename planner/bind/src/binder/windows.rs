@@ -1,0 +1,298 @@
+//! Calls of window functions, their windows and their frames.
+
+use quorate_functions::aggregates;
+use quorate_functions::call::Arg;
+use quorate_functions::cast::{Context, allowed};
+use quorate_functions::resolve::{postgres, undefined_function};
+use quorate_syntax::names::folded;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast::{self, WindowFrameBound, WindowSpec};
+
+use super::aggregates::{check_key, is_distinct, is_ordered_set, list_of, order_of};
+use super::items::Place;
+use super::{Binder, error};
+use crate::tree::{Edge, Expr, Frame, SortKey, Units, Window, WindowCall, WindowFunction};
+
+fn windowing<T>(message: impl Into<String>) -> SqlResult<T> {
+    error(SqlState::WINDOWING_ERROR, message)
+}
+
+impl Binder<'_> {
+    /// Makes the windows of a `WINDOW` clause known, and checks those that nothing uses too.
+    pub(super) fn define_windows(
+        &mut self,
+        definitions: &[ast::NamedWindowDefinition],
+    ) -> SqlResult<()> {
+        for ast::NamedWindowDefinition(name, window) in definitions {
+            let name = folded(name);
+            if self.level().named_windows.iter().any(|(own, _)| *own == name) {
+                return windowing(format!("window \"{name}\" is already defined"));
+            }
+            let spec = match window {
+                ast::NamedWindowExpr::NamedWindow(other) => self.named_window(other)?,
+                ast::NamedWindowExpr::WindowSpec(spec) => self.completed(spec)?,
+            };
+            self.window(&spec)?;
+            self.level().named_windows.push((name, spec));
+        }
+        Ok(())
+    }
+
+    fn named_window(&mut self, name: &ast::Ident) -> SqlResult<WindowSpec> {
+        let name = folded(name);
+        match self.level().named_windows.iter().find(|(own, _)| *own == name) {
+            Some((_, spec)) => Ok(spec.clone()),
+            None => error(SqlState::UNDEFINED_OBJECT, format!("window \"{name}\" does not exist")),
+        }
+    }
+
+    /// A window with the clauses that it copies from a named one.
+    fn completed(&mut self, spec: &WindowSpec) -> SqlResult<WindowSpec> {
+        let Some(name) = &spec.window_name else { return Ok(spec.clone()) };
+        let (mut base, name) = (self.named_window(name)?, folded(name));
+        if !spec.partition_by.is_empty() {
+            return windowing(format!("cannot override PARTITION BY clause of window \"{name}\""));
+        }
+        if !spec.order_by.is_empty() && !base.order_by.is_empty() {
+            return windowing(format!("cannot override ORDER BY clause of window \"{name}\""));
+        }
+        if base.window_frame.is_some() {
+            return windowing(format!(
+                "cannot copy window \"{name}\" because it has a frame clause"
+            ));
+        }
+        base.order_by.extend(spec.order_by.iter().cloned());
+        Ok(WindowSpec { window_frame: spec.window_frame.clone(), ..base })
+    }
+
+    fn window(&mut self, spec: &WindowSpec) -> SqlResult<(Window, Frame)> {
+        let place = Place {
+            name: "window definitions",
+            has_windows: false,
+            has_sets: false,
+            ..Place::SELECT
+        };
+        let window = self.in_place(place, |binder| {
+            let partition =
+                binder.exprs(&spec.partition_by)?.into_iter().map(|own| binder.known(own));
+            let partition: Vec<Expr> = partition.collect::<SqlResult<_>>()?;
+            partition.iter().try_for_each(|own| check_key(own.ty, "equality"))?;
+            Ok(Window { partition, order: binder.sort_keys(&spec.order_by)? })
+        })?;
+        let frame = match &spec.window_frame {
+            Some(frame) => self.frame(frame, &window.order)?,
+            None => Frame { units: Units::Range, edges: [Edge::Unbounded, Edge::Current] },
+        };
+        Ok((window, frame))
+    }
+
+    fn frame(&mut self, frame: &ast::WindowFrame, order: &[SortKey]) -> SqlResult<Frame> {
+        use WindowFrameBound::{CurrentRow, Following, Preceding};
+        let (start, end) = (&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&CurrentRow));
+        match (start, end) {
+            (Following(None), _) => return windowing("frame start cannot be UNBOUNDED FOLLOWING"),
+            (_, Preceding(None)) => return windowing("frame end cannot be UNBOUNDED PRECEDING"),
+            (CurrentRow, Preceding(_)) => {
+                return windowing("frame starting from current row cannot have preceding rows");
+            }
+            (Following(_), Preceding(_) | CurrentRow) => {
+                return windowing("frame starting from following row cannot have preceding rows");
+            }
+            _ => {}
+        }
+        let (units, word) = match frame.units {
+            ast::WindowFrameUnits::Rows => (Units::Rows, "ROWS"),
+            ast::WindowFrameUnits::Range => (Units::Range, "RANGE"),
+            ast::WindowFrameUnits::Groups if order.is_empty() => {
+                return windowing("GROUPS mode requires an ORDER BY clause");
+            }
+            ast::WindowFrameUnits::Groups => (Units::Groups, "GROUPS"),
+        };
+        let mut edge = |bound: &WindowFrameBound| -> SqlResult<Edge> {
+            let (Preceding(Some(offset)) | Following(Some(offset))) = bound else {
+                return Ok(if *bound == CurrentRow { Edge::Current } else { Edge::Unbounded });
+            };
+            let is_before = matches!(bound, Preceding(_));
+            let offset =
+                self.in_place(Place::plain("window frame offsets"), |binder| binder.expr(offset))?;
+            self.refuse_own_columns(&offset, word)?;
+            let values = match units {
+                Units::Range => self.range_edge(offset, order, is_before)?,
+                _ => vec![self.argument(offset, PgType::Int8, word)?],
+            };
+            Ok(Edge::Offset { is_before, values })
+        };
+        Ok(Frame { units, edges: [edge(start)?, edge(end)?] })
+    }
+
+    /// Refuses the columns of the current query in a value that is computed once.
+    pub(super) fn refuse_own_columns(&self, expr: &Expr, of: &str) -> SqlResult<()> {
+        match expr
+            .columns()
+            .iter()
+            .any(|col| self.facts[col.index()].level + 1 == self.levels.len())
+        {
+            true => error(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                format!("argument of {of} must not contain variables"),
+            ),
+            false => Ok(()),
+        }
+    }
+
+    /// The offset of a `RANGE` frame, and the sort key at that distance from the current row's.
+    fn range_edge(
+        &mut self,
+        offset: Expr,
+        order: &[SortKey],
+        is_before: bool,
+    ) -> SqlResult<Vec<Expr>> {
+        use PgType::{Date, Float4, Float8, Int8, Interval, Numeric, Time, Timestamp, TimestampTz};
+        let [key] = order else {
+            return windowing(
+                "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column",
+            );
+        };
+        let unsupported = format!(
+            "RANGE with offset PRECEDING/FOLLOWING is not supported for column type {}",
+            key.expr.ty.sql_name()
+        );
+        // The edge is computed in a type in which it cannot overflow or wrap around.
+        let (wanted, wide) = match key.expr.ty.plain() {
+            ty if ty.is_integer() => (Int8, Numeric(Some((20, 0)))),
+            Numeric(_) => (Numeric(None), Numeric(None)),
+            Float4 | Float8 => (Float8, Float8),
+            Date | Timestamp => (Interval, Timestamp),
+            TimestampTz => (Interval, TimestampTz),
+            Time | Interval => (Interval, Interval),
+            _ => return error(SqlState::FEATURE_NOT_SUPPORTED, unsupported),
+        };
+        if allowed(offset.ty, wanted) != Some(Context::Implicit) {
+            return error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("{unsupported} and offset type {}", offset.ty.sql_name()),
+            );
+        }
+        let (offset, own) =
+            (self.convert(offset, wanted, false)?, self.convert(key.expr.clone(), wide, false)?);
+        let operator = if is_before == key.direction.descending { "pg_add" } else { "pg_sub" };
+        let edge = self.call(operator, vec![own.clone(), offset.clone()])?;
+        Ok(vec![offset, edge, own])
+    }
+
+    pub(super) fn window_call(&mut self, name: &str, call: &ast::Function) -> SqlResult<Expr> {
+        let place = self.level().place;
+        let (windows, sets) = (self.level().windows.len(), self.level().sets.len());
+        let args = self.arguments(name, list_of(call)?.map_or(&[], |own| &own.args))?.values;
+        let (function, args, ty) = self.window_function(name, args, call)?;
+        if !place.has_windows {
+            return windowing(format!("window functions are not allowed in {}", place.name));
+        }
+        let nested = args
+            .iter()
+            .flat_map(Expr::columns)
+            .any(|col| self.level().windows.iter().any(|own| own.0 == col));
+        if nested || self.level().windows.len() > windows {
+            return windowing("window function calls cannot be nested");
+        }
+        self.refuse_sets_since(sets, "window function calls")?;
+        let spec = match &call.over {
+            Some(ast::WindowType::WindowSpec(spec)) => self.completed(spec)?,
+            Some(ast::WindowType::NamedWindow(name)) => self.named_window(name)?,
+            None => return Err(SqlError::internal("a window function without a window")),
+        };
+        let (window, frame) = self.window(&spec)?;
+        let filter = self.filter_of(call)?;
+        let call = WindowCall { function, args, ty, filter, frame };
+        let known = self.level().windows.iter().find(|own| own.1 == window && own.2 == call);
+        if let Some(col) =
+            known.map(|own| own.0).filter(|_| !call.args.iter().any(Expr::is_volatile))
+        {
+            return Ok(self.column(col));
+        }
+        let col = self.new_column(name, ty);
+        self.level().windows.push((col, window, call));
+        Ok(self.column(col))
+    }
+
+    fn window_function(
+        &mut self,
+        name: &str,
+        mut args: Vec<Expr>,
+        call: &ast::Function,
+    ) -> SqlResult<(WindowFunction, Vec<Expr>, PgType)> {
+        use WindowFunction as W;
+        let refused = |what: &str| {
+            error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("{what} is not implemented for window functions"),
+            )
+        };
+        if is_ordered_set(name) {
+            return error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("OVER is not supported for ordered-set aggregate {name}"),
+            );
+        } else if is_distinct(call) {
+            return refused("DISTINCT");
+        } else if !order_of(call).is_empty() {
+            return refused("aggregate ORDER BY");
+        } else if let Some(name) = aggregates::named(name) {
+            return self
+                .resolve_aggregate(name, args, call)
+                .map(|(args, ty)| (W::Aggregate(name), args, ty));
+        }
+        let types: Vec<Arg> = args.iter().map(Expr::as_arg).collect();
+        let Some(function) = W::named(name) else {
+            let message = format!(
+                "OVER specified, but {name} is not a window function nor an aggregate function"
+            );
+            return if postgres::has(name, &types) {
+                error(SqlState::WRONG_OBJECT_TYPE, message)
+            } else {
+                Err(undefined_function(name, &types))
+            };
+        };
+        if call.filter.is_some() {
+            return error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "FILTER is not implemented for non-aggregate window functions",
+            );
+        }
+
+        let (wanted, ty) = signature(function, &types)?;
+        for (arg, ty) in args.iter_mut().zip(wanted) {
+            if allowed(arg.ty, ty) != Some(Context::Implicit) {
+                return Err(undefined_function(name, &types));
+            }
+            *arg = self.convert(std::mem::take(arg), ty, false)?;
+        }
+        Ok((function, args, ty))
+    }
+}
+
+/// The types of a window function's arguments, and that of its result.
+fn signature(function: WindowFunction, types: &[Arg]) -> SqlResult<(Vec<PgType>, PgType)> {
+    use WindowFunction as W;
+    let undefined = || undefined_function(function.name(), types);
+    Ok(match (function, types) {
+        (W::RowNumber | W::Rank | W::DenseRank, []) => (vec![], PgType::Int8),
+        (W::PercentRank | W::CumeDist, []) => (vec![], PgType::Float8),
+        (W::Ntile, [_]) => (vec![PgType::Int4], PgType::Int4),
+        (W::Lag | W::Lead | W::FirstValue | W::LastValue | W::NthValue, [value] | [value, _])
+            if value.ty == PgType::Unknown =>
+        {
+            return Err(super::aggregates::untyped());
+        }
+        (W::Lag | W::Lead | W::FirstValue | W::LastValue, [value]) => (vec![value.ty], value.ty),
+        (W::Lag | W::Lead | W::NthValue, [value, _]) => (vec![value.ty, PgType::Int4], value.ty),
+        (W::Lag | W::Lead, [value, _, default]) => {
+            let both = [value.clone(), default.clone()];
+            let ty = quorate_functions::resolve::common::common_type(function.name(), &both);
+            let ty = ty.map_err(|_| undefined())?.without_modifier();
+            (vec![ty, PgType::Int4, ty], ty)
+        }
+        _ => return Err(undefined()),
+    })
+}

@@ -1,0 +1,40 @@
+//! The bound tree: a statement with resolved names and PostgreSQL's types.
+//!
+//! A query is relational algebra. Every column has a number, [`Col`], that is unique in its
+//! statement. An operator only defines columns and never hides any, so there is no projection. An
+//! expression may read the columns of its operator's inputs, of the left side of an enclosing join
+//! (`LATERAL`), and of enclosing queries.
+
+mod expr;
+mod rel;
+mod statement;
+
+use std::collections::BTreeSet;
+
+pub use expr::{CompareOp, Expr, Function, Kind, Offset, Scope, Subquery, SubqueryKind};
+pub use rel::{
+    AggregateCall, Edge, Frame, JoinKind, Op, Rel, SetCall, SetOperator, SortKey, SystemRows,
+    SystemTable, Table, Units, Window, WindowCall, WindowFunction,
+};
+pub use statement::{
+    Action, Body, Bound, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect, Modify,
+    OutColumn, Query, RowShape,
+};
+
+/// A column of a statement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Col(pub u32);
+
+impl Col {
+    /// The column's place in lists that have an entry for each column of the statement.
+    pub fn index(self) -> usize {
+        self.0 as usize
+    }
+}
+
+/// A set of columns.
+pub type Cols = BTreeSet<Col>;
+
+/// A query of a `WITH` clause: its place in [`Bound::ctes`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CteId(pub usize);

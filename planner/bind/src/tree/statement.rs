@@ -1,0 +1,234 @@
+//! Whole statements: queries, and the commands that write rows.
+
+use std::sync::Arc;
+
+use quorate_catalog::defs::Reads;
+use quorate_catalog::privileges::Need;
+use quorate_catalog::{IndexId, ObjectId, TableDef};
+use quorate_syntax::locking::LockStrength;
+use quorate_types::PgType;
+
+use super::{Col, CteId, Expr, Rel};
+
+/// A bound statement.
+#[derive(Debug, Clone)]
+pub struct Bound {
+    /// What the statement does.
+    pub body: Body,
+    /// The `WITH` queries, by [`CteId`]. One that was inlined or that nothing reads is `None`.
+    pub ctes: Vec<Option<Cte>>,
+    /// The `WITH` queries that write, in the order in which they run.
+    pub writes: Vec<(CteId, Modify)>,
+    /// The columns of the result; `None` if the statement returns no rows.
+    pub results: Option<Vec<OutColumn>>,
+    /// All columns, by [`Col`].
+    pub columns: Vec<ColumnInfo>,
+    /// The types of the parameters.
+    pub params: Vec<PgType>,
+    /// The privileges that the statement needs.
+    pub needs: Vec<Need>,
+    /// The relations that the statement names.
+    pub reads: Reads,
+    /// The strongest locking clause.
+    pub locks: Option<LockStrength>,
+    /// For a cursor: the table whose row's key follows the result columns.
+    pub keyed_by: Option<ObjectId>,
+    /// `WHERE CURRENT OF`: the cursor and the table. The row's key is the last parameter.
+    pub current_of: Option<(String, Arc<TableDef>)>,
+    /// Whether the statement has a literal such as `'today'`, whose value changes with time.
+    pub has_moments: bool,
+    /// Whether the statement calls a function for advisory locks, or sleeps.
+    pub waits: bool,
+}
+
+/// What a statement does.
+#[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "a statement has one, and most are queries")]
+pub enum Body {
+    /// A query.
+    Query(Query),
+    /// A command that writes rows.
+    Modify(Box<Modify>),
+}
+
+/// A relation, and the values that are taken from each of its rows.
+#[derive(Debug, Clone, Default)]
+pub struct Query {
+    /// The rows.
+    pub rel: Rel,
+    /// The values.
+    pub outputs: Vec<Expr>,
+}
+
+/// A `WITH` query that runs once for all of its readers.
+pub type Cte = Query;
+
+/// What is known of a column.
+#[derive(Debug, Clone)]
+pub struct ColumnInfo {
+    /// The name for `EXPLAIN`.
+    pub name: String,
+    /// The type.
+    pub ty: PgType,
+}
+
+/// A column of a result.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OutColumn {
+    /// The column's name.
+    pub name: String,
+    /// The column's type, with the modifier if it is a plain column.
+    pub ty: PgType,
+    /// The table it is a column of; 0 if it is none.
+    pub table_oid: u32,
+    /// Which column of the table, from 1; 0 if it is none.
+    pub column_no: i16,
+}
+
+impl OutColumn {
+    /// A column that belongs to no table.
+    pub fn new(name: &str, ty: PgType) -> Self {
+        Self { name: name.to_owned(), ty, table_oid: 0, column_no: 0 }
+    }
+}
+
+/// A command that writes rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants are the commands of the same names")]
+pub enum Command {
+    Insert,
+    Update,
+    Delete,
+    Merge,
+}
+
+impl Command {
+    /// The command's name in messages and tags.
+    pub fn name(self) -> &'static str {
+        ["INSERT", "UPDATE", "DELETE", "MERGE"][self as usize]
+    }
+}
+
+/// `INSERT`, `UPDATE`, `DELETE` or `MERGE`: the first action that applies is taken for each row of
+/// a relation. Lists of columns have an entry for each column of `table`.
+#[derive(Debug, Clone)]
+pub struct Modify {
+    /// The command.
+    pub command: Command,
+    /// The table that the statement names.
+    pub table: Arc<TableDef>,
+    /// The tables that hold its rows: itself, or its partitions.
+    pub leaves: Vec<RowShape>,
+    /// The rows to act on.
+    pub source: Rel,
+    /// The key of the stored row that an update or a delete applies to.
+    pub key: Col,
+    /// The columns of that row.
+    pub old: Vec<Col>,
+    /// The actions.
+    pub actions: Vec<Action>,
+    /// `ON CONFLICT`
+    pub conflict: Option<Conflict>,
+    /// The columns of the row that was written, for `returning`.
+    pub new: Vec<Col>,
+    /// A column with the name of the action that was taken, for `returning`.
+    pub taken: Col,
+    /// `RETURNING`
+    pub returning: Option<Vec<Expr>>,
+}
+
+/// One way to change a row.
+#[derive(Debug, Clone)]
+pub struct Action {
+    /// When the action applies.
+    pub condition: Expr,
+    /// What it does.
+    pub effect: Effect,
+    /// The new values, each with the place of its column.
+    pub values: Vec<(usize, Expr)>,
+}
+
+/// What an action does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    /// Adds a row. Columns without a value are NULL.
+    Insert,
+    /// Changes the old row.
+    Update,
+    /// Removes the old row.
+    Delete,
+    /// `DO NOTHING`
+    Nothing,
+}
+
+/// What happens to a new row whose unique key is taken.
+#[derive(Debug, Clone)]
+pub struct Conflict {
+    /// For each leaf, the indexes in which a conflict is looked for.
+    pub arbiters: Vec<Vec<IndexId>>,
+    /// The columns of the row that was to be inserted.
+    pub excluded: Vec<Col>,
+    /// The action on the row that is there.
+    pub action: Action,
+}
+
+/// The expressions of a table's definition, over columns that hold one of its rows.
+#[derive(Debug, Clone)]
+pub struct RowShape {
+    /// The table.
+    pub def: Arc<TableDef>,
+    /// A column for each of the table's.
+    pub row: Vec<Col>,
+    /// The generated columns, each with its place.
+    pub generated: Vec<(usize, Expr)>,
+    /// The conditions that a row must not fail.
+    pub checks: Vec<Check>,
+    /// The expressions of its indexes, in the order of [`TableDef::computed`].
+    pub parts: Vec<Expr>,
+    /// For a partition: whether a row belongs to it.
+    pub bound: Option<Expr>,
+}
+
+/// A `CHECK` constraint.
+#[derive(Debug, Clone)]
+pub struct Check {
+    /// The constraint's name.
+    pub name: String,
+    /// Whose constraint it is.
+    pub kind: CheckKind,
+    /// The condition.
+    pub condition: Expr,
+}
+
+/// The owner of a `CHECK` constraint.
+#[derive(Debug, Clone)]
+pub enum CheckKind {
+    /// The table.
+    Table,
+    /// The domain of this name.
+    Domain(String),
+}
+
+impl Modify {
+    /// All expressions that are evaluated for a row of the source.
+    pub fn exprs_mut(&mut self) -> Vec<&mut Expr> {
+        let mut all = Vec::new();
+        let conflict = self.conflict.iter_mut().map(|own| &mut own.action);
+        for Action { condition, values, .. } in self.actions.iter_mut().chain(conflict) {
+            all.push(condition);
+            all.extend(values.iter_mut().map(|(_, value)| value));
+        }
+        all.extend(self.returning.iter_mut().flatten());
+        all.extend(self.leaves.iter_mut().flat_map(RowShape::exprs_mut));
+        all
+    }
+}
+
+impl RowShape {
+    /// All of its expressions.
+    pub fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
+        let generated = self.generated.iter_mut().map(|(_, value)| value);
+        let checks = self.checks.iter_mut().map(|check| &mut check.condition);
+        generated.chain(checks).chain(&mut self.parts).chain(&mut self.bound)
+    }
+}

@@ -1,0 +1,161 @@
+//! Subqueries in expressions. One runs again only if a value that it reads has changed.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use quorate_bind::tree::{Col, Scope, SubqueryKind};
+use quorate_functions::aggregates::array_of_values;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::order::Comparator;
+
+use super::Program;
+use super::compile::comparator;
+use super::members::ValueSet;
+use crate::frame::Dependencies;
+use crate::ops::{Builder, Operator, Reset, Wanted};
+use crate::{Frame, Reservation, Slot};
+
+pub(super) struct Subplan {
+    kind: SubqueryKind,
+    /// The type of the result.
+    ty: PgType,
+    /// The rows, each with its value computed.
+    rows: Box<dyn Operator>,
+    value: (Slot, PgType),
+    /// For an `IN` that is answered from a set: its left side, and whether number types are mixed.
+    probe: Option<(Program, Slot, PgType, bool)>,
+    outer: Dependencies,
+    /// Whether the result depends on more than the outer columns.
+    is_fresh: bool,
+    state: State,
+    result: Datum<'static>,
+    values: Vec<Datum<'static>>,
+    set: ValueSet,
+    memory: Reservation,
+}
+
+#[derive(PartialEq)]
+enum State {
+    Idle,
+    /// Rows are being read; so many have been.
+    Reading(usize),
+    /// The left side of `IN` is being computed.
+    Probing,
+}
+
+impl Subplan {
+    pub fn new(
+        builder: &mut Builder<'_>,
+        (place, ty): (usize, PgType),
+        outer: &[Col],
+        operands: Vec<Slot>,
+    ) -> SqlResult<Self> {
+        let planned = Arc::clone(builder.planned);
+        let own = &planned.subplans[place];
+        let is_fresh =
+            own.probe.is_none() && !operands.is_empty() || own.is_volatile && !outer.is_empty();
+        let rows = builder.operator(&own.plan)?;
+        builder.with_operands(Scope::Construct, operands, |builder| {
+            let (rows, slots) = builder.computed(rows, [&own.value])?;
+            let probe = own.probe.as_ref().map(|left| {
+                let (program, slots) = builder.program([left])?;
+                let is_mixed =
+                    matches!(comparator(left.ty, own.value.ty)?, Comparator::Numbers(..));
+                Ok::<_, SqlError>((program, slots[0], left.ty, is_mixed))
+            });
+            Ok(Self {
+                kind: own.kind,
+                ty,
+                rows,
+                value: (slots[0], own.value.ty),
+                probe: probe.transpose()?,
+                outer: Dependencies::on(outer.iter().copied()),
+                is_fresh,
+                state: State::Idle,
+                result: Datum::Null,
+                values: Vec::new(),
+                set: ValueSet::default(),
+                memory: Reservation::default(),
+            })
+        })
+    }
+
+    pub fn reset(&mut self, how: Reset) {
+        if how == Reset::Release || self.state != State::Idle {
+            self.outer.forget();
+            self.rows.reset(how);
+            self.probe.iter_mut().for_each(|(program, ..)| program.reset(how));
+            self.clear();
+            self.state = State::Idle;
+        }
+    }
+
+    fn clear(&mut self) {
+        let is_false = matches!(self.kind, SubqueryKind::Exists | SubqueryKind::Any);
+        self.result = if is_false { Datum::Bool(false) } else { Datum::Null };
+        self.set = ValueSet::new(self.probe.as_ref().is_some_and(|own| own.3));
+        (self.values, self.memory) = (Vec::new(), Reservation::default());
+    }
+
+    pub fn poll(
+        &mut self,
+        to: Slot,
+        frame: &mut Frame,
+        cx: &mut Context<'_>,
+    ) -> Poll<SqlResult<()>> {
+        if self.state == State::Idle && (self.outer.changed(frame) || self.is_fresh) {
+            self.rows.reset(Reset::Rescan);
+            if self.kind == SubqueryKind::Exists {
+                self.rows.expect(Wanted::exactly(1));
+            }
+            self.clear();
+            self.state = State::Reading(0);
+        }
+        while let State::Reading(count) = self.state {
+            let goes_on = ready!(self.rows.next(frame, cx))? && self.take(count, frame)?;
+            self.state = if goes_on { State::Reading(count + 1) } else { State::Probing };
+            if !goes_on && self.kind == SubqueryKind::Array {
+                self.result =
+                    array_of_values(std::mem::take(&mut self.values), self.value.1, self.ty)?;
+            }
+        }
+        self.state = State::Probing;
+        if let Some((program, left, ty, _)) = &mut self.probe {
+            ready!(program.poll(frame, cx))?;
+            self.result = self.set.test(&frame[*left], *ty)?;
+        }
+        self.state = State::Idle;
+        frame[to].assign(&self.result);
+        Poll::Ready(Ok(()))
+    }
+
+    /// Takes the value of a row, and returns whether more rows matter.
+    fn take(&mut self, count: usize, frame: &mut Frame) -> SqlResult<bool> {
+        let (value, mut bytes) = (&frame[self.value.0], 0);
+        match self.kind {
+            SubqueryKind::Scalar if count > 0 => {
+                let message = "more than one row returned by a subquery used as an expression";
+                return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message));
+            }
+            SubqueryKind::Scalar => self.result.assign(value),
+            SubqueryKind::Array => {
+                bytes = size_of::<Datum<'_>>() + value.length();
+                self.values.push(value.clone());
+            }
+            SubqueryKind::Any if self.probe.is_some() => {
+                bytes = self.set.insert(value, self.value.1)?
+            }
+            SubqueryKind::Exists | SubqueryKind::Any => match value {
+                Datum::Bool(true) => {
+                    self.result = Datum::Bool(true);
+                    return Ok(false);
+                }
+                Datum::Null => self.result = Datum::Null,
+                _ => {}
+            },
+        }
+        self.memory.grow(frame, bytes).map(|()| true)
+    }
+}

@@ -1,0 +1,302 @@
+//! Executions of a planned statement, on instances that are built once and used many times.
+//!
+//! # Invariants
+//!
+//! * An instance is either in the pool or in use by one execution, never both.
+//! * An instance in the pool holds nothing of a transaction or a session.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+
+use parking_lot::Mutex;
+use quorate_bind::tree::{Command, CteId};
+use quorate_functions::session::SessionValue;
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
+use quorate_types::{style, watchdog};
+
+use crate::guard::guarded;
+use crate::ops::with::Shared;
+use crate::ops::{Boxed, Builder, Next, Reset};
+use crate::plan::{Main, Planned};
+use crate::write::{Pending, Unsettled, Writer};
+use crate::{Frame, RowBuffer, Run, Session, Slot};
+
+/// Instances that a statement keeps for its next executions.
+const POOL_MAX: usize = 16;
+
+/// A planned statement that can be executed, also by several sessions at once.
+pub struct Executable {
+    planned: Arc<Planned>,
+    #[expect(clippy::vec_box, reason = "an instance is moved for each execution")]
+    pool: Mutex<Vec<Box<Instance>>>,
+    built: AtomicU64,
+}
+
+struct Instance {
+    frame: Frame,
+    root: Root,
+    writes: Vec<(CteId, Writer)>,
+}
+
+enum Root {
+    Query(Boxed, Vec<Slot>),
+    Change(Box<Writer>),
+}
+
+/// What an execution gives.
+pub enum Execution {
+    /// The rows of a query.
+    Rows(Rows),
+    /// The result of a command that writes.
+    Command {
+        /// The command.
+        command: Command,
+        /// The rows that it has written.
+        count: u64,
+        /// The rows of `RETURNING`.
+        returning: Option<Rows>,
+    },
+}
+
+/// The rows of a result. They are computed as they are asked for, unless they are in a buffer.
+pub struct Rows(Source);
+
+enum Source {
+    Running(Loan, Arc<dyn Session>),
+    /// Rows, and how many of them have been returned.
+    Buffered(RowBuffer, usize),
+}
+
+/// An instance in use. Dropping the loan gives the instance back, unless it has failed.
+struct Loan {
+    owner: Arc<Executable>,
+    instance: Option<Box<Instance>>,
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        let Some(mut instance) = self.instance.take().filter(|own| !own.frame.is_spent) else {
+            return;
+        };
+        let Instance { frame, root, writes } = &mut *instance;
+        match root {
+            Root::Query(rows, _) => rows.reset(Reset::Release),
+            Root::Change(writer) => writer.release(),
+        }
+        writes.iter_mut().for_each(|(_, writer)| writer.release());
+        frame.release();
+        let mut pool = self.owner.pool.lock();
+        if pool.len() < POOL_MAX {
+            pool.push(instance);
+        }
+    }
+}
+
+/// Runs a step of an execution with the session's settings and limits. A panic becomes an error.
+pub(crate) fn within<T>(
+    session: &dyn Session,
+    step: impl FnOnce() -> Poll<SqlResult<T>>,
+) -> Poll<SqlResult<T>> {
+    let now = session.value(SessionValue::TxnTime).int().unwrap_or_default();
+    let step = || guarded(|| style::with(session.style(), || style::at(now, step)));
+    watchdog::watched(session.interrupt(), step).flatten()?
+}
+
+/// Runs a future as [`within`] runs a step.
+pub async fn supervised<T>(
+    session: &dyn Session,
+    work: impl Future<Output = SqlResult<T>>,
+) -> SqlResult<T> {
+    let mut work = pin!(work);
+    poll_fn(|cx| within(session, || work.as_mut().poll(cx))).await
+}
+
+impl std::fmt::Debug for Executable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.planned.fmt(f)
+    }
+}
+
+impl Executable {
+    /// Builds the first instance, so that what cannot be executed is refused now.
+    pub fn new(planned: Planned) -> SqlResult<Arc<Self>> {
+        let own =
+            Self { planned: Arc::new(planned), pool: Mutex::default(), built: AtomicU64::new(0) };
+        own.pool.lock().push(own.build(false)?);
+        Ok(Arc::new(own))
+    }
+
+    /// The plan.
+    pub fn planned(&self) -> &Planned {
+        &self.planned
+    }
+
+    /// How many instances have been built.
+    pub fn built(&self) -> u64 {
+        self.built.load(Ordering::Relaxed)
+    }
+
+    fn build(&self, counts: bool) -> SqlResult<Box<Instance>> {
+        let planned = &self.planned;
+        let mut frame = Frame::new(planned.columns.len(), planned.params);
+        let mut builder = Builder::new(&mut frame, planned, counts);
+        let shared = planned.ctes.iter().map(|own| {
+            own.as_ref().map_or(Ok(Shared::default()), |query| Shared::new(&mut builder, query))
+        });
+        let shared = shared.collect::<SqlResult<_>>()?;
+        let writes =
+            planned.writes.iter().map(|(id, change)| Ok((*id, Writer::new(&mut builder, change)?)));
+        let writes = writes.collect::<SqlResult<_>>()?;
+        let root = match &planned.main {
+            Main::Change(change) => Root::Change(Box::new(Writer::new(&mut builder, change)?)),
+            Main::Query(query) => {
+                let rows = builder.operator(&query.plan)?;
+                builder
+                    .computed(rows, &query.outputs)
+                    .map(|(rows, outputs)| Root::Query(rows, outputs))?
+            }
+        };
+        (frame.shared, frame.is_spent) = (shared, counts);
+        self.built.fetch_add(1, Ordering::Relaxed);
+        Ok(Box::new(Instance { frame, root, writes }))
+    }
+
+    fn lend(
+        self: &Arc<Self>,
+        run: Run,
+        params: impl IntoIterator<Item = Datum<'static>>,
+        counts: bool,
+    ) -> SqlResult<Loan> {
+        let pooled = if counts { None } else { self.pool.lock().pop() };
+        let mut instance = pooled.map_or_else(|| self.build(counts), Ok)?;
+        instance.frame.start(run, params);
+        Ok(Loan { owner: Arc::clone(self), instance: Some(instance) })
+    }
+
+    /// Executes the statement. With `counts`, its operators count their rows for `EXPLAIN ANALYZE`.
+    pub async fn execute(
+        self: &Arc<Self>,
+        run: Run,
+        params: impl IntoIterator<Item = Datum<'static>>,
+        counts: bool,
+    ) -> SqlResult<Execution> {
+        let session = Arc::clone(&run.session);
+        let mut loan = self.lend(run, params, counts)?;
+        if self.planned.writing().next().is_none() {
+            return Ok(Execution::Rows(Rows(Source::Running(loan, session))));
+        }
+        let mut instance = loan.instance.take().expect("it has just been lent");
+        let work = async {
+            let (execution, unsettled) = instance.write().await?;
+            unsettled.settle(&instance.frame.run()?.clone()).await.map(|()| execution)
+        };
+        let execution = Box::pin(supervised(&*session, work)).await?;
+        loan.instance = Some(instance);
+        Ok(execution)
+    }
+
+    /// Executes an `INSERT` of rows that the caller supplies. Returns how many it has written, and
+    /// the constraints that the caller has to settle after its last rows.
+    pub async fn insert(
+        self: &Arc<Self>,
+        run: Run,
+        rows: RowBuffer,
+    ) -> SqlResult<(u64, Unsettled)> {
+        let session = Arc::clone(&run.session);
+        let mut loan = self.lend(run, [], false)?;
+        let mut instance = loan.instance.take().expect("it has just been lent");
+        instance.frame.input = rows;
+        let (execution, unsettled) = supervised(&*session, instance.write()).await?;
+        loan.instance = Some(instance);
+        Ok((if let Execution::Command { count, .. } = execution { count } else { 0 }, unsettled))
+    }
+}
+
+impl Instance {
+    /// Runs all parts of a statement that writes. Nothing is written before the last row is read,
+    /// so each part sees the tables as they were before the statement.
+    async fn write(&mut self) -> SqlResult<(Execution, Unsettled)> {
+        let Self { frame, root, writes } = self;
+        let mut pending = Pending::default();
+        for (id, writer) in writes.iter_mut() {
+            frame.shared[id.0].rows = writer.run(frame, &mut pending).await?.1;
+        }
+        let execution = match root {
+            Root::Change(writer) => {
+                let (count, rows) = writer.run(frame, &mut pending).await?;
+                Execution::Command {
+                    command: writer.command,
+                    count,
+                    returning: writer.returns().then(|| rows.into()),
+                }
+            }
+            Root::Query(source, outputs) => {
+                let mut rows = RowBuffer::default();
+                while poll_fn(|cx| source.next(frame, cx)).await? {
+                    rows.save(frame, outputs)?;
+                }
+                Execution::Rows(rows.into())
+            }
+        };
+        // A client must not see the rows of a statement whose commit then finds a duplicate.
+        let shows_rows = !matches!(execution, Execution::Command { returning: None, .. });
+        let run = frame.run()?.clone();
+        Ok((execution, pending.apply(&run, shows_rows || !writes.is_empty()).await?))
+    }
+}
+
+impl From<RowBuffer> for Rows {
+    fn from(rows: RowBuffer) -> Self {
+        Self(Source::Buffered(rows, 0))
+    }
+}
+
+impl Rows {
+    /// Moves to the next row.
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Next {
+        let next = match &mut self.0 {
+            Source::Buffered(rows, at) => {
+                *at = (*at + 1).min(rows.len() + 1);
+                return Poll::Ready(Ok(*at <= rows.len()));
+            }
+            Source::Running(loan, session) => match loan.instance.as_deref_mut() {
+                Some(Instance { frame, root: Root::Query(rows, _), .. }) => {
+                    let next = within(&**session, || rows.next(frame, cx));
+                    // A failure may have left it in any state.
+                    frame.is_spent |= matches!(next, Poll::Ready(Err(_)));
+                    next
+                }
+                _ => Poll::Ready(Ok(false)),
+            },
+        };
+        if matches!(next, Poll::Ready(Ok(false) | Err(_))) {
+            *self = RowBuffer::default().into();
+        }
+        next
+    }
+
+    /// Moves to the next row, and returns whether there is one.
+    pub async fn next(&mut self) -> SqlResult<bool> {
+        poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    /// The values of the current row.
+    pub fn values(&self) -> impl Iterator<Item = &Datum<'static>> {
+        let (buffered, running) = match &self.0 {
+            Source::Buffered(rows, at) => {
+                (at.checked_sub(1).filter(|at| *at < rows.len()).map(|at| rows.row(at)), None)
+            }
+            Source::Running(loan, _) => match loan.instance.as_deref() {
+                Some(Instance { frame, root: Root::Query(_, outputs), .. }) => {
+                    (None, Some(outputs.iter().map(|slot| &frame[*slot])))
+                }
+                _ => (None, None),
+            },
+        };
+        buffered.into_iter().flatten().chain(running.into_iter().flatten())
+    }
+}

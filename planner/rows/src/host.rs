@@ -1,0 +1,110 @@
+//! What an execution needs from outside this crate.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use quorate_bind::tree::{Col, SystemTable};
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::kv::{KvTxn, ScanProgram};
+use quorate_functions::call::Call;
+use quorate_functions::session::SessionValue;
+use quorate_types::FormatSettings;
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
+use quorate_types::watchdog::Interrupt;
+
+use crate::ops::{Builder, Operator};
+use crate::plan::{Plan, Scan};
+use crate::write::queue::Deferred;
+use crate::{Frame, RowBuffer};
+
+/// The surroundings of one execution.
+#[derive(Debug, Clone)]
+pub struct Run {
+    /// The transaction.
+    pub txn: Arc<dyn KvTxn>,
+    /// The session.
+    pub session: Arc<dyn Session>,
+    /// The catalog that the statement is bound to.
+    pub catalog: Arc<CatalogSnapshot>,
+}
+
+/// The result of a function that may have to wait.
+pub enum Reply {
+    /// The value is known.
+    Ready(Datum<'static>),
+    /// The caller must wait for the value.
+    Later(BoxFuture<'static, SqlResult<Datum<'static>>>),
+}
+
+/// The session in which a statement runs.
+pub trait Session: Debug + Send + Sync {
+    /// A value that is fixed for the statement.
+    fn value(&self, which: SessionValue) -> Datum<'static>;
+
+    /// Calls a function that reads or changes the session.
+    fn call(&self, call: &Call<'_>, args: &[Datum<'_>]) -> SqlResult<Reply>;
+
+    /// The current rows of a system table that shows sessions or settings.
+    fn rows_of(&self, table: &SystemTable) -> SqlResult<Vec<Vec<Datum<'static>>>>;
+
+    /// How values are read and written as text.
+    fn style(&self) -> FormatSettings;
+
+    /// The session's timeout and cancel requests.
+    fn interrupt(&self) -> Option<&Arc<dyn Interrupt>>;
+
+    /// The transaction's deferred checks. Without them, every constraint is checked at once.
+    fn deferred(&self) -> Option<&Deferred>;
+}
+
+/// Which executor runs the subtrees that both can run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum Placement {
+    /// The [`Engine`], once a subtree has read many rows.
+    #[default]
+    BySize,
+    /// Always the row executor.
+    Rows,
+    /// Always the [`Engine`].
+    Batches,
+}
+
+/// An executor that works on batches of rows.
+pub trait Engine: Debug + Send + Sync {
+    /// Whether the engine can run the top operator of a plan.
+    fn runs(&self, plan: &Plan) -> bool;
+
+    /// An operator for one run of a pure plan; `None` if the row executor is better after all.
+    /// `builder` makes the operators for the inputs that the engine cannot run.
+    fn start(
+        &self,
+        plan: &Plan,
+        builder: &mut Builder<'_>,
+        wanted: Option<crate::ops::Wanted>,
+    ) -> SqlResult<Option<Box<dyn Operator>>>;
+
+    /// A program that filters a scan beside the data and returns these columns, if one can travel.
+    fn push_down(
+        &self,
+        scan: &Scan,
+        columns: &[(usize, Col)],
+        frame: &Frame,
+    ) -> SqlResult<Option<Box<dyn Pushed>>>;
+}
+
+/// The part of a scan that runs beside the data.
+pub trait Pushed: Send {
+    /// The program to send with each request.
+    fn program(&self) -> Arc<ScanProgram>;
+
+    /// The columns that the program returns, each with its place in the table.
+    fn columns(&self) -> &[(usize, Col)];
+
+    /// Whether the program tests all conditions. If not, it returns the columns that they read.
+    fn is_exact(&self) -> bool;
+
+    /// Appends the rows of a page's output.
+    fn decode(&self, output: &[u8], rows: &mut RowBuffer) -> SqlResult<()>;
+}

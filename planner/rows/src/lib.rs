@@ -1,0 +1,27 @@
+//! Plans for bound statements, and the executor that runs them row by row.
+//!
+//! 1. [`plan`] rewrites a bound statement and chooses its indexes, join orders and join methods.
+//! 2. An [`Executable`] builds instances of the plan and keeps them for later executions. An
+//!    instance is a tree of [`ops`] and a [`Frame`] with one slot for each column.
+//! 3. An operator writes its row into the slots, and [`eval`] computes expressions from them.
+//! 4. [`mod@write`] turns rows into the writes of a table and its indexes.
+//!
+//! Operators and expressions are polled like futures, so each can wait without a future of its own.
+//! A subtree that turns out to be large is handed to an [`Engine`] that works on batches.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
+
+mod detached;
+pub mod eval;
+mod executable;
+mod frame;
+pub mod guard;
+mod host;
+pub mod ops;
+pub mod plan;
+pub mod statistics;
+pub mod write;
+
+pub use detached::{Detached, Formula};
+pub use executable::{Executable, Execution, Rows, supervised};
+pub use frame::{Frame, Reservation, RowBuffer, Slot};
+pub use host::{Engine, Placement, Pushed, Reply, Run, Session};

@@ -1,0 +1,93 @@
+//! A pure subtree starts in the row executor. If it reads many rows before it returns one, it
+//! starts again in the batch engine, which is faster for many rows and can spill.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use quorate_types::error::{SqlResult, SqlState};
+
+use super::{Boxed, Builder, Next, Operator, Reset, Wanted};
+use crate::plan::{Plan, Planned};
+use crate::{Frame, Placement};
+
+/// Rows from which on a subtree is large.
+const LARGE: u64 = 8_000;
+
+struct Adaptive {
+    plan: Arc<Plan>,
+    planned: Arc<Planned>,
+    rows: Boxed,
+    batches: Option<Boxed>,
+    /// The frame's count of rows read when the subtree started.
+    start: Option<u64>,
+    /// Whether it is too late to switch: a row has been returned, or the engine has been asked.
+    is_settled: bool,
+    wanted: Option<Wanted>,
+}
+
+impl Adaptive {
+    fn switch(&mut self, frame: &mut Frame) -> SqlResult<()> {
+        let Some(engine) = &self.planned.engine else { return Ok(()) };
+        frame.is_spent = true;
+        self.batches = engine.start(
+            &self.plan,
+            &mut Builder::new(frame, &self.planned, false),
+            self.wanted,
+        )?;
+        self.is_settled = true;
+        if self.batches.is_some() {
+            self.rows.reset(Reset::Release);
+        }
+        Ok(())
+    }
+}
+
+impl Operator for Adaptive {
+    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
+        if !self.is_settled && self.planned.placement == Placement::Batches {
+            self.switch(frame)?;
+        }
+        if let Some(batches) = &mut self.batches {
+            return batches.next(frame, cx);
+        }
+        let start = *self.start.get_or_insert(frame.rows_read);
+        let next = self.rows.next(frame, cx);
+        let is_short_of_memory =
+            matches!(&next, Poll::Ready(Err(error)) if error.sqlstate == SqlState::OUT_OF_MEMORY);
+        if !self.is_settled
+            && (is_short_of_memory || next.is_pending() && frame.rows_read - start >= LARGE)
+        {
+            self.switch(frame)?;
+            if self.batches.is_some() {
+                return self.next(frame, cx);
+            }
+        }
+        self.is_settled |= next.is_ready();
+        next
+    }
+
+    fn reset(&mut self, how: Reset) {
+        (self.batches, self.start, self.is_settled, self.wanted) = (None, None, false, None);
+        self.rows.reset(how);
+    }
+
+    fn expect(&mut self, wanted: Wanted) {
+        self.wanted = Some(wanted);
+        self.rows.expect(wanted);
+    }
+}
+
+impl Builder<'_> {
+    pub(super) fn adaptive(&mut self, plan: &Arc<Plan>) -> SqlResult<Boxed> {
+        let (rows, planned) = (self.operator(plan)?, Arc::clone(self.planned));
+        Ok(Box::new(Adaptive {
+            plan: Arc::clone(plan),
+            planned,
+            rows,
+            batches: None,
+            start: None,
+            is_settled: false,
+            wanted: None,
+        }))
+    }
+}

@@ -1,0 +1,322 @@
+//! Groups and their aggregates, and `DISTINCT`.
+
+use std::collections::{HashMap, HashSet};
+use std::task::{Context, ready};
+
+use quorate_bind::tree::{AggregateCall, Col, Expr, Kind};
+use quorate_functions::aggregates::{self, Accumulator};
+use quorate_types::PgType;
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
+use quorate_types::order::{Direction, append_key, append_sort_key};
+
+use super::{Boxed, Builder, Next, Operator, Reset, Wanted, row};
+use crate::eval::with_values;
+use crate::plan::Plan;
+use crate::{Frame, Reservation, RowBuffer, Slot};
+
+/// An aggregate with the slots that it reads.
+struct Call {
+    name: &'static str,
+    args: Vec<Slot>,
+    types: Vec<PgType>,
+    ret: PgType,
+    skips_nulls: bool,
+    is_distinct: bool,
+    filter: Option<Slot>,
+    order: Vec<(Slot, PgType, Direction)>,
+    to: Slot,
+}
+
+/// The state of an aggregate for one group.
+struct State {
+    accumulator: Box<dyn Accumulator>,
+    seen: HashSet<Vec<u8>>,
+    /// The rows that wait to be sorted: their keys, and their arguments.
+    waiting: Vec<(Vec<u8>, Vec<Datum<'static>>)>,
+}
+
+impl Call {
+    fn state(&self) -> State {
+        State {
+            accumulator: aggregates::accumulator(self.name, &self.types, self.ret),
+            seen: HashSet::new(),
+            waiting: Vec::new(),
+        }
+    }
+
+    /// Adds the current row, and returns the bytes that this took.
+    fn add(&self, state: &mut State, frame: &Frame, key: &mut Vec<u8>) -> SqlResult<usize> {
+        if self.filter.is_some_and(|slot| !frame.is_true(slot))
+            || self.skips_nulls && self.args.iter().any(|slot| frame[*slot].is_null())
+        {
+            return Ok(0);
+        }
+        let mut bytes = 0;
+        if self.is_distinct {
+            key.clear();
+            self.args
+                .iter()
+                .zip(&self.types)
+                .try_for_each(|(slot, ty)| append_key(&frame[*slot], *ty, key))?;
+            if state.seen.contains(key) {
+                return Ok(0);
+            }
+            state.seen.insert(key.clone());
+            bytes = key.len() + 48;
+        }
+        if self.order.is_empty() {
+            let before = state.accumulator.bytes();
+            with_values(frame, &self.args, |args| state.accumulator.add(args))?;
+            return Ok(bytes + state.accumulator.bytes().saturating_sub(before));
+        }
+        let (mut key, args) =
+            (Vec::new(), Vec::from_iter(self.args.iter().map(|slot| frame[*slot].clone())));
+        self.order.iter().try_for_each(|(slot, ty, direction)| {
+            append_sort_key(&frame[*slot], *ty, *direction, &mut key)
+        })?;
+        bytes += key.len() + args.iter().map(|own| own.length() + 96).sum::<usize>();
+        state.waiting.push((key, args));
+        Ok(bytes)
+    }
+}
+
+impl State {
+    fn result(&mut self) -> SqlResult<Datum<'static>> {
+        self.waiting.sort_by(|a, b| a.0.cmp(&b.0));
+        self.waiting.drain(..).try_for_each(|(_, args)| self.accumulator.add(&args))?;
+        self.accumulator.result()
+    }
+}
+
+/// The groups of one grouping set, in the order of their first rows.
+#[derive(Default)]
+struct Groups {
+    places: HashMap<Vec<u8>, usize>,
+    keys: RowBuffer,
+    states: Vec<State>,
+}
+
+/// A grouping set: the slots of its keys, with their types, and the columns that show them.
+struct Set {
+    keys: Vec<(Slot, PgType)>,
+    from: Vec<Slot>,
+    to: Vec<Slot>,
+    groups: Groups,
+}
+
+struct Aggregate {
+    input: Boxed,
+    sets: Vec<Set>,
+    calls: Vec<Call>,
+    key_columns: Vec<Slot>,
+    set_column: Option<Slot>,
+    /// The set and the group to return next, once all rows have been read.
+    at: Option<(usize, usize)>,
+    key: Vec<u8>,
+    memory: Reservation,
+}
+
+impl Aggregate {
+    fn add(&mut self, frame: &mut Frame) -> SqlResult<()> {
+        let mut bytes = 0;
+        for Set { keys, from, groups, .. } in &mut self.sets {
+            frame.key_of(keys, &mut self.key)?;
+            let known = if keys.is_empty() {
+                (!groups.keys.is_empty()).then_some(0)
+            } else {
+                groups.places.get(&self.key).copied()
+            };
+            let place = known.unwrap_or(groups.keys.len());
+            if known.is_none() {
+                groups.places.extend((!keys.is_empty()).then(|| (self.key.clone(), place)));
+                groups.keys.save(frame, from)?;
+                groups.states.extend(self.calls.iter().map(Call::state));
+                bytes += self.key.len() + 64 + 192 * self.calls.len();
+            }
+            for (call, state) in
+                self.calls.iter().zip(&mut groups.states[place * self.calls.len()..])
+            {
+                bytes += call.add(state, frame, &mut self.key)?;
+            }
+        }
+        self.memory.grow(frame, bytes)
+    }
+}
+
+impl Operator for Aggregate {
+    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
+        while self.at.is_none() && ready!(self.input.next(frame, cx))? {
+            self.add(frame)?;
+        }
+        let (number, place) = self.at.get_or_insert((0, 0));
+        ready!(frame.tick(cx))?;
+        while let Some(Set { keys, to, groups, .. }) = self.sets.get_mut(*number) {
+            // A set without keys has one group even without rows.
+            if keys.is_empty() && groups.keys.is_empty() {
+                groups.keys.push([]);
+                groups.states.extend(self.calls.iter().map(Call::state));
+            }
+            if *place == groups.keys.len() {
+                (*number, *place) = (*number + 1, 0);
+                continue;
+            }
+            if let Some(slot) = self.set_column {
+                frame.set_null(&self.key_columns);
+                frame[slot] = Datum::Int(*number as i64);
+            }
+            groups.keys.load(*place, frame, to);
+            for (call, state) in
+                self.calls.iter().zip(&mut groups.states[*place * self.calls.len()..])
+            {
+                frame[call.to] = state.result()?;
+            }
+            *place += 1;
+            return row(true);
+        }
+        row(false)
+    }
+
+    fn reset(&mut self, how: Reset) {
+        (self.at, self.memory) = (None, Reservation::default());
+        self.sets.iter_mut().for_each(|set| set.groups = Groups::default());
+        self.input.reset(how);
+    }
+}
+
+struct Distinct {
+    input: Boxed,
+    seen: Seen,
+}
+
+/// The values that some slots have had.
+pub(super) struct Seen {
+    slots: Vec<(Slot, PgType)>,
+    keys: HashSet<Vec<u8>>,
+    key: Vec<u8>,
+    memory: Reservation,
+}
+
+impl Seen {
+    pub fn new(slots: Vec<(Slot, PgType)>) -> Self {
+        Self { slots, keys: HashSet::new(), key: Vec::new(), memory: Reservation::default() }
+    }
+
+    /// Adds the current values, and returns whether they are new.
+    pub fn insert(&mut self, frame: &mut Frame) -> SqlResult<bool> {
+        frame.key_of(&self.slots, &mut self.key)?;
+        if self.keys.contains(&self.key) {
+            return Ok(false);
+        }
+        self.keys.insert(self.key.clone());
+        self.memory.grow(frame, self.key.len() + 48).map(|()| true)
+    }
+
+    pub fn clear(&mut self) {
+        (self.keys, self.memory) = (HashSet::new(), Reservation::default());
+    }
+}
+
+impl Operator for Distinct {
+    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
+        while ready!(self.input.next(frame, cx))? {
+            if self.seen.insert(frame)? {
+                return row(true);
+            }
+        }
+        row(false)
+    }
+
+    fn reset(&mut self, how: Reset) {
+        self.seen.clear();
+        self.input.reset(how);
+    }
+
+    fn expect(&mut self, wanted: Wanted) {
+        self.input.expect(wanted.roughly());
+    }
+}
+
+/// An argument that is evaluated only for the rows that a `FILTER` keeps.
+pub(super) fn guarded(arg: &Expr, filter: Option<&Expr>) -> Expr {
+    match filter.filter(|own| !arg.is_plain() && !own.is_volatile()) {
+        Some(filter) => {
+            Expr::new(Kind::Case, arg.ty, vec![filter.clone(), arg.clone(), Expr::null(arg.ty)])
+        }
+        None => arg.clone(),
+    }
+}
+
+impl Builder<'_> {
+    pub(super) fn distinct(&mut self, plan: &Plan, keys: &[Expr]) -> SqlResult<Boxed> {
+        let (input, keys) = self.typed(&plan.inputs[0], keys)?;
+        Ok(Box::new(Distinct { input, seen: Seen::new(keys) }))
+    }
+
+    pub(super) fn aggregate(
+        &mut self,
+        plan: &Plan,
+        keys: &[(Col, Expr)],
+        calls: &[(Col, AggregateCall)],
+        sets: Option<&(Vec<Vec<usize>>, Col)>,
+    ) -> SqlResult<Boxed> {
+        let mut exprs: Vec<Expr> = keys.iter().map(|(_, key)| key.clone()).collect();
+        for (_, AggregateCall { args, filter, order, .. }) in calls {
+            exprs.extend(filter.clone());
+            exprs.extend(
+                args.iter()
+                    .chain(order.iter().map(|key| &key.expr))
+                    .map(|own| guarded(own, filter.as_ref())),
+            );
+        }
+        let (input, mut values) = self.typed(&plan.inputs[0], &exprs)?;
+        let mut rest = values.split_off(keys.len()).into_iter();
+        let call = |(col, own): &(Col, AggregateCall)| {
+            let filter = own.filter.as_ref().and_then(|_| rest.next()).map(|(slot, _)| slot);
+            let args: Vec<(Slot, PgType)> = rest.by_ref().take(own.args.len()).collect();
+            let mut order: Vec<_> = own
+                .order
+                .iter()
+                .zip(rest.by_ref())
+                .map(|(key, (slot, ty))| (slot, ty, key.direction))
+                .collect();
+            // PostgreSQL sorts to find the distinct values, and a list shows that order.
+            if own.is_distinct && own.name.ends_with("_agg") {
+                order.extend(args.iter().map(|(slot, ty)| (*slot, *ty, Direction::default())));
+            }
+            let (args, types) = args.into_iter().map(|(slot, ty)| (slot, ty.plain())).unzip();
+            let (name, skips_nulls) = (own.name, aggregates::skips_nulls(own.name));
+            Call {
+                name,
+                args,
+                types,
+                ret: own.ty,
+                skips_nulls,
+                is_distinct: own.is_distinct,
+                filter,
+                order,
+                to: Slot::from(*col),
+            }
+        };
+        let key_columns: Vec<Slot> = keys.iter().map(|(col, _)| Slot::from(*col)).collect();
+        let set = |places: &Vec<usize>| Set {
+            keys: places.iter().map(|place| values[*place]).collect(),
+            from: places.iter().map(|place| values[*place].0).collect(),
+            to: places.iter().map(|place| key_columns[*place]).collect(),
+            groups: Groups::default(),
+        };
+        Ok(Box::new(Aggregate {
+            input,
+            sets: sets.map_or_else(
+                || vec![set(&(0..keys.len()).collect())],
+                |(sets, _)| sets.iter().map(set).collect(),
+            ),
+            calls: calls.iter().map(call).collect(),
+            key_columns,
+            set_column: sets.map(|(_, col)| Slot::from(*col)),
+            at: None,
+            key: Vec::new(),
+            memory: Reservation::default(),
+        }))
+    }
+}

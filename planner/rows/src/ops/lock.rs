@@ -1,0 +1,133 @@
+//! Row locks. Rows are locked in the order of the result, and no more than the result takes.
+
+use std::sync::Arc;
+use std::task::{Context, ready};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use quorate_bind::tree::Expr;
+use quorate_catalog::kv::{KvTxn, RowLock};
+use quorate_types::error::SqlResult;
+
+use super::scan::GETS_PER_REQUEST;
+use super::{Boxed, Builder, Next, Operator, Reset, Wanted, finish, row, slots};
+use crate::plan::Plan;
+use crate::{Frame, RowBuffer, Slot};
+
+struct Lock {
+    input: Boxed,
+    keys: Vec<(Slot, RowLock)>,
+    columns: Vec<Slot>,
+    /// How many more rows the result takes.
+    left: u64,
+    rows: RowBuffer,
+    /// For each row, the key in each of the tables.
+    row_keys: Vec<Vec<Option<Bytes>>>,
+    is_input_done: bool,
+    locking: Option<BoxFuture<'static, SqlResult<Vec<bool>>>>,
+    /// For each row of `rows` that has not been looked at, whether it was locked; the next one
+    /// last.
+    locked: Vec<bool>,
+}
+
+/// Locks the keys of some rows, and returns for each row whether it got all its locks.
+async fn lock(
+    txn: Arc<dyn KvTxn>,
+    rows: Vec<Vec<Option<Bytes>>>,
+    locks: Vec<RowLock>,
+) -> SqlResult<Vec<bool>> {
+    let mut kept = vec![true; rows.len()];
+    for (place, how) in locks.into_iter().enumerate() {
+        let keys: Vec<Bytes> = rows
+            .iter()
+            .zip(&kept)
+            .filter(|(_, kept)| **kept)
+            .filter_map(|(row, _)| row[place].clone())
+            .collect();
+        if !keys.is_empty() {
+            let skipped = txn.lock(keys, how).await?;
+            rows.iter().zip(&mut kept).for_each(|(row, kept)| {
+                *kept &= row[place].as_ref().is_none_or(|key| !skipped.contains(key))
+            });
+        }
+    }
+    kept.reverse();
+    Ok(kept)
+}
+
+impl Operator for Lock {
+    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
+        // A statement that is a transaction of its own commits at once, which checks its writes.
+        if self.keys[0].1.for_write && !frame.run()?.txn.locks_before_writing() {
+            return self.input.next(frame, cx);
+        }
+        loop {
+            if self.locking.is_some() {
+                self.locked = ready!(finish(&mut self.locking, cx))?;
+            }
+            while let Some(is_locked) = self.locked.pop() {
+                self.rows.load(self.rows.len() - self.locked.len() - 1, frame, &self.columns);
+                if is_locked {
+                    self.left = self.left.saturating_sub(1);
+                    return row(true);
+                }
+            }
+            if self.row_keys.is_empty() {
+                self.rows.clear();
+            }
+            while !self.is_input_done
+                && (self.rows.len() as u64) < self.left.clamp(1, GETS_PER_REQUEST as u64)
+            {
+                self.is_input_done = !ready!(self.input.next(frame, cx))?;
+                if !self.is_input_done {
+                    self.rows.save(frame, &self.columns)?;
+                    self.row_keys.push(
+                        self.keys
+                            .iter()
+                            .map(|(slot, _)| frame[*slot].bytes().ok().map(Bytes::copy_from_slice))
+                            .collect(),
+                    );
+                }
+            }
+            if self.rows.is_empty() {
+                return row(false);
+            }
+            let (txn, locks) =
+                (Arc::clone(&frame.run()?.txn), self.keys.iter().map(|(_, how)| *how).collect());
+            self.locking = Some(Box::pin(lock(txn, std::mem::take(&mut self.row_keys), locks)));
+        }
+    }
+
+    fn reset(&mut self, how: Reset) {
+        (self.left, self.is_input_done, self.locking) = (u64::MAX, false, None);
+        self.rows.clear();
+        self.row_keys.clear();
+        self.locked.clear();
+        self.input.reset(how);
+    }
+
+    fn expect(&mut self, wanted: Wanted) {
+        self.left = wanted.rows;
+        self.input.expect(wanted.roughly());
+    }
+}
+
+impl Builder<'_> {
+    pub(super) fn lock(&mut self, plan: &Plan, locks: &[(Expr, RowLock)]) -> SqlResult<Boxed> {
+        let (input, values) = self.typed(&plan.inputs[0], locks.iter().map(|(key, _)| key))?;
+        let keys =
+            values.into_iter().zip(locks).map(|((slot, _), (_, how))| (slot, *how)).collect();
+        let (columns, (rows, row_keys, locked)) = (slots(&plan.live), Default::default());
+        Ok(Box::new(Lock {
+            input,
+            keys,
+            columns,
+            left: u64::MAX,
+            rows,
+            row_keys,
+            is_input_done: false,
+            locking: None,
+            locked,
+        }))
+    }
+}

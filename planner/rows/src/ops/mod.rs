@@ -1,0 +1,225 @@
+//! The operators of the row executor.
+//!
+//! * `scan` reads a table by the `keys` of its index, in `pages`; `lookup` does so for many rows.
+//! * `basic`: filters, computed columns, limits, `VALUES` and functions.
+//! * `join`, `aggregate`, `sort`, `window`, `sets`, `with` and `lock` are what their names say.
+//! * `adaptive` hands a large subtree to the batch engine.
+
+mod adaptive;
+mod aggregate;
+mod basic;
+mod join;
+pub mod keys;
+mod lock;
+pub(crate) mod lookup;
+pub mod pages;
+pub mod scan;
+mod sets;
+mod sort;
+mod window;
+pub(crate) mod with;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, ready};
+
+use futures::future::BoxFuture;
+use quorate_bind::tree::{Col, Expr, JoinKind, Op, Scope, SetOperator};
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{PgType, watchdog};
+
+use crate::plan::{Node, Plan, Planned};
+use crate::{Frame, Slot};
+
+/// Whether an operator has another row, once it knows.
+pub type Next = Poll<SqlResult<bool>>;
+
+/// A source of rows. It writes each row into the slots of its columns.
+pub trait Operator: Send {
+    /// Moves to the next row. After `false` or an error, the operator must be reset.
+    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next;
+
+    /// Goes back to before the first row.
+    fn reset(&mut self, how: Reset);
+
+    /// Tells the operator, before its first row, how many rows will be asked for.
+    fn expect(&mut self, _wanted: Wanted) {}
+}
+
+/// Why an operator is reset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reset {
+    /// The operator runs again, and may keep what does not depend on outer values.
+    Rescan,
+    /// The execution is over, and nothing of it may be kept.
+    Release,
+}
+
+/// How many rows will be asked for.
+#[derive(Debug, Clone, Copy)]
+pub struct Wanted {
+    /// The number.
+    pub rows: u64,
+    /// Whether it is certain that no more will be.
+    pub is_exact: bool,
+}
+
+impl Wanted {
+    /// No more than so many rows.
+    pub fn exactly(rows: u64) -> Self {
+        Self { rows, is_exact: true }
+    }
+
+    /// The same below an operator that drops some rows.
+    #[must_use]
+    pub fn roughly(self) -> Self {
+        Self { is_exact: false, ..self }
+    }
+}
+
+/// Polls a future that an operator has started, and drops it once it is done.
+pub(crate) fn finish<T>(
+    future: &mut Option<BoxFuture<'static, SqlResult<T>>>,
+    cx: &mut Context<'_>,
+) -> Poll<SqlResult<T>> {
+    let Some(running) = future else {
+        return Poll::Ready(Err(SqlError::internal("nothing to wait for")));
+    };
+    let done = ready!(running.as_mut().poll(cx));
+    *future = None;
+    Poll::Ready(done)
+}
+
+pub(crate) fn slots(columns: &[Col]) -> Vec<Slot> {
+    columns.iter().copied().map(Slot::from).collect()
+}
+
+/// A boxed operator.
+pub type Boxed = Box<dyn Operator>;
+
+/// Builds the operators and programs of one instance of a plan.
+pub struct Builder<'a> {
+    /// The instance's frame.
+    pub frame: &'a mut Frame,
+    /// The statement.
+    pub planned: &'a Arc<Planned>,
+    /// Whether operators count their rows for `EXPLAIN ANALYZE`.
+    pub(crate) counts: bool,
+    pub(crate) operands: Vec<(Scope, Vec<Slot>)>,
+    depth: usize,
+}
+
+impl<'a> Builder<'a> {
+    pub(crate) fn new(frame: &'a mut Frame, planned: &'a Arc<Planned>, counts: bool) -> Self {
+        Self { frame, planned, counts, operands: Vec::new(), depth: 0 }
+    }
+
+    /// The operator for a plan.
+    #[recursive::recursive]
+    pub fn operator(&mut self, plan: &Plan) -> SqlResult<Boxed> {
+        watchdog::step();
+        self.depth += 1;
+        let operator = self.bare_operator(plan);
+        self.depth -= 1;
+        let (inner, is_deep) = (operator?, self.depth % 32 == 31);
+        Ok(match self.counts || is_deep {
+            true => Box::new(Observed {
+                inner,
+                returned: self.counts.then(|| Arc::clone(&plan.returned)),
+            }),
+            false => inner,
+        })
+    }
+
+    fn bare_operator(&mut self, plan: &Plan) -> SqlResult<Boxed> {
+        let op = match &plan.node {
+            Node::Op(op) => op,
+            Node::Scan(scan) => return Ok(Box::new(scan::Scan::new(self, scan, &plan.live)?)),
+            Node::Gate(conditions) => return self.gate(plan, conditions),
+            Node::Hashed { .. } => return Ok(Box::new(join::Hashed::new(self, plan)?)),
+            Node::Lookup(lookup) => return self.lookup(plan, lookup),
+            Node::Batch(inner) => return self.adaptive(inner),
+        };
+        match op {
+            Op::Table(_) => Err(SqlError::internal("a table without an access path")),
+            Op::System(table, columns) => Ok(basic::system(table, columns)),
+            Op::Values(columns, rows) => self.values_rows(columns, rows),
+            Op::Input(columns) => Ok(basic::input(columns)),
+            Op::Sets(calls, number) => self.sets(calls, *number),
+            Op::Cte { id, columns, .. } => Ok(with::reader(*id, columns)),
+            Op::WorkTable { id, columns, .. } => Ok(with::work_table(*id, columns)),
+            Op::Filter(conditions) => self.filter(plan, conditions),
+            Op::Compute(values) => self.compute(plan, values),
+            Op::Join(JoinKind::Full, on) => self.full_join(plan, on),
+            Op::Join(kind, on) => self.nested_loop(plan, *kind, on),
+            Op::Aggregate { keys, calls, sets } => self.aggregate(plan, keys, calls, sets.as_ref()),
+            Op::Window(window, calls) => self.window(plan, window, calls),
+            Op::Distinct(keys) => self.distinct(plan, keys),
+            Op::Sort(keys) => self.sort(plan, keys),
+            Op::Limit { count, offset, ties } => self.limit(plan, [count, offset], ties),
+            Op::SetOperation(SetOperator::Append, columns, lists) => {
+                self.append(plan, columns, lists)
+            }
+            Op::SetOperation(operator, columns, lists) => {
+                self.set_operation(plan, *operator, columns, lists)
+            }
+            Op::Recursive { id, columns, outputs, is_distinct, iteration } => {
+                self.recursive(plan, (*id, *iteration), (columns, outputs), *is_distinct)
+            }
+            Op::Lock(keys) => self.lock(plan, keys),
+        }
+    }
+
+    /// An operator's rows with the values of some expressions, and the slots of these.
+    pub(crate) fn computed<'e>(
+        &mut self,
+        input: Boxed,
+        exprs: impl IntoIterator<Item = &'e Expr>,
+    ) -> SqlResult<(Boxed, Vec<Slot>)> {
+        let (program, slots) = self.program(exprs)?;
+        Ok((basic::computing(input, program), slots))
+    }
+
+    /// The rows of a plan with the values of some expressions, each slot with its type.
+    pub(crate) fn typed<'e>(
+        &mut self,
+        plan: &Plan,
+        exprs: impl IntoIterator<Item = &'e Expr>,
+    ) -> SqlResult<(Boxed, Vec<(Slot, PgType)>)> {
+        let (input, exprs) = (self.operator(plan)?, Vec::from_iter(exprs));
+        let (input, slots) = self.computed(input, exprs.iter().copied())?;
+        Ok((input, slots.into_iter().zip(exprs.iter().map(|own| own.ty)).collect()))
+    }
+}
+
+/// Counts the rows of an operator if asked to, and makes sure that the stack has room for it.
+struct Observed {
+    inner: Boxed,
+    returned: Option<Arc<AtomicU64>>,
+}
+
+impl Operator for Observed {
+    #[recursive::recursive]
+    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
+        let has_row = ready!(self.inner.next(frame, cx))?;
+        if let Some(returned) = &self.returned {
+            returned.fetch_add(u64::from(has_row), Ordering::Relaxed);
+        }
+        Poll::Ready(Ok(has_row))
+    }
+
+    #[recursive::recursive]
+    fn reset(&mut self, how: Reset) {
+        self.inner.reset(how);
+    }
+
+    fn expect(&mut self, wanted: Wanted) {
+        self.inner.expect(wanted);
+    }
+}
+
+/// The result of [`Operator::next`] that is known at once.
+#[inline]
+pub fn row(has_row: bool) -> Next {
+    Poll::Ready(Ok(has_row))
+}

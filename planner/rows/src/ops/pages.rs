@@ -1,0 +1,224 @@
+//! The pages of a scan, in its order. A long scan reads several parts of its span at a time.
+//!
+//! The distribution of rows in a span is unknown. The keys that the last page covered predict how
+//! far the next ones reach; a wrong guess costs time and changes no row.
+//!
+//! # Invariants
+//! * The pages returned, and the parts after it, cover the spans once, without gaps and in order.
+//! * Nothing is read between two calls: an idle scan does not touch its transaction.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_catalog::kv::{KvTxn, ScanPage, ScanRequest, Span};
+use quorate_types::error::SqlResult;
+
+/// Rows from which on a scan is long.
+const LONG: u64 = if cfg!(test) { 150 } else { 40_000 };
+
+/// Parts that are read concurrently.
+const PARTS: usize = 4;
+/// No further parts are read while this many wait for an earlier one.
+const PARTS_MAX: usize = 3 * PARTS;
+
+/// Bytes of a key that count for its distance to another.
+const DIGITS: usize = 64;
+
+enum Part {
+    Unread(Span),
+    /// A page that was read. An error is returned only when its rows are needed.
+    Read(SqlResult<ScanPage>),
+}
+
+/// What is left of a scan.
+pub struct Pages {
+    parts: VecDeque<Part>,
+    rows_read: u64,
+    /// How far the last full page has reached, a little less.
+    stride: Option<Distance>,
+}
+
+impl Pages {
+    /// The pages of these spans, in order.
+    pub fn new(spans: Vec<Span>) -> Self {
+        Self { parts: spans.into_iter().map(Part::Unread).collect(), rows_read: 0, stride: None }
+    }
+
+    /// Whether a page may follow.
+    pub fn has_more(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    /// The next page; `None` at the end. `request` builds the request for a span. With `ahead`,
+    /// rows after the page may be read too.
+    pub async fn next(
+        &mut self,
+        txn: &Arc<dyn KvTxn>,
+        request: impl Fn(Span) -> ScanRequest,
+        ahead: bool,
+    ) -> SqlResult<Option<ScanPage>> {
+        let span = match self.parts.pop_front() {
+            None => return Ok(None),
+            Some(Part::Read(page)) => return page.map(Some),
+            Some(Part::Unread(span)) => span,
+        };
+        let cuts = ahead && self.rows_read >= LONG && self.parts.len() < PARTS_MAX;
+        if let Some(stride) = self.stride.as_ref().filter(|_| cuts) {
+            let scans = cut(span, stride).into_iter().map(request).collect();
+            return Box::pin(self.side_by_side(txn, scans)).await;
+        }
+        let start = span.start.clone();
+        let mut page = txn.scan(request(span)).await?;
+        self.note(ahead.then_some(&start), &mut page);
+        Ok(Some(page))
+    }
+
+    /// Reads a page of each part, and returns the first.
+    async fn side_by_side(
+        &mut self,
+        txn: &Arc<dyn KvTxn>,
+        scans: Vec<ScanRequest>,
+    ) -> SqlResult<Option<ScanPage>> {
+        let starts: Vec<Bytes> = scans.iter().map(|scan| scan.span.start.clone()).collect();
+        let pages = Arc::clone(txn).scan_each(scans).await;
+        for (start, mut page) in starts.iter().zip(pages).rev() {
+            if let Ok(page) = &mut page {
+                self.note(Some(start), page);
+            }
+            self.parts.push_front(Part::Read(page));
+        }
+        match self.parts.pop_front() {
+            Some(Part::Read(page)) => page.map(Some),
+            Some(Part::Unread(_)) | None => unreachable!("a span has a part at least"),
+        }
+    }
+
+    /// Queues the rest of a page's span. A page that began at a known key also updates the stride.
+    fn note(&mut self, start: Option<&Bytes>, page: &mut ScanPage) {
+        self.rows_read += page.rows_read;
+        let Some(rest) = page.resume.take().filter(|rest| !rest.is_empty()) else { return };
+        if let Some(start) = start.filter(|_| self.rows_read >= LONG) {
+            self.stride = Some(Distance::between(start, &rest.start).shortened());
+        }
+        self.parts.push_front(Part::Unread(rest));
+    }
+}
+
+/// The parts of a span: all but the last reach as far as `stride`.
+fn cut(span: Span, stride: &Distance) -> Vec<Span> {
+    let Span { mut start, end } = span;
+    let mut parts = Vec::with_capacity(PARTS);
+    while parts.len() + 1 < PARTS
+        && let Some(next) = stride.after(&start).filter(|next| start < *next && *next < end)
+    {
+        parts.push(Span { start: std::mem::replace(&mut start, next.clone()), end: next });
+    }
+    parts.push(Span { start, end });
+    parts
+}
+
+/// How far two keys are apart, each taken for a fraction whose digits are its bytes.
+#[derive(Debug)]
+struct Distance(Vec<u8>);
+
+impl Distance {
+    fn between(from: &[u8], to: &[u8]) -> Self {
+        let mut digits = vec![0; from.len().max(to.len()).min(DIGITS)];
+        let mut borrow = 0;
+        for (i, digit) in digits.iter_mut().enumerate().rev() {
+            let difference = digit_of(to, i) - digit_of(from, i) - borrow;
+            (*digit, borrow) = (difference.rem_euclid(256) as u8, i32::from(difference < 0));
+        }
+        Self(digits)
+    }
+
+    /// Shortens the distance by a sixteenth, so that a part mostly fits into one page.
+    fn shortened(self) -> Self {
+        let before = std::iter::once(&0).chain(&self.0);
+        let sixteenth: Vec<u8> = before.zip(&self.0).map(|(a, b)| a << 4 | b >> 4).collect();
+        Self::between(&sixteenth, &self.0)
+    }
+
+    /// The key at this distance after another; `None` if that is beyond all keys.
+    fn after(&self, key: &[u8]) -> Option<Bytes> {
+        let (mut digits, mut carry) = (self.0.clone(), 0);
+        for (i, digit) in digits.iter_mut().enumerate().rev() {
+            let sum = i32::from(*digit) + digit_of(key, i) + carry;
+            (*digit, carry) = ((sum % 256) as u8, sum / 256);
+        }
+        (carry == 0).then(|| digits.into())
+    }
+}
+
+fn digit_of(key: &[u8], at: usize) -> i32 {
+    key.get(at).copied().map_or(0, i32::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::executor::block_on;
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+
+    use super::*;
+    use quorate_catalog::kv::{RowLock, WriteOp};
+    use std::collections::BTreeSet;
+
+    /// Keys that can only be scanned, a hundred at a time.
+    #[derive(Debug)]
+    struct Keys(BTreeSet<Bytes>);
+
+    #[async_trait::async_trait]
+    impl KvTxn for Keys {
+        async fn scan(&self, ScanRequest { span, .. }: ScanRequest) -> SqlResult<ScanPage> {
+            let mut keys = self.0.range(span.start..span.end.clone()).cloned();
+            let rows: Vec<_> = keys.by_ref().take(100).map(|key| (key, Bytes::new())).collect();
+            let resume = keys.next().map(|start| Span { start, end: span.end });
+            Ok(ScanPage { rows_read: rows.len() as u64, rows, output: None, resume })
+        }
+
+        async fn get(&self, _: Vec<Bytes>) -> SqlResult<Vec<Option<Bytes>>> {
+            unreachable!("pages are scanned")
+        }
+
+        fn write(&self, _: WriteOp) -> SqlResult<()> {
+            unreachable!("pages are scanned")
+        }
+
+        async fn lock(&self, _: Vec<Bytes>, _: RowLock) -> SqlResult<BTreeSet<Bytes>> {
+            unreachable!("pages are scanned")
+        }
+
+        fn read_ts(&self) -> quorate_proto::Timestamp {
+            quorate_proto::Timestamp::ZERO
+        }
+    }
+
+    #[test]
+    fn parts_reach_a_little_less_far_than_a_page_did() {
+        let stride = Distance::between(&[1, 0xF0], &[2, 0x90]).shortened();
+        let parts = cut(Span::new(vec![2, 0x90], vec![4]), &stride);
+        let starts: Vec<&[u8]> = parts.iter().map(|part| &part.start[..]).collect();
+        assert_eq!(starts, [[2, 0x90], [3, 0x26], [3, 0xBC]]);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
+        #[test]
+        fn each_row_comes_once_and_in_order_however_keys_lie(
+            keys in btree_set(vec(prop_oneof![0u8..4, any::<u8>()], 1..5), 0..1_200),
+        ) {
+            let stored = keys.iter().cloned().map(Bytes::from).collect();
+            let txn: Arc<dyn KvTxn> = Arc::new(Keys(stored));
+            let mut pages = Pages::new(vec![Span::new("", vec![0xFF; 5])]);
+            let mut read = Vec::new();
+            while let Some(page) = block_on(pages.next(&txn, ScanRequest::all, true)).unwrap() {
+                read.extend(page.rows.into_iter().map(|(key, _)| key.to_vec()));
+                prop_assert!(pages.parts.len() < PARTS_MAX + 2 * PARTS);
+            }
+            prop_assert_eq!(read, Vec::from_iter(keys));
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! Window functions, over one partition of sorted rows at a time.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+use std::task::{Context, Poll, ready};
+
+use quorate_bind::tree::{self, Col, Edge, Expr, Units, WindowCall, WindowFunction};
+use quorate_functions::aggregates::{self, Accumulator};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::order::{Comparator, Direction};
+use quorate_types::value::exact;
+
+use super::aggregate::guarded;
+use super::{Boxed, Builder, Next, Operator, Reset, row, slots};
+use crate::plan::Plan;
+use crate::{Frame, RowBuffer, Slot};
+
+/// The slots of some keys, with their encoding in the last and in the current row.
+type Keys = (Vec<(Slot, PgType)>, Vec<u8>, Vec<u8>);
+
+/// The rows of a partition, and where its groups of peers begin.
+#[derive(Default)]
+struct Partition {
+    rows: RowBuffer,
+    starts: Vec<usize>,
+}
+
+impl Partition {
+    /// The rows of a group of peers. One outside the partition is empty, at that end.
+    fn peers(&self, group: i64) -> Range<usize> {
+        let start = |group: i64| {
+            usize::try_from(group)
+                .map_or(0, |own| self.starts.get(own).copied().unwrap_or(self.rows.len()))
+        };
+        start(group)..start(group.saturating_add(1))
+    }
+}
+
+/// A call, whose values are given by their places in a partition's rows.
+struct Call {
+    own: WindowCall,
+    types: Vec<PgType>,
+    args: Range<usize>,
+    filter: Option<usize>,
+    /// The first value of each edge that has an offset.
+    edges: [usize; 2],
+    direction: Direction,
+    to: Slot,
+    /// An accumulator, and the rows that it holds.
+    state: Option<(Box<dyn Accumulator>, Range<usize>)>,
+}
+
+impl Call {
+    /// Where one edge of the frame of a row lies: before its first row, or after its last.
+    fn edge(&self, side: usize, all: &Partition, (at, group): (usize, usize)) -> SqlResult<usize> {
+        let (units, len) = (self.own.frame.units, all.rows.len());
+        let end = |rows: Range<usize>| if side == 0 { rows.start } else { rows.end };
+        let (is_before, values) = match &self.own.frame.edges[side] {
+            Edge::Unbounded => return Ok(end(0..len)),
+            Edge::Current if units == Units::Rows => return Ok(at + side),
+            Edge::Current => return Ok(end(all.peers(group as i64))),
+            Edge::Offset { is_before, values } => (*is_before, values),
+        };
+        let own = &all.rows.row(at)[self.edges[side]..];
+        check_offset(&own[0], values[0].ty, units, ["starting", "ending"][side])?;
+        let moved = |from: usize| {
+            own[0].int().map(|by| (from as i64).saturating_add(if is_before { -by } else { by }))
+        };
+        match units {
+            Units::Rows => Ok(moved(at + side)?.clamp(0, len as i64) as usize),
+            Units::Groups => Ok(end(all.peers(moved(group)?))),
+            Units::Range if own[2].is_null() => Ok(end(all.peers(group as i64))),
+            Units::Range => {
+                let by = Comparator::of(values[2].ty, values[1].ty).unwrap_or(Comparator::Plain);
+                let (mut low, mut high) = (0, len);
+                while low < high {
+                    let (middle, Direction { descending, nulls_first }) =
+                        (low.midpoint(high), self.direction);
+                    let order = match &all.rows.row(middle)[self.edges[side] + 2] {
+                        Datum::Null => {
+                            if nulls_first {
+                                Ordering::Less
+                            } else {
+                                Ordering::Greater
+                            }
+                        }
+                        key if descending => by.compare(key, &own[1])?.reverse(),
+                        key => by.compare(key, &own[1])?,
+                    };
+                    if order.is_lt() || side == 1 && order.is_eq() {
+                        low = middle + 1
+                    } else {
+                        high = middle
+                    }
+                }
+                Ok(low)
+            }
+        }
+    }
+
+    fn aggregate(
+        &mut self,
+        name: &'static str,
+        all: &Partition,
+        frame: Range<usize>,
+    ) -> SqlResult<Datum<'static>> {
+        let args = |place: usize| {
+            let row = all.rows.row(place);
+            let is_skipped =
+                aggregates::skips_nulls(name) && row[self.args.clone()].iter().any(Datum::is_null);
+            (!is_skipped && self.filter.is_none_or(|at| row[at] == Datum::Bool(true)))
+                .then(|| &row[self.args.clone()])
+        };
+        let mut state = self.state.take().filter(|(_, held)| {
+            held.start <= frame.start && (frame.start..=frame.end).contains(&held.end)
+        });
+        if let Some((accumulator, held)) = &mut state {
+            for own in (held.start..frame.start).filter_map(args) {
+                if !accumulator.remove(own)? {
+                    state = None;
+                    break;
+                }
+            }
+        }
+        let new = if self.own.frame.edges[0] == Edge::Unbounded {
+            aggregates::accumulator
+        } else {
+            aggregates::moving_accumulator
+        };
+        let (mut accumulator, held) = state
+            .unwrap_or_else(|| (new(name, &self.types, self.own.ty), frame.start..frame.start));
+        (held.end..frame.end).filter_map(args).try_for_each(|own| {
+            quorate_types::watchdog::step();
+            accumulator.add(own)
+        })?;
+        self.state.insert((accumulator, frame)).0.result()
+    }
+
+    fn value(&mut self, all: &Partition, (at, group): (usize, usize)) -> SqlResult<Datum<'static>> {
+        use WindowFunction as W;
+        let (len, peers, args) =
+            (all.rows.len(), all.peers(group as i64), &all.rows.row(at)[self.args.clone()]);
+        let count = |n: usize| Datum::Int(n as i64);
+        let value_at = |place: usize| all.rows.row(place)[self.args.start].clone();
+        let frame = || {
+            let start = self.edge(0, all, (at, group))?;
+            Ok::<_, SqlError>(start..self.edge(1, all, (at, group))?.max(start))
+        };
+        Ok(match self.own.function {
+            W::RowNumber => count(at + 1),
+            W::Rank => count(peers.start + 1),
+            W::DenseRank => count(group + 1),
+            W::PercentRank => Datum::Float8(peers.start as f64 / (len - 1).max(1) as f64),
+            W::CumeDist => Datum::Float8(peers.end as f64 / len as f64),
+            W::Ntile => ntile(&all.rows.row(0)[self.args.start], at, len)?,
+            W::Lag | W::Lead | W::NthValue if args.get(1).is_some_and(Datum::is_null) => {
+                Datum::Null
+            }
+            W::Lag | W::Lead => {
+                let by = args.get(1).map_or(Ok(1), Datum::int)?
+                    * if self.own.function == W::Lag { -1 } else { 1 };
+                let place = usize::try_from(at as i64 + by).ok().filter(|place| *place < len);
+                place.map_or_else(|| args.get(2).cloned().unwrap_or(Datum::Null), value_at)
+            }
+            W::FirstValue => frame()?.next().map_or(Datum::Null, value_at),
+            W::LastValue => frame()?.next_back().map_or(Datum::Null, value_at),
+            W::NthValue => match usize::try_from(args[1].int()? - 1) {
+                Ok(skipped) => frame()?.nth(skipped).map_or(Datum::Null, value_at),
+                Err(_) => {
+                    return Err(SqlError::new(
+                        SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE,
+                        "argument of nth_value must be greater than zero",
+                    ));
+                }
+            },
+            W::Aggregate(name) => {
+                let frame = frame()?;
+                self.aggregate(name, all, frame)?
+            }
+        })
+    }
+}
+
+fn check_offset(offset: &Datum<'_>, ty: PgType, units: Units, side: &str) -> SqlResult<()> {
+    let is_invalid = match offset {
+        Datum::Null => {
+            return Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                format!("frame {side} offset must not be null"),
+            ));
+        }
+        Datum::Int(own) => *own < 0,
+        Datum::Float8(own) => own.is_nan() || *own < 0.0,
+        Datum::Interval(own) => own.order() < 0,
+        own => exact(own, ty)?.sign().is_none_or(|sign| sign < 0),
+    };
+    match units {
+        _ if !is_invalid => Ok(()),
+        Units::Range => Err(SqlError::new(
+            SqlState::INVALID_FRAME_OFFSET,
+            "invalid preceding or following size in window function",
+        )),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_FRAME_OFFSET,
+            format!("frame {side} offset must not be negative"),
+        )),
+    }
+}
+
+/// The first buckets have one row more than the others.
+fn ntile(buckets: &Datum<'_>, at: usize, len: usize) -> SqlResult<Datum<'static>> {
+    let Datum::Int(buckets) = *buckets else { return Ok(Datum::Null) };
+    let Ok(buckets @ 1..) = usize::try_from(buckets) else {
+        return Err(SqlError::new(
+            SqlState::INVALID_ARGUMENT_FOR_NTILE,
+            "argument of ntile must be greater than zero",
+        ));
+    };
+    let (size, larger) = (len / buckets, len % buckets);
+    let in_larger = larger * (size + 1);
+    Ok(Datum::Int(
+        1 + if at < in_larger { at / (size + 1) } else { larger + (at - in_larger) / size } as i64,
+    ))
+}
+
+struct Window {
+    input: Boxed,
+    /// The partition keys and the sort keys.
+    keys: [Keys; 2],
+    /// What a row keeps: the live columns, then the calls' values.
+    columns: Vec<Slot>,
+    live: usize,
+    calls: Vec<Call>,
+    /// The partition whose rows are returned, and the next one as far as it has been read.
+    current: Partition,
+    next: Partition,
+    /// The next row to return, and its group of peers.
+    at: (usize, usize),
+    is_input_done: bool,
+}
+
+impl Window {
+    /// Reads until the first row of another partition, which then is all that `next` has.
+    fn read(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Poll<SqlResult<()>> {
+        while self.at.0 == self.current.rows.len() && !self.is_input_done {
+            if let Some(last) = self.next.rows.len().checked_sub(1).filter(|_| self.at.0 > 0) {
+                self.next.rows.load(last, frame, &self.columns[..self.live]);
+            }
+            (self.current, self.at) = (Partition::default(), (0, 0));
+            self.is_input_done = !ready!(self.input.next(frame, cx))?;
+            let mut differs = [self.is_input_done, false];
+            for ((slots, last, key), differs) in
+                self.keys.iter_mut().zip(&mut differs).filter(|_| !self.is_input_done)
+            {
+                frame.key_of(slots, key)?;
+                *differs = key != last;
+                std::mem::swap(key, last);
+            }
+            if differs[0] {
+                self.current = std::mem::take(&mut self.next);
+                self.calls.iter_mut().for_each(|call| call.state = None);
+            }
+            if !self.is_input_done {
+                self.next.starts.extend(
+                    (differs[1] || self.next.rows.is_empty()).then_some(self.next.rows.len()),
+                );
+                self.next.rows.save(frame, &self.columns)?;
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Operator for Window {
+    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
+        ready!(self.read(frame, cx))?;
+        if self.at.0 == self.current.rows.len() {
+            return row(false);
+        }
+        ready!(frame.tick(cx))?;
+        self.at.1 += usize::from(self.current.starts.get(self.at.1 + 1) == Some(&self.at.0));
+        self.current.rows.load(self.at.0, frame, &self.columns[..self.live]);
+        for call in &mut self.calls {
+            frame[call.to] = call.value(&self.current, self.at)?;
+        }
+        self.at.0 += 1;
+        row(true)
+    }
+
+    fn reset(&mut self, how: Reset) {
+        (self.current, self.next, self.at, self.is_input_done) =
+            (Partition::default(), Partition::default(), (0, 0), false);
+        self.calls.iter_mut().for_each(|call| call.state = None);
+        self.input.reset(how);
+    }
+}
+
+impl Builder<'_> {
+    pub(super) fn window(
+        &mut self,
+        plan: &Plan,
+        window: &tree::Window,
+        calls: &[(Col, WindowCall)],
+    ) -> SqlResult<Boxed> {
+        let mut columns = slots(&plan.inputs[0].live);
+        let (live, mut exprs) = (columns.len(), Vec::<Expr>::new());
+        let mut add = |more: Vec<Expr>| {
+            let start = live + exprs.len();
+            exprs.extend(more);
+            start..live + exprs.len()
+        };
+        let call = |(col, own): &(Col, WindowCall)| Call {
+            own: own.clone(),
+            types: own.args.iter().map(|arg| arg.ty.plain()).collect(),
+            args: add(own.args.iter().map(|arg| guarded(arg, own.filter.as_ref())).collect()),
+            filter: own.filter.as_ref().map(|filter| add(vec![filter.clone()]).start),
+            edges: own.frame.edges.each_ref().map(|edge| match edge {
+                Edge::Offset { values, .. } => add(values.clone()).start,
+                _ => 0,
+            }),
+            direction: window.order.first().map(|key| key.direction).unwrap_or_default(),
+            to: Slot::from(*col),
+            state: None,
+        };
+        let calls = calls.iter().map(call).collect();
+        let keys = window.partition.iter().chain(window.order.iter().map(|key| &key.expr));
+        let (input, mut values) = self.typed(&plan.inputs[0], exprs.iter().chain(keys))?;
+        let mut partition = values.split_off(exprs.len());
+        let order = partition.split_off(window.partition.len());
+        columns.extend(values.into_iter().map(|(slot, _)| slot));
+        let keys = [partition, order].map(|own| (own, Vec::new(), Vec::new()));
+        let (current, next) = Default::default();
+        Ok(Box::new(Window {
+            input,
+            keys,
+            columns,
+            live,
+            calls,
+            current,
+            next,
+            at: (0, 0),
+            is_input_done: false,
+        }))
+    }
+}

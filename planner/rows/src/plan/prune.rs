@@ -1,0 +1,144 @@
+//! Rewrites of the whole statement: columns that only rename another one, and unread columns.
+
+use std::collections::BTreeMap;
+
+use quorate_bind::tree::{Body, Bound, Col, Cols, Expr, Kind, Modify, Op, Query, Rel, SetOperator};
+use quorate_types::error::SqlResult;
+
+use super::simplify::{simplify, simplify_rel};
+
+/// A relation of a statement, with the expressions and columns that are read from its rows.
+struct Root<'b> {
+    rel: &'b mut Rel,
+    exprs: Vec<&'b mut Expr>,
+    columns: Vec<Col>,
+}
+
+impl<'b> Root<'b> {
+    fn of_query(query: &'b mut Query) -> Self {
+        Self { rel: &mut query.rel, exprs: query.outputs.iter_mut().collect(), columns: Vec::new() }
+    }
+
+    fn of_modify(modify: &'b mut Modify, source: &'b mut Rel) -> Self {
+        let columns = [&modify.old[..], &[modify.key]].concat();
+        Self { rel: source, exprs: modify.exprs_mut(), columns }
+    }
+}
+
+pub(super) fn rewrite(bound: &mut Bound) -> SqlResult<()> {
+    let Bound { body, ctes, writes, .. } = bound;
+    let mut modifies: Vec<&mut Modify> = writes.iter_mut().map(|(_, own)| own).collect();
+    let mut roots: Vec<Root<'_>> = ctes.iter_mut().flatten().map(Root::of_query).collect();
+    match body {
+        Body::Query(query) => roots.push(Root::of_query(query)),
+        Body::Modify(modify) => modifies.push(modify),
+    }
+    let mut sources: Vec<Rel> =
+        modifies.iter_mut().map(|own| std::mem::take(&mut own.source)).collect();
+    let mut roots: Vec<Root<'_>> = roots.into_iter().collect();
+    roots.extend(
+        modifies.iter_mut().zip(&mut sources).map(|(own, source)| Root::of_modify(own, source)),
+    );
+    let mut renames = BTreeMap::new();
+    roots.iter().for_each(|root| find_renames(root.rel, &mut renames));
+    let mut original = |part: &Expr| {
+        let mut col = *renames.get(&part.as_column()?)?;
+        while let Some(next) = renames.get(&col) {
+            col = *next;
+        }
+        Some(Expr::column(col, part.ty))
+    };
+    for Root { rel, exprs, columns } in roots {
+        rel.replace(&mut original);
+        let mut needed: Cols = columns.into_iter().collect();
+        for expr in exprs {
+            expr.replace(&mut original);
+            simplify(expr)?;
+            prune_expr(expr, &mut needed);
+        }
+        // PostgreSQL does not look at the outputs of a subquery that nothing reads.
+        prune(rel, &mut needed.clone());
+        simplify_rel(rel)?;
+        prune(rel, &mut needed);
+    }
+    modifies.into_iter().zip(sources).for_each(|(own, source)| own.source = source);
+    Ok(())
+}
+
+/// An outer column is not renamed, since an outer join in between sets only its copy to NULL.
+#[recursive::recursive]
+fn find_renames(rel: &Rel, renames: &mut BTreeMap<Col, Col>) {
+    if let Op::Compute(values) = &rel.op
+        && values.iter().any(|(_, value)| value.as_column().is_some())
+    {
+        let below = rel.inputs[0].defined();
+        renames.extend(values.iter().filter_map(|(col, value)| {
+            Some((*col, value.as_column().filter(|own| below.contains(own))?))
+        }));
+    }
+    for expr in rel.op.exprs() {
+        let found = std::cell::RefCell::new(&mut *renames);
+        expr.contains(&|part| {
+            if let Kind::Subquery(own) = &part.kind {
+                find_renames(&own.rel, &mut found.borrow_mut());
+            }
+            false
+        });
+    }
+    rel.inputs.iter().for_each(|input| find_renames(input, renames));
+}
+
+/// Prunes the subqueries of an expression, and adds the columns that it then reads.
+#[recursive::recursive]
+fn prune_expr(expr: &mut Expr, needed: &mut Cols) {
+    match &mut expr.kind {
+        Kind::Column(col) => drop(needed.insert(*col)),
+        Kind::Subquery(own) => {
+            prune_expr(&mut own.value, needed);
+            prune(&mut own.rel, needed);
+        }
+        _ => {}
+    }
+    expr.args.iter_mut().for_each(|arg| prune_expr(arg, needed));
+}
+
+/// Columns are unique, so one set serves a whole tree if readers are visited before definers.
+#[recursive::recursive]
+fn prune(rel: &mut Rel, needed: &mut Cols) {
+    match &mut rel.op {
+        Op::Table(table) => {
+            table.columns.retain(|(_, col)| needed.contains(col));
+            table.key = table.key.filter(|col| needed.contains(col));
+        }
+        Op::System(_, columns) => columns.retain(|(_, col)| needed.contains(col)),
+        Op::Compute(values) => {
+            values.reverse();
+            values.retain_mut(|(col, value)| {
+                let stays = needed.contains(col) || value.is_volatile();
+                stays.then(|| prune_expr(value, needed)).is_some()
+            });
+            values.reverse();
+        }
+        Op::Aggregate { calls, .. } => calls
+            .retain(|(col, call)| needed.contains(col) || call.args.iter().any(Expr::is_volatile)),
+        Op::Window(_, calls) => calls.retain(|(col, _)| needed.contains(col)),
+        Op::SetOperation(SetOperator::Append, columns, lists) => {
+            for list in lists {
+                let mut stays = columns.iter().map(|col| needed.contains(col));
+                list.retain(|_| stays.next() == Some(true));
+            }
+            columns.retain(|col| needed.contains(col));
+        }
+        _ => {}
+    }
+    if matches!(&rel.op, Op::Compute(values) if values.is_empty())
+        || matches!(&rel.op, Op::Window(_, calls) if calls.is_empty())
+    {
+        *rel = rel.inputs.remove(0);
+        return prune(rel, needed);
+    }
+    if !matches!(rel.op, Op::Compute(_)) {
+        rel.op.exprs_mut().into_iter().for_each(|expr| prune_expr(expr, needed));
+    }
+    rel.inputs.iter_mut().rev().for_each(|input| prune(input, needed));
+}

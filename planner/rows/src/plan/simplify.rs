@@ -1,0 +1,244 @@
+//! Constant folding, as PostgreSQL does it when it plans: an error in an immutable expression is
+//! raised even if no row is read, unless a constant condition skips the expression.
+
+use quorate_bind::tree::{CompareOp, Expr, Kind, Op, Rel};
+use quorate_functions::cast::keeps_value;
+use quorate_functions::registry::{Code, Volatility};
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
+use quorate_types::order::Comparator;
+use quorate_types::{PgType, watchdog};
+
+use crate::eval;
+
+/// Bytes from which on a computed value is not kept in a plan.
+const CONSTANT_BYTES_MAX: usize = 64 << 10;
+
+#[recursive::recursive]
+pub(super) fn simplify_rel(rel: &mut Rel) -> SqlResult<()> {
+    if let Op::Table(table) = &mut rel.op {
+        table.parts.retain_mut(|(_, part)| simplify(part).is_ok());
+    }
+    if let Op::Filter(conditions) | Op::Join(_, conditions) = &mut rel.op {
+        let mut all = Expr::all(std::mem::take(conditions));
+        simplify(&mut all)?;
+        *conditions = all.conjuncts();
+    } else {
+        rel.op.exprs_mut().into_iter().try_for_each(simplify)?;
+    }
+    rel.inputs.iter_mut().try_for_each(simplify_rel)
+}
+
+/// Simplifies an expression and its subqueries.
+#[recursive::recursive]
+pub fn simplify(expr: &mut Expr) -> SqlResult<()> {
+    watchdog::step();
+    let simpler = match &mut expr.kind {
+        Kind::And | Kind::Or => Some(connective(expr)?),
+        Kind::Case => case(expr)?,
+        Kind::Coalesce => coalesce(expr)?,
+        kind => {
+            if let Kind::Subquery(own) = kind {
+                simplify(&mut own.value)?;
+                simplify_rel(&mut own.rel)?;
+            }
+            expr.args.iter_mut().try_for_each(simplify)?;
+            rewritten(expr).map_or_else(|| folded(expr), |own| Ok(Some(own)))?
+        }
+    };
+    if let Some(simpler) = simpler {
+        *expr = simpler;
+    }
+    Ok(())
+}
+
+fn connective(expr: &mut Expr) -> SqlResult<Expr> {
+    let (decides, mut kept) = (expr.kind == Kind::Or, Vec::new());
+    for mut arg in std::mem::take(&mut expr.args) {
+        simplify(&mut arg)?;
+        match arg.as_const() {
+            Some(Datum::Bool(value)) if *value == decides => return Ok(arg),
+            Some(Datum::Bool(_)) => {}
+            _ => kept.push(arg),
+        }
+    }
+    Ok(if decides { factored(Expr::any(kept)) } else { Expr::all(kept) })
+}
+
+/// Takes what all alternatives have in common out of an `OR`, so that it can join or find rows.
+fn factored(any: Expr) -> Expr {
+    let (Kind::Or, [first, others @ ..]) = (&any.kind, any.args.as_slice()) else { return any };
+    let has =
+        |own: &Expr, part: &Expr| own == part || own.kind == Kind::And && own.args.contains(part);
+    let mut common = first.clone().conjuncts();
+    common.retain(|part| others.iter().all(|own| has(own, part)) && !part.is_volatile());
+    if common.is_empty() {
+        return listed(any);
+    }
+    let rest = |own: Expr| {
+        Expr::all(own.conjuncts().into_iter().filter(|part| !common.contains(part)).collect())
+    };
+    let rest: Vec<Expr> = any.args.into_iter().map(rest).collect();
+    if !rest.contains(&Expr::boolean(true)) {
+        common.push(listed(Expr::any(rest)));
+    }
+    Expr::all(common)
+}
+
+/// `a = 1 OR a = 2` as `a IN (1, 2)`.
+fn listed(any: Expr) -> Expr {
+    let Some(value) =
+        any.args.first().and_then(|own| own.args.first()).filter(|_| any.kind == Kind::Or)
+    else {
+        return any;
+    };
+    let is_item = |own: &Expr| {
+        matches!(own.kind, Kind::Compare(CompareOp::Eq) | Kind::In)
+            && own.args[0] == *value
+            && own.args[1..].iter().all(Expr::is_plain)
+    };
+    if value.is_volatile() || value.has_subquery() || !any.args.iter().all(is_item) {
+        return any;
+    }
+    let value = value.clone();
+    Expr::test(
+        Kind::In,
+        [value]
+            .into_iter()
+            .chain(any.args.into_iter().flat_map(|own| own.args.into_iter().skip(1)))
+            .collect::<Vec<_>>(),
+    )
+}
+
+/// A branch in the place of its expression, whose type tells functions above how to read it.
+fn branch(mut value: Expr, ty: PgType) -> Expr {
+    value.ty = ty;
+    value
+}
+
+fn case(expr: &mut Expr) -> SqlResult<Option<Expr>> {
+    let mut rest = std::mem::take(&mut expr.args).into_iter();
+    while let Some(mut first) = rest.next() {
+        simplify(&mut first)?;
+        let Some(mut then) = rest.next() else {
+            expr.args.push(first);
+            break;
+        };
+        match first.as_const() {
+            Some(Datum::Bool(true)) => rest = vec![then].into_iter(),
+            Some(_) => {}
+            None => {
+                simplify(&mut then)?;
+                expr.args.extend([first, then]);
+            }
+        }
+    }
+    Ok(only_branch(expr))
+}
+
+fn only_branch(expr: &mut Expr) -> Option<Expr> {
+    match expr.args.as_slice() {
+        [only] if only.as_const().is_some() || only.ty == expr.ty => {
+            expr.args.pop().map(|own| branch(own, expr.ty))
+        }
+        _ => None,
+    }
+}
+
+fn coalesce(expr: &mut Expr) -> SqlResult<Option<Expr>> {
+    for mut arg in std::mem::take(&mut expr.args) {
+        simplify(&mut arg)?;
+        let is_null = arg.as_const().map(Datum::is_null);
+        expr.args.extend((is_null != Some(true)).then_some(arg));
+        if is_null == Some(false) {
+            break;
+        }
+    }
+    Ok(if expr.args.is_empty() { Some(Expr::null(expr.ty)) } else { only_branch(expr) })
+}
+
+/// A simpler form of an expression whose arguments are simple.
+fn rewritten(expr: &mut Expr) -> Option<Expr> {
+    let is_null = |own: &Expr| own.as_const().is_some_and(Datum::is_null);
+    match (&expr.kind, expr.args.as_mut_slice()) {
+        (Kind::Collate(_), [inner]) => Some(std::mem::take(inner)),
+        (Kind::Cast { .. }, [inner])
+            if keeps_value(inner.ty, expr.ty)
+                && inner.as_const().is_none()
+                && inner.ty != PgType::RegClass
+                && inner.ty != PgType::RegType =>
+        {
+            Some(std::mem::take(inner))
+        }
+        (Kind::Call(own), args) if own.0.is_strict && args.iter().any(is_null) => {
+            Some(Expr::null(expr.ty))
+        }
+        (Kind::Compare(_), args) if args.iter().any(is_null) => Some(Expr::null(expr.ty)),
+        (
+            Kind::Compare(op @ (CompareOp::Eq | CompareOp::Ne)),
+            [value, Expr { kind: Kind::Const(Datum::Bool(truth)), .. }],
+        ) if value.as_const().is_none() && value.as_column().is_none() => {
+            let value = std::mem::take(value);
+            Some(if *truth == (*op == CompareOp::Eq) { value } else { value.negated() })
+        }
+        (Kind::Not, [inner]) => match inner.kind {
+            Kind::Not => inner.args.pop(),
+            Kind::Compare(op) => {
+                Some(Expr::test(Kind::Compare(op.negated()), std::mem::take(&mut inner.args)))
+            }
+            _ => None,
+        },
+        (Kind::Field(place), [row]) if row.kind == Kind::Row && !row.is_volatile() => {
+            Some(row.args.swap_remove(*place))
+        }
+        _ => None,
+    }
+}
+
+/// The value of an expression whose arguments are constants.
+fn folded(expr: &Expr) -> SqlResult<Option<Expr>> {
+    let Some(args) =
+        expr.args.iter().map(|arg| arg.as_const().map(Datum::borrowed)).collect::<Option<Vec<_>>>()
+    else {
+        return Ok(None);
+    };
+    let types: Vec<PgType> = expr.args.iter().map(|arg| arg.ty.plain()).collect();
+    let compared = |op| match Comparator::of(types[0], types[1]) {
+        Some(by) => eval::compare(op, by, &args[0], &args[1]).map(Some),
+        None => Ok(None),
+    };
+    let value = match (&expr.kind, args.as_slice()) {
+        (Kind::Call(own), _) if matches!(own.0.code, Code::Row(_)) => {
+            let is_arithmetic = matches!(own.0.name, "pg_add" | "pg_sub");
+            match (
+                own.0.volatility,
+                eval_later(own.0.volatility, || eval::apply(*own, &types, expr.ty, &args)),
+            ) {
+                (Volatility::Stable, Some(Err(_))) if !is_arithmetic => None,
+                (_, value) => value.transpose()?,
+            }
+        }
+        // A text may say `now`, and reading one is not immutable in PostgreSQL either.
+        (Kind::Cast { is_explicit }, [value]) if types[0].is_string() && !expr.ty.is_string() => {
+            let is_time =
+                quorate_types::Moment::of(expr.ty.plain()).is_some() || expr.ty == PgType::Date;
+            (!is_time).then(|| eval::cast(value, types[0], expr.ty, *is_explicit)).transpose()?
+        }
+        (Kind::Cast { is_explicit }, [value]) => {
+            Some(eval::cast(value, types[0], expr.ty, *is_explicit)?)
+        }
+        (Kind::Compare(op), [_, _]) => compared(*op)?,
+        (Kind::Not, [Datum::Bool(value)]) => Some(Datum::Bool(!value)),
+        (Kind::Not, [_]) => Some(Datum::Null),
+        (Kind::IsNull, [value]) => Some(Datum::Bool(value.is_null())),
+        _ => None,
+    };
+    Ok(value
+        .filter(|own| own.length() < CONSTANT_BYTES_MAX)
+        .map(|own| Expr::constant(own, expr.ty)))
+}
+
+/// A stable function of constants depends only on settings that are part of the plan's cache key.
+fn eval_later<T>(volatility: Volatility, value: impl FnOnce() -> T) -> Option<T> {
+    (volatility != Volatility::Volatile).then(value)
+}

@@ -1,0 +1,169 @@
+//! `INSERT … ON CONFLICT`.
+//!
+//! The rows of a statement are looked up in the arbiter indexes as the transaction sees them. The
+//! commit checks the keys again, so that a row which another transaction has put there meanwhile is
+//! a conflict of transactions (`40001`, `23505`) and never a lost update.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_bind::tree::Effect;
+use quorate_catalog::IndexId;
+use quorate_catalog::kv::{KvTxn, RowLock};
+use quorate_catalog::row::{Decoding, RowLayout, primary_key_of_entry};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+
+use super::entries::Entries;
+use super::shape::Row;
+use super::{Pending, Writer};
+use crate::Frame;
+use crate::ops::lookup::get_all;
+
+/// A row that is to be inserted into a leaf.
+pub(super) struct Proposed {
+    pub leaf: usize,
+    pub row: Row,
+    pub entries: Entries,
+}
+
+async fn stored(txn: &dyn KvTxn, keys: Vec<Bytes>) -> SqlResult<HashMap<Bytes, Bytes>> {
+    let values = get_all(txn, &keys).await?;
+    Ok(keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect())
+}
+
+fn second_time() -> SqlError {
+    SqlError::new(
+        SqlState::CARDINALITY_VIOLATION,
+        "ON CONFLICT DO UPDATE command cannot affect \
+        row a second time",
+    )
+    .with_hint(
+        "Ensure that no rows proposed for insertion within the same command have duplicate \
+            constrained values.",
+    )
+}
+
+impl Writer {
+    /// The keys of a row in the arbiter indexes. A NULL makes a key unlike any other.
+    fn arbiter_keys<'p>(&self, own: &'p Proposed) -> Vec<(IndexId, &'p Bytes)> {
+        let entries = own
+            .entries
+            .iter()
+            .filter(|entry| entry.own && self.leaves[own.leaf].arbiters.contains(&entry.index));
+        entries.filter_map(|entry| Some((entry.index, &entry.pair.as_ref()?.0))).collect()
+    }
+
+    /// For each row, the key of the stored row that is in its way, by each key that it is under.
+    fn obstacles(
+        &self,
+        all: &[Proposed],
+        entries: &HashMap<Bytes, Bytes>,
+    ) -> SqlResult<HashMap<Bytes, Bytes>> {
+        let mut found = HashMap::new();
+        for own in all {
+            let def = &self.leaves[own.leaf].target.def;
+            for (index, key) in self.arbiter_keys(own) {
+                let Some(value) = entries.get(key) else { continue };
+                let index = def.index(index).filter(|_| index != IndexId::PRIMARY);
+                found.insert(
+                    key.clone(),
+                    index.map_or(Ok(key.clone()), |index| {
+                        primary_key_of_entry(def, index, key, value)
+                    })?,
+                );
+            }
+        }
+        Ok(found)
+    }
+
+    /// Inserts the rows whose keys are free, in their order, and takes the action for the others.
+    pub(super) async fn upsert(
+        &mut self,
+        all: Vec<Proposed>,
+        frame: &mut Frame,
+        pending: &mut Pending,
+    ) -> SqlResult<()> {
+        let txn = Arc::clone(&frame.run()?.txn);
+        let strength = self
+            .conflict
+            .as_ref()
+            .filter(|own| own.action.effect == Effect::Update)
+            .map(|own| own.strength);
+        let keys =
+            all.iter().flat_map(|own| self.arbiter_keys(own)).map(|(_, key)| key.clone()).collect();
+        let mut values = stored(&*txn, keys).await?;
+        let obstacles = self.obstacles(&all, &values)?;
+        if let Some(strength) = strength.filter(|_| !obstacles.is_empty()) {
+            let mut rows: Vec<Bytes> = obstacles.values().cloned().collect();
+            rows.sort_unstable();
+            values.extend(
+                stored(
+                    &*txn,
+                    rows.iter().filter(|key| !values.contains_key(*key)).cloned().collect(),
+                )
+                .await?,
+            );
+            if txn.locks_before_writing() {
+                txn.lock(rows, RowLock::of_write(strength)).await?;
+            }
+        }
+        for own in all {
+            let keys = self.arbiter_keys(&own);
+            let is_given = keys.iter().any(|(_, key)| pending.given.contains(*key));
+            let obstacle = keys
+                .iter()
+                .filter(|(_, key)| !pending.writes.deletes(key))
+                .find_map(|(_, key)| obstacles.get(*key));
+            match obstacle {
+                None if !is_given => self.insert(own, frame, pending).await?,
+                _ if strength.is_none() => {}
+                Some(key) if !is_given && !pending.changed.contains(key) => {
+                    let value = values
+                        .get(key)
+                        .ok_or_else(|| SqlError::corrupt("an index entry without its row"))?;
+                    self.update_obstacle(&own, (key, value), frame, pending).await?;
+                }
+                _ => return Err(second_time()),
+            }
+        }
+        Ok(())
+    }
+
+    async fn update_obstacle(
+        &mut self,
+        own: &Proposed,
+        (key, value): (&Bytes, &Bytes),
+        frame: &mut Frame,
+        pending: &mut Pending,
+    ) -> SqlResult<()> {
+        let (Some(conflict), leaf) = (&mut self.conflict, &mut self.leaves[own.leaf]) else {
+            return Ok(());
+        };
+        let def = &leaf.target.def;
+        let mut old = vec![Datum::Null; def.columns.len()];
+        let decoding = match &leaf.decoding {
+            Some(known) => known,
+            None => leaf.decoding.insert(Decoding::new(RowLayout::new(
+                def,
+                &def.columns.iter().map(|own| own.id).collect::<Vec<_>>(),
+            )?)),
+        };
+        decoding.decode(key, value, |place, value| {
+            old[place].assign(value);
+            Ok(())
+        })?;
+        leaf.show(&old, frame, &self.old);
+        leaf.show(&own.row, frame, &conflict.excluded);
+        if !conflict.action.condition.run(frame).await? {
+            return Ok(());
+        }
+        pending.changed.insert(key.clone());
+        let new = conflict
+            .action
+            .applied(self.old.iter().map(|slot| frame[*slot].clone()).collect(), frame)
+            .await?;
+        self.change((own.leaf, key, old), Some(new), frame, pending).await
+    }
+}

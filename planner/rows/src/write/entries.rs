@@ -1,0 +1,179 @@
+//! What is written for a row: its own key and the entries of its indexes.
+
+use std::collections::{BTreeMap, HashSet};
+
+use bytes::Bytes;
+use quorate_catalog::kv::WriteOp;
+use quorate_catalog::{ColumnId, IndexDef, IndexId, IndexState, TableDef, row};
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
+
+use super::Target;
+
+/// The writes of one statement.
+///
+/// # Invariants
+///
+/// * A key is deleted before it is put: a row may take the key another row of the statement gives
+///   up.
+/// * No two rows of the statement want the same unique key.
+#[derive(Debug, Default)]
+pub struct Writes {
+    deletes: HashSet<Bytes>,
+    puts: BTreeMap<Bytes, Bytes>,
+    /// Keys that must hold nothing.
+    wanted: Vec<Bytes>,
+    /// Of the keys and values that are put.
+    bytes: usize,
+}
+
+/// What a row has in one index.
+#[derive(Debug, Clone)]
+pub struct Entry {
+    /// The index.
+    pub index: IndexId,
+    /// Key and value; `None` if the row has no entry there.
+    pub pair: Option<(Bytes, Bytes)>,
+    /// Whether no other row may have the key.
+    pub own: bool,
+    /// Whether a new row gets it: writers take away what an index has that is not filled yet, and
+    /// add nothing (rule D1).
+    pub added: bool,
+}
+
+/// The entries of one row, one for each index of its table.
+pub type Entries = Vec<Entry>;
+
+/// All entries of a row, the row itself first. Computed parts of indexes stand behind its columns.
+pub fn entries_of(table: &Target, row: &[Datum<'_>]) -> SqlResult<Entries> {
+    let value = table.encoding.value(row)?;
+    entries_with(table, row, value)
+}
+
+/// The entries of a row that changes or goes: its own value does not matter any more.
+pub fn entries_before(table: &Target, row: &[Datum<'_>]) -> SqlResult<Entries> {
+    entries_with(table, row, Bytes::new())
+}
+
+fn entries_with(table: &Target, row: &[Datum<'_>], value: Bytes) -> SqlResult<Entries> {
+    let pair = (table.encoding.key(row)?, value);
+    let mut entries = Vec::with_capacity(table.def.indexes.len());
+    entries.push(Entry { index: IndexId::PRIMARY, pair: Some(pair), own: true, added: true });
+    for index in table.def.indexes.iter().filter(|index| index.id != IndexId::PRIMARY) {
+        entries.push(entry_of(&table.def, index, row)?);
+    }
+    Ok(entries)
+}
+
+/// The value of a column, or of an expression of an index, in a row.
+pub(super) fn value_in<'r>(
+    table: &TableDef,
+    row: &'r [Datum<'_>],
+    id: ColumnId,
+) -> SqlResult<Datum<'r>> {
+    let value = table.part_place(id).and_then(|place| row.get(place));
+    value.map(Datum::borrowed).ok_or_else(|| SqlError::internal("a row without a part of its key"))
+}
+
+/// What a row has in an index other than the primary key.
+pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlResult<Entry> {
+    let value_of = |id| value_in(table, row, id);
+    let left_out = match index.predicate {
+        Some(predicate) => value_of(predicate)? != Datum::Bool(true),
+        None => index.noted.is_some(),
+    };
+    if left_out {
+        return Ok(Entry { index: index.id, pair: None, own: false, added: true });
+    }
+    let added = index.state != IndexState::DeleteOnly;
+    let mut own = index.unique && added;
+    for part in &index.columns {
+        own &= index.nulls_equal || !matches!(value_of(part.column)?, Datum::Null);
+    }
+    let pair = Some(row::index_entry(table, index, &value_of)?);
+    Ok(Entry { index: index.id, pair, own, added })
+}
+
+impl Writes {
+    /// A new row.
+    pub fn insert(&mut self, entries: Entries) -> SqlResult<()> {
+        for Entry { pair, own, .. } in entries.into_iter().filter(|entry| entry.added) {
+            if let Some((key, value)) = pair {
+                self.put(key, value, own)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, key: Bytes, value: Bytes, own: bool) -> SqlResult<()> {
+        if own {
+            if self.puts.contains_key(&key) {
+                return Err(SqlError::internal("two rows want the same key"));
+            }
+            self.wanted.push(key.clone());
+        }
+        self.bytes += key.len() + value.len();
+        self.puts.insert(key, value);
+        Ok(())
+    }
+
+    /// What they will cost a transaction at least.
+    pub fn bytes(&self) -> usize {
+        self.bytes + self.puts.len().max(self.deletes.len()) * size_of::<(Bytes, Bytes)>()
+    }
+
+    /// Whether the statement removes a key.
+    pub fn deletes(&self, key: &Bytes) -> bool {
+        self.deletes.contains(key)
+    }
+
+    /// A row that goes.
+    pub fn delete(&mut self, before: Entries) {
+        self.deletes.extend(before.into_iter().filter_map(|entry| entry.pair).map(|(key, _)| key));
+    }
+
+    /// A row that changes: only entries that differ are written.
+    pub fn update(&mut self, before: Entries, after: Entries) -> SqlResult<()> {
+        for (old, Entry { index, pair, own, added }) in before.into_iter().zip(after) {
+            match (old.pair, pair) {
+                (old, new) if !added => self
+                    .deletes
+                    .extend(old.filter(|old| new.as_ref() != Some(old)).map(|(key, _)| key)),
+                (Some((old_key, old_value)), Some((key, value))) if old_key == key => {
+                    // The row itself is written even if unchanged: a concurrent update of it must
+                    // conflict.
+                    if old_value != value || index == IndexId::PRIMARY {
+                        self.bytes += key.len() + value.len();
+                        self.puts.insert(key, value);
+                    }
+                }
+                (old, new) => {
+                    self.deletes.extend(old.map(|(key, _)| key));
+                    if let Some((key, value)) = new {
+                        self.put(key, value, own)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Keys that must hold nothing, apart from those the statement empties itself.
+    pub fn wanted(&self) -> Vec<Bytes> {
+        let emptied = |key: &&Bytes| !self.deletes.contains(*key);
+        self.wanted.iter().filter(emptied).cloned().collect()
+    }
+
+    /// The writes, deletes first.
+    pub fn into_ops(self) -> Vec<WriteOp> {
+        let own: HashSet<Bytes> = self.wanted.into_iter().collect();
+        let mut ops = Vec::with_capacity(self.deletes.len() + self.puts.len());
+        let gone = self.deletes.iter().filter(|key| !self.puts.contains_key(*key));
+        ops.extend(gone.map(|key| WriteOp::delete(key.clone())));
+        for (key, value) in self.puts {
+            let must_be_absent = own.contains(&key) && !self.deletes.contains(&key);
+            ops.push(WriteOp { key, value: Some(value), must_be_absent });
+        }
+        ops
+    }
+}

@@ -1,0 +1,147 @@
+//! `INSERT`, `UPDATE`, `DELETE` and `MERGE`: from the rows of a plan to the writes of a table.
+//!
+//! * `writer` takes the action for each row, and `conflict` handles `ON CONFLICT`.
+//! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
+//! * `foreign` and [`unique`] check keys when a statement ends. [`queue`] holds the checks that
+//!   wait for the commit, and [`deferred`] runs them.
+
+mod conflict;
+pub mod deferred;
+pub mod entries;
+mod foreign;
+pub mod queue;
+pub mod shape;
+pub mod unique;
+mod writer;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_bind::tree::{Action, Effect, Modify};
+use quorate_catalog::kv::LockStrength;
+use quorate_catalog::row::Encoding;
+use quorate_catalog::{CatalogSnapshot, TableDef, describe_key};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use crate::Run;
+use crate::ops::scan::GETS_PER_REQUEST;
+use crate::plan::Planning;
+use entries::{Entries, Writes};
+use foreign::{References, Touched};
+pub(crate) use writer::Writer;
+
+/// A table that a statement writes to, with what that takes for each row.
+#[derive(Debug)]
+pub struct Target {
+    /// The definition.
+    pub def: Arc<TableDef>,
+    /// From a row to its key and value.
+    pub encoding: Encoding,
+    references: References,
+}
+
+impl Target {
+    /// A table whose rows are written without regard to foreign keys.
+    pub fn detached(def: &Arc<TableDef>) -> SqlResult<Self> {
+        Ok(Self {
+            def: Arc::clone(def),
+            encoding: Encoding::of(def)?,
+            references: References::default(),
+        })
+    }
+    pub(crate) fn new(
+        planning: Planning<'_>,
+        modify: &Modify,
+        def: &Arc<TableDef>,
+    ) -> SqlResult<Self> {
+        Ok(Self {
+            def: Arc::clone(def),
+            encoding: Encoding::of(def)?,
+            references: References::of(planning, modify, def),
+        })
+    }
+}
+
+/// The lock for an action: the strongest if it may change what other tables refer to the row by.
+pub(crate) fn strength_of(table: &TableDef, action: &Action) -> LockStrength {
+    let mut keys =
+        table.indexes.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
+    let changes_key = keys
+        .any(|part| action.values.iter().any(|(place, _)| table.columns[*place].id == part.column));
+    if action.effect == Effect::Delete || changes_key {
+        LockStrength::Update
+    } else {
+        LockStrength::NoKeyUpdate
+    }
+}
+
+/// The writes of all parts of a statement, before they are handed to the transaction.
+#[derive(Default)]
+pub(crate) struct Pending {
+    writes: Writes,
+    /// The keys of the stored rows that have been changed. A row is changed at most once.
+    changed: HashSet<Bytes>,
+    /// The unique keys that rows of the statement have.
+    given: HashSet<Bytes>,
+    unsettled: Unsettled,
+}
+
+fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
+    let plain = || {
+        SqlError::new(SqlState::UNIQUE_VIOLATION, "duplicate key value violates unique constraint")
+    };
+    describe_key(catalog, key).map_or_else(plain, |description| description.unique_violation())
+}
+
+impl Pending {
+    /// Claims the unique keys of a row. A second row of the statement with one of them is refused.
+    fn claim(&mut self, entries: &Entries, catalog: &CatalogSnapshot) -> SqlResult<()> {
+        let keys = entries.iter().filter(|entry| entry.own).filter_map(|entry| entry.pair.as_ref());
+        keys.into_iter().try_for_each(|(key, _)| {
+            if self.given.insert(key.clone()) { Ok(()) } else { Err(duplicate(catalog, key)) }
+        })
+    }
+
+    /// Checks the unique keys unless the commit may do that, and buffers the writes.
+    pub async fn apply(self, run: &Run, must_check: bool) -> SqlResult<Unsettled> {
+        if must_check || !run.txn.checks_at_commit() {
+            for some in self.writes.wanted().chunks(GETS_PER_REQUEST) {
+                let values = run.txn.get(some.to_vec()).await?;
+                if let Some(at) = values.iter().position(Option::is_some) {
+                    return Err(duplicate(&run.catalog, &some[at]));
+                }
+            }
+        }
+        self.writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))?;
+        Ok(self.unsettled)
+    }
+}
+
+/// The keys that written rows refer to or have given up, by table.
+#[derive(Debug, Default)]
+pub struct Unsettled(Vec<(Arc<Target>, Touched)>);
+
+impl Unsettled {
+    fn of(&mut self, target: &Arc<Target>) -> &mut Touched {
+        let place =
+            self.0.iter().rposition(|(own, _)| Arc::ptr_eq(own, target)).unwrap_or_else(|| {
+                self.0.push((Arc::clone(target), Touched::default()));
+                self.0.len() - 1
+            });
+        &mut self.0[place].1
+    }
+
+    /// Adds those of more rows.
+    pub fn add(&mut self, more: Self) {
+        more.0.into_iter().for_each(|(target, touched)| self.of(&target).add(touched));
+    }
+
+    /// Checks the foreign keys and deferrable unique keys, and takes the referential actions.
+    pub async fn settle(self, run: &Run) -> SqlResult<()> {
+        for (target, touched) in self.0 {
+            touched.settle(&target, run).await?;
+        }
+        Ok(())
+    }
+}

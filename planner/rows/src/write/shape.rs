@@ -1,0 +1,180 @@
+//! What a table's definition computes and checks for each row.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_bind::tree::{CheckKind, RowShape};
+use quorate_catalog::TableDef;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::text::to_text;
+
+use crate::eval::Program;
+use crate::ops::{Builder, Reset, slots};
+use crate::{Frame, Slot};
+
+/// A row of a table: its columns, and after [`Shape::add_parts`] the expressions of its indexes.
+pub type Row = Vec<Datum<'static>>;
+
+/// The compiled expressions of a table.
+pub struct Shape {
+    def: Arc<TableDef>,
+    row: Vec<Slot>,
+    generated: (Program, Vec<usize>),
+    checks: Vec<(Program, Slot, String, CheckKind)>,
+    parts: (Program, Vec<Slot>),
+    bound: Option<(Program, Slot)>,
+}
+
+impl Shape {
+    /// Compiles the expressions.
+    pub fn new(builder: &mut Builder<'_>, shape: &RowShape) -> SqlResult<Self> {
+        let mut single = |expr| builder.program([expr]).map(|(program, slots)| (program, slots[0]));
+        let checks = shape.checks.iter().map(|own| {
+            single(&own.condition)
+                .map(|(program, slot)| (program, slot, own.name.clone(), own.kind.clone()))
+        });
+        let (checks, bound) =
+            (checks.collect::<SqlResult<_>>()?, shape.bound.as_ref().map(single).transpose()?);
+        let generated = builder
+            .assignments(shape.generated.iter().map(|(place, value)| (shape.row[*place], value)))?;
+        Ok(Self {
+            def: Arc::clone(&shape.def),
+            row: slots(&shape.row),
+            generated: (generated, shape.generated.iter().map(|(place, _)| *place).collect()),
+            checks,
+            parts: builder.program(&shape.parts)?,
+            bound,
+        })
+    }
+
+    /// Moves a row into the slots, or back.
+    fn swap(&self, row: &mut Row, frame: &mut Frame) {
+        row.iter_mut()
+            .zip(&self.row)
+            .for_each(|(value, slot)| std::mem::swap(value, &mut frame[*slot]));
+    }
+
+    /// Whether a row is within the bounds of the table, if that is a partition.
+    pub async fn holds(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<bool> {
+        if self.bound.is_none() {
+            return Ok(true);
+        }
+        self.swap(row, frame);
+        let (program, result) = self.bound.as_mut().expect("it was just seen");
+        program.run(frame).await?;
+        let holds = frame[*result] != Datum::Bool(false);
+        self.swap(row, frame);
+        Ok(holds)
+    }
+
+    /// Computes the generated columns of a row.
+    pub async fn generate(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<()> {
+        if !self.generated.1.is_empty() {
+            self.swap(row, frame);
+            self.generated.0.run(frame).await?;
+            self.swap(row, frame);
+        }
+        Ok(())
+    }
+
+    /// Refuses a row that violates `NOT NULL` or a `CHECK`.
+    pub async fn check(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<()> {
+        check_not_null(&self.def, row)?;
+        if self.checks.is_empty() {
+            return Ok(());
+        }
+        self.swap(row, frame);
+        let mut failed = None;
+        for (program, result, name, kind) in &mut self.checks {
+            program.run(frame).await?;
+            if frame[*result] == Datum::Bool(false) {
+                failed = Some((name.clone(), kind.clone()));
+                break;
+            }
+        }
+        self.swap(row, frame);
+        let error = |message| SqlError::new(SqlState::CHECK_VIOLATION, message);
+        match failed {
+            None => Ok(()),
+            Some((name, CheckKind::Domain(domain))) => Err(error(format!(
+                "value for domain {domain} violates check constraint \"{name}\""
+            ))
+            .on_constraint(name)),
+            Some((name, CheckKind::Table)) => {
+                let message = format!(
+                    "new row for relation \"{}\" violates check constraint \"{name}\"",
+                    self.def.name
+                );
+                Err(failing(error(message), &self.def, row)?.on_constraint(name))
+            }
+        }
+    }
+
+    /// Appends the expressions of the table's indexes to a row.
+    pub async fn add_parts(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<()> {
+        if !self.parts.1.is_empty() {
+            self.swap(row, frame);
+            self.parts.0.run(frame).await?;
+            let parts: Row = self.parts.1.iter().map(|slot| frame[*slot].clone()).collect();
+            self.swap(row, frame);
+            row.extend(parts);
+        }
+        Ok(())
+    }
+
+    pub(super) fn release(&mut self) {
+        let checks = self
+            .checks
+            .iter_mut()
+            .map(|own| &mut own.0)
+            .chain(self.bound.iter_mut().map(|own| &mut own.0));
+        checks
+            .chain([&mut self.generated.0, &mut self.parts.0])
+            .for_each(|program| program.reset(Reset::Release));
+    }
+}
+
+/// Adds the table and the row at fault to an error.
+pub(super) fn failing(error: SqlError, table: &TableDef, row: &Row) -> SqlResult<SqlError> {
+    let visible = table.columns.iter().zip(row).filter(|(column, _)| !column.hidden);
+    let cells = visible
+        .map(|(column, value)| Ok(to_text(value, column.ty)?.unwrap_or_else(|| "null".into())));
+    let cells = cells.collect::<SqlResult<Vec<String>>>()?.join(", ");
+    Ok(error.with_detail(format!("Failing row contains ({cells}).")).on_table(&table.name))
+}
+
+/// `23502` if a `NOT NULL` column of a row is NULL.
+pub fn check_not_null(table: &TableDef, row: &Row) -> SqlResult<()> {
+    for (column, _) in
+        table.columns.iter().zip(row).filter(|(column, value)| value.is_null() && !column.hidden)
+    {
+        if let Some(domain) = column.domain.as_ref().filter(|domain| !domain.nullable) {
+            let message = format!("domain {} does not allow null values", domain.name);
+            return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
+        }
+        if !column.nullable {
+            let message = format!(
+                "null value in column \"{}\" of relation \"{}\" violates not-null constraint",
+                column.name, table.name
+            );
+            return Err(failing(SqlError::new(SqlState::NOT_NULL_VIOLATION, message), table, row)?
+                .on_column(&column.name));
+        }
+    }
+    Ok(())
+}
+
+/// A row id that no other row has. It begins with the time and goes on counting, so that rows are
+/// read in the order in which they came, as people expect of a table without a key. The other half
+/// is random.
+pub fn row_id(now_us: i64) -> Datum<'static> {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    const PER_MICROSECOND: u64 = 256;
+    let now = u64::try_from(now_us).unwrap_or(0) * PER_MICROSECOND;
+    let taken =
+        NEXT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(next.max(now) + 1));
+    let mut id = uuid::Uuid::new_v4().into_bytes();
+    id[..8].copy_from_slice(&taken.unwrap_or_else(|next| next).max(now).to_be_bytes());
+    id.to_vec().into()
+}

@@ -1,0 +1,83 @@
+//! `UNIQUE … DEFERRABLE` (rule K3). The index takes equal values; when the statement or the
+//! transaction ends, the span of each new value has one entry at most, and is checked at commit.
+
+use bytes::Bytes;
+use quorate_catalog::expressions::quoted;
+use quorate_catalog::kv::ScanRequest;
+use quorate_catalog::{ColumnId, IndexDef, TableDef};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::{self, Datum};
+
+use super::foreign::{shown, values};
+use super::queue::Later;
+use super::shape::Row;
+use crate::Run;
+use crate::ops::keys::whole_prefix;
+
+fn columns(index: &IndexDef) -> Vec<ColumnId> {
+    index.columns.iter().map(|part| part.column).collect()
+}
+
+/// Notes the values that a row has in such constraints.
+pub(super) fn note(table: &TableDef, row: &Row, noted: &mut Vec<Later>) -> SqlResult<()> {
+    for index in table.indexes.iter().filter(|index| index.deferred.is_some()) {
+        let values = values(table, row, &columns(index))?;
+        if index.nulls_equal || !values.contains(&Datum::Null) {
+            noted.push(Later { child: table.id, key: index.name.clone(), values, gone: false });
+        }
+    }
+    Ok(())
+}
+
+/// Looks at such a note, unless it may wait; whether it does.
+///
+/// # Errors
+/// `23505`
+pub(super) async fn check(table: &TableDef, note: &Later, run: &Run) -> SqlResult<bool> {
+    let Some(index) = table.index_named(&note.key) else { return Ok(false) };
+    let Some(initially) = index.deferred else { return Ok(false) };
+    let name = quorate_types::full_name::local(&index.name);
+    if run.session.deferred().is_some_and(|all| all.defers(name, initially)) {
+        return Ok(true);
+    }
+    let mut prefix = table.index_prefix(index.id).to_vec();
+    for (column, value) in
+        columns(index).iter().filter_map(|id| table.column(*id)).zip(&note.values)
+    {
+        keyenc::encode(value, column.ty, &mut prefix)?;
+    }
+    let (mut left, mut entries) = (Some(whole_prefix(&prefix)), Vec::<(Bytes, Bytes)>::new());
+    while let Some(span) = left.filter(|_| entries.len() < 2) {
+        let page =
+            run.txn.scan(ScanRequest { rows_max: Some(2), ..ScanRequest::all(span) }).await?;
+        entries.extend(page.rows);
+        left = page.resume;
+    }
+    if entries.len() > 1 {
+        let message = format!("duplicate key value violates unique constraint \"{name}\"");
+        let detail = format!("Key {} already exists.", shown(table, &columns(index), &note.values));
+        let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message).with_detail(detail);
+        return Err(error.on_table(&table.name).on_constraint(name));
+    }
+    run.txn.keep(whole_prefix(&prefix)).map(|()| false)
+}
+
+/// For each such constraint that is being made, a query for the rows that are against it, and what
+/// is said if there are any.
+pub fn duplicates(table: &TableDef) -> impl Iterator<Item = (String, SqlError)> {
+    let is_new = |index: &&IndexDef| {
+        index.deferred.is_some() && (index.is_being_built() || table.is_copied())
+    };
+    table.indexes.iter().filter(is_new).map(|index| {
+        let names = columns(index).into_iter().filter_map(|id| table.column(id));
+        let names = names.map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ");
+        let sql = format!(
+            "SELECT 1 FROM {} WHERE {} OR num_nulls({names}) = 0 GROUP BY {names} \
+             HAVING count(*) > 1 LIMIT 1",
+            quorate_types::full_name::sql(&table.name),
+            index.nulls_equal
+        );
+        let message = format!("could not create unique index \"{}\"", index.name);
+        (sql, SqlError::new(SqlState::UNIQUE_VIOLATION, message))
+    })
+}

@@ -1,0 +1,390 @@
+//! The action for each row of a command's source.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_bind::tree::{self, Command, Effect};
+use quorate_catalog::kv::LockStrength;
+use quorate_catalog::{IndexId, TableDef};
+use quorate_functions::session::SessionValue;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::{self, Datum};
+
+use super::conflict::Proposed;
+use super::entries::{entries_before, entries_of};
+use super::shape::{Row, Shape, failing, row_id};
+use super::{Pending, Target, strength_of};
+use crate::eval::{Program, Test};
+use crate::ops::scan::GETS_PER_REQUEST;
+use crate::ops::{Boxed, Builder, Reset, slots};
+use crate::plan::Change;
+use crate::{Frame, RowBuffer, Slot};
+
+pub(super) struct Action {
+    pub condition: Test,
+    pub effect: Effect,
+    program: Program,
+    /// The place of each assigned column, and the slot of its value.
+    values: Vec<(usize, Slot)>,
+}
+
+impl Action {
+    fn new(builder: &mut Builder<'_>, action: &tree::Action) -> SqlResult<Self> {
+        let condition = builder.test(std::slice::from_ref(&action.condition))?;
+        let (program, slots) = builder.program(action.values.iter().map(|(_, value)| value))?;
+        Ok(Self {
+            condition,
+            effect: action.effect,
+            program,
+            values: action.values.iter().map(|(place, _)| *place).zip(slots).collect(),
+        })
+    }
+
+    /// A row with the action's values.
+    pub async fn applied(&mut self, mut row: Row, frame: &mut Frame) -> SqlResult<Row> {
+        self.program.run(frame).await?;
+        self.values.iter().for_each(|(place, slot)| row[*place] = frame[*slot].clone());
+        Ok(row)
+    }
+}
+
+/// A table that holds rows of the statement's table.
+pub(super) struct Leaf {
+    pub target: Arc<Target>,
+    pub shape: Shape,
+    /// For each of its columns, the place in the statement's table; `None` if it is that table.
+    places: Option<Vec<Option<usize>>>,
+    pub arbiters: Vec<IndexId>,
+    /// For the rows that are in the way of new ones, once there has been one.
+    pub decoding: Option<quorate_catalog::row::Decoding>,
+}
+
+pub(super) struct Conflict {
+    pub excluded: Vec<Slot>,
+    pub action: Action,
+    pub strength: LockStrength,
+}
+
+pub(crate) struct Writer {
+    pub command: Command,
+    table: Arc<TableDef>,
+    source: Boxed,
+    key: Slot,
+    pub(super) old: Vec<Slot>,
+    new: Vec<Slot>,
+    actions: Vec<Action>,
+    pub(super) conflict: Option<Conflict>,
+    pub(super) leaves: Vec<Leaf>,
+    /// The leaf of the last row, which the next one most likely has too.
+    last_leaf: usize,
+    returning: Option<(Program, Vec<Slot>)>,
+    /// The number of rows written, and what `RETURNING` has given for them.
+    result: (u64, RowBuffer),
+}
+
+impl Leaf {
+    /// A row of the statement's table in this table's columns.
+    pub fn own_row(&self, row: Row) -> Row {
+        let Some(places) = &self.places else { return row };
+        places.iter().map(|place| place.map_or(Datum::Null, |place| row[place].clone())).collect()
+    }
+
+    /// Copies a row of this table into the slots of the statement's table.
+    pub fn show(&self, row: &Row, frame: &mut Frame, slots: &[Slot]) {
+        for (at, value) in row.iter().enumerate().take(self.target.def.columns.len()) {
+            let place = self.places.as_ref().map_or(Some(at), |places| places[at]);
+            place.into_iter().for_each(|place| frame[slots[place]].assign(value));
+        }
+    }
+
+    /// Fills in the hidden row id: that of a stored row's key, or a new one.
+    fn identify(&self, row: &mut Row, key: Option<&[u8]>, frame: &Frame) -> SqlResult<()> {
+        let def = &self.target.def;
+        let Some(place) = def.columns.iter().position(|own| own.hidden) else { return Ok(()) };
+        row[place] = match key {
+            Some(_) if !row[place].is_null() => return Ok(()),
+            Some(key) => {
+                keyenc::decode(
+                    &key[def.index_prefix(IndexId::PRIMARY).len()..],
+                    def.columns[place].ty,
+                )?
+                .0
+            }
+            None => row_id(frame.run()?.session.value(SessionValue::StatementTime).int()?),
+        };
+        Ok(())
+    }
+}
+
+impl Writer {
+    pub fn new(
+        builder: &mut Builder<'_>,
+        Change { modify, source, targets }: &Change,
+    ) -> SqlResult<Self> {
+        let (table, mut leaves) = (&modify.table, Vec::new());
+        for (number, (shape, target)) in modify.leaves.iter().zip(targets).enumerate() {
+            let place = |own: &quorate_catalog::ColumnDef| {
+                table.columns.iter().position(|other| other.name == own.name)
+            };
+            leaves.push(Leaf {
+                target: Arc::clone(target),
+                shape: Shape::new(builder, shape)?,
+                decoding: None,
+                places: (shape.def.id != table.id)
+                    .then(|| shape.def.columns.iter().map(place).collect()),
+                arbiters: modify
+                    .conflict
+                    .as_ref()
+                    .map(|own| own.arbiters[number].clone())
+                    .unwrap_or_default(),
+            });
+        }
+        let conflict = modify.conflict.as_ref().map(|own| {
+            let action = Action::new(builder, &own.action)?;
+            Ok::<_, SqlError>(Conflict {
+                excluded: slots(&own.excluded),
+                action,
+                strength: strength_of(table, &own.action),
+            })
+        });
+        Ok(Self {
+            conflict: conflict.transpose()?,
+            command: modify.command,
+            table: Arc::clone(table),
+            source: builder.operator(source)?,
+            key: modify.key.into(),
+            old: slots(&modify.old),
+            new: slots(&modify.new),
+            actions: modify
+                .actions
+                .iter()
+                .map(|own| Action::new(builder, own))
+                .collect::<SqlResult<_>>()?,
+            leaves,
+            last_leaf: 0,
+            returning: modify.returning.as_ref().map(|list| builder.program(list)).transpose()?,
+            result: Default::default(),
+        })
+    }
+
+    pub fn returns(&self) -> bool {
+        self.returning.is_some()
+    }
+
+    pub fn release(&mut self) {
+        self.source.reset(Reset::Release);
+        for action in
+            self.actions.iter_mut().chain(self.conflict.iter_mut().map(|own| &mut own.action))
+        {
+            action.condition.reset(Reset::Release);
+            action.program.reset(Reset::Release);
+        }
+        self.leaves.iter_mut().for_each(|leaf| leaf.shape.release());
+        self.returning.iter_mut().for_each(|(program, _)| program.reset(Reset::Release));
+    }
+
+    /// Adds the command's writes to `pending`. Returns their number of rows, and `RETURNING`'s.
+    pub async fn run(
+        &mut self,
+        frame: &mut Frame,
+        pending: &mut Pending,
+    ) -> SqlResult<(u64, RowBuffer)> {
+        let (mut proposed, mut charged) = (Vec::new(), 0);
+        while poll_fn(|cx| self.source.next(frame, cx)).await? {
+            for number in 0..self.actions.len() {
+                if self.actions[number].condition.run(frame).await? {
+                    self.act(number, &mut proposed, frame, pending).await?;
+                    break;
+                }
+            }
+            if proposed.len() == GETS_PER_REQUEST {
+                Box::pin(self.upsert(std::mem::take(&mut proposed), frame, pending)).await?;
+            }
+            if pending.writes.bytes() >= charged + (64 << 10) {
+                charged = pending.writes.bytes();
+                frame.run()?.txn.will_write(charged)?;
+            }
+        }
+        if !proposed.is_empty() {
+            Box::pin(self.upsert(proposed, frame, pending)).await?;
+        }
+        Ok(std::mem::take(&mut self.result))
+    }
+
+    async fn act(
+        &mut self,
+        number: usize,
+        proposed: &mut Vec<Proposed>,
+        frame: &mut Frame,
+        pending: &mut Pending,
+    ) -> SqlResult<()> {
+        match self.actions[number].effect {
+            Effect::Nothing => Ok(()),
+            Effect::Insert => {
+                let row =
+                    self.actions[number].applied(vec![Datum::Null; self.old.len()], frame).await?;
+                let (leaf, row) = self.completed(row, None, frame).await?;
+                let entries = entries_of(&self.leaves[leaf].target, &row)?;
+                if self.conflict.is_some() {
+                    proposed.push(Proposed { leaf, row, entries });
+                    return Ok(());
+                }
+                self.insert(Proposed { leaf, row, entries }, frame, pending).await
+            }
+            effect => {
+                let key = Bytes::copy_from_slice(frame[self.key].bytes()?);
+                // A join may bring a row twice, and another part of the statement may have had it.
+                if !pending.changed.insert(key.clone()) {
+                    return match self.command {
+                        Command::Merge => Err(SqlError::new(
+                            SqlState::CARDINALITY_VIOLATION,
+                            "MERGE command cannot affect row a second time",
+                        )
+                        .with_hint(
+                            "Ensure that not more than one source row matches any one target row.",
+                        )),
+                        _ => Ok(()),
+                    };
+                }
+                let old: Row = self.old.iter().map(|slot| frame[*slot].clone()).collect();
+                let new = if effect == Effect::Update {
+                    Some(self.actions[number].applied(old.clone(), frame).await?)
+                } else {
+                    None
+                };
+                let is_there = |leaf: &Leaf| {
+                    self.leaves.len() == 1 || key.starts_with(&leaf.target.def.prefix())
+                };
+                let leaf = self
+                    .leaves
+                    .iter()
+                    .position(is_there)
+                    .ok_or_else(|| SqlError::internal("a row of no partition"))?;
+                let old = self.leaves[leaf].own_row(old);
+                self.change((leaf, &key, old), new, frame, pending).await
+            }
+        }
+    }
+
+    /// The leaf that a row of the statement's table belongs to, and the row as that leaf stores it.
+    /// `was` is the leaf and the key of the row that it replaces.
+    async fn completed(
+        &mut self,
+        row: Row,
+        was: Option<(usize, &[u8])>,
+        frame: &mut Frame,
+    ) -> SqlResult<(usize, Row)> {
+        let (count, first) = (self.leaves.len(), was.map_or(self.last_leaf, |(leaf, _)| leaf));
+        let mut row = Some(row);
+        for number in (0..count).map(|step| (first + step) % count) {
+            let leaf = &mut self.leaves[number];
+            let mut own = leaf.own_row(
+                if leaf.places.is_some() { row.clone() } else { row.take() }.unwrap_or_default(),
+            );
+            leaf.shape.generate(&mut own, frame).await?;
+            let holds = leaf.shape.holds(&mut own, frame).await?;
+            if !holds && leaf.places.is_some() {
+                continue;
+            }
+            leaf.shape.check(&mut own, frame).await?;
+            if !holds {
+                let message = format!(
+                    "new row for relation \"{}\" violates partition constraint",
+                    self.table.name
+                );
+                return Err(failing(
+                    SqlError::new(SqlState::CHECK_VIOLATION, message),
+                    &self.table,
+                    &own,
+                )?);
+            }
+            leaf.identify(
+                &mut own,
+                was.filter(|(leaf, _)| *leaf == number).map(|(_, key)| key),
+                frame,
+            )?;
+            leaf.shape.add_parts(&mut own, frame).await?;
+            self.last_leaf = number;
+            return Ok((number, own));
+        }
+        let message = format!("no partition of relation \"{}\" found for row", self.table.name);
+        Err(SqlError::new(SqlState::CHECK_VIOLATION, message).on_table(&self.table.name))
+    }
+
+    pub(super) async fn insert(
+        &mut self,
+        Proposed { leaf, row, entries }: Proposed,
+        frame: &mut Frame,
+        pending: &mut Pending,
+    ) -> SqlResult<()> {
+        pending.insert(&self.leaves[leaf].target, &row, entries, frame)?;
+        if self.returning.is_some() && self.command == Command::Insert {
+            frame.set_null(&self.old);
+        }
+        self.written(Some((leaf, &row)), frame).await
+    }
+
+    /// Updates a stored row of a leaf to a row of the statement's table, or deletes it.
+    pub(super) async fn change(
+        &mut self,
+        (leaf, key, mut old): (usize, &[u8], Row),
+        new: Option<Row>,
+        frame: &mut Frame,
+        pending: &mut Pending,
+    ) -> SqlResult<()> {
+        let new = match new {
+            Some(new) => Some(self.completed(new, Some((leaf, key)), frame).await?),
+            None => None,
+        };
+        self.leaves[leaf].identify(&mut old, Some(key), frame)?;
+        self.leaves[leaf].shape.add_parts(&mut old, frame).await?;
+        let (target, stays) = (
+            &self.leaves[leaf].target,
+            new.as_ref().filter(|(own, _)| *own == leaf).map(|(_, row)| row),
+        );
+        let before = entries_before(target, &old)?;
+        pending.unsettled.replaced(target, &old, stays)?;
+        match (stays, &new) {
+            (Some(row), _) => {
+                let after = entries_of(target, row)?;
+                pending.claim(&after, &frame.run()?.catalog)?;
+                pending.unsettled.written(target, row, Some(&old))?;
+                pending.writes.update(before, after)?;
+            }
+            (None, Some((other, row))) => {
+                pending.writes.delete(before);
+                let target = &self.leaves[*other].target;
+                pending.insert(target, row, entries_of(target, row)?, frame)?;
+            }
+            (None, None) => pending.writes.delete(before),
+        }
+        self.written(new.as_ref().map(|(leaf, row)| (*leaf, row)), frame).await
+    }
+
+    /// Counts a row, and computes `RETURNING` for it.
+    async fn written(&mut self, new: Option<(usize, &Row)>, frame: &mut Frame) -> SqlResult<()> {
+        self.result.0 += 1;
+        let Some((program, outputs)) = &mut self.returning else { return Ok(()) };
+        match new {
+            Some((leaf, row)) => self.leaves[leaf].show(row, frame, &self.new),
+            None => frame.set_null(&self.new),
+        }
+        program.run(frame).await?;
+        self.result.1.save(frame, outputs)
+    }
+}
+
+impl Pending {
+    fn insert(
+        &mut self,
+        target: &Arc<Target>,
+        row: &Row,
+        entries: super::entries::Entries,
+        frame: &Frame,
+    ) -> SqlResult<()> {
+        self.claim(&entries, &frame.run()?.catalog)?;
+        self.unsettled.written(target, row, None)?;
+        self.writes.insert(entries)
+    }
+}

@@ -1,0 +1,292 @@
+//! Entries for rows that are there already: those of a new index, and whole tables that are copied
+//! under a newer definition.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_bind::Definition;
+use quorate_bind::tree::{Col, Expr, RowShape};
+use quorate_catalog::expressions::quoted;
+use quorate_catalog::kv::{KvTxn, WriteOp};
+use quorate_catalog::named::public_alone;
+use quorate_catalog::row::{Decoding, RowLayout};
+use quorate_catalog::{CatalogSnapshot, ColumnDef, IndexDef, TableDef, describe_key};
+use quorate_rows::write::Target;
+use quorate_rows::write::entries::{entries_of, entry_of};
+use quorate_rows::write::shape::{Row, Shape, row_id};
+use quorate_rows::{Detached, Run, Slot, supervised};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::value::value_from;
+use quorate_types::{FormatSettings, style};
+
+use super::Build;
+use crate::plan::Planner;
+use crate::session::SessionValues;
+
+/// A page of stored rows.
+pub type Page = [(Bytes, Bytes)];
+
+/// Reads all columns of a table's rows.
+#[derive(Debug)]
+struct Decoder(Decoding, usize);
+
+impl Decoder {
+    fn new(table: &TableDef) -> SqlResult<Self> {
+        let ids: Vec<_> = table.columns.iter().map(|column| column.id).collect();
+        Ok(Self(Decoding::new(RowLayout::new(table, &ids)?), ids.len()))
+    }
+
+    fn row(&self, (key, value): &(Bytes, Bytes)) -> SqlResult<Row> {
+        let mut row = vec![Datum::Null; self.1];
+        self.0.decode(key, value, |place, own| {
+            row[place].assign(own);
+            Ok(())
+        })?;
+        Ok(row)
+    }
+}
+
+fn shape_of(build: &Build<'_>, table: &Arc<TableDef>) -> SqlResult<Definition<RowShape>> {
+    style::with(FormatSettings::default(), || build.plain().table(table))
+}
+
+fn compiled(shape: &Definition<RowShape>, run: &Run) -> SqlResult<(Detached, Shape)> {
+    let mut detached = Detached::new(shape.columns.clone());
+    let shape = Shape::new(&mut detached.builder(), &shape.bound)?;
+    detached.start(run.clone());
+    Ok((detached, shape))
+}
+
+/// Makes the entries of a table's indexes.
+#[derive(Debug)]
+pub struct Backfill {
+    catalog: Arc<CatalogSnapshot>,
+    decoder: Decoder,
+    shape: Definition<RowShape>,
+}
+
+impl Planner {
+    /// What makes entries of indexes for the rows of a table.
+    ///
+    /// # Errors
+    /// An expression of an index that has no meaning any more.
+    pub fn backfill(
+        &self,
+        table: &Arc<TableDef>,
+        catalog: &Arc<CatalogSnapshot>,
+    ) -> SqlResult<Backfill> {
+        let shape = shape_of(&Build { catalog, path: &public_alone(), database: "" }, table)?;
+        Ok(Backfill { catalog: Arc::clone(catalog), decoder: Decoder::new(table)?, shape })
+    }
+
+    /// What copies the rows of a table that is altered. `finished` is its definition afterwards.
+    ///
+    /// # Errors
+    /// What is wrong with the expressions of new values.
+    pub fn copying(
+        &self,
+        table: &TableDef,
+        finished: &Arc<TableDef>,
+        catalog: &Arc<CatalogSnapshot>,
+    ) -> SqlResult<Copying> {
+        Copying::plan(&Build { catalog, path: &public_alone(), database: "" }, table, finished)
+    }
+}
+
+impl Backfill {
+    /// The entries of an index for a page of rows. Those of a unique index must be absent: one that
+    /// is there already, or twice in the page, is a violation, which `catalog` has words for.
+    ///
+    /// # Errors
+    /// `23505`, and the errors of the index's expressions.
+    pub async fn entries(
+        &self,
+        catalog: Option<&CatalogSnapshot>,
+        index: &IndexDef,
+        rows: &Page,
+        txn: &Arc<dyn KvTxn>,
+    ) -> SqlResult<Vec<WriteOp>> {
+        let run = Run {
+            txn: Arc::clone(txn),
+            session: Arc::new(SessionValues::default()),
+            catalog: Arc::clone(&self.catalog),
+        };
+        let (mut detached, mut shape) = compiled(&self.shape, &run)?;
+        let (mut seen, mut ops) = (HashSet::new(), Vec::with_capacity(rows.len()));
+        let work = async {
+            for pair in rows {
+                let mut row = self.decoder.row(pair)?;
+                shape.add_parts(&mut row, &mut detached.frame).await?;
+                let entry = entry_of(&self.shape.bound.def, index, &row)?;
+                let Some((key, value)) = entry.pair else { continue };
+                if entry.own && !seen.insert(key.clone()) {
+                    return Err(violation(catalog, index, &key));
+                }
+                ops.push(WriteOp { key, value: Some(value), must_be_absent: entry.own });
+            }
+            Ok(ops)
+        };
+        supervised(&*run.session, work).await
+    }
+}
+
+/// `23505` for an index that cannot be unique, as `CREATE UNIQUE INDEX` reports it.
+pub fn violation(catalog: Option<&CatalogSnapshot>, index: &IndexDef, key: &[u8]) -> SqlError {
+    let message = format!("could not create unique index \"{}\"", index.name);
+    let error =
+        SqlError::new(SqlState::UNIQUE_VIOLATION, message).on_constraint(index.name.clone());
+    match catalog.and_then(|catalog| describe_key(catalog, key)) {
+        Some(key) => error.with_detail(format!("Key {} is duplicated.", key.key())),
+        None => error,
+    }
+}
+
+/// Where the values of a copied column come from.
+#[derive(Debug)]
+enum Origin {
+    /// The column at this place before.
+    Column(usize),
+    /// The expression at this place.
+    Computed(usize),
+    /// The same value for all rows.
+    Constant(Datum<'static>),
+    /// A new row id.
+    RowId,
+}
+
+/// Copies the rows of a table from one definition to the next.
+#[derive(Debug)]
+pub struct Copying {
+    catalog: Arc<CatalogSnapshot>,
+    decoder: Decoder,
+    origins: Vec<Origin>,
+    /// The columns of an old row, and the new values that are computed from them.
+    fills: Definition<(Vec<Col>, Vec<Expr>)>,
+    shape: Definition<RowShape>,
+    finished: Target,
+}
+
+impl Copying {
+    /// Plans the copy of `table`, which says what it was before.
+    pub(super) fn plan(
+        build: &Build<'_>,
+        table: &TableDef,
+        finished: &Arc<TableDef>,
+    ) -> SqlResult<Self> {
+        let before =
+            table.before.as_deref().ok_or_else(|| SqlError::internal("nothing is copied"))?;
+        let (mut list, mut origins): (Vec<(String, &ColumnDef)>, _) = (Vec::new(), Vec::new());
+        for column in &table.columns {
+            let fill =
+                table.fills.iter().find(|(id, _)| *id == column.id).map(|(_, sql)| sql.clone());
+            let converted = || {
+                before
+                    .column(column.id)
+                    .filter(|old| old.ty != column.ty)
+                    .map(|old| quoted(&old.name))
+            };
+            origins.push(if let Some(sql) = fill.or_else(converted) {
+                list.push((sql, column));
+                Origin::Computed(list.len() - 1)
+            } else if let Some(place) = before.position(column.id) {
+                Origin::Column(place)
+            } else if column.hidden {
+                Origin::RowId
+            } else {
+                let value = column.missing.as_ref().map(|bytes| value_from(bytes, column.ty));
+                Origin::Constant(
+                    value.transpose()?.map_or(Datum::Null, quorate_types::keyenc::owned),
+                )
+            });
+        }
+        let exprs: Vec<_> =
+            list.iter().map(|(sql, column)| (sql.as_str(), Some(*column))).collect();
+        let fills = build
+            .plain()
+            .over_row(before, &exprs, "transform expressions")
+            .map_err(|error| unlike(error, &list))?;
+        let (shape, finished) = (shape_of(build, finished)?, Target::detached(finished)?);
+        Ok(Self {
+            catalog: Arc::clone(build.catalog),
+            decoder: Decoder::new(before)?,
+            origins,
+            fills,
+            shape,
+            finished,
+        })
+    }
+
+    /// The rows of a page as they will be, with the entries of their indexes.
+    ///
+    /// # Errors
+    /// `23502` and `23514` for a row that violates a constraint, and the errors of expressions.
+    pub async fn entries(
+        &self,
+        rows: &Page,
+        txn: &Arc<dyn KvTxn>,
+        session: &Arc<SessionValues>,
+    ) -> SqlResult<Vec<WriteOp>> {
+        let run = Run {
+            txn: Arc::clone(txn),
+            session: session.clone(),
+            catalog: Arc::clone(&self.catalog),
+        };
+        let (mut old, (columns, fills)) =
+            (Detached::new(self.fills.columns.clone()), &self.fills.bound);
+        let (mut program, computed) = old.builder().program(fills)?;
+        old.start(run.clone());
+        let ((mut new, mut shape), mut ops) = (compiled(&self.shape, &run)?, Vec::new());
+        let work = async {
+            for pair in rows {
+                columns
+                    .iter()
+                    .zip(self.decoder.row(pair)?)
+                    .for_each(|(col, value)| old.frame[Slot::from(*col)] = value);
+                program.run(&mut old.frame).await?;
+                let value = |origin: &Origin| match origin {
+                    Origin::Column(place) => old.frame[Slot::from(columns[*place])].clone(),
+                    Origin::Computed(place) => old.frame[computed[*place]].clone(),
+                    Origin::Constant(value) => value.clone(),
+                    Origin::RowId => row_id(0),
+                };
+                let mut row: Row = self.origins.iter().map(value).collect();
+                shape.generate(&mut row, &mut new.frame).await?;
+                shape
+                    .check(&mut row, &mut new.frame)
+                    .await
+                    .map_err(|error| of_column(error, &self.finished.def))?;
+                shape.add_parts(&mut row, &mut new.frame).await?;
+                for entry in entries_of(&self.finished, &row)? {
+                    ops.extend(entry.pair.map(|(key, value)| WriteOp {
+                        key,
+                        value: Some(value),
+                        must_be_absent: entry.own,
+                    }));
+                }
+            }
+            Ok(ops)
+        };
+        supervised(&*run.session, work).await
+    }
+}
+
+/// A `NOT NULL` that existing rows violate, as `ALTER TABLE` reports it.
+fn of_column(error: SqlError, table: &TableDef) -> SqlError {
+    let Some(column) = &error.column else { return error };
+    let message =
+        format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
+    SqlError::new(SqlState::NOT_NULL_VIOLATION, message).on_table(&table.name).on_column(column)
+}
+
+/// An expression that cannot be assigned to its column.
+fn unlike(error: SqlError, targets: &[(String, &ColumnDef)]) -> SqlError {
+    let ([(_, column)], SqlState::DATATYPE_MISMATCH) = (targets, error.sqlstate) else {
+        return error;
+    };
+    let (name, ty) = (&column.name, column.ty.sql_name());
+    let message = format!("column \"{name}\" cannot be cast automatically to type {ty}");
+    let hint = format!("You might need to specify \"USING {name}::{}\".", column.ty);
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint)
+}

@@ -1,0 +1,460 @@
+//! What a change of the catalog needs the binder for.
+//!
+//! This module settles defaults, conditions and index expressions before the change is made;
+//! `bounds` does so for partitions and `views` for queries. `validate` and [`backfill`] work on
+//! the rows that a table already has.
+
+pub mod backfill;
+mod bounds;
+mod references;
+mod validate;
+mod views;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_bind::tree::{Expr, Kind};
+use quorate_bind::{Binder, Context, Purpose};
+use quorate_catalog::after::{after, finished};
+use quorate_catalog::alter_table::drop_column;
+use quorate_catalog::indexes::NewIndex;
+use quorate_catalog::named::Path;
+use quorate_catalog::operations::{Alteration, CatalogChange, NewCheck, NewType};
+use quorate_catalog::type_ddl::{NewKind, TypeAlteration};
+use quorate_catalog::{
+    CatalogSnapshot, ColumnDef, ColumnId, DdlOp, DefaultExpr, NewColumn, TableDef, TableOptions,
+    Work, codec, expressions,
+};
+use quorate_functions::REGISTRY;
+use quorate_proto::Timestamp;
+use quorate_rows::plan::simplify;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::text::to_text;
+use quorate_types::value::value_bytes;
+use quorate_types::{FormatSettings, PgType, full_name, style};
+use sqlparser::ast;
+use std::ops::ControlFlow;
+
+pub use self::references::apply;
+
+use self::backfill::Copying;
+use self::bounds::settle_bound;
+use crate::infoschema::System;
+
+/// What the expressions of a definition are bound in.
+#[derive(Clone, Copy)]
+pub(crate) struct Build<'a> {
+    pub catalog: &'a Arc<CatalogSnapshot>,
+    pub path: &'a Path,
+    pub database: &'a str,
+}
+
+impl<'a> Build<'a> {
+    pub fn binder(&self, purpose: Purpose, params: Vec<Option<PgType>>) -> Binder<'a> {
+        let Self { catalog, path, database } = *self;
+        Binder::new(Context { catalog, path, database, system: &System }, purpose, params)
+    }
+
+    fn plain(&self) -> Binder<'a> {
+        self.binder(Purpose::default(), Vec::new())
+    }
+
+    /// The same with another catalog.
+    fn of<'b>(&self, catalog: &'b Arc<CatalogSnapshot>) -> Build<'b>
+    where
+        'a: 'b,
+    {
+        Build { catalog, ..*self }
+    }
+
+    /// A column's default, computed as far as it is constant.
+    fn default_of(&self, column: &ColumnDef) -> SqlResult<Expr> {
+        let mut value = self.plain().default(column)?.bound;
+        let mut folded = value.clone();
+        // PostgreSQL raises the errors of a default when a row needs it.
+        if simplify(&mut folded).is_ok() {
+            value = folded;
+        }
+        Ok(value)
+    }
+
+    /// The type of an expression over a table's rows that must be immutable.
+    fn type_of(
+        &self,
+        table: &TableDef,
+        (sql, place): (&str, &'static str),
+        not_immutable: &str,
+    ) -> SqlResult<PgType> {
+        let own = style::with(FormatSettings::default(), || {
+            self.plain().over_row(table, &[(sql, None)], place)
+        })?;
+        let value = &own.bound.1[0];
+        if own.has_moments
+            || value.is_volatile()
+            || value.needs_session()
+            || value.contains(&|part| matches!(part.kind, Kind::Session(_)))
+        {
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, not_immutable));
+        }
+        Ok(value.ty)
+    }
+}
+
+const INDEX: &str = "index expressions";
+const NOT_IMMUTABLE: &str = "functions in index expression must be marked IMMUTABLE";
+
+/// The same change with its defaults settled.
+pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
+    let mut op = op.clone();
+    match &mut op {
+        DdlOp::CreateTable { name, columns, partition_of, .. } => {
+            if let Some((parent, bound)) = partition_of.as_deref_mut() {
+                settle_bound(bound, (parent, full_name::local(name)), build)?;
+            }
+            columns.iter_mut().try_for_each(|column| settle_column(column, build).map(drop))?;
+        }
+        DdlOp::CreateType { kind: NewKind::Domain { ty, default, checks, .. }, .. } => {
+            *default = settle_value(ty.clone(), default.clone(), checks.clone(), build)?;
+            return Ok(op);
+        }
+        DdlOp::AlterTable { table, alterations, .. } => {
+            for alteration in alterations.iter_mut() {
+                if let Alteration::Attach(parent, bound) = alteration {
+                    settle_bound(bound, (parent, full_name::local(table)), build)?;
+                }
+            }
+            let table = build.catalog.table(table).cloned();
+            settle_alterations(alterations, table.as_deref(), build)?;
+            if let Some(table) = table {
+                settle_dependents(alterations, &table, build)?;
+            }
+        }
+        DdlOp::AlterType { name, alteration, .. } => settle_domain(name, alteration, build)?,
+        DdlOp::AlterRelation { .. } => {}
+        DdlOp::CreateIndex(new) => {
+            // Without the table it is refused when it is done.
+            if let Some(table) = build.catalog.table(&new.table).cloned() {
+                settle_index(new, &table, build)?;
+            }
+            return Ok(op);
+        }
+        DdlOp::CreateOf(new) => {
+            views::settle(&mut new.query, build)?;
+            if new.replace {
+                views::refuse_circle(build.catalog, &new.name, &new.query.reads)?;
+            }
+            return Ok(op);
+        }
+        _ => return Ok(op),
+    }
+    let mut catalog = Arc::clone(build.catalog);
+    for step in op.cascaded(build.catalog) {
+        catalog = Arc::new(after(&catalog, &apply(&step, &catalog, &mut || 0, Timestamp::ZERO)?)?);
+    }
+    try_conditions(&op, &build.of(&catalog))?;
+    Ok(op)
+}
+
+/// The value of a domain is like a column of a table; answers its default.
+fn settle_value(
+    ty: NewType,
+    default: Option<DefaultExpr>,
+    checks: Vec<NewCheck>,
+    build: &Build<'_>,
+) -> SqlResult<Option<DefaultExpr>> {
+    let column = NewColumn { ty, default, ..NewColumn::of(String::from("value"), PgType::Unknown) };
+    let table = DdlOp::CreateTable {
+        name: String::from("quorate_domain"),
+        if_not_exists: false,
+        columns: vec![column],
+        primary_key: None,
+        uniques: vec![],
+        checks,
+        foreign_keys: vec![],
+        options: TableOptions::default(),
+        likes: vec![],
+        partitioning: None,
+        partition_of: None,
+    };
+    Ok(match settle(&table, build)? {
+        DdlOp::CreateTable { mut columns, .. } => columns.pop().and_then(|column| column.default),
+        _ => None,
+    })
+}
+
+fn settle_domain(name: &str, alteration: &mut TypeAlteration, build: &Build<'_>) -> SqlResult<()> {
+    let Some(ty) = build.catalog.user_type(name).map(|def| def.ty().into()) else { return Ok(()) };
+    match alteration {
+        TypeAlteration::SetDefault(own) => *own = settle_value(ty, own.take(), vec![], build)?,
+        TypeAlteration::AddCheck(own) => drop(settle_value(ty, None, vec![own.clone()], build)?),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Finds the views that go with dropped columns, and the new types of expressions in indexes.
+fn settle_dependents(
+    alterations: &mut Vec<Alteration>,
+    table: &TableDef,
+    build: &Build<'_>,
+) -> SqlResult<()> {
+    let mut retyped = table.clone();
+    let place = |name: &str| table.position(table.column_named(name)?.id);
+    for alteration in alterations.iter_mut() {
+        match alteration {
+            Alteration::DropColumn { name, cascade: Some(views), .. } => {
+                let mut change = CatalogChange::default();
+                let mut left = table.clone();
+                drop_column(build.catalog, &mut left, name, true, &mut change)?;
+                change.writes.push(codec::put_table(&left)?);
+                references::follow(build.catalog, &mut change)?;
+                let broken = views::broken_by(&change, build)?;
+                *views = broken.iter().map(|view| view.name.clone()).collect();
+            }
+            Alteration::SetType(name, ty, _) if let Some(at) = place(name) => {
+                retyped.columns[at].ty = ty.resolve(build.catalog)?.0;
+            }
+            _ => {}
+        }
+    }
+    for part in table.computed.iter().filter(|_| retyped != *table) {
+        let ty = build.type_of(&retyped, (&part.name, INDEX), NOT_IMMUTABLE)?;
+        if ty != part.ty && table.partitioning.is_some() {
+            return Err(SqlError::unsupported("another type in the index of a partitioned table"));
+        }
+        alterations.extend((ty != part.ty).then_some(Alteration::RetypeExpression(part.id, ty)));
+    }
+    Ok(())
+}
+
+/// Defaults of columns that are added or get another one.
+fn settle_alterations(
+    alterations: &mut [Alteration],
+    table: Option<&TableDef>,
+    build: &Build<'_>,
+) -> SqlResult<()> {
+    // Types change before defaults do, wherever they stand.
+    let retyped = |alteration: &Alteration| match alteration {
+        Alteration::SetType(name, ty, _) => Some((name.clone(), ty.resolve(build.catalog).ok()?.0)),
+        _ => None,
+    };
+    let retyped: BTreeMap<String, PgType> = alterations.iter().filter_map(retyped).collect();
+    for alteration in alterations {
+        match alteration {
+            Alteration::AddColumn { column, value, computed, .. } => {
+                *value = settle_column(column, build)?;
+                let default = column.default.as_ref();
+                *computed = default.is_some_and(|own| changes_each_time(&own.sql));
+            }
+            Alteration::SetDefault(name, Some(default)) => {
+                let found = table.and_then(|table| table.column_named(name));
+                let Some(found) = found else { continue };
+                let ty = retyped.get(name).copied().unwrap_or(found.ty);
+                let def = ColumnDef { default: Some(default.clone()), ty, ..found.clone() };
+                let expr = build.default_of(&def)?;
+                if let Some(sql) = plain_time(&expr, def.ty)? {
+                    default.sql = sql;
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Finds out the types of the expressions of an index.
+fn settle_index(new: &mut NewIndex, table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
+    const PREDICATE: &str = "functions in index predicate must be marked IMMUTABLE";
+    let condition = new.predicate.as_ref().map(|own| own.sql.clone());
+    for expression in new.expressions() {
+        let is_condition = condition.as_ref() == Some(&expression.sql);
+        let message = if is_condition { PREDICATE } else { NOT_IMMUTABLE };
+        let ty = build.type_of(
+            table,
+            (&expression.sql, if is_condition { "index predicates" } else { INDEX }),
+            message,
+        )?;
+        if is_condition && ty != PgType::Bool {
+            let message =
+                format!("argument of WHERE must be type boolean, not type {}", ty.sql_name());
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        expression.ty = Some(ty);
+    }
+    Ok(())
+}
+
+/// Settles the default of a column; its value in rows that are there already, if that is known.
+fn settle_column(column: &mut NewColumn, build: &Build<'_>) -> SqlResult<Option<Vec<u8>>> {
+    let (ty, _) = column.ty.resolve(build.catalog)?;
+    let Some(default) = &column.default else { return Ok(None) };
+    let (name, default) = (column.name.clone(), Some(default.clone()));
+    let def = ColumnDef { default, ..ColumnDef::of(ColumnId(0), name, ty) };
+    let expr = build.default_of(&def)?;
+    if let Some(sql) = plain_time(&expr, ty)? {
+        column.default = Some(DefaultExpr { sql });
+    }
+    let Some(value) = expr.as_const().filter(|value| !value.is_null()) else { return Ok(None) };
+    let mut bytes = Vec::new();
+    value_bytes(value, ty, &mut bytes)?;
+    Ok(Some(bytes))
+}
+
+/// A date or time as every session reads it.
+fn plain_time(expr: &Expr, ty: PgType) -> SqlResult<Option<String>> {
+    use PgType::{Date, Interval, Timestamp, TimestampTz};
+    let (Some(value), Date | Interval | Timestamp | TimestampTz) = (expr.as_const(), ty) else {
+        return Ok(None);
+    };
+    let text = style::with(FormatSettings::default(), || to_text(value, ty))?;
+    Ok(text.map(|text| format!("'{text}'::{ty}")))
+}
+
+/// Plans the conditions that the tables of a change would have.
+fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
+    let mut id = u64::from(u32::MAX);
+    let mut ids = || {
+        id += 1;
+        id
+    };
+    // What else is wrong with it is said when it is done: the catalog may be another one then.
+    let Ok(change) = apply(op, build.catalog, &mut ids, Timestamp::ZERO) else { return Ok(()) };
+    if let DdlOp::AlterTable { table: name, .. }
+    | DdlOp::AlterRelation { name, .. }
+    | DdlOp::AlterType { name, .. } = op
+        && let Some(view) = views::broken_by(&change, build)?.first()
+    {
+        return Err(views::in_the_way(&format!("alter {name} like this"), view));
+    }
+    if let DdlOp::AlterType { .. } = op {
+        // Conditions are planned with the types of the catalog before.
+        return Ok(());
+    }
+    for id in &change.tables {
+        let key = codec::table_key(*id);
+        let write = change.writes.iter().rev().find(|write| write.key == key);
+        if let Some(definition) = write.and_then(|write| write.value.as_ref()) {
+            let table = codec::decode_table(definition)?;
+            check_generated(build, &table)?;
+            build.plain().table(&Arc::new(table.clone()))?;
+            if table.is_copied() {
+                let begun = after(build.catalog, &change)?;
+                let done = Arc::new(finished(&begun, Work::Table(table.id), Timestamp::ZERO)?);
+                let gone = || SqlError::internal("the table is gone");
+                let finished = done.table_by_id(table.id).ok_or_else(gone)?;
+                Copying::plan(&build.of(&done), &table, finished)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Generated columns are computed of others that are not.
+fn check_generated(build: &Build<'_>, table: &TableDef) -> SqlResult<()> {
+    for column in &table.columns {
+        let Some(sql) = &column.generated else { continue };
+        let refused =
+            |message: String| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        let of = |name: &String| table.column_named(name).filter(|c| c.generated.is_some());
+        if let Some(other) = expressions::columns_of(sql).iter().find_map(of) {
+            let name = &other.name;
+            let message =
+                format!("cannot use generated column \"{name}\" in column generation expression");
+            return refused(message);
+        }
+        if column.default.is_some() {
+            let (name, of) = (&column.name, &table.name);
+            let message = format!(
+                "both default and generation expression specified for column \"{name}\" of table \
+                 \"{of}\""
+            );
+            return Err(SqlError::syntax(message));
+        }
+        build.type_of(
+            table,
+            (sql, "column generation expressions"),
+            "generation expression is not immutable",
+        )?;
+    }
+    Ok(())
+}
+
+/// A default of a new column that has to be computed for the rows that are there.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OpenDefault {
+    /// The expression.
+    pub sql: String,
+    /// What it is brought to.
+    pub ty: PgType,
+}
+
+/// The defaults of new columns that are no constants, in their order.
+///
+/// # Errors
+/// A type that is gone.
+pub fn open_defaults(op: &DdlOp, catalog: &CatalogSnapshot) -> SqlResult<Vec<OpenDefault>> {
+    let mut open = Vec::new();
+    for (column, value) in new_columns(op) {
+        let Some(default) = column.default.as_ref().filter(|_| value.is_none()) else { continue };
+        if default.sql.eq_ignore_ascii_case("null") {
+            continue;
+        }
+        if changes_each_time(&default.sql) {
+            continue;
+        }
+        let (ty, _) = column.ty.resolve(catalog)?;
+        open.push(OpenDefault { sql: default.sql.clone(), ty });
+    }
+    Ok(open)
+}
+
+fn new_columns(op: &DdlOp) -> impl Iterator<Item = (&NewColumn, &Option<Vec<u8>>)> {
+    let alterations = match op {
+        DdlOp::AlterTable { alterations, .. } => alterations.as_slice(),
+        _ => &[],
+    };
+    alterations.iter().filter_map(|alteration| match alteration {
+        Alteration::AddColumn { column, value, .. } => Some((column, value)),
+        _ => None,
+    })
+}
+
+/// The change with the values of its open defaults, in their order; `None` for NULL.
+///
+/// # Errors
+/// A value that is none of its type.
+pub fn with_values(mut op: DdlOp, values: Vec<(PgType, Datum<'static>)>) -> SqlResult<DdlOp> {
+    let mut values = values.into_iter();
+    let DdlOp::AlterTable { alterations, .. } = &mut op else { return Ok(op) };
+    for alteration in alterations {
+        let Alteration::AddColumn { column, value, computed: false, .. } = alteration else {
+            continue;
+        };
+        let open = column.default.as_ref().is_some_and(|d| !d.sql.eq_ignore_ascii_case("null"));
+        if value.is_some() || !open {
+            continue;
+        }
+        let Some((ty, computed)) = values.next() else { break };
+        if !computed.is_null() {
+            let mut bytes = Vec::new();
+            value_bytes(&computed, ty, &mut bytes)?;
+            *value = Some(bytes);
+        }
+    }
+    Ok(op)
+}
+
+fn changes_each_time(sql: &str) -> bool {
+    let Ok(expr) = expressions::parse(sql) else { return true };
+    let volatile = walk::expressions(&expr, |part| match part {
+        ast::Expr::Function(call)
+            if REGISTRY.is_evaluated_each_time(&call.name.to_string().to_lowercase()) =>
+        {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    volatile.is_break()
+}

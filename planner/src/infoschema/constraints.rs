@@ -1,0 +1,212 @@
+//! Constraints in `information_schema`.
+
+use quorate_catalog::defs::Action;
+use quorate_catalog::expressions::columns_of;
+use quorate_catalog::foreign_keys::key_index;
+use quorate_catalog::{ColumnId, TableDef};
+use quorate_types::PgType::{Int4, Text};
+use quorate_types::full_name::{beside, local};
+use quorate_types::keyenc::Datum;
+
+use super::{About, Relation, int, text, yes};
+
+pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
+    Some(match name {
+        "check_constraints" => checks(about),
+        "table_constraints" => all(about),
+        "key_column_usage" => key_columns(about),
+        "referential_constraints" => references(about),
+        "constraint_column_usage" => used_columns(about),
+        _ => return None,
+    })
+}
+
+/// A constraint as these tables show it.
+struct Constraint<'a> {
+    table: &'a TableDef,
+    /// The constraint's full name.
+    name: String,
+    kind: &'static str,
+    /// The constrained columns.
+    columns: Vec<&'a str>,
+    /// The referenced table and the names of its columns.
+    refers: Option<(&'a TableDef, Vec<&'a str>)>,
+}
+
+fn names(table: &TableDef, columns: impl Iterator<Item = ColumnId>) -> Vec<&str> {
+    columns.map(|id| table.column(id).map_or("?", |column| column.name.as_str())).collect()
+}
+
+fn constraints<'a>(about: &About<'a>) -> Vec<Constraint<'a>> {
+    let mut out = Vec::new();
+    for table in about.catalog.tables() {
+        for index in table.indexes.iter().filter(|index| index.constraint) {
+            let kind = if table.is_primary_key(index) { "PRIMARY KEY" } else { "UNIQUE" };
+            let columns = names(table, index.columns.iter().map(|part| part.column));
+            out.push(Constraint { table, name: index.name.clone(), kind, columns, refers: None });
+        }
+        for key in &table.foreign_keys {
+            let Some(parent) = about.catalog.table_by_id(key.parent) else { continue };
+            let parents = names(parent, key.parent_columns.iter().copied());
+            out.push(Constraint {
+                table,
+                name: beside(&table.name, &key.name),
+                kind: "FOREIGN KEY",
+                columns: names(table, key.columns.iter().copied()),
+                refers: Some((parent, parents)),
+            });
+        }
+        for check in &table.checks {
+            let used = columns_of(&check.sql);
+            let columns = table.visible_columns().map(|column| column.name.as_str());
+            out.push(Constraint {
+                table,
+                name: beside(&table.name, &check.name),
+                kind: "CHECK",
+                columns: columns.filter(|name| used.iter().any(|used| used == name)).collect(),
+                refers: None,
+            });
+        }
+    }
+    out
+}
+
+/// `…_catalog`, `…_schema`, `…_name`
+fn named(about: &About<'_>, name: &str) -> [Datum<'static>; 3] {
+    [text(about.database), text("public"), text(name)]
+}
+
+fn all(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("constraint_catalog", Text),
+        ("constraint_schema", Text),
+        ("constraint_name", Text),
+        ("table_catalog", Text),
+        ("table_schema", Text),
+        ("table_name", Text),
+        ("constraint_type", Text),
+        ("is_deferrable", Text),
+        ("initially_deferred", Text),
+        ("enforced", Text),
+    ]);
+    for own in constraints(about) {
+        let mut row = named(about, &own.name).to_vec();
+        row.extend(named(about, &own.table.name));
+        let key = own.table.foreign_keys.iter().find(|key| key.name == local(&own.name));
+        let key = key.filter(|_| own.kind == "FOREIGN KEY");
+        let (deferrable, deferred) = key.map_or((false, false), |k| (k.deferrable, k.deferred));
+        row.extend([text(own.kind), yes(deferrable), yes(deferred), yes(true)]);
+        out.push(row);
+    }
+    out
+}
+
+fn checks(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("constraint_catalog", Text),
+        ("constraint_schema", Text),
+        ("constraint_name", Text),
+        ("check_clause", Text),
+    ]);
+    for table in about.catalog.tables() {
+        for check in &table.checks {
+            let mut row = named(about, &beside(&table.name, &check.name)).to_vec();
+            row.push(text(format!("({})", check.sql)));
+            out.push(row);
+        }
+    }
+    out
+}
+
+fn place(i: usize) -> Datum<'static> {
+    int(i32::try_from(i + 1).unwrap_or(i32::MAX))
+}
+
+fn key_columns(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("constraint_catalog", Text),
+        ("constraint_schema", Text),
+        ("constraint_name", Text),
+        ("table_catalog", Text),
+        ("table_schema", Text),
+        ("table_name", Text),
+        ("column_name", Text),
+        ("ordinal_position", Int4),
+        ("position_in_unique_constraint", Int4),
+    ]);
+    for own in constraints(about).into_iter().filter(|own| own.kind != "CHECK") {
+        for (i, column) in own.columns.iter().enumerate() {
+            let in_key = own.refers.as_ref().and_then(|(parent, columns)| {
+                let id = parent.column_named(columns.get(i)?)?.id;
+                let ids = columns.iter().filter_map(|name| Some(parent.column_named(name)?.id));
+                let index = key_index(parent, &ids.collect::<Vec<_>>())?;
+                index.columns.iter().position(|part| part.column == id)
+            });
+            let mut row = named(about, &own.name).to_vec();
+            row.extend(named(about, &own.table.name));
+            row.extend([text(*column), place(i), in_key.map_or(Datum::Null, place)]);
+            out.push(row);
+        }
+    }
+    out
+}
+
+fn references(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("constraint_catalog", Text),
+        ("constraint_schema", Text),
+        ("constraint_name", Text),
+        ("unique_constraint_catalog", Text),
+        ("unique_constraint_schema", Text),
+        ("unique_constraint_name", Text),
+        ("match_option", Text),
+        ("update_rule", Text),
+        ("delete_rule", Text),
+    ]);
+    let rule = |action: Action| {
+        text(match action {
+            Action::NoAction => "NO ACTION",
+            Action::Restrict => "RESTRICT",
+            Action::Cascade => "CASCADE",
+            Action::SetNull => "SET NULL",
+            Action::SetDefault => "SET DEFAULT",
+        })
+    };
+    for table in about.catalog.tables() {
+        for key in &table.foreign_keys {
+            let Some(parent) = about.catalog.table_by_id(key.parent) else { continue };
+            let mut row = named(about, &beside(&table.name, &key.name)).to_vec();
+            match key_index(parent, &key.parent_columns) {
+                Some(index) => row.extend(named(about, &index.name)),
+                None => row.extend([Datum::Null, Datum::Null, Datum::Null]),
+            }
+            let full = text(if key.full { "FULL" } else { "NONE" });
+            row.extend([full, rule(key.on_update), rule(key.on_delete)]);
+            out.push(row);
+        }
+    }
+    out
+}
+
+/// The columns that constraints are about: those of keys and conditions, and those referred to.
+fn used_columns(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("table_catalog", Text),
+        ("table_schema", Text),
+        ("table_name", Text),
+        ("column_name", Text),
+        ("constraint_catalog", Text),
+        ("constraint_schema", Text),
+        ("constraint_name", Text),
+    ]);
+    for own in constraints(about) {
+        let (table, columns) = own.refers.unwrap_or((own.table, own.columns));
+        for column in columns {
+            let mut row = named(about, &table.name).to_vec();
+            row.push(text(column));
+            row.extend(named(about, &own.name));
+            out.push(row);
+        }
+    }
+    out
+}

@@ -1,0 +1,179 @@
+//! The names and definitions of relations by oid, computed once for each catalog.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::named::Path;
+use quorate_functions::cast::string;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{self, PUBLIC, in_schema};
+use quorate_types::keyenc::Datum;
+use quorate_types::relations::Names;
+
+use super::pg::{INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_OID, shown_indexes};
+use super::{About, layout, parts, user_types};
+
+/// The schema of the system's tables.
+pub const PG_CATALOG: &str = "pg_catalog";
+
+/// Names and definitions.
+#[derive(Debug, Default)]
+pub struct Definitions {
+    /// Full names.
+    pub relations: HashMap<u32, String>,
+    /// Oids by full name.
+    pub oids: HashMap<String, u32>,
+    /// Definition texts, by oid and kind of function.
+    pub texts: HashMap<(u32, String), String>,
+    /// Comments by object, each with its catalog and sub-object.
+    comments: HashMap<u32, Vec<(u32, i32, String)>>,
+    /// Names of schemas.
+    schemas: HashMap<u32, String>,
+    /// Names of roles.
+    roles: HashMap<u32, String>,
+}
+
+/// Whether a relation is found without its schema.
+pub fn is_visible(full: &str, path: &[String]) -> bool {
+    let (schema, _) = full_name::parts(full);
+    schema == PG_CATALOG || path.iter().any(|own| own == schema)
+}
+
+/// Whether a view, a sequence or a system table has an oid.
+pub fn exists(catalog: &CatalogSnapshot, oid: u32) -> bool {
+    let id = quorate_catalog::ObjectId::of_oid(oid);
+    id.is_some_and(|id| catalog.name_by_id(id).is_some())
+        || layout::all().any(|(_, own)| own == oid)
+}
+
+/// What gives relations their names in a session.
+pub fn names(catalog: &Arc<CatalogSnapshot>, path: &Path) -> Names {
+    let (known, path) = (of(catalog, true), Arc::clone(path));
+    Arc::new(move |oid| known.relation(oid, &path))
+}
+
+impl Definitions {
+    /// The name of a relation as SQL has it, with the schema where it is needed.
+    pub fn relation(&self, oid: u32, path: &[String]) -> String {
+        match self.relations.get(&oid) {
+            None if oid == 0 => String::from("-"),
+            None => oid.to_string(),
+            Some(full) if is_visible(full, path) => full_name::sql(full_name::local(full)),
+            Some(full) => full_name::sql_with_schema(full),
+        }
+    }
+
+    /// The comment on an object of a catalog, or of any, or on a part of it.
+    pub fn comment(&self, oid: u32, class: Option<&str>, part: i32) -> Option<&str> {
+        let class = class.map(layout::oid_of);
+        let class = match class {
+            Some(found) => Some(found?),
+            None => None,
+        };
+        let fits = |(of, own, _): &&(u32, i32, String)| {
+            *own == part && class.is_none_or(|class| class == *of)
+        };
+        self.comments.get(&oid)?.iter().find(fits).map(|(_, _, text)| text.as_str())
+    }
+
+    /// The name that a type like `regnamespace` shows for an oid.
+    pub fn name(&self, oid: u32, kind: &str) -> String {
+        let known = match kind {
+            "regnamespace" => self.schemas.get(&oid).map(|name| full_name::sql(name)),
+            "regrole" => self.roles.get(&oid).map(|name| full_name::sql(name)),
+            _ => None,
+        };
+        known.unwrap_or_else(|| if oid == 0 { "-".into() } else { oid.to_string() })
+    }
+
+    /// The oid of a name of such a type.
+    ///
+    /// # Errors
+    /// `3F000`, `42704`; `0A000` for what has no names here.
+    pub fn oid(&self, name: &str, kind: &str) -> SqlResult<u32> {
+        let missing = |what: &str, state| {
+            Err(SqlError::new(state, format!("{what} \"{name}\" does not exist")))
+        };
+        match kind {
+            "regnamespace" => match self.schemas.iter().find(|(_, own)| *own == name) {
+                Some((oid, _)) => Ok(*oid),
+                None => missing("schema", SqlState::INVALID_SCHEMA_NAME),
+            },
+            "regrole" => match self.roles.iter().find(|(_, own)| *own == name) {
+                Some((oid, _)) => Ok(*oid),
+                None => missing("role", SqlState::UNDEFINED_OBJECT),
+            },
+            _ => Err(SqlError::unsupported(format_args!("a name as {kind}"))),
+        }
+    }
+
+    fn new(about: &About<'_>, bare: bool) -> Self {
+        let mut out = Self::default();
+        let mut add = |oid: u32, name: String| {
+            out.oids.insert(name.clone(), oid);
+            out.relations.insert(oid, name);
+        };
+        for (name, oid) in layout::all() {
+            add(oid, in_schema(PG_CATALOG, name));
+        }
+        for table in about.catalog.tables() {
+            add(table.id.oid(), table.name.clone());
+            for index in shown_indexes(table) {
+                add(table.index_oid(index), index.name.clone());
+            }
+        }
+        for view in about.catalog.views() {
+            add(view.id.oid(), view.name.clone());
+        }
+        for def in about.catalog.sequences() {
+            add(def.id.oid(), def.name.clone());
+        }
+        let roles = about.catalog.access().roles();
+        out.roles.extend(roles.map(|role| (role.oid(), role.name.clone())));
+        out.schemas.insert(PG_CATALOG_OID, PG_CATALOG.to_owned());
+        out.schemas.insert(PUBLIC_OID, PUBLIC.to_owned());
+        out.schemas.insert(INFORMATION_SCHEMA_OID, "information_schema".to_owned());
+        out.schemas.extend(about.catalog.schemas().map(|def| (def.id.oid(), def.name.clone())));
+        for row in parts::definitions(about, bare).rows {
+            if let [Datum::Int(oid), kind, text] = row.as_slice()
+                && let (Ok(kind), Ok(text)) = (string(kind), string(text))
+            {
+                out.texts.insert((*oid as u32, kind.to_owned()), text.to_owned());
+            }
+        }
+        for row in user_types::comments(about).rows {
+            if let [Datum::Int(oid), Datum::Int(class), Datum::Int(part), text] = row.as_slice()
+                && let Ok(text) = string(text)
+            {
+                out.comments.entry(*oid as u32).or_default().push((
+                    *class as u32,
+                    *part as i32,
+                    text.to_owned(),
+                ));
+            }
+        }
+        out
+    }
+}
+
+/// The definitions of one catalog, with or without `public` in names.
+type Known = (Weak<CatalogSnapshot>, bool, Arc<Definitions>);
+
+/// The definitions of the catalog that was used last.
+static LAST: Mutex<Option<Known>> = Mutex::new(None);
+
+/// The definitions of a catalog; `bare`: what is in `public` is named without it.
+pub fn of(catalog: &Arc<CatalogSnapshot>, bare: bool) -> Arc<Definitions> {
+    if let Some((of, own, known)) = LAST.lock().as_ref()
+        && *own == bare
+        // The memory of a catalog is not used again while this points to it.
+        && std::ptr::eq(of.as_ptr(), Arc::as_ptr(catalog))
+    {
+        return Arc::clone(known);
+    }
+    let new = Arc::new(Definitions::new(&About { catalog, database: "" }, bare));
+    *LAST.lock() = Some((Arc::downgrade(catalog), bare, Arc::clone(&new)));
+    new
+}

@@ -1,0 +1,81 @@
+//! How PostgreSQL's own catalog is laid out. `layout.txt` has its tables, each with its oid and its
+//! columns; what Quorate does not know of a column, or has no rows for, gets an empty default
+//! value.
+
+use quorate_types::keyenc::Datum;
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use quorate_types::{Element, PgType};
+
+/// The one role there is.
+pub const OWNER_OID: u32 = 10;
+
+/// A table of `pg_catalog`.
+#[derive(Debug)]
+pub struct Layout {
+    /// The table's oid.
+    pub oid: u32,
+    /// The table's columns.
+    pub columns: Vec<(&'static str, PgType)>,
+}
+
+static LAYOUTS: LazyLock<HashMap<&'static str, Layout>> = LazyLock::new(|| {
+    let layout = |line: &'static str| {
+        let mut words = line.split(' ');
+        let (name, oid) = (words.next()?, words.next()?.parse().ok()?);
+        let column =
+            |word: &'static str| word.split_once(':').map(|(name, ty)| (name, type_of(ty)));
+        Some((name, Layout { oid, columns: words.filter_map(column).collect() }))
+    };
+    include_str!("layout.txt").lines().filter_map(layout).collect()
+});
+
+/// The type that stands for one of PostgreSQL's: functions are represented by their oids.
+fn type_of(name: &str) -> PgType {
+    match name {
+        "char" => PgType::Byte,
+        "regproc" | "xid" => PgType::Oid,
+        "int2vector" => PgType::Array(Element::Int2Vector),
+        "oidvector" => PgType::Array(Element::OidVector),
+        "_oid" => PgType::Array(Element::Oid),
+        "_int2" => PgType::Array(Element::Int2),
+        "_text" | "_char" | "_aclitem" => PgType::Array(Element::Text),
+        name => PgType::by_name(name).unwrap_or(PgType::Text),
+    }
+}
+
+/// The layout of a table.
+pub fn of(table: &str) -> Option<&'static Layout> {
+    LAYOUTS.get(table)
+}
+
+/// All tables with their oids.
+pub fn all() -> impl Iterator<Item = (&'static str, u32)> {
+    LAYOUTS.iter().map(|(name, layout)| (*name, layout.oid))
+}
+
+/// The oid of a table.
+pub fn oid_of(table: &str) -> Option<u32> {
+    of(table).map(|layout| layout.oid)
+}
+
+fn text(value: &str) -> Datum<'static> {
+    value.to_owned().into()
+}
+
+/// What a column has in rows that were made without it.
+pub fn missing(column: &str, ty: PgType) -> Datum<'static> {
+    match (column, ty) {
+        ("typstorage" | "attstorage", _) => text("p"),
+        ("typalign" | "attalign", _) => text("i"),
+        (column, PgType::Oid) if column.ends_with("owner") => Datum::Int(i64::from(OWNER_OID)),
+        (_, PgType::Bool) => Datum::Bool(false),
+        (_, PgType::Int2) => Datum::Int(0),
+        (_, PgType::Int4) => Datum::Int(0),
+        (_, PgType::Int8) => Datum::Int(0),
+        (_, PgType::Oid) => Datum::Int(0),
+        (_, PgType::Name | PgType::Byte) => text(""),
+        _ => Datum::Null,
+    }
+}

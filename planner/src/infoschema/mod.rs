@@ -1,0 +1,285 @@
+//! `information_schema` and `pg_catalog`: tables of rows made from the catalog, as far as clients
+//! and shells ask for them.
+
+mod constraints;
+pub(crate) mod definitions;
+mod depend;
+mod empty;
+mod information;
+mod io_functions;
+mod keywords;
+pub mod layout;
+mod parts;
+mod pg;
+pub(crate) mod qualify;
+mod roles;
+mod type_traits;
+mod user_types;
+mod views;
+
+pub use definitions::names as names_of;
+pub use empty::is_empty;
+
+pub use pg::{PG_CATALOG_OID, PUBLIC_OID};
+pub use roles::DATABASE_OWNER_OID;
+
+use std::sync::Arc;
+
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId};
+use quorate_types::array::PgArray;
+use quorate_types::error::SqlResult;
+use quorate_types::full_name::{self, BETWEEN};
+use quorate_types::keyenc::Datum;
+use quorate_types::{Element, PgType};
+
+use quorate_bind::tree::{SystemRows, SystemTable};
+use quorate_bind::{Context, SystemTables};
+use quorate_functions::cast::string;
+
+/// Arrays that the catalog has.
+pub(crate) const TEXTS: PgType = PgType::Array(Element::Text);
+pub(crate) const INT2S: PgType = PgType::Array(Element::Int2);
+pub(crate) const OIDS: PgType = PgType::Array(Element::Oid);
+pub(crate) const INT2_VECTOR: PgType = PgType::Array(Element::Int2Vector);
+pub(crate) const OID_VECTOR: PgType = PgType::Array(Element::OidVector);
+
+/// The source of the tables' rows.
+pub(crate) struct About<'a> {
+    /// The tables.
+    pub catalog: &'a Arc<CatalogSnapshot>,
+    /// The database's name.
+    pub database: &'a str,
+}
+
+impl<'a> About<'a> {
+    /// The columns of tables and views that clients see.
+    fn columns(&self) -> impl Iterator<Item = (ObjectId, Vec<&'a ColumnDef>)> {
+        let tables =
+            self.catalog.tables().map(|table| (table.id, table.visible_columns().collect()));
+        let views = self.catalog.views().map(|view| (view.id, view.columns.iter().collect()));
+        tables.chain(views)
+    }
+}
+
+/// A system table that is being built.
+pub(crate) struct Relation {
+    columns: &'static [(&'static str, PgType)],
+    rows: Vec<Vec<Datum<'static>>>,
+}
+
+impl Relation {
+    pub(crate) fn new(columns: &'static [(&'static str, PgType)]) -> Self {
+        Self { columns, rows: Vec::new() }
+    }
+
+    pub(crate) fn push(&mut self, row: Vec<Datum<'static>>) {
+        debug_assert_eq!(row.len(), self.columns.len(), "a row has a value for each column");
+        self.rows.push(row);
+    }
+
+    /// Splits full names into the plain name and the schema column beside it.
+    fn settle_names(&mut self, about: &About<'_>) {
+        let is_full = |value: &Datum<'_>| {
+            string(value).ok().filter(|name| name.contains(BETWEEN)).map(str::to_owned)
+        };
+        let schema_of =
+            |value: Option<&Datum<'_>>| Some(full_name::parts(&is_full(value?)?).0.to_owned());
+        for row in &mut self.rows {
+            for at in 0..row.len() {
+                let column = self.columns[at].0;
+                if column.ends_with("_schema") || column == "schemaname" {
+                    if let Some(schema) = schema_of(row.get(at + 1)) {
+                        row[at] = text(schema);
+                    }
+                } else if column.ends_with("namespace") {
+                    let schema = schema_of(at.checked_sub(1).and_then(|at| row.get(at)));
+                    let schema = schema.and_then(|schema| about.catalog.schema(&schema));
+                    if let Some(schema) = schema {
+                        row[at] = oid(schema.id.oid());
+                    }
+                }
+            }
+            for (value, (_, ty)) in row.iter_mut().zip(self.columns) {
+                if let Some(name) = is_full(value).filter(|_| ty.is_string()) {
+                    *value = text(full_name::local(&name));
+                }
+            }
+        }
+    }
+
+    /// Like [`Self::finish`], with a last column for the relation that each row is about.
+    fn guarded(self, name: &str, about: &About<'_>) -> SystemTable {
+        let Some(place) =
+            self.columns.iter().position(|(own, _)| matches!(*own, "table_name" | "sequence_name"))
+        else {
+            return self.finish(name, about);
+        };
+        let known = definitions::of(about.catalog, true);
+        let oids: Vec<_> = self
+            .rows
+            .iter()
+            .map(|row| string(&row[place]).ok().and_then(|own| known.oids.get(own).copied()))
+            .collect();
+        let mut table = self.finish(name, about);
+        table.columns.push((SystemTable::GUARD.to_owned(), PgType::Oid));
+        if let SystemRows::Fixed(rows) = &mut table.rows {
+            Arc::make_mut(rows)
+                .iter_mut()
+                .zip(oids)
+                .for_each(|(row, own)| row.push(oid(own.unwrap_or(0))));
+        }
+        table
+    }
+
+    fn finish(mut self, name: &str, about: &About<'_>) -> SystemTable {
+        if about.catalog.schemas().next().is_some() {
+            self.settle_names(about);
+        }
+        // In PostgreSQL's order, and with defaults for the columns that were not filled.
+        let layout = layout::of(name).map_or(&[][..], |layout| &layout.columns);
+        let place = |name: &str| self.columns.iter().position(|(own, _)| *own == name);
+        let others =
+            self.columns.iter().filter(|(name, _)| layout.iter().all(|(own, _)| own != name));
+        let sources: Vec<_> = layout
+            .iter()
+            .chain(others)
+            .map(|(name, ty)| (*name, place(name).ok_or_else(|| layout::missing(name, *ty)), *ty))
+            .collect();
+        let arranged = |mut row: Vec<Datum<'static>>| {
+            sources
+                .iter()
+                .map(|(_, source, _)| {
+                    source.as_ref().map_or_else(Datum::clone, |at| {
+                        std::mem::replace(&mut row[*at], Datum::Null)
+                    })
+                })
+                .collect()
+        };
+        let columns = sources.iter().map(|(name, source, ty)| {
+            ((*name).to_owned(), source.as_ref().map_or(*ty, |at| self.columns[*at].1))
+        });
+        SystemTable {
+            name: name.to_owned(),
+            columns: columns.collect(),
+            rows: SystemRows::Fixed(Arc::new(self.rows.into_iter().map(arranged).collect())),
+        }
+    }
+}
+
+pub(crate) fn text(value: impl Into<String>) -> Datum<'static> {
+    value.into().into()
+}
+
+fn array(array: &PgArray, element: PgType) -> Datum<'static> {
+    // The elements have the array's type: they can be written.
+    array.to_bytes(element).map_or(Datum::Null, Datum::from)
+}
+
+/// An array of whole numbers that counts from 1.
+pub(crate) fn numbers(items: impl IntoIterator<Item = i64>) -> Datum<'static> {
+    array(&PgArray::of(items.into_iter().map(Datum::Int).collect()), PgType::Int2)
+}
+
+/// An `int2vector` or `oidvector` of whole numbers.
+pub(crate) fn vector(items: impl IntoIterator<Item = i64>, element: PgType) -> Datum<'static> {
+    array(&PgArray::vector(items.into_iter().map(Datum::Int).collect()), element)
+}
+
+/// An array of texts.
+pub(crate) fn texts(items: impl IntoIterator<Item = String>) -> Datum<'static> {
+    let item = |text: String| Datum::Bytes(std::borrow::Cow::Owned(text.into_bytes()));
+    array(&PgArray::of(items.into_iter().map(item).collect()), PgType::Text)
+}
+
+pub(crate) fn yes(value: bool) -> Datum<'static> {
+    text(if value { "YES" } else { "NO" })
+}
+
+pub(crate) fn int(value: i32) -> Datum<'static> {
+    Datum::Int(i64::from(value))
+}
+
+pub(crate) fn small(value: i16) -> Datum<'static> {
+    Datum::Int(i64::from(value))
+}
+
+pub(crate) fn boolean(value: bool) -> Datum<'static> {
+    Datum::Bool(value)
+}
+
+pub(crate) fn float(value: f32) -> Datum<'static> {
+    Datum::Float4(value)
+}
+
+pub(crate) fn oid(value: u32) -> Datum<'static> {
+    Datum::Int(i64::from(value))
+}
+
+/// The columns of `pg_cursors`, whose rows are the session's.
+const CURSORS: [(&str, PgType); 6] = [
+    ("name", PgType::Text),
+    ("statement", PgType::Text),
+    ("is_holdable", PgType::Bool),
+    ("is_binary", PgType::Bool),
+    ("is_scrollable", PgType::Bool),
+    ("creation_time", PgType::TimestampTz),
+];
+
+/// The columns of `pg_prepared_statements`.
+const PREPARED: [(&str, PgType); 7] = [
+    ("name", PgType::Text),
+    ("statement", PgType::Text),
+    ("prepare_time", PgType::TimestampTz),
+    ("parameter_types", PgType::Array(Element::RegType)),
+    ("from_sql", PgType::Bool),
+    ("generic_plans", PgType::Int8),
+    ("custom_plans", PgType::Int8),
+];
+
+/// A table of `pg_catalog` that has rows.
+fn made(name: &str, about: &About<'_>) -> Option<Relation> {
+    pg::relation(name, about)
+        .or_else(|| roles::relation(name, about))
+        .or_else(|| parts::relation(name, about))
+        .or_else(|| user_types::relation(name, about))
+        .or_else(|| depend::relation(name, about))
+        .or_else(|| views::relation(name, about))
+}
+
+/// The system tables, for the binder.
+pub(crate) struct System;
+
+impl SystemTables for System {
+    fn table(
+        &self,
+        schema: &str,
+        name: &str,
+        context: &Context<'_>,
+    ) -> SqlResult<Option<Arc<SystemTable>>> {
+        let about = About { catalog: context.catalog, database: context.database };
+        let live = |columns: &[(&str, PgType)]| {
+            let columns = columns.iter().map(|(name, ty)| ((*name).to_owned(), *ty)).collect();
+            Some(SystemTable { name: name.to_owned(), columns, rows: SystemRows::Live })
+        };
+        let table = match (schema, name) {
+            ("pg_catalog", "pg_settings") => live(pg::SETTINGS),
+            ("pg_catalog", "pg_cursors") => live(&CURSORS),
+            ("pg_catalog", "pg_prepared_statements") => live(&PREPARED),
+            ("pg_catalog", "pg_stat_activity") => live(views::ACTIVITY),
+            ("pg_catalog", "pg_stat_progress_copy") => live(views::COPIES),
+            ("pg_catalog", "pg_stat_statements") => live(&views::statements()),
+            ("pg_catalog", _) => made(name, &about)
+                .or_else(|| empty::relation(name))
+                .map(|own| own.finish(name, &about)),
+            ("information_schema", _) => {
+                information::relation(name, &about).map(|own| own.guarded(name, &about))
+            }
+            _ => None,
+        };
+        Ok(table.map(Arc::new))
+    }
+
+    fn oid(&self, name: &str) -> Option<u32> {
+        layout::oid_of(name)
+    }
+}

@@ -1,0 +1,180 @@
+//! User-defined types, sequences and comments in `pg_catalog` and `information_schema`.
+
+use quorate_catalog::{ColumnDef, TypeDef, TypeKind};
+use quorate_types::PgType::{self, Bool, Float4, Int4, Int8, Name, Oid, Text};
+use quorate_types::Simple;
+use quorate_types::keyenc::Datum;
+use quorate_types::simple::range::Subtype;
+
+use super::parts::{check_oid, constraint_oid, foreign_oid};
+use super::pg::{PG_CATALOG_OID, PUBLIC_OID};
+use super::{About, Relation, float, int, oid, text};
+
+/// `pg_class`, `pg_constraint`: what a comment is on.
+const CLASS_TABLE: u32 = 1259;
+const CONSTRAINT_TABLE: u32 = 2606;
+
+pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
+    Some(match name {
+        "pg_enum" => labels(about),
+        "pg_range" => ranges(),
+        "pg_description" => comments(about),
+        "pg_sequence" => sequences(about),
+        _ => return None,
+    })
+}
+
+fn labels(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("oid", Oid),
+        ("enumtypid", Oid),
+        ("enumsortorder", Float4),
+        ("enumlabel", Name),
+    ]);
+    for def in about.catalog.types() {
+        let TypeKind::Enum(own) = def.kind else { continue };
+        for (i, (place, label)) in own.def().labels.iter().enumerate() {
+            // Unique to each label, and stable for as long as the label exists.
+            let id = own.def().oid.wrapping_add((place >> 16) as u32) | 1 << 31;
+            out.push(vec![oid(id), oid(own.def().oid), float(i as f32 + 1.0), text(label)]);
+        }
+    }
+    out
+}
+
+fn sequences(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("seqrelid", Oid),
+        ("seqtypid", Oid),
+        ("seqstart", Int8),
+        ("seqincrement", Int8),
+        ("seqmax", Int8),
+        ("seqmin", Int8),
+        ("seqcache", Int8),
+        ("seqcycle", Bool),
+    ]);
+    let long = |value| Datum::Int(value);
+    for def in about.catalog.sequences() {
+        out.push(vec![
+            oid(def.id.oid()),
+            oid(def.ty.oid()),
+            long(def.start),
+            long(def.increment),
+            long(def.max),
+            long(def.min),
+            long(def.cache),
+            Datum::Bool(def.cycle),
+        ]);
+    }
+    out
+}
+
+/// `pg_namespace`
+const SCHEMA_TABLE: u32 = 2615;
+
+pub(super) fn comments(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("objoid", Oid),
+        ("classoid", Oid),
+        ("objsubid", Int4),
+        ("description", Text),
+    ]);
+    let mut add = |id: u32, class: u32, part: usize, comment: &Option<String>| {
+        if let Some(comment) = comment {
+            let part = int(i32::try_from(part).unwrap_or(i32::MAX));
+            out.push(vec![oid(id), oid(class), part, text(comment)]);
+        }
+    };
+    add(PG_CATALOG_OID, SCHEMA_TABLE, 0, &Some("system catalog schema".into()));
+    if about.catalog.has_schema("public") {
+        add(PUBLIC_OID, SCHEMA_TABLE, 0, &Some("standard public schema".into()));
+    }
+    for schema in about.catalog.schemas() {
+        add(schema.id.oid(), SCHEMA_TABLE, 0, &schema.comment);
+    }
+    for view in about.catalog.views() {
+        add(view.id.oid(), CLASS_TABLE, 0, &view.comment);
+        for (i, column) in view.columns.iter().enumerate() {
+            add(view.id.oid(), CLASS_TABLE, i + 1, &column.comment);
+        }
+    }
+    for table in about.catalog.tables() {
+        add(table.id.oid(), CLASS_TABLE, 0, &table.comment);
+        for (i, column) in table.visible_columns().enumerate() {
+            add(table.id.oid(), CLASS_TABLE, i + 1, &column.comment);
+        }
+        for index in &table.indexes {
+            add(table.index_oid(index), CLASS_TABLE, 0, &index.comment);
+            if index.constraint {
+                add(constraint_oid(table, index), CONSTRAINT_TABLE, 0, &index.comment);
+            }
+        }
+        for (i, check) in table.checks.iter().enumerate() {
+            add(check_oid(table, i), CONSTRAINT_TABLE, 0, &check.comment);
+        }
+        for (i, key) in table.foreign_keys.iter().enumerate() {
+            add(foreign_oid(table, i), CONSTRAINT_TABLE, 0, &key.comment);
+        }
+    }
+    out
+}
+
+/// The oid that `pg_attribute` gives the type of a column: that of its domain if it has one.
+pub(super) fn type_oid(column: &ColumnDef) -> u32 {
+    column.domain.as_ref().map_or_else(|| column.ty.oid(), |domain| domain.oid)
+}
+
+/// `data_type`, `udt_schema`, `udt_name`, `domain_schema`, `domain_name` of a column.
+pub(super) fn names_of(column: &ColumnDef) -> [Datum<'static>; 5] {
+    let shown = match column.ty {
+        ty if ty.is_of_a_user() => "USER-DEFINED",
+        PgType::Array(own) if !own.is_vector() => "ARRAY",
+        ty => ty.sql_name(),
+    };
+    let schema = if column.ty.is_of_a_user() { "public" } else { "pg_catalog" };
+    let (of, domain) = match &column.domain {
+        Some(domain) => (text("public"), text(&domain.name)),
+        None => (Datum::Null, Datum::Null),
+    };
+    [text(shown), text(schema), text(column.ty.typname()), of, domain]
+}
+
+/// Whether a type is a domain, and of what.
+pub(super) fn base_of(def: &TypeDef) -> Option<&quorate_catalog::user_types::DomainDef> {
+    match &def.kind {
+        TypeKind::Domain(domain) => Some(domain),
+        TypeKind::Enum(_) | TypeKind::Composite(_) => None,
+    }
+}
+
+fn ranges() -> Relation {
+    let mut out = Relation::new(&[("rngtypid", Oid), ("rngsubtype", Oid), ("rngmultitypid", Oid)]);
+    for of in Subtype::ALL {
+        let [range, multi] = [Simple::Range(of), Simple::Multirange(of)].map(PgType::Simple);
+        out.push([range, of.ty(), multi].map(|ty| oid(ty.oid())).into());
+    }
+    out
+}
+
+/// `pg_type.typtype` of a type that is no domain.
+pub(super) fn kind_of(ty: PgType) -> &'static str {
+    match ty {
+        PgType::Enum(_) => "e",
+        PgType::Simple(Simple::Row(_)) => "c",
+        PgType::Simple(Simple::Range(_)) => "r",
+        PgType::Simple(Simple::Multirange(_)) => "m",
+        _ => "b",
+    }
+}
+
+/// Composite types with their fields as columns. Each is a relation, too, under the same oid.
+pub(super) fn composites<'a>(about: &About<'a>) -> Vec<(&'a TypeDef, Vec<ColumnDef>)> {
+    let columns = |def: &'a std::sync::Arc<TypeDef>| {
+        let TypeKind::Composite(own) = def.kind else { return None };
+        let column = |(id, (name, ty)): (u32, &(String, PgType))| {
+            ColumnDef::of(quorate_catalog::ColumnId(id), name.clone(), *ty)
+        };
+        Some((&**def, (1..).zip(&own.def().fields).map(column).collect()))
+    };
+    about.catalog.types().filter_map(columns).collect()
+}

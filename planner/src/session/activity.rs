@@ -1,0 +1,250 @@
+//! `pg_stat_activity`, `pg_stat_progress_copy`, `pg_stat_statements`, and the functions that cancel
+//! and end sessions.
+
+use std::fmt;
+use std::sync::Arc;
+
+use quorate_bind::tree::SystemTable;
+use quorate_catalog::roles::{FIRST, role_oid};
+use quorate_functions::session::CANCEL;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+use quorate_types::text::from_text;
+use quorate_types::{PgType, Simple};
+
+use super::{Rows, SessionValues, oid, rows, text};
+
+/// What a session is doing.
+#[derive(Debug, Clone, Default)]
+pub struct ActivityRow {
+    /// The backend process id that the client sees.
+    pub pid: i32,
+    /// The session's database.
+    pub database: String,
+    /// The session's user.
+    pub user: String,
+    /// `application_name`
+    pub application: String,
+    /// The client's address.
+    pub address: Option<std::net::SocketAddr>,
+    /// When the session began. All times here are in microseconds since 1970.
+    pub begun: i64,
+    /// When the open transaction began.
+    pub transaction: Option<i64>,
+    /// When the last statement began.
+    pub statement: Option<i64>,
+    /// When the state last changed.
+    pub changed: i64,
+    /// `active`, `idle`, `idle in transaction`, …
+    pub state: &'static str,
+    /// The text of the last statement.
+    pub text: Arc<str>,
+    /// The `COPY` that the session is running.
+    pub copy: Option<CopyProgress>,
+}
+
+/// How far a `COPY` has come.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CopyProgress {
+    /// `COPY FROM` or `COPY TO`
+    pub command: &'static str,
+    /// The oid of the table; for a query, of the table that its first column is from, or 0.
+    pub table: u32,
+    /// Bytes that were read or written.
+    pub bytes: usize,
+    /// Rows that were copied.
+    pub rows: usize,
+    /// Rows that the `WHERE` clause excluded.
+    pub excluded: usize,
+}
+
+/// Statistics of statements that differ only in their values.
+#[derive(Debug, Clone, Default)]
+pub struct StatementRow {
+    /// The user who ran the statements.
+    pub user: String,
+    /// The database in which they ran.
+    pub database: String,
+    /// An id derived from the text.
+    pub id: i64,
+    /// The text without the values.
+    pub text: Arc<str>,
+    /// The number of executions.
+    pub calls: i64,
+    /// Rows returned or changed.
+    pub rows: i64,
+    /// The total execution time, in milliseconds.
+    pub total: f64,
+    /// The shortest execution time, in milliseconds.
+    pub least: f64,
+    /// The longest execution time, in milliseconds.
+    pub most: f64,
+    /// The mean execution time, in milliseconds.
+    pub mean: f64,
+    /// The standard deviation of the execution time, in milliseconds.
+    pub deviation: f64,
+}
+
+/// The sessions of a node, as one of them sees them.
+pub trait ActivityAccess: fmt::Debug + Send + Sync {
+    /// All sessions of the node.
+    fn all(&self) -> Vec<ActivityRow>;
+
+    /// Cancels a session's statement. Returns whether the session exists.
+    fn cancel(&self, pid: i32) -> bool;
+
+    /// Terminates a session. Returns whether it exists.
+    fn terminate(&self, pid: i32) -> bool;
+
+    /// The statement statistics of the node.
+    fn statements(&self) -> Vec<StatementRow>;
+
+    /// Resets the statement statistics.
+    fn forget_statements(&self);
+}
+
+/// The value of a column of `pg_stat_activity`.
+fn value(row: &ActivityRow, column: &str) -> Datum<'static> {
+    let address = |own: std::net::SocketAddr| {
+        from_text(&own.ip().to_string(), PgType::Simple(Simple::Inet)).ok()
+    };
+    match column {
+        "datname" => text(&row.database),
+        "pid" => Datum::Int(row.pid.into()),
+        "usename" => text(&row.user),
+        "application_name" => text(&row.application),
+        "client_addr" => row.address.and_then(address).unwrap_or(Datum::Null),
+        "client_port" => row.address.map_or(Datum::Null, |own| Datum::Int(own.port().into())),
+        "backend_start" => Datum::Int(row.begun),
+        "xact_start" => row.transaction.map_or(Datum::Null, Datum::Int),
+        "query_start" => row.statement.map_or(Datum::Null, Datum::Int),
+        "state_change" => Datum::Int(row.changed),
+        "state" => text(row.state),
+        "query" => text(&row.text),
+        "backend_type" => text("client backend"),
+        _ => Datum::Null,
+    }
+}
+
+/// The oid of a user or of a database.
+fn oid_of(session: &SessionValues, user: &str, database: &str, column: &str) -> Datum<'static> {
+    let Some((catalog, _)) = &session.names else { return Datum::Null };
+    oid(match column {
+        "usesysid" | "userid" => {
+            Some(catalog.access().role_named(user).map_or(role_oid(FIRST), |role| role.oid()))
+        }
+        _ => catalog
+            .numbered_databases(&session.database)
+            .into_iter()
+            .find(|(_, name)| *name == database)
+            .map(|(oid, _)| oid),
+    })
+}
+
+/// Whether the asking session has the privileges of a user's role.
+fn is_for(session: &SessionValues, user: &str) -> bool {
+    let Some((catalog, _)) = &session.names else { return false };
+    let access = catalog.access();
+    access.has_rights_of(session.role, access.role_named(user).map_or(FIRST, |role| role.id))
+}
+
+/// Whether the asking session may see what the sessions of a user do.
+fn is_shown(session: &SessionValues, user: &str) -> bool {
+    let stats = quorate_catalog::predefined::READ_ALL_STATS;
+    is_for(session, user)
+        || session
+            .names
+            .as_ref()
+            .is_some_and(|(catalog, _)| catalog.access().has_rights_of(session.role, stats))
+}
+
+const HIDDEN: &str = "<insufficient privilege>";
+
+/// The rows of `pg_stat_activity`.
+pub(super) fn sessions(session: &SessionValues, table: &SystemTable) -> Rows {
+    let mut all = session.activity.as_ref().map_or_else(Vec::new, |access| access.all());
+    for row in all.iter_mut().filter(|row| !is_shown(session, &row.user)) {
+        (row.text, row.address) = (Arc::from(HIDDEN), None);
+    }
+    rows(&all, table, |row, column| match column {
+        "backend_start" | "xact_start" | "query_start" | "state_change" | "state"
+            if !is_shown(session, &row.user) =>
+        {
+            Datum::Null
+        }
+        "usesysid" | "datid" => oid_of(session, &row.user, &row.database, column),
+        _ => value(row, column),
+    })
+}
+
+/// The rows of `pg_stat_progress_copy`.
+pub(super) fn copies(session: &SessionValues, table: &SystemTable) -> Rows {
+    let all: Vec<_> = session
+        .activity
+        .iter()
+        .flat_map(|access| access.all())
+        .filter_map(|row| Some((row.copy?, row)))
+        .collect();
+    let count = |count: usize| Datum::Int(i64::try_from(count).unwrap_or(i64::MAX));
+    rows(&all, table, |(copy, row), column| match column {
+        "pid" | "datname" => value(row, column),
+        "datid" => oid_of(session, &row.user, &row.database, column),
+        _ if !is_shown(session, &row.user) => Datum::Null,
+        "relid" => oid(Some(copy.table)),
+        "command" => text(copy.command),
+        "type" => text("PIPE"),
+        "bytes_processed" => count(copy.bytes),
+        "tuples_processed" => count(copy.rows),
+        "tuples_excluded" => count(copy.excluded),
+        // A client does not report the size of its file.
+        _ => count(0),
+    })
+}
+
+/// The rows of `pg_stat_statements`.
+pub(super) fn statements(session: &SessionValues, table: &SystemTable) -> Rows {
+    let all = session.activity.as_ref().map_or_else(Vec::new, |access| access.statements());
+    rows(&all, table, |row, column| match column {
+        "userid" | "dbid" => oid_of(session, &row.user, &row.database, column),
+        "toplevel" => Datum::Bool(true),
+        "queryid" => Datum::Int(row.id),
+        "query" => text(if is_shown(session, &row.user) { &row.text } else { HIDDEN }),
+        "calls" => Datum::Int(row.calls),
+        "rows" => Datum::Int(row.rows),
+        "total_exec_time" => Datum::Float8(row.total),
+        "min_exec_time" => Datum::Float8(row.least),
+        "max_exec_time" => Datum::Float8(row.most),
+        "mean_exec_time" => Datum::Float8(row.mean),
+        "stddev_exec_time" => Datum::Float8(row.deviation),
+        _ => Datum::Null,
+    })
+}
+
+/// `pg_stat_statements_reset`
+pub(super) fn reset(session: &SessionValues, name: &str) -> SqlResult<Datum<'static>> {
+    if !session.names()?.0.access().is_superuser(session.role) {
+        return Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied for function {name}"),
+        ));
+    }
+    session.activity.iter().for_each(|access| access.forget_statements());
+    Ok(Datum::Null)
+}
+
+/// `pg_cancel_backend` or `pg_terminate_backend`
+pub(super) fn signal(
+    session: &SessionValues,
+    name: &str,
+    args: &[Datum<'_>],
+) -> SqlResult<Datum<'static>> {
+    let access =
+        session.activity.as_ref().ok_or_else(|| SqlError::unsupported("ending a session here"))?;
+    let pid = args[0].int()? as i32;
+    if access.all().iter().any(|own| own.pid == pid && !is_for(session, &own.user)) {
+        let message = "must be a member of the role whose process is being terminated or whose \
+                       query is being canceled";
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    Ok(Datum::Bool(if name == CANCEL { access.cancel(pid) } else { access.terminate(pid) }))
+}

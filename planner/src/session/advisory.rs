@@ -1,0 +1,80 @@
+//! Advisory locks: numbers that programs lock by agreement, by `pg_advisory_lock` and related
+//! functions.
+
+use std::fmt;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
+pub use quorate_functions::advisory::Asked;
+use quorate_functions::advisory::Function;
+use quorate_rows::Reply;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
+use std::sync::Arc;
+
+use super::SessionValues;
+
+/// What is locked. One number and two are different locks, whatever they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AdvisoryKey {
+    /// A `bigint`.
+    One(i64),
+    /// Two `integer`s.
+    Two(i32, i32),
+}
+
+impl fmt::Display for AdvisoryKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::One(key) => write!(f, "{key}"),
+            Self::Two(first, second) => write!(f, "({first}, {second})"),
+        }
+    }
+}
+
+/// A call that may have to wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AdvisoryCall {
+    /// Acquires a lock. The result is whether the session now holds it.
+    Lock(AdvisoryKey, Asked),
+    /// Releases a lock, which is shared if the flag is set. The result is whether it was held.
+    Unlock(AdvisoryKey, bool),
+    /// Releases all locks of the session.
+    UnlockAll,
+    /// Sleeps for this many microseconds.
+    Sleep(i64),
+}
+
+/// The advisory locks of a session.
+pub trait AdvisoryAccess: fmt::Debug + Send + Sync {
+    /// Makes a call. It fails with `55P03` after `lock_timeout`, and with `40P01` for a deadlock.
+    fn call(self: Arc<Self>, call: AdvisoryCall) -> BoxFuture<'static, SqlResult<bool>>;
+}
+
+pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> SqlResult<Reply> {
+    let function = Function::named(name)
+        .ok_or_else(|| SqlError::internal(format!("the session lacks {name}")))?;
+    let access =
+        session.advisory.clone().ok_or_else(|| SqlError::unsupported("an advisory lock here"))?;
+    let call = match (function, args) {
+        (Function::UnlockAll, _) => AdvisoryCall::UnlockAll,
+        (Function::Sleep, [Datum::Float8(seconds)]) => AdvisoryCall::Sleep((seconds * 1e6) as i64),
+        (Function::Sleep, [Datum::Interval(span)]) => {
+            AdvisoryCall::Sleep(i64::try_from(span.order().max(0)).unwrap_or(i64::MAX))
+        }
+        (Function::Sleep, _) => {
+            AdvisoryCall::Sleep(args[0].int()?.saturating_sub(session.statement_time_us))
+        }
+        (Function::Lock(asked), _) => AdvisoryCall::Lock(key_of(args)?, asked),
+        (Function::Unlock { shared }, _) => AdvisoryCall::Unlock(key_of(args)?, shared),
+    };
+    let value = move |done| if function.answers() { Datum::Bool(done) } else { Datum::Null };
+    Ok(Reply::Later(access.call(call).map_ok(value).boxed()))
+}
+
+fn key_of(args: &[Datum<'_>]) -> SqlResult<AdvisoryKey> {
+    Ok(match args {
+        [first, second] => AdvisoryKey::Two(first.int()? as i32, second.int()? as i32),
+        _ => AdvisoryKey::One(args[0].int()?),
+    })
+}

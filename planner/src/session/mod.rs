@@ -1,0 +1,192 @@
+//! The session as a statement sees it: values that are fixed for the statement, and the functions
+//! and system tables that read or change the session.
+//!
+//! The gateway implements the traits of [`settings`], [`sequences`], [`advisory`], [`activity`],
+//! [`node`] and [`notify`]. `relations` and `rights` answer from the statement's catalog.
+
+pub mod activity;
+pub mod advisory;
+pub mod node;
+pub mod notify;
+mod relations;
+mod rights;
+pub mod sequences;
+pub mod settings;
+
+use std::sync::Arc;
+
+use quorate_bind::tree::SystemTable;
+use quorate_catalog::named::Path;
+use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_functions::call::Call;
+use quorate_functions::cast::string;
+use quorate_functions::session::{self as names, SessionValue};
+use quorate_rows::write::queue::Deferred;
+use quorate_rows::{Reply, Session};
+use quorate_types::FormatSettings;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
+use quorate_types::simple::zoned_time;
+use quorate_types::watchdog::Interrupt;
+
+const MICROSECONDS_PER_DAY: i64 = 86_400_000_000;
+
+type Rows = Vec<Vec<Datum<'static>>>;
+
+/// The session of one statement.
+#[derive(Debug, Clone, Default)]
+pub struct SessionValues {
+    /// `current_user`
+    pub user: String,
+    /// `session_user`
+    pub session_user: String,
+    /// The role of `user`.
+    pub role: ObjectId,
+    /// `current_database()`
+    pub database: String,
+    /// `pg_backend_pid()`
+    pub backend_pid: i32,
+    /// `now()`: microseconds since 1970 at the start of the transaction.
+    pub txn_time_us: i64,
+    /// `statement_timestamp()`: microseconds since 1970 at the start of the statement.
+    pub statement_time_us: i64,
+    /// `pg_postmaster_start_time()`
+    pub node_started_us: i64,
+    /// How the session reads and writes values as text.
+    pub style: FormatSettings,
+    /// The catalog, and where relations are looked for without a schema.
+    pub names: Option<(Arc<CatalogSnapshot>, Path)>,
+    /// The session's settings, for functions that read and change them.
+    pub settings: Option<Arc<dyn settings::SettingsAccess>>,
+    /// The session's access to sequences.
+    pub sequences: Option<Arc<dyn sequences::SequenceAccess>>,
+    /// The session's notification channels.
+    pub notify: Option<Arc<dyn notify::NotifyAccess>>,
+    /// The sessions of the node.
+    pub activity: Option<Arc<dyn activity::ActivityAccess>>,
+    /// The node.
+    pub node: Option<Arc<dyn node::NodeAccess>>,
+    /// The ends of the session's connection.
+    pub addresses: node::Addresses,
+    /// The session's advisory locks.
+    pub advisory: Option<Arc<dyn advisory::AdvisoryAccess>>,
+    /// The transaction's deferred checks; without them, all constraints are checked when a
+    /// statement ends.
+    pub deferred: Option<Arc<Deferred>>,
+    /// The session's timeout and cancel requests.
+    pub interrupt: Option<Arc<dyn Interrupt>>,
+}
+
+impl SessionValues {
+    fn names(&self) -> SqlResult<(&Arc<CatalogSnapshot>, &Path)> {
+        let (catalog, path) =
+            self.names.as_ref().ok_or_else(|| SqlError::unsupported("reading the catalog here"))?;
+        Ok((catalog, path))
+    }
+}
+
+fn text(value: &str) -> Datum<'static> {
+    value.to_owned().into()
+}
+
+/// A text argument; NULL counts as empty.
+fn text_of<'a>(value: &'a Datum<'_>) -> &'a str {
+    string(value).unwrap_or_default()
+}
+
+fn oid_of(value: &Datum<'_>) -> Option<u32> {
+    value.int().ok().and_then(|own| u32::try_from(own).ok())
+}
+
+fn oid(value: Option<u32>) -> Datum<'static> {
+    value.map_or(Datum::Null, |own| Datum::Int(own.into()))
+}
+
+/// The rows of a system table, from a function that gives the value of a named column.
+fn rows<T>(all: &[T], table: &SystemTable, value: impl Fn(&T, &str) -> Datum<'static>) -> Rows {
+    all.iter().map(|row| table.columns.iter().map(|(name, _)| value(row, name)).collect()).collect()
+}
+
+impl Session for SessionValues {
+    fn value(&self, which: SessionValue) -> Datum<'static> {
+        let local = || self.style.zone.local(self.txn_time_us);
+        match which {
+            SessionValue::TxnTime => Datum::Int(self.txn_time_us),
+            SessionValue::StatementTime => Datum::Int(self.statement_time_us),
+            SessionValue::NodeStart => Datum::Int(self.node_started_us),
+            SessionValue::CurrentDate => Datum::Int(local().div_euclid(MICROSECONDS_PER_DAY)),
+            SessionValue::LocalTimestamp => Datum::Int(local()),
+            SessionValue::LocalTime => Datum::Int(local() % MICROSECONDS_PER_DAY),
+            SessionValue::CurrentTime => {
+                let west = -self.style.zone.offset_at(self.txn_time_us) as i32;
+                zoned_time::bytes_of(local() % MICROSECONDS_PER_DAY, west).into()
+            }
+            SessionValue::User => text(&self.user),
+            SessionValue::SessionUser => text(&self.session_user),
+            SessionValue::Database => text(&self.database),
+            SessionValue::BackendPid => Datum::Int(self.backend_pid.into()),
+            SessionValue::Schema => {
+                let mut path = self.names.iter().flat_map(|(_, path)| path.iter());
+                path.find(|own| !quorate_catalog::named::is_temporary(own))
+                    .map_or(Datum::Null, |own| text(own))
+            }
+        }
+    }
+
+    fn call(&self, call: &Call<'_>, args: &[Datum<'_>]) -> SqlResult<Reply> {
+        use names::{
+            CANCEL, CLIENT_ENCODING, CURRENT_SETTING, CURRVAL, LASTVAL, NEXTVAL, NOTIFY,
+            RESET_STATEMENTS, SEQUENCE_PLACE, SET_CONFIG, SETVAL, TERMINATE,
+        };
+        let value = match call.name {
+            NEXTVAL | names::NEXT_IDENTITY | CURRVAL | LASTVAL | SETVAL | SEQUENCE_PLACE => {
+                return sequences::call(self, call.name, args);
+            }
+            name if name == names::CLOCK
+                || name.starts_with("inet_")
+                || name.ends_with("_size") =>
+            {
+                return node::call(self, name, args);
+            }
+            names::TYPE_IS_VISIBLE | names::TEMPORARY_SCHEMA | names::IS_OTHER_TEMPORARY => {
+                relations::of_path(self, call.name, args)
+            }
+            names::DEFAULT_RIGHTS => rights::of_new_object(self, args),
+            names::IS_ACCESSIBLE => rights::is_accessible(self, args),
+            CLIENT_ENCODING | CURRENT_SETTING | names::CHANGED_SETTING | SET_CONFIG => {
+                settings::call(self, call.name, args)
+            }
+            CANCEL | TERMINATE => activity::signal(self, call.name, args),
+            RESET_STATEMENTS => activity::reset(self, call.name),
+            NOTIFY => notify::call(self, args),
+            name if names::OF_RELATIONS.contains(&name) => relations::call(self, name, args),
+            name if names::OF_RIGHTS.contains(&name) => rights::call(self, name, args),
+            name => return advisory::call(self, name, args),
+        };
+        value.map(Reply::Ready)
+    }
+
+    fn rows_of(&self, table: &SystemTable) -> SqlResult<Rows> {
+        Ok(match table.name.as_str() {
+            "pg_settings" => settings::all(self, table),
+            "pg_cursors" => settings::cursors(self, table),
+            "pg_prepared_statements" => settings::prepared(self, table),
+            "pg_stat_activity" => activity::sessions(self, table),
+            "pg_stat_progress_copy" => activity::copies(self, table),
+            "pg_stat_statements" => activity::statements(self, table),
+            other => return Err(SqlError::internal(format!("the session has no rows of {other}"))),
+        })
+    }
+
+    fn style(&self) -> FormatSettings {
+        self.style
+    }
+
+    fn interrupt(&self) -> Option<&Arc<dyn Interrupt>> {
+        self.interrupt.as_ref()
+    }
+
+    fn deferred(&self) -> Option<&Deferred> {
+        self.deferred.as_deref()
+    }
+}

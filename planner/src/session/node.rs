@@ -1,0 +1,104 @@
+//! Functions that ask the node or the connection: its clock, its addresses, the size of a relation.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
+use quorate_catalog::kv::Span;
+use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
+use quorate_functions::session::{CLOCK, DATABASE_SIZE};
+use quorate_rows::Reply;
+use quorate_txn::keys::prefix_end;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
+use quorate_types::text::from_text;
+use quorate_types::{PgType, Simple};
+
+use super::{SessionValues, oid_of, text_of};
+
+/// The node that runs a session.
+pub trait NodeAccess: fmt::Debug + Send + Sync {
+    /// The time in microseconds since 1970.
+    fn now_us(&self) -> i64;
+
+    /// The bytes that one replica stores for some spans of keys.
+    fn bytes_in(self: Arc<Self>, spans: Vec<Span>) -> BoxFuture<'static, SqlResult<u64>>;
+}
+
+/// The two ends of a connection; `None` for a session without one.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Addresses {
+    /// The client's.
+    pub client: Option<SocketAddr>,
+    /// The node's.
+    pub server: Option<SocketAddr>,
+}
+
+pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> SqlResult<Reply> {
+    let address =
+        if name.contains("client") { session.addresses.client } else { session.addresses.server };
+    Ok(Reply::Ready(match (name, address) {
+        (CLOCK, _) => Datum::Int(
+            session.node.as_ref().map_or(session.statement_time_us, |node| node.now_us()),
+        ),
+        _ if !args.is_empty() => return size(session, name, &args[0]),
+        (_, None) => Datum::Null,
+        (_, Some(own)) if name.ends_with("port") => Datum::Int(own.port().into()),
+        (_, Some(own)) => from_text(&own.ip().to_string(), PgType::Simple(Simple::Inet))?,
+    }))
+}
+
+fn size(session: &SessionValues, name: &str, of: &Datum<'_>) -> SqlResult<Reply> {
+    let catalog = session.names()?.0;
+    let spans = match (name, oid_of(of)) {
+        // The session sees only its own database.
+        (DATABASE_SIZE, oid)
+            if oid.map_or(text_of(of) != session.database, |own| {
+                own != quorate_catalog::databases::DATABASE_OID
+            }) =>
+        {
+            None
+        }
+        (DATABASE_SIZE, _) => {
+            Some(catalog.tables().flat_map(|table| spans_of(table, |_| true)).collect())
+        }
+        (_, oid) => oid.and_then(|oid| spans_of_relation(catalog, name, oid)),
+    };
+    let Some(spans) = spans else { return Ok(Reply::Ready(Datum::Null)) };
+    let node = session.node.clone().ok_or_else(|| SqlError::unsupported("a size here"))?;
+    Ok(Reply::Later(
+        node.bytes_in(spans)
+            .map_ok(|bytes| Datum::Int(i64::try_from(bytes).unwrap_or(i64::MAX)))
+            .boxed(),
+    ))
+}
+
+/// The keys that a function counts. The rows are the entries of the primary key, which therefore
+/// has no size of its own.
+fn spans_of_relation(catalog: &CatalogSnapshot, name: &str, oid: u32) -> Option<Vec<Span>> {
+    let counts = |index: IndexId| match name {
+        "pg_total_relation_size" => true,
+        "pg_indexes_size" => index != IndexId::PRIMARY,
+        _ => index == IndexId::PRIMARY,
+    };
+    let stored = catalog.tables().find_map(|table| {
+        match table.indexes.iter().find(|index| table.index_oid(index) == oid) {
+            Some(index) => Some(spans_of(table, |own| {
+                own == index.id && own != IndexId::PRIMARY && counts(IndexId::PRIMARY)
+            })),
+            None => (table.id.oid() == oid).then(|| spans_of(table, counts)),
+        }
+    });
+    stored.or_else(|| crate::infoschema::definitions::exists(catalog, oid).then(Vec::new))
+}
+
+fn spans_of(table: &TableDef, counts: impl Fn(IndexId) -> bool) -> Vec<Span> {
+    let prefixes = table
+        .indexes
+        .iter()
+        .filter(|index| counts(index.id))
+        .map(|index| table.index_prefix(index.id));
+    prefixes.map(|prefix| Span::new(prefix.clone(), prefix_end(&prefix))).collect()
+}

@@ -1,0 +1,183 @@
+//! Functions that return the name or definition of a relation by oid. They use the statement's
+//! catalog.
+
+use std::sync::Arc;
+
+use quorate_catalog::expressions::parts_of_name;
+use quorate_catalog::named::with_names_of;
+use quorate_catalog::{CatalogSnapshot, TypeKind, type_oid};
+use quorate_functions::session::{
+    ANCESTORS, COLUMN_COMMENT, COMMENT, CONSTRAINT, INDEX, IS_OTHER_TEMPORARY, IS_VISIBLE,
+    OBJECT_NAME, OBJECT_OID, PARTITION, PARTITION_KEY, QUALIFIED_EXPR, QUALIFIED_TYPE,
+    RELATION_NAME, RELATION_OID, SERIAL, TEMPORARY_SCHEMA, TO_REGCLASS, TO_REGTYPE, TYPE_OID, VIEW,
+};
+use quorate_functions::text::strings::format_type;
+use quorate_types::Element;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{self, PUBLIC, in_schema};
+
+use super::{SessionValues, oid, oid_of, text_of};
+use crate::infoschema::definitions::{Definitions, PG_CATALOG, is_visible, of};
+use crate::infoschema::qualify;
+use quorate_types::keyenc::Datum;
+
+/// What a statement runs with.
+struct Asked<'a> {
+    catalog: &'a CatalogSnapshot,
+    known: Arc<Definitions>,
+    path: &'a [String],
+}
+
+impl Asked<'_> {
+    /// The name of a type, schema-qualified if it is user-defined.
+    fn ty(&self, oid: u32, typmod: Option<i32>) -> SqlResult<String> {
+        for def in self.catalog.types() {
+            let array = Element::of(def.ty()).map_or(0, Element::array_oid);
+            let name = || full_name::sql_with_schema(&def.name);
+            if def.id.oid() == oid {
+                return Ok(name());
+            } else if array == oid && !matches!(def.kind, TypeKind::Domain(_)) {
+                return Ok(name() + "[]");
+            }
+        }
+        Ok(format_type(oid, typmod.map(i64::from)))
+    }
+
+    /// The oid of a relation that SQL text names; `None` if there is none.
+    fn oid(&self, text: &str) -> SqlResult<Option<u32>> {
+        let text = text.trim();
+        if text == "-" {
+            return Ok(Some(0));
+        }
+        if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Ok(text.parse().ok());
+        }
+        let parts = parts_of_name(text)?;
+        let found =
+            |schema: &str, name: &str| self.known.oids.get(&in_schema(schema, name)).copied();
+        Ok(match parts.as_slice() {
+            [name] => {
+                let path = self.path.iter().map(String::as_str);
+                path.chain([PG_CATALOG]).find_map(|schema| found(schema, name))
+            }
+            [schema, name] | [_, schema, name] => found(schema, name),
+            _ => None,
+        })
+    }
+
+    /// The sequence that goes with a column.
+    fn sequence(&self, table: &str, column: &str) -> SqlResult<Option<String>> {
+        let undefined = || {
+            let message = format!("relation \"{table}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_TABLE, message)
+        };
+        let oid = self.oid(table)?.ok_or_else(undefined)?;
+        let found = self.catalog.tables().find(|own| own.id.oid() == oid).ok_or_else(undefined)?;
+        let Some(column) = found.column_named(column) else {
+            let of = full_name::local(&found.name);
+            let message = format!("column \"{column}\" of relation \"{of}\" does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        };
+        let owner = Some((found.id, column.id));
+        let def = self.catalog.sequences().find(|def| def.owner == owner);
+        Ok(def.map(|def| full_name::sql_with_schema(&def.name)))
+    }
+}
+
+pub(super) fn call(
+    session: &SessionValues,
+    name: &str,
+    args: &[Datum<'_>],
+) -> SqlResult<Datum<'static>> {
+    let (catalog, path) = session.names()?;
+    let (first, text) = (oid_of(&args[0]), text_of(&args[0]));
+    if args[0].is_null() || name == TYPE_OID && first.is_some() {
+        return Ok(oid(first));
+    }
+    if name == TO_REGTYPE || name == TYPE_OID {
+        let found = with_names_of(catalog, path, || type_oid(text));
+        return Ok(oid(if name == TO_REGTYPE { found.ok() } else { Some(found?) }));
+    }
+    let asked = Asked { catalog, known: of(catalog, path.iter().any(|own| own == PUBLIC)), path };
+    Ok(match name {
+        IS_VISIBLE => first
+            .and_then(|oid| asked.known.relations.get(&oid))
+            .map_or(Datum::Null, |full| Datum::Bool(is_visible(full, path))),
+        OBJECT_OID => oid(Some(asked.known.oid(text, text_of(&args[1]))?)),
+        TO_REGCLASS => oid(asked.oid(text)?),
+        ANCESTORS => {
+            let table = first
+                .and_then(quorate_catalog::ObjectId::of_oid)
+                .and_then(|id| catalog.table_by_id(id));
+            let table =
+                table.filter(|own| own.partitioning.is_some() || own.partition_of.is_some());
+            let all = std::iter::successors(table, |own| {
+                catalog.table_by_id(own.partition_of.as_ref()?.parent)
+            });
+            let oids =
+                quorate_types::array::PgArray::of(all.map(|own| oid(Some(own.id.oid()))).collect());
+            oids.to_bytes(quorate_types::PgType::RegClass)?.into()
+        }
+        RELATION_OID => {
+            let missing = || {
+                SqlError::new(
+                    SqlState::UNDEFINED_TABLE,
+                    format!("relation \"{text}\" does not exist"),
+                )
+            };
+            oid(Some(asked.oid(text)?.ok_or_else(missing)?))
+        }
+        _ => description(&asked, name, args)?.map_or(Datum::Null, Datum::from),
+    })
+}
+
+/// The result of a function that depends on the search path.
+pub(super) fn of_path(
+    session: &SessionValues,
+    name: &str,
+    args: &[Datum<'_>],
+) -> SqlResult<Datum<'static>> {
+    let ((catalog, path), wanted) = (session.names()?, args.first().and_then(oid_of));
+    let temporary =
+        || catalog.schemas().filter(|def| quorate_catalog::named::is_temporary(&def.name));
+    Ok(match name {
+        TEMPORARY_SCHEMA => oid(Some(
+            temporary().find(|def| path.contains(&def.name)).map_or(0, |def| def.id.oid()),
+        )),
+        IS_OTHER_TEMPORARY => Datum::Bool(
+            temporary().any(|def| Some(def.id.oid()) == wanted && !path.contains(&def.name)),
+        ),
+        _ => {
+            // The oid after that of a type is that of its arrays.
+            let def = catalog
+                .types()
+                .find(|def| [def.id.oid(), def.id.oid() + 1].map(Some).contains(&wanted));
+            Datum::Bool(def.is_none_or(|def| is_visible(&def.name, path)))
+        }
+    })
+}
+
+/// The result of a function that returns a name, a definition or a comment.
+fn description(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> SqlResult<Option<String>> {
+    let (oid, text) = (oid_of(&args[0]).unwrap_or(0), |place: usize| text_of(&args[place]));
+    let number = args.get(1).and_then(|own| own.int().ok()).map(|own| own as i32);
+    let known = |kind: &str| asked.known.texts.get(&(oid, kind.to_owned())).cloned();
+    let comment =
+        |class: Option<&str>, part: i32| asked.known.comment(oid, class, part).map(str::to_owned);
+    Ok(match name {
+        QUALIFIED_TYPE => Some(asked.ty(oid, number)?),
+        QUALIFIED_EXPR => Some(qualify::expression(text(0), asked.catalog)),
+        OBJECT_NAME if oid_of(&args[0]).is_none() => Some(text(0).to_owned()),
+        OBJECT_NAME => Some(asked.known.name(oid, text(1))),
+        RELATION_NAME => Some(asked.known.relation(oid, asked.path)),
+        INDEX => known(&format!("index {}", number.unwrap_or(0))),
+        CONSTRAINT => known("constraint"),
+        VIEW => known("view"),
+        PARTITION_KEY => known("partition key"),
+        PARTITION => known("partition"),
+        SERIAL => asked.sequence(text(0), text(1))?,
+        COMMENT => comment(args.get(1).map(text_of), 0),
+        COLUMN_COMMENT => comment(Some("pg_class"), number.unwrap_or(0)),
+        _ => return Err(SqlError::internal(format!("{name} tells nothing of a relation"))),
+    })
+}

@@ -1,0 +1,254 @@
+//! `has_table_privilege` and related functions: a role's privileges and name.
+
+use std::sync::Arc;
+
+use quorate_catalog::expressions::parts_of_name;
+use quorate_catalog::roles::{On, RIGHTS, Rights, Sort, role_oid};
+use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_functions::session::{HAS_ROLE, USER_BY_ID};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, in_schema};
+
+use super::{SessionValues, oid_of, text, text_of};
+use crate::infoschema::definitions::of;
+use crate::infoschema::{DATABASE_OWNER_OID, PG_CATALOG_OID, PUBLIC_OID};
+use quorate_types::keyenc::Datum;
+
+/// What an argument names.
+enum Named<'a> {
+    Oid(u32),
+    Text(&'a str),
+}
+
+fn named<'a>(arg: &'a Datum<'_>) -> Named<'a> {
+    oid_of(arg).map_or_else(|| Named::Text(text_of(arg)), Named::Oid)
+}
+
+/// What a statement runs with.
+struct Asked<'a> {
+    catalog: &'a Arc<CatalogSnapshot>,
+    path: &'a [String],
+    own: ObjectId,
+}
+
+impl Asked<'_> {
+    /// A role; everybody is none.
+    fn role(&self, named: &Named<'_>) -> SqlResult<ObjectId> {
+        let access = self.catalog.access();
+        match named {
+            Named::Oid(oid) => {
+                let found = access.all_roles().find(|role| role.oid() == *oid);
+                Ok(found.map_or(ObjectId(u64::MAX), |role| role.id))
+            }
+            Named::Text("public") => Ok(ObjectId(u64::MAX)),
+            Named::Text(name) => access.expect_role(name).map(|role| role.id),
+        }
+    }
+
+    /// An object; `None` for one of the system, which everybody may read and use.
+    fn object(&self, name: &str, named: &Named<'_>) -> SqlResult<Option<(On, Sort)>> {
+        let sort = match name {
+            "has_schema_privilege" => Sort::Schema,
+            "has_database_privilege" => Sort::Database,
+            "has_sequence_privilege" => Sort::Sequence,
+            "has_type_privilege" => Sort::Type,
+            _ => Sort::Table,
+        };
+        let database = self.catalog.database();
+        let (On::Object(home) | On::Database(home) | On::Public(home)) = database;
+        let found = match (sort, named) {
+            (Sort::Database, Named::Text(name)) => Some(self.catalog.object(sort, name)?),
+            (Sort::Database, Named::Oid(oid)) => {
+                let mut all = self
+                    .catalog
+                    .numbered_databases(
+                        self.catalog.home().as_deref().unwrap_or(quorate_catalog::defs::MAIN),
+                    )
+                    .into_iter();
+                all.find(|(own, _)| own == oid)
+                    .map(|(_, name)| self.catalog.database_named(name))
+                    .transpose()?
+            }
+            (Sort::Schema, Named::Oid(PUBLIC_OID)) => Some(On::Public(home)),
+            (Sort::Schema, Named::Oid(PG_CATALOG_OID)) => None,
+            (Sort::Schema, Named::Text(name)) if name.starts_with("pg_") => None,
+            (Sort::Schema, Named::Text("information_schema")) => None,
+            (Sort::Schema, Named::Text(name)) => Some(self.catalog.object(sort, name)?),
+            (_, Named::Oid(oid)) => ObjectId::of_oid(*oid).map(On::Object),
+            (_, Named::Text(text)) => {
+                let parts = parts_of_name(text)?;
+                let known = of(self.catalog, self.path.iter().any(|own| own == PUBLIC));
+                let is_system =
+                    |name: &str| known.oids.contains_key(&in_schema("pg_catalog", name));
+                let find = |schema: &str, name: &str| {
+                    self.catalog.object(sort, &in_schema(schema, name)).ok()
+                };
+                match parts.as_slice() {
+                    [name] => {
+                        let found = self.path.iter().find_map(|schema| find(schema, name));
+                        match found {
+                            None if is_system(name) => None,
+                            None => return Err(missing(text)),
+                            found => found,
+                        }
+                    }
+                    [.., schema, _] if schema == "pg_catalog" => None,
+                    [.., schema, name] => Some(find(schema, name).ok_or_else(|| missing(text))?),
+                    [] => return Err(missing(text)),
+                }
+            }
+        };
+        Ok(found.map(|on| (on, sort)))
+    }
+
+    /// What a role was granted on a column of a table, by its name or number, or on any.
+    fn of_columns(
+        &self,
+        who: ObjectId,
+        table: ObjectId,
+        column: Option<Named<'_>>,
+    ) -> SqlResult<Rights> {
+        let Some(def) = self.catalog.table_by_id(table) else { return Ok(Rights::default()) };
+        let meant = (1..).zip(def.visible_columns()).filter(|(number, own)| match column {
+            Some(Named::Oid(wanted)) => wanted == *number,
+            Some(Named::Text(name)) => name == own.name,
+            None => true,
+        });
+        let rights = meant.map(|(_, own)| self.catalog.access().column_rights(who, table, own.id));
+        match (rights.reduce(Rights::and), &column) {
+            (None, Some(Named::Text(name))) => {
+                let message =
+                    format!("column \"{name}\" of relation \"{}\" does not exist", def.name);
+                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
+            }
+            (rights, _) => Ok(rights.unwrap_or_default()),
+        }
+    }
+
+    /// Whether a role has one of the rights in a list.
+    fn has(
+        &self,
+        who: ObjectId,
+        on: Option<(On, Sort)>,
+        of_columns: Rights,
+        list: &str,
+    ) -> SqlResult<bool> {
+        let mut any = false;
+        for wanted in list.split(',') {
+            let wanted = wanted.trim().to_uppercase();
+            let (wanted, option) = match wanted.strip_suffix(" WITH GRANT OPTION") {
+                Some(wanted) => (wanted.to_owned(), true),
+                None => (wanted, false),
+            };
+            let name = if wanted == "TEMP" { "TEMPORARY" } else { wanted.as_str() };
+            let known = RIGHTS.iter().find(|(.., own)| *own == name);
+            let (right, ..) = known.ok_or_else(|| {
+                let message = format!("unrecognized privilege type: \"{wanted}\"");
+                SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+            })?;
+            let access = self.catalog.access();
+            any |= match on {
+                None => !option && Rights::SELECT.and(Rights::USAGE).has(*right),
+                Some((on, sort)) if option => access.options(who, on, sort).has(*right),
+                Some((on, sort)) => access.rights(who, on, sort).and(of_columns).has(*right),
+            };
+        }
+        Ok(any)
+    }
+}
+
+fn missing(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+}
+
+/// `acldefault`
+pub(super) fn of_new_object(
+    session: &SessionValues,
+    args: &[Datum<'_>],
+) -> SqlResult<Datum<'static>> {
+    let (of_everybody, of_owner) = match text_of(&args[0]) {
+        "c" => ("", ""),
+        "r" => ("", "arwdDxt"),
+        "s" => ("", "rwU"),
+        "d" => ("Tc", "CTc"),
+        "f" => ("X", "X"),
+        "l" | "T" => ("U", "U"),
+        "F" | "S" => ("", "U"),
+        "L" => ("", "rw"),
+        "n" => ("", "UC"),
+        "t" => ("", "C"),
+        "p" => ("", "sA"),
+        other => {
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("unrecognized object type abbreviation: {other}"),
+            ));
+        }
+    };
+    let owner = call(session, USER_BY_ID, &args[1..])?;
+    let owner = quorate_types::full_name::sql(text_of(&owner));
+    let items = [("", of_everybody), (&owner, of_owner)]
+        .into_iter()
+        .filter(|(_, rights)| !rights.is_empty());
+    Ok(crate::infoschema::texts(items.map(|(to, rights)| format!("{to}={rights}/{owner}"))))
+}
+
+/// Whether `information_schema` shows a relation or one of its columns to the session's role.
+pub(super) fn is_accessible(
+    session: &SessionValues,
+    args: &[Datum<'_>],
+) -> SqlResult<Datum<'static>> {
+    let ((catalog, _), who) = (session.names()?, session.role);
+    let (access, Some(id)) = (catalog.access(), oid_of(&args[0]).and_then(ObjectId::of_oid)) else {
+        return Ok(Datum::Bool(true));
+    };
+    let (on, name) = (On::Object(id), text_of(&args[1]));
+    let columns = catalog
+        .table_by_id(id)
+        .map(|own| &own.columns)
+        .or_else(|| Some(&catalog.view_by_id(id)?.columns));
+    let mut meant = columns.into_iter().flatten().filter(|own| name.is_empty() || own.name == name);
+    let has_all =
+        access.has_rights_of(who, access.owner(on)) || access.rights(who, on, Sort::Table).any();
+    Ok(Datum::Bool(has_all || meant.any(|own| access.column_rights(who, id, own.id).any())))
+}
+
+pub(super) fn call(
+    session: &SessionValues,
+    name: &str,
+    args: &[Datum<'_>],
+) -> SqlResult<Datum<'static>> {
+    let (catalog, path) = session.names()?;
+    let (asked, access) = (Asked { catalog, path, own: session.role }, catalog.access());
+    if let (USER_BY_ID, Some(oid)) = (name, oid_of(&args[0])) {
+        return Ok(match access.all_roles().find(|role| role_oid(role.id) == oid) {
+            Some(role) => text(&role.name),
+            None if oid == DATABASE_OWNER_OID => text("pg_database_owner"),
+            None => format!("unknown (OID={oid})").into(),
+        });
+    }
+    let mut args: Vec<&Datum<'_>> = args.iter().collect();
+    let column = (name == "has_column_privilege").then(|| named(args.remove(args.len() - 2)));
+    // Without a role argument, the session's own role is meant.
+    let (who, what, list) = match args[..] {
+        [what, list] => (asked.own, named(what), text_of(list)),
+        [who, what, list] => (asked.role(&named(who))?, named(what), text_of(list)),
+        _ => return Err(SqlError::internal("a right of too few arguments")),
+    };
+    if name == HAS_ROLE {
+        let (other, uses) = (asked.role(&what)?, list.to_uppercase().contains("USAGE"));
+        return Ok(Datum::Bool(if uses {
+            access.has_rights_of(who, other)
+        } else {
+            access.may_become(who, other)
+        }));
+    }
+    let on = asked.object(name, &what)?;
+    let of_columns = match on {
+        Some((On::Object(table), _)) if name.contains("column") => {
+            asked.of_columns(who, table, column)?
+        }
+        _ => Rights::default(),
+    };
+    asked.has(who, on, of_columns, list).map(Datum::Bool)
+}

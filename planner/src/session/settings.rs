@@ -1,0 +1,152 @@
+//! `current_setting` and `set_config`: the settings of a session within SQL.
+
+use std::fmt;
+use std::sync::Arc;
+
+use quorate_bind::tree::SystemTable;
+use quorate_functions::session::{CLIENT_ENCODING, SET_CONFIG};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+
+use super::{Rows, SessionValues, rows, text, text_of};
+
+/// The settings of a session, as functions read and change them.
+pub trait SettingsAccess: fmt::Debug + Send + Sync {
+    /// A setting as `SHOW` shows it.
+    ///
+    /// # Errors
+    /// `42704` if there is none of this name.
+    fn get(&self, name: &str) -> SqlResult<String>;
+
+    /// Changes a setting for the session, or for the transaction alone. Returns the new value.
+    ///
+    /// # Errors
+    /// As for `SET`.
+    fn set(&self, name: &str, value: &str, local: bool) -> SqlResult<String>;
+
+    /// All settings, as `pg_settings` shows them in the columns of the same names.
+    fn all(&self) -> Vec<SettingRow>;
+
+    /// The cursors that were open when the statement began.
+    fn cursors(&self) -> Vec<CursorRow>;
+
+    /// The prepared statements that have names.
+    fn prepared(&self) -> Vec<PreparedRow>;
+}
+
+/// A row of `pg_prepared_statements`.
+#[derive(Debug, Clone)]
+pub struct PreparedRow {
+    /// The statement's name.
+    pub name: String,
+    /// The text that prepared it.
+    pub statement: Arc<str>,
+    /// When it was prepared, in microseconds since 1970.
+    pub prepared_us: i64,
+    /// The types of its parameters.
+    pub parameters: Vec<quorate_types::PgType>,
+    /// Whether `PREPARE` made it, rather than the protocol.
+    pub is_from_sql: bool,
+}
+
+/// The rows of `pg_prepared_statements`. Executions are not counted.
+pub(super) fn prepared(session: &SessionValues, table: &SystemTable) -> Rows {
+    let all = session.settings.as_ref().map_or_else(Vec::new, |access| access.prepared());
+    rows(&all, table, |row, column| match column {
+        "name" => text(&row.name),
+        "statement" => text(&row.statement),
+        "prepare_time" => Datum::Int(row.prepared_us),
+        "parameter_types" => {
+            let oids = row.parameters.iter().map(|ty| Datum::Int(ty.oid().into())).collect();
+            quorate_types::array::PgArray::of(oids)
+                .to_bytes(quorate_types::PgType::RegType)
+                .map_or(Datum::Null, Datum::from)
+        }
+        "from_sql" => Datum::Bool(row.is_from_sql),
+        _ => Datum::Null,
+    })
+}
+
+/// A row of `pg_cursors`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CursorRow {
+    /// The cursor's name.
+    pub name: String,
+    /// The statement that declared it.
+    pub statement: Arc<str>,
+    /// `WITH HOLD`
+    pub holds: bool,
+    /// `SCROLL`
+    pub scrolls: bool,
+    /// When it was declared, in microseconds since 1970.
+    pub declared_us: i64,
+}
+
+/// The rows of `pg_cursors`.
+pub(super) fn cursors(session: &SessionValues, table: &SystemTable) -> Rows {
+    let all = session.settings.as_ref().map_or_else(Vec::new, |access| access.cursors());
+    rows(&all, table, |row, column| match column {
+        "name" => text(&row.name),
+        "statement" => text(&row.statement),
+        "is_holdable" => Datum::Bool(row.holds),
+        "is_scrollable" => Datum::Bool(row.scrolls),
+        "is_binary" => Datum::Bool(false),
+        _ => Datum::Int(row.declared_us),
+    })
+}
+
+/// A row of `pg_settings`.
+#[derive(Debug, Clone, Default)]
+pub struct SettingRow {
+    /// The setting's name.
+    pub name: String,
+    /// The setting's value, in `unit` if it has one.
+    pub setting: String,
+    /// The unit of the value.
+    pub unit: Option<&'static str>,
+    /// `internal` for those that cannot be set, else `user`.
+    pub context: &'static str,
+    /// `bool`, `integer`, `real`, `string` or `enum`
+    pub vartype: &'static str,
+    /// The default value.
+    pub boot_val: String,
+}
+
+/// The rows of `pg_settings`.
+pub(super) fn all(session: &SessionValues, table: &SystemTable) -> Rows {
+    let all = session.settings.as_ref().map_or_else(Vec::new, |access| access.all());
+    rows(&all, table, |row, column| match column {
+        "name" => text(&row.name),
+        "setting" | "reset_val" => text(&row.setting),
+        "unit" => row.unit.map_or(Datum::Null, text),
+        "context" => text(row.context),
+        "vartype" => text(row.vartype),
+        "boot_val" => text(&row.boot_val),
+        "source" => text(if row.setting == row.boot_val { "default" } else { "session" }),
+        _ => text(""),
+    })
+}
+
+pub(super) fn call(
+    session: &SessionValues,
+    function: &str,
+    args: &[Datum<'_>],
+) -> SqlResult<Datum<'static>> {
+    let access =
+        session.settings.as_ref().ok_or_else(|| SqlError::unsupported("a setting here"))?;
+    let is_on = |place: usize| args.get(place) == Some(&Datum::Bool(true));
+    let value = match function {
+        CLIENT_ENCODING => access.get("client_encoding"),
+        SET_CONFIG if args[0].is_null() => {
+            Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"))
+        }
+        SET_CONFIG => access.set(text_of(&args[0]), text_of(&args[1]), is_on(2)),
+        _ => match access.get(text_of(&args[0])) {
+            Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT && is_on(1) => {
+                return Ok(Datum::Null);
+            }
+            other => other,
+        },
+    };
+    value.map(Datum::from)
+}
