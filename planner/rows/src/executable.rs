@@ -106,7 +106,7 @@ pub(crate) fn within<T>(
     watchdog::watched(session.interrupt(), step).flatten()?
 }
 
-/// Runs a future as [`within`] runs a step.
+/// Runs a future as `within` runs a step.
 pub async fn supervised<T>(
     session: &dyn Session,
     work: impl Future<Output = SqlResult<T>>,

@@ -1,5 +1,5 @@
 //! Expressions for DataFusion. Comparisons and arithmetic of ordinary types work on whole arrays;
-//! anything else becomes a [formula](crate::formula).
+//! anything else becomes a [formula].
 
 use datafusion::logical_expr::{self as df, Operator, binary_expr, lit};
 use quorate_bind::tree::{Col, Cols, ColumnInfo, CompareOp, Expr, Kind};
