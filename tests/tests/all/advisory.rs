@@ -40,7 +40,7 @@ async fn one_session_at_a_time_has_a_lock() {
     assert_eq!(sqlstate(&impatient), "55P03");
     other.batch_execute("SET lock_timeout = 0").await.expect("set");
     let (waited, given) = tokio::join!(
-        other.query_one("SELECT 1 FROM (VALUES (1)) v WHERE pg_advisory_lock(5) IS NULL", &[]),
+        other.query_one("SELECT 1 FROM (VALUES (1)) v WHERE pg_advisory_lock(5) IS NOT NULL", &[]),
         ask(&one, "SELECT pg_advisory_unlock(5)"),
     );
     assert!(waited.is_ok() && given);
