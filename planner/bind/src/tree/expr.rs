@@ -11,7 +11,7 @@ use quorate_types::keyenc::Datum;
 use super::{Col, Cols, Rel};
 
 /// An expression. Its [`Kind`] says what its arguments mean.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct Expr {
     /// The operation.
     pub kind: Kind,
@@ -19,6 +19,19 @@ pub struct Expr {
     pub ty: PgType,
     /// The operands.
     pub args: Vec<Expr>,
+}
+
+/// An expression equals itself even if it has a NaN, and `0` is another constant than `-0`.
+impl PartialEq for Expr {
+    #[recursive::recursive]
+    fn eq(&self, other: &Self) -> bool {
+        let is_same = match (self.as_const(), other.as_const()) {
+            (Some(Datum::Float4(a)), Some(Datum::Float4(b))) => a.to_bits() == b.to_bits(),
+            (Some(Datum::Float8(a)), Some(Datum::Float8(b))) => a.to_bits() == b.to_bits(),
+            _ => self.kind == other.kind,
+        };
+        is_same && self.ty == other.ty && self.args == other.args
+    }
 }
 
 /// The operation of an expression.
