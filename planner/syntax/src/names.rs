@@ -45,6 +45,7 @@ fn figured(expr: &SqlExpr) -> Option<(String, bool)> {
             _ => Some(("case".into(), false)),
         },
         SqlExpr::Exists { negated: false, .. } => strong("exists"),
+        SqlExpr::BinaryOp { op: ast::BinaryOperator::Overlaps, .. } => strong("overlaps"),
         SqlExpr::Array(_) => strong("array"),
         SqlExpr::Tuple(_) => strong("row"),
         SqlExpr::Extract { .. } => strong("extract"),
