@@ -219,8 +219,18 @@ impl Binder<'_> {
                 ),
             };
         };
-        let resolved = aggregates::resolve("array_agg", &[key.expr.as_arg()])?;
-        let args = vec![self.convert(key.expr.clone(), resolved.args[0], false)?];
+        // There are no arrays of arrays, so each array is collected as a row.
+        let (mut value, ty) = (key.expr.clone(), key.expr.ty);
+        let is_array = matches!(ty, PgType::Array(_)) && name != "percentile_cont";
+        if is_array {
+            if direct.iter().any(|own| matches!(own.ty, PgType::Array(_))) {
+                return Err(SqlError::unsupported("several percentiles of arrays"));
+            }
+            let row = self.numbered_row(vec![value.clone()])?;
+            value = Expr::new(Kind::Case, row.ty, vec![value.is_null(), Expr::null(row.ty), row]);
+        }
+        let resolved = aggregates::resolve("array_agg", &[value.as_arg()])?;
+        let args = vec![self.convert(value, resolved.args[0], false)?];
         let call = AggregateCall {
             name: "array_agg",
             args,
@@ -230,7 +240,8 @@ impl Binder<'_> {
             order,
         };
         let values = self.register(call)?;
-        self.call(name, direct.into_iter().chain([values]).collect())
+        let result = self.call(name, direct.into_iter().chain([values]).collect())?;
+        Ok(if is_array { Expr::new(Kind::Field(0), ty, vec![result]) } else { result })
     }
 
     /// The level of the innermost query whose columns some expressions read.

@@ -1,5 +1,5 @@
 //! `mode`, `percentile_cont` and `percentile_disc`. They receive the sorted values of WITHIN GROUP
-//! as an array (`quorate_planner::parse::ordered_sets`).
+//! as an array.
 
 use quorate_types::PgType;
 use quorate_types::array::{PgArray, array_of, element_of};
@@ -48,9 +48,7 @@ pub(crate) fn define(all: &mut Registry) {
 
 fn values(call: &Call<'_>, v: &[Datum<'_>], at: usize) -> SqlResult<Vec<Datum<'static>>> {
     let own = element_of(call.types[at]).ok_or_else(|| SqlError::internal("an array expected"))?;
-    if super::array(&v[at], call.types[at])?.dimensions.len() > 1 {
-        return Err(SqlError::unsupported("an ordered set of arrays"));
-    }
+
     let mut values = elements(&v[at], own)?;
     values.retain(|value| !matches!(value, Datum::Null));
     Ok(values)
