@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use quorate_bind::copy::options::CopyOptions;
 use quorate_bind::copy::{Copy, Of};
+use quorate_bind::tree::OutColumn;
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::kv::Span;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_functions::cast::keeps_value;
+use quorate_rows::eval::cast;
 use quorate_rows::guard::guarded;
 use quorate_rows::write::Unsettled;
 use quorate_rows::{Executable, RowBuffer, Run};
@@ -132,6 +135,24 @@ impl CopyIn {
     /// A column that cannot be read.
     pub fn rows(&self, style: FormatSettings) -> SqlResult<RowMaker> {
         RowMaker::new(&self.table.name, self.columns.clone(), &self.options, style)
+    }
+
+    /// The rows of a query with these columns, in the types that [`Self::write`] takes.
+    ///
+    /// # Errors
+    /// A value that cannot be converted.
+    pub fn converted(&self, rows: RowBuffer, columns: &[OutColumn]) -> SqlResult<RowBuffer> {
+        let types = || columns.iter().zip(&self.columns).map(|(from, (_, to))| (from.ty, *to));
+        if types().all(|(from, to)| keeps_value(from, to)) {
+            return Ok(rows);
+        }
+        let mut converted = RowBuffer::default();
+        for place in 0..rows.len() {
+            let values = rows.row(place).iter().zip(types());
+            let values = values.map(|(value, (from, to))| cast(value, from, to, false));
+            converted.push(values.collect::<SqlResult<Vec<_>>>()?);
+        }
+        Ok(converted)
     }
 
     /// Writes rows and returns their number. The caller settles `unsettled` after its last rows.

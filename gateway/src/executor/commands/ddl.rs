@@ -111,6 +111,8 @@ impl Executor {
         while let batch = rows.take(8192, 4 << 20).await?
             && !batch.is_empty()
         {
+            let batch =
+                adding.plan.converted(batch, plan.columns.as_deref().unwrap_or_default())?;
             adding.add(self, batch).await?;
         }
         let count = adding.finish(self).await?;
