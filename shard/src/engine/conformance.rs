@@ -17,6 +17,7 @@ pub fn check(open: &mut dyn FnMut() -> Box<dyn Engine>, dir: &mut dyn FnMut() ->
     batch_takes_effect_in_order_and_at_once(&*open());
     snapshot_sees_one_moment_of_all_families(&*open());
     iterators_keep_to_their_bounds_in_both_directions(&*open());
+    many_keys_are_read_in_any_order(&*open());
     delete_range_knows_unbounded_and_empty(&*open());
     durable_is_what_was_flushed(&*open());
     export_and_ingest_carry_a_span(&*open(), &*open(), dir());
@@ -54,6 +55,18 @@ fn rows(view: &dyn EngineSnapshot, cf: Cf, lower: &[u8], upper: &[u8]) -> Rows {
 fn keys(view: &dyn EngineSnapshot, cf: Cf, lower: &[u8], upper: &[u8]) -> Vec<String> {
     let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
     rows(view, cf, lower, upper).iter().map(|(key, _)| text(key)).collect()
+}
+
+fn many_keys_are_read_in_any_order(engine: &dyn Engine) {
+    let key = |number: usize| bytes::Bytes::from(number.to_string());
+    write(engine, |b| (0..600).step_by(2).for_each(|own| b.put(Cf::Latest, &key(own), &key(own))));
+    let (view, keys) = (engine.snapshot(), Vec::from_iter((0..900).map(|own| key(own * 7 % 600))));
+    write(engine, |b| b.put(Cf::Latest, &key(7), b"later"));
+    let mut found = vec![None; keys.len()];
+    view.read_each(Cf::Latest, &keys, &mut |place, value| found[place] = Some(value.to_vec()))
+        .expect("reads");
+    let wanted = keys.iter().enumerate().map(|(place, key)| (place % 2 == 0).then(|| key.to_vec()));
+    assert_eq!(found, Vec::from_iter(wanted));
 }
 
 fn batch_takes_effect_in_order_and_at_once(engine: &dyn Engine) {

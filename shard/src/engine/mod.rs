@@ -166,6 +166,22 @@ pub trait EngineSnapshot: Send + Sync {
     /// [`EngineError`].
     fn read(&self, cf: Cf, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<bool, EngineError>;
 
+    /// Passes the values of those keys that exist to `read`, each with the place of its key.
+    ///
+    /// # Errors
+    /// [`EngineError`].
+    fn read_each(
+        &self,
+        cf: Cf,
+        keys: &[Bytes],
+        read: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<(), EngineError> {
+        for (place, key) in keys.iter().enumerate() {
+            self.read(cf, key, &mut |value| read(place, value))?;
+        }
+        Ok(())
+    }
+
     /// The value of `key`, copied.
     ///
     /// # Errors

@@ -74,6 +74,9 @@ const EXPORT_STEP_BYTES: usize = 256 << 10;
 /// The length of that pause.
 const EXPORT_REST: Duration = Duration::from_millis(5);
 
+/// The keys of one batched read, whose blocks stay pinned until it ends.
+const KEYS_AT_ONCE: usize = 256;
+
 const BLOCK_BYTES: usize = 16 << 10;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
@@ -568,6 +571,23 @@ impl EngineSnapshot for RocksSnapshot<'_> {
             read(value);
         }
         Ok(value.is_some())
+    }
+
+    fn read_each(
+        &self,
+        cf: Cf,
+        keys: &[Bytes],
+        read: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<(), EngineError> {
+        let (db, family) = (&self.engine.db, self.engine.family(cf));
+        for (first, some) in (0..).step_by(KEYS_AT_ONCE).zip(keys.chunks(KEYS_AT_ONCE)) {
+            for (place, value) in
+                (first..).zip(db.batched_multi_get_cf_opt(family, some, false, &self.reading))
+            {
+                value.map_err(storage)?.into_iter().for_each(|value| read(place, &value));
+            }
+        }
+        Ok(())
     }
 
     fn iter(&self, cf: Cf, lower: &[u8], upper: &[u8]) -> Box<dyn EngineIter + '_> {

@@ -21,7 +21,7 @@ use quorate_txn::state::{DecodeError, Lock};
 use crate::engine::EngineError;
 
 pub use history::{Event, History, history};
-pub use read::get;
+pub use read::{get, get_each};
 pub use scan::{ScanEnd, ScanLimits, ScanRequest, ended, scan};
 pub use view::{EngineView, apply_mutations};
 

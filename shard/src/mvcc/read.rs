@@ -16,6 +16,44 @@ use crate::engine::{Cf, EngineIter, EngineSnapshot};
 /// # Errors
 /// [`ViewError`]: stop the node.
 pub fn get(view: &dyn EngineSnapshot, key: &[u8], at: &ReadAt) -> Result<Read, ViewError> {
+    let mut current = None;
+    view.read(Cf::Latest, key, &mut |bytes| current = Some(Current::of(bytes, at)))
+        .map_err(engine_failed)?;
+    decide(view, key, at, current.transpose()?)
+}
+
+/// Reads many keys at `at`, and passes each with its result to `take` until that returns false.
+///
+/// # Errors
+/// [`ViewError`]: stop the node.
+pub fn get_each<'k>(
+    view: &dyn EngineSnapshot,
+    keys: &'k [Bytes],
+    at: &ReadAt,
+    mut take: impl FnMut(&'k Bytes, Read) -> bool,
+) -> Result<(), ViewError> {
+    if let [key] = keys {
+        take(key, get(view, key, at)?);
+        return Ok(());
+    }
+    let mut all = Vec::from_iter(keys.iter().map(|_| None));
+    view.read_each(Cf::Latest, keys, &mut |place, bytes| all[place] = Some(Current::of(bytes, at)))
+        .map_err(engine_failed)?;
+    for (key, current) in keys.iter().zip(all) {
+        if !take(key, decide(view, key, at, current.transpose()?)?) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// The result for a key whose row in `latest` has been read.
+fn decide(
+    view: &dyn EngineSnapshot,
+    key: &[u8],
+    at: &ReadAt,
+    current: Option<Current>,
+) -> Result<Read, ViewError> {
     match &at.locks {
         Locks::InSnapshot(_) => {
             if let Some(lock) = lock_at(view, key)?
@@ -32,19 +70,7 @@ pub fn get(view: &dyn EngineSnapshot, key: &[u8], at: &ReadAt) -> Result<Read, V
             }
         }
     }
-    let mut current = None;
-    view.read(Cf::Latest, key, &mut |bytes| {
-        current = Some(read_version(bytes, |version| {
-            if version.commit_ts <= at.read_ts() {
-                // Nothing happened to the key since.
-                Current::Seen(Bytes::copy_from_slice(version.value))
-            } else {
-                Current::Later(version.commit_ts, version.local_ts)
-            }
-        }));
-    })
-    .map_err(engine_failed)?;
-    match current.transpose()? {
+    match current {
         Some(Current::Seen(value)) => Ok(Read::Value(Some(value))),
         Some(Current::Later(start, local)) => {
             let found = first_interval_after(view, key, at.read_ts())?;
@@ -74,6 +100,19 @@ enum Current {
     Seen(Bytes),
     /// The version starts after the read timestamp: its start and local time.
     Later(Timestamp, Timestamp),
+}
+
+impl Current {
+    fn of(bytes: &[u8], at: &ReadAt) -> Result<Self, ViewError> {
+        read_version(bytes, |version| {
+            if version.commit_ts <= at.read_ts() {
+                // Nothing happened to the key since.
+                Self::Seen(Bytes::copy_from_slice(version.value))
+            } else {
+                Self::Later(version.commit_ts, version.local_ts)
+            }
+        })
+    }
 }
 
 /// Reads a key whose current version, if any, starts after the read timestamp; `first` is its

@@ -238,17 +238,21 @@ impl Replica {
         let mut values = Vec::with_capacity(request.keys.len());
         let snapshot = self.node.engine.snapshot();
         let at = self.at(&begun);
-        for key in &request.keys {
-            match mvcc::get(&*snapshot, key, &at).map_err(|e| self.broken(&e))? {
+        let mut obstacle = None;
+        let take = |key, read| {
+            match read {
                 Read::Value(value) => values.push(read_value(value, false)),
                 Read::Older(value) => values.push(read_value(value, true)),
-                Read::Blocked(why) => {
-                    self.still_may(&begun)?;
-                    return Err(self.blocked(key, why));
-                }
+                Read::Blocked(why) => obstacle = Some((key, why)),
             }
-        }
+            obstacle.is_none()
+        };
+        mvcc::get_each(&*snapshot, &request.keys, &at, take).map_err(|e| self.broken(&e))?;
         drop(snapshot);
+        if let Some((key, why)) = obstacle {
+            self.still_may(&begun)?;
+            return Err(self.blocked(key, why));
+        }
         if let Some(wait) = self.end(&begun, epoch, what)? {
             return Ok(wait);
         }
