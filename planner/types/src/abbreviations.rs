@@ -1,5 +1,8 @@
 //! Time zone abbreviations, as in PostgreSQL's `Default` time zone set.
 
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
 /// Abbreviations with a fixed offset, each followed by its seconds east of UTC.
 const FIXED: &str = "
     ACDT 37800 ACSST 37800 ACST 34200 ACT -18000 ACWST 31500 ADT -10800 AEDT 39600 AESST 39600
@@ -46,21 +49,18 @@ pub enum Abbreviation {
     Moved(&'static str),
 }
 
-fn find(table: &'static str, wanted: &str) -> Option<&'static str> {
-    let mut words = table.split_whitespace();
-    while let (Some(name), Some(value)) = (words.next(), words.next()) {
-        if name == wanted {
-            return Some(value);
-        }
-    }
-    None
+fn pairs(table: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    table.split_whitespace().step_by(2).zip(table.split_whitespace().skip(1).step_by(2))
 }
 
 /// Looks an abbreviation up, in any case.
 pub fn abbreviation(word: &str) -> Option<Abbreviation> {
-    let name = word.to_ascii_uppercase();
-    let fixed = find(FIXED, &name).and_then(|seconds| seconds.parse().ok());
-    fixed.map(Abbreviation::Fixed).or_else(|| find(MOVED, &name).map(Abbreviation::Moved))
+    static ALL: LazyLock<HashMap<&str, Abbreviation>> = LazyLock::new(|| {
+        let fixed = pairs(FIXED)
+            .filter_map(|(name, seconds)| Some((name, Abbreviation::Fixed(seconds.parse().ok()?))));
+        pairs(MOVED).map(|(name, zone)| (name, Abbreviation::Moved(zone))).chain(fixed).collect()
+    });
+    ALL.get(word.to_ascii_uppercase().as_str()).copied()
 }
 
 #[cfg(test)]
