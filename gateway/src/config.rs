@@ -162,9 +162,13 @@ pub const NOTIFICATION_TTL: Duration = Duration::from_secs(60);
 pub const NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a gateway with listeners reads notifications without being prompted.
 pub const NOTIFICATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the gateway checks for tables that need statistics. A new table waits one more
-/// interval.
-pub const ANALYZE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the gateway looks for statistics that others have stored, and for tables that need
+/// new ones.
+pub const STATISTICS_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a statement waits for stored statistics before it is planned without them.
+pub const STATISTICS_LOAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// The least time between two automatic analyses of a table whose size stays about the same.
+pub const ANALYZE_REST_MIN: Duration = Duration::from_secs(60);
 
 // Backups
 

@@ -95,7 +95,7 @@ pub struct Gateway {
     pub sequences: Arc<Sequences>,
     /// `LISTEN` and `NOTIFY`.
     pub notifications: Arc<Notifications>,
-    /// Gathers table statistics.
+    /// Gathers, stores and loads table statistics.
     pub analyzer: Arc<Analyzer>,
     backups: Arc<Backups>,
     restores: Arc<Restores>,
@@ -217,7 +217,9 @@ impl Gateway {
     /// `57P03` while the node's clock is off, or an error from reading the stored catalog.
     pub async fn ready(&self) -> Result<(), SqlError> {
         self.check_clock()?;
-        self.catalog.loaded().await
+        self.catalog.loaded().await?;
+        self.analyzer.start().await;
+        Ok(())
     }
 
     /// Checks that the node's clock allows it to run statements (rule T3).

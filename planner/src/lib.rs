@@ -27,11 +27,12 @@ pub mod ddl;
 pub mod infoschema;
 pub mod parse;
 pub mod plan;
+pub mod sample;
 mod search_path;
 pub mod session;
 pub mod testing;
 
-pub use quorate_batch::{program, sample};
+pub use quorate_batch::program;
 pub use quorate_catalog::{self as catalog, kv, row};
 pub use quorate_functions as functions;
 pub use quorate_rows as rows;

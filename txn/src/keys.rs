@@ -76,6 +76,8 @@ pub enum SystemClass {
     Notifications = 0x40,
     /// Marks of gateways that did not answer a schema change (rule N5).
     AbsentGateways = 0x48,
+    /// Statistics of tables.
+    Statistics = 0x50,
 }
 
 /// A key of the system keyspace; `rest` sorts inside the class.

@@ -193,6 +193,7 @@ impl Backups {
         if tables.is_empty() {
             parts.push(Part::of_tokens(definitions.len()));
         }
+        let statistics = crate::statistics::stored::of_tables(&txn, &definitions).await?;
         let before = base.as_ref().map_or(Timestamp::ZERO.next(), |base| base.timestamp);
         let history_after = if history { before } else { Timestamp::ZERO };
         let mut manifest = Manifest {
@@ -222,11 +223,11 @@ impl Backups {
         });
         let mut files = export.write_all(parts, definitions.len() + 1).await?;
         let tokens = files.pop().unwrap_or_default();
-        let tables = definitions.into_iter().zip(splits).zip(files);
+        let tables = definitions.into_iter().zip(splits).zip(files).zip(statistics);
         let merges = self.merging_ranges().await?;
-        let tables = tables.map(|((definition, splits), files)| {
+        let tables = tables.map(|(((definition, splits), files), statistics)| {
             let apart = kept_apart(&definition, &splits, &merges);
-            TableBackup { definition, splits, apart, files }
+            TableBackup { definition, splits, apart, files, statistics }
         });
         (manifest.tables, manifest.tokens) = (tables.collect(), tokens);
         if history {
@@ -324,6 +325,9 @@ fn chosen(catalog: &CatalogSnapshot, names: &[String]) -> Result<Vec<TableDef>, 
         // The `ALTER TABLE` had not returned at the backup's timestamp.
         if let Some(before) = table.before.take() {
             *table = *before;
+        }
+        for index in &mut table.indexes {
+            index.as_recorded().into_iter().for_each(|recorded| *index = recorded);
         }
         table.indexes.retain(|index| index.state == IndexState::Public);
     }
@@ -486,8 +490,8 @@ fn format_of(history: bool, is_incremental: bool) -> u32 {
 
 /// The manifest entry of a table whose rows are not written yet.
 fn without_files(definition: &TableDef) -> TableBackup {
-    let definition = definition.clone();
-    TableBackup { definition, splits: Vec::new(), apart: Vec::new(), files: Vec::new() }
+    let (splits, apart, files, statistics) = Default::default();
+    TableBackup { definition: definition.clone(), splits, apart, files, statistics }
 }
 
 /// The keys at which a table was split manually.

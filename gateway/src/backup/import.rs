@@ -23,9 +23,9 @@ use super::store::{self, Store};
 use super::{PARALLEL, Summary, is_retryable};
 use crate::cluster::Cluster;
 use crate::kvclient::{KvClient, Txn, tokens};
-use crate::runtime;
 use crate::schema::catalog::CatalogStore;
 use crate::schema::changer::SchemaChanger;
+use crate::{runtime, statistics};
 
 /// The most bytes that one transaction writes, unless a single row is larger.
 const TXN_BYTES: usize = 1 << 20;
@@ -112,15 +112,13 @@ impl Restores {
         let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
         let count = tables.len() as u64;
         let first = self.cluster.allocate_ids(count.max(1) + others.ids()).await?;
-        let mut definitions: Vec<TableDef> = tables
-            .iter()
-            .zip(first..)
-            .map(|(table, id)| TableDef {
-                id: ObjectId(id),
-                storage_id: ObjectId(id),
-                ..table.definition.clone()
-            })
-            .collect();
+        let renumbered = |(table, id): (&TableBackup, ObjectId)| TableDef {
+            id,
+            storage_id: id,
+            ..table.definition.clone()
+        };
+        let mut definitions =
+            Vec::from_iter(tables.iter().zip((first..).map(ObjectId)).map(renumbered));
         let catalog = self.catalog.refresh().await?;
         check_names(&catalog, &definitions)?;
         let before: Vec<ObjectId> = tables.iter().map(|table| table.definition.id).collect();
@@ -158,11 +156,22 @@ impl Restores {
             restores.reveal(marker, definitions, others).await
         });
         warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
-        // The tables are restored even if a schedule fails.
+        // The tables are restored even if their statistics or a schedule fail.
+        warnings.extend(self.restore_statistics(&tables, first).await.err());
         for schedule in schedules {
             warnings.extend(self.schedules.restore(schedule).await.err());
         }
         Ok((summary, warnings))
+    }
+
+    /// Stores the statistics of the restored tables, whose ids begin with `first`.
+    async fn restore_statistics(&self, tables: &[TableBackup], first: u64) -> Result<(), SqlError> {
+        for (table, id) in tables.iter().zip(first..) {
+            if let Some(own) = &table.statistics {
+                statistics::stored::put(&self.kv, ObjectId(id), own).await?;
+            }
+        }
+        Ok(())
     }
 }
 

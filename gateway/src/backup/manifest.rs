@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use quorate_planner::catalog::TableDef;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::rows::statistics::TableStatistics;
 use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -93,6 +94,9 @@ pub struct TableBackup {
     pub apart: Vec<String>,
     /// The files with the table's rows.
     pub files: Vec<FileInfo>,
+    /// The table's statistics, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statistics: Option<TableStatistics>,
 }
 
 /// A warning for the client.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
 use quorate_planner::plan::OutColumn;
+use quorate_planner::rows::explain::Report;
 use quorate_planner::rows::{RowBuffer, Rows};
 use quorate_planner::types::relations::{self, Names};
 use quorate_planner::types::{FormatSettings, PgType, style};
@@ -17,6 +18,8 @@ const TAKEN_BYTES_MAX: usize = 64 << 20;
 pub struct RowSource {
     /// The result columns.
     pub columns: Arc<[OutColumn]>,
+    /// The report of `EXPLAIN` that the rows show.
+    pub report: Option<Box<Report>>,
     rows: Rows,
     /// The rows that follow those which were taken in advance.
     rest: Option<Rows>,
@@ -27,7 +30,7 @@ pub struct RowSource {
 impl RowSource {
     /// Wraps the rows of an execution.
     pub fn new(columns: Arc<[OutColumn]>, rows: impl Into<Rows>) -> Self {
-        Self { columns, rows: rows.into(), rest: None, is_ahead: false }
+        Self { columns, report: None, rows: rows.into(), rest: None, is_ahead: false }
     }
 
     /// Computes rows in advance, up to a memory limit; the rest is computed on demand.

@@ -358,7 +358,8 @@ impl KvClient {
     pub async fn commit(self: Arc<Self>, intent: Intent) -> Result<Committed, SqlError> {
         let _waited_for = self.commits_waited_for.token();
         let Intent { id, anchor, mut writes, checks, start, lock_owner, who, .. } = intent;
-        let (counters, hold) = (intent.counters, intent.hold);
+        let (counters, hold, rows) =
+            (intent.counters, intent.hold, super::written::rows_in(&writes));
         if let Some(at) = writes.iter().position(|w| w.key == anchor) {
             writes.swap(0, at);
         }
@@ -387,6 +388,7 @@ impl KvClient {
         }
         drop(begun);
         add_micros(&counters.clock_wait_us, self.report(outcome).await?);
+        self.written.add(rows);
         Ok(if one_range { Committed::InOneRange } else { Committed::InRanges })
     }
 

@@ -46,6 +46,7 @@ pub mod tokens;
 pub mod txn;
 mod unseen;
 mod write_snapshot;
+mod written;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -124,6 +125,8 @@ pub struct KvClient {
     left_over: TaskTracker,
     /// The read timestamps of running transactions.
     pub running: Arc<active_readers::Running>,
+    /// The rows that commits have written.
+    pub written: written::Written,
 }
 
 impl fmt::Debug for KvClient {
@@ -148,6 +151,7 @@ impl KvClient {
             commits_waited_for: TaskTracker::new(),
             left_over: TaskTracker::new(),
             running: Arc::default(),
+            written: written::Written::default(),
         }
     }
 

@@ -16,6 +16,8 @@ use crate::runtime;
 
 /// The approximate size limit of a page.
 const PAGE_BYTES: u64 = 1 << 20;
+/// The same for all pages that are read in one round.
+const ROUND_BYTES: u64 = 4 << 20;
 
 /// The history that a page includes, for backups; none if both timestamps are zero.
 #[derive(Debug, Clone, Copy, Default)]
@@ -75,6 +77,43 @@ impl Txn {
         join_all(tasks).await.into_iter().map(|page| page.unwrap_or_else(broke)).collect()
     }
 
+    /// Reads a short page of each scan in one round, which makes one call to each node. A scan that
+    /// meets an obstacle is repeated alone.
+    pub(super) async fn scan_in_one_round(
+        &self,
+        scans: Vec<ScanRequest>,
+    ) -> Result<Vec<ScanPage>, SqlError> {
+        let bytes_max = (ROUND_BYTES / scans.len().max(1) as u64).min(PAGE_BYTES);
+        let (mut requests, mut asked) = (Vec::new(), Vec::new());
+        for scan in &scans {
+            if scan.span.is_empty() || self.for_private(&scan.span.start).is_some() {
+                asked.push(None);
+                continue;
+            }
+            let program = self.travelling_program(scan);
+            let (request, clipped, read_ts) =
+                self.page_request(scan, program, Past::default(), bytes_max).await?;
+            requests.push(request);
+            asked.push(Some((clipped, read_ts)));
+        }
+        let answers =
+            if requests.is_empty() { Vec::new() } else { self.read_round(requests).await? };
+        let (mut answers, mut pages) = (answers.into_iter(), Vec::with_capacity(scans.len()));
+        for (scan, asked) in scans.into_iter().zip(asked) {
+            let page = match asked.and_then(|own| Some((own, answers.next()?))) {
+                Some(((clipped, read_ts), Ok(range_response::Body::Scan(page)))) => {
+                    self.accept_page(&scan, (page, clipped, read_ts))?
+                }
+                _ => None,
+            };
+            pages.push(match page {
+                Some(page) => page,
+                None => self.scan(scan).await?,
+            });
+        }
+        Ok(pages)
+    }
+
     /// Reads one page of raw rows or program output from storage, and returns it with its read
     /// timestamp. `Ok(None)` asks the caller to restart the page.
     pub(super) async fn stored_page(
@@ -83,6 +122,27 @@ impl Txn {
         program: Bytes,
         past: Past,
     ) -> Result<Option<(pb::ScanResponse, Span, Timestamp)>, SqlError> {
+        let (request, clipped, read_ts) = self.page_request(req, program, past, PAGE_BYTES).await?;
+        match self.read_round(vec![request]).await?.pop() {
+            Some(Ok(range_response::Body::Scan(page))) => Ok(Some((page, clipped, read_ts))),
+            Some(Ok(_)) | None => {
+                Err(SqlError::internal("a scan was answered with something else"))
+            }
+            Some(Err(failure)) => {
+                Box::pin(self.handle_failure(failure)).await?;
+                Ok(None)
+            }
+        }
+    }
+
+    /// The request for the next page of a scan, the span that it asks for, and its read timestamp.
+    async fn page_request(
+        &self,
+        req: &ScanRequest,
+        program: Bytes,
+        past: Past,
+        bytes_max: u64,
+    ) -> Result<(Outgoing, Span, Timestamp), SqlError> {
         self.snapshot.may_be_read().await?;
         let (read_ts, uncertain_upto) = self.timestamps();
         let sender = self.kv().sender();
@@ -102,24 +162,14 @@ impl Txn {
             end: clipped.end.clone(),
             reverse: req.reverse,
             rows_max: req.rows_max.unwrap_or(0),
-            bytes_max: PAGE_BYTES,
+            bytes_max,
             program,
             changed_after: past.changes_after.0,
             history_after: past.history_after.0,
             ..pb::ScanRequest::default()
         };
         let key = if req.reverse { range.start.clone() } else { clipped.start.clone() };
-        let request = Outgoing { key, body: range_request::Body::Scan(scan) };
-        match self.read_round(vec![request]).await?.pop() {
-            Some(Ok(range_response::Body::Scan(page))) => Ok(Some((page, clipped, read_ts))),
-            Some(Ok(_)) | None => {
-                Err(SqlError::internal("a scan was answered with something else"))
-            }
-            Some(Err(failure)) => {
-                Box::pin(self.handle_failure(failure)).await?;
-                Ok(None)
-            }
-        }
+        Ok((Outgoing { key, body: range_request::Body::Scan(scan) }, clipped, read_ts))
     }
 }
 

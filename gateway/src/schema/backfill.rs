@@ -13,7 +13,7 @@ use quorate_planner::ddl::backfill::{Backfill, Copying, violation};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp};
 use quorate_planner::plan::Planner;
-use quorate_planner::rows::ops::scan::GETS_PER_REQUEST;
+use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
 use quorate_planner::session::SessionValues;
 
 use super::catalog::CatalogStore;

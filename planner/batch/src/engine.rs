@@ -16,7 +16,7 @@ use datafusion::prelude::SessionConfig;
 use quorate_bind::tree::Col;
 use quorate_rows::ops::{Boxed, Builder, Next, Operator, Reset, Wanted, row};
 use quorate_rows::plan::{Plan, Scan};
-use quorate_rows::{Engine, Frame, Pushed, Slot};
+use quorate_rows::{Engine, Frame, Placement, Pushed, Slot};
 use quorate_types::error::SqlResult;
 use quorate_types::memory::spill_folder;
 
@@ -63,6 +63,10 @@ static STATE: LazyLock<SessionState> = LazyLock::new(|| {
 impl Engine for DataFusion {
     fn runs(&self, plan: &Plan) -> bool {
         lower::runs(plan)
+    }
+
+    fn takes(&self, plan: &Plan, placement: Placement) -> bool {
+        lower::takes(plan, placement)
     }
 
     fn start(

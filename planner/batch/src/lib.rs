@@ -19,6 +19,7 @@ mod formula;
 mod kernels;
 mod lower;
 mod memory;
+mod metering;
 mod physical;
 pub mod program;
 pub mod sample;

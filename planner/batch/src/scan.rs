@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::array::{AsArray as _, RecordBatch};
+use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::stream;
 use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
+use quorate_rows::actual::Meter;
 use quorate_rows::ops::pages::Pages;
 use quorate_types::error::SqlResult;
 
@@ -24,6 +25,8 @@ pub struct TableScan {
     pub reader: Arc<Reader>,
     /// The reader's columns under the plan's names.
     pub schema: SchemaRef,
+    /// The meter of `EXPLAIN ANALYZE`, and whether the last column counts the rows of each group.
+    pub meter: Option<(Arc<Meter>, bool)>,
 }
 
 impl TableScan {
@@ -32,6 +35,14 @@ impl TableScan {
             |span| ScanRequest { program: Some(self.reader.program()), ..ScanRequest::all(span) };
         while let Some(page) = pages.next(&self.txn, request, true).await? {
             let batch = self.reader.page(&page)?;
+            if let Some((meter, is_summary)) = &self.meter {
+                meter.examined(page.rows_read);
+                if let Some(counts) = batch.columns().last().filter(|_| *is_summary) {
+                    meter.returned(
+                        counts.as_primitive::<Int64Type>().values().iter().sum::<i64>() as u64
+                    );
+                }
+            }
             if batch.num_rows() > 0 {
                 return values::batch(&self.schema, batch.columns().to_vec(), batch.num_rows())
                     .map(Some);

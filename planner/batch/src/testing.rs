@@ -168,14 +168,19 @@ impl MemTxn {
         }
     }
 
-    /// The rows of a span with own writes laid over.
-    fn overlaid(&self, span: &Span) -> Rows {
+    /// The rows of a span with own writes laid over: at least `most` of those at one end.
+    fn overlaid(&self, span: &Span, most: usize, reverse: bool) -> Rows {
         if span.is_empty() {
             return Rows::new();
         }
         let bounds = || span.start.clone()..span.end.clone();
-        let committed = self.snapshot.range(bounds());
-        let mut rows: Rows = committed.map(|(k, v)| (k.clone(), v.clone())).collect();
+        let committed = self.snapshot.range(bounds()).map(|(k, v)| (k.clone(), v.clone()));
+        let most = most + self.writes.lock().len();
+        let mut rows: Rows = if reverse {
+            committed.rev().take(most).collect()
+        } else {
+            committed.take(most).collect()
+        };
         for (key, op) in self.writes.lock().range(bounds()) {
             match &op.value {
                 Some(value) => rows.insert(key.clone(), value.clone()),
@@ -197,9 +202,9 @@ impl KvTxn for MemTxn {
 
     async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError> {
         self.scans.fetch_add(1, Ordering::SeqCst);
-        let rows = self.overlaid(&req.span);
-        let total = rows.len();
         let most = PAGE_ROWS.min(req.rows_max.unwrap_or(u64::MAX) as usize);
+        let rows = self.overlaid(&req.span, most + 1, req.reverse);
+        let total = rows.len();
         let page: Vec<_> = if req.reverse {
             rows.into_iter().rev().take(most).collect()
         } else {
@@ -230,6 +235,16 @@ impl KvTxn for MemTxn {
         let output = run.output()?;
         count(output.len());
         Ok(ScanPage { rows: Vec::new(), output: Some(output), resume, rows_read })
+    }
+
+    /// Several scans count as one call.
+    async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
+        let mut pages = Vec::with_capacity(scans.len());
+        for scan in scans {
+            pages.push(self.scan(scan).await);
+        }
+        self.scans.fetch_sub(pages.len().saturating_sub(1) as u64, Ordering::SeqCst);
+        pages
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {

@@ -7,7 +7,7 @@ use quorate_types::error::SqlError;
 
 use crate::commands::{
     BackupCommand, ChannelCommand, ClusterCommand, Declare, DoBlock, Fetch, LockTable, Maintenance,
-    ScheduleCommand, SetValue, SplitTarget, TxnModes, TxnStatusCall,
+    Reindex, ScheduleCommand, SetValue, SplitTarget, TxnModes, TxnStatusCall,
 };
 use crate::copy::Copy;
 
@@ -103,6 +103,8 @@ pub enum StatementKind {
     CloseCursor(Option<String>),
     /// `VACUUM`, `ANALYZE`
     Maintenance(Maintenance),
+    /// `REINDEX`
+    Reindex(Reindex),
     /// A command that only sends a notice: the tag to return, and the notice.
     Noted(String, Box<SqlError>),
     /// `LOCK TABLE`

@@ -166,6 +166,7 @@ impl Statement {
                 | StatementKind::Copy(_)
                 | StatementKind::LockTable(_)
                 | StatementKind::Maintenance(_)
+                | StatementKind::Reindex(_)
                 | StatementKind::Cluster(_)
                 | StatementKind::SplitAt(..)
                 | StatementKind::UnsplitAt(..)

@@ -1,6 +1,7 @@
 //! The steps of alterations that must scan a table's rows.
 
 use quorate_proto::Timestamp;
+use quorate_txn::keys::prefix_end;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::alter_table::{gone_indexes, under_way};
@@ -8,6 +9,7 @@ use crate::change::{CatalogChange, Work};
 use crate::ddl::{changed, table_of};
 use crate::defs::{CheckDef, IndexDef, IndexState, ObjectId, TableDef};
 use crate::indexes;
+use crate::kv::Span;
 use crate::snapshot::CatalogSnapshot;
 
 fn taken_back() -> SqlError {
@@ -79,9 +81,9 @@ pub(super) fn finish(
     match work {
         Work::Index(_, index) => {
             let found = table.indexes.iter_mut().find(|i| i.id == index);
-            let found = found.filter(|index| index.state != IndexState::Withdrawn);
+            let found = found.filter(|own| own.state != IndexState::Withdrawn && own.has_entries());
             let found = found.ok_or_else(taken_back)?;
-            found.state = IndexState::Public;
+            (found.state, found.noted) = (IndexState::Public, None);
         }
         Work::Table(_) => {
             let before = table.before.take();
@@ -121,6 +123,14 @@ pub(super) fn take_back(
         Work::Index(_, index) => {
             let found = table.index(index).filter(|i| i.is_being_built());
             match found {
+                Some(found) if let Some(recorded) = found.as_recorded() => {
+                    let (prefix, mut table) = (table.index_prefix(index), TableDef::clone(table));
+                    change.garbage.push(Span::new(prefix.clone(), prefix_end(&prefix)));
+                    table.indexes.retain(|own| own.id != index);
+                    table.indexes.push(recorded);
+                    table.forget_unused_parts();
+                    changed(table, change)
+                }
                 Some(found) => indexes::drop(catalog, &found.name.clone(), true, change),
                 None => Ok(()),
             }

@@ -50,6 +50,8 @@ fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
         nulls_equal,
         hash: false,
         noted: None,
+        inverted: None,
+        rebuilds: false,
         online: false,
         only: true,
     })

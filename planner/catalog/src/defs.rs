@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use quorate_functions::terms::Scheme;
 use quorate_proto::Timestamp;
 use quorate_types::PgType;
 use quorate_types::full_name::local;
@@ -219,7 +220,16 @@ impl IndexColumn {
     }
 }
 
-/// An index of a kind that Quorate does not have: it is shown, and has no entries.
+/// The access method that an inverted index was created with. Both are stored alike.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Method {
+    /// `USING gin`
+    Gin,
+    /// `USING gist`
+    Gist,
+}
+
+/// An index that is only recorded: it is shown, and has no entries.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Noted {
     /// What follows the table's name where it was made.
@@ -266,9 +276,12 @@ pub struct IndexDef {
     /// `USING hash`. Kept for the catalog's sake.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hash: bool,
-    /// Set for an index of an unsupported kind, which has no entries.
+    /// Set for an index that is only recorded, and while `REINDEX` builds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub noted: Option<Noted>,
+    /// Set for an index whose entries are those of [`crate::row::inverted`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inverted: Option<Method>,
 }
 
 impl IndexDef {
@@ -299,12 +312,38 @@ impl IndexDef {
             deferred: None,
             hash: false,
             noted: None,
+            inverted: None,
         }
     }
 
     /// Whether the index has an entry for every row, by which rows are found.
     pub fn is_complete(&self) -> bool {
-        self.state == IndexState::Public && self.predicate.is_none() && self.noted.is_none()
+        self.state == IndexState::Public
+            && self.predicate.is_none()
+            && self.noted.is_none()
+            && self.inverted.is_none()
+    }
+
+    /// Whether writers keep entries in the index.
+    pub fn has_entries(&self) -> bool {
+        self.noted.is_none() || self.inverted.is_some()
+    }
+
+    /// For an index that `REINDEX` is building: the index as it was recorded before.
+    pub fn as_recorded(&self) -> Option<Self> {
+        let (noted, comment) = (Some(self.noted.clone()?), self.comment.clone());
+        Some(Self { noted, comment, ..Self::of(self.id, self.name.clone(), Vec::new()) })
+    }
+
+    /// The name of the access method.
+    pub fn method(&self) -> &str {
+        match (self.inverted, &self.noted) {
+            (Some(Method::Gin), _) => "gin",
+            (Some(Method::Gist), _) => "gist",
+            (None, Some(noted)) => noted.sql.split(' ').nth(1).unwrap_or_default(),
+            (None, None) if self.hash => "hash",
+            (None, None) => "btree",
+        }
     }
 }
 
@@ -473,6 +512,12 @@ impl TableDef {
     /// A column, or a computed part of an index.
     pub fn part(&self, id: ColumnId) -> Option<&ColumnDef> {
         self.column(id).or_else(|| self.computed.iter().find(|part| part.id == id))
+    }
+
+    /// How a column of an inverted index is cut into terms, and its type.
+    pub fn scheme(&self, column: &IndexColumn) -> Option<(Scheme, PgType)> {
+        let ty = self.part(column.column)?.ty;
+        Some((Scheme::of(ty, column.class.as_deref())?, ty))
     }
 
     /// The place of a part in a row that has the computed ones after its columns.

@@ -70,7 +70,7 @@ pub fn describe_bound(catalog: &CatalogSnapshot, key: &[u8]) -> Option<KeyDescri
 fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDescription> {
     let (storage, index) = keys::table_and_index(key)?;
     let table = catalog.table_of_storage(ObjectId(storage))?;
-    let index = table.index(IndexId(index))?;
+    let index = table.index(IndexId(index)).filter(|own| own.inverted.is_none())?;
     let mut rest = key.strip_prefix(table.index_prefix(index.id).as_ref())?;
     let mut columns = Vec::new();
     let mut values = Vec::new();

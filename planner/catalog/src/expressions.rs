@@ -9,7 +9,9 @@ pub use quorate_syntax::print::quoted;
 use quorate_syntax::tokens::parser_error;
 use quorate_syntax::walk;
 use quorate_types::error::SqlResult;
-use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value};
+use sqlparser::ast::{
+    DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value,
+};
 use sqlparser::parser::Parser;
 
 /// Parses a stored expression.
@@ -79,9 +81,14 @@ pub fn literals_of(sql: &str) -> Vec<String> {
 
 /// The expression with another name for a column.
 pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String> {
+    with_columns_renamed(sql, |name| (name == from).then(|| to.to_owned()))
+}
+
+/// The expression with other names for the columns for which `new` has one.
+pub fn with_columns_renamed(sql: &str, new: impl Fn(&str) -> Option<String>) -> SqlResult<String> {
     let mut expr = parse(sql)?;
     let _ = walk::expressions_mut(&mut expr, |part| {
-        if column(part).as_deref() == Some(from) {
+        if let Some(to) = column(part).and_then(|name| new(&name)) {
             *part = Expr::Identifier(Ident::with_quote('"', to));
         }
         ControlFlow::<()>::Continue(())
@@ -111,6 +118,20 @@ pub fn rename_sequences(expr: &mut Expr, rename: impl Fn(&str) -> Option<String>
         }
         ControlFlow::Continue(())
     });
+}
+
+/// The expression with NULL for each literal that is cast to `text`.
+pub(crate) fn without_text_casts(sql: &str) -> SqlResult<String> {
+    let mut whole = parse(sql)?;
+    let _ = walk::expressions_mut(&mut whole, |part| {
+        if let Expr::Cast { expr, data_type: DataType::Text, .. } = part
+            && let Expr::Value(_) = **expr
+        {
+            *part = Expr::value(Value::Null);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(whole.to_sql())
 }
 
 /// A quick test before parsing: `false` if SQL text cannot contain this name or literal.

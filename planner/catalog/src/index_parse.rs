@@ -6,6 +6,7 @@ use quorate_types::error::SqlResult;
 use sqlparser::ast::{self, Expr, IndexColumn, IndexType};
 
 use crate::ddl_parse::{folded, object_name};
+use crate::defs::Method;
 use crate::expressions::columns_in;
 use crate::indexes::{NewExpression, NewIndex, NewPart, PartOf};
 
@@ -50,6 +51,12 @@ pub(super) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
         nulls_equal: create.nulls_distinct == Some(false),
         hash: create.using == Some(IndexType::Hash),
         noted: unlike.then(|| definition(create)),
+        inverted: match create.using {
+            Some(IndexType::GIN) => Some(Method::Gin),
+            Some(IndexType::GiST) => Some(Method::Gist),
+            _ => None,
+        },
+        rebuilds: false,
     })
 }
 

@@ -1,6 +1,7 @@
 //! Indexes: `CREATE INDEX`, `DROP INDEX`, and the keys of constraints.
 
 use bytes::Bytes;
+use quorate_functions::terms::Scheme;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::beside;
 use quorate_types::{PgType, keyenc};
@@ -9,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::change::{CatalogChange, Work};
 use crate::ddl::{changed, exists, free_name, missing, short_name, taken};
 use crate::defs::{
-    ColumnDef, ColumnId, IndexColumn, IndexDef, IndexId, IndexState, Noted, TableDef,
+    ColumnDef, ColumnId, IndexColumn, IndexDef, IndexId, IndexState, Method, Noted, TableDef,
 };
+use crate::expressions::with_columns_renamed;
 use crate::kv::Span;
 use crate::operations::NewKey;
 use crate::snapshot::CatalogSnapshot;
@@ -73,8 +75,15 @@ pub struct NewIndex {
     pub nulls_equal: bool,
     /// `USING hash`
     pub hash: bool,
-    /// What follows the table's name, if the index is of a kind that Quorate does not have.
+    /// What follows the table's name, unless the method is `btree` or `hash`. If such an index
+    /// cannot be built, this is recorded.
     pub noted: Option<String>,
+    /// The method, if it is that of an inverted index and the cluster can store one.
+    #[serde(default)]
+    pub inverted: Option<Method>,
+    /// `REINDEX`: the index takes the place of the recorded one of its name.
+    #[serde(default)]
+    pub rebuilds: bool,
     /// Others write to the table meanwhile (rule D1).
     #[serde(default)]
     pub online: bool,
@@ -86,7 +95,7 @@ pub struct NewIndex {
 impl NewIndex {
     /// The expressions in it that have values for each row.
     pub fn expressions(&mut self) -> impl Iterator<Item = &mut NewExpression> {
-        let kept = self.noted.is_none();
+        let kept = self.noted.is_none() || self.inverted.is_some();
         let parts = self.parts.iter_mut().filter_map(|part| match &mut part.of {
             PartOf::Expression(expression, _) => Some(expression),
             PartOf::Column(_) => None,
@@ -116,6 +125,56 @@ impl NewIndex {
         self.parts.iter().map(name).collect::<Vec<_>>().join("_")
     }
 
+    /// The columns that the statement names, in the order of [`Noted::columns`].
+    fn column_names(&self) -> Vec<&String> {
+        let mut names: Vec<&String> = self.include.iter().collect();
+        for part in &self.parts {
+            match &part.of {
+                PartOf::Column(name) => names.push(name),
+                PartOf::Expression(expression, _) => names.extend(&expression.columns),
+            }
+        }
+        names.extend(self.predicate.iter().flat_map(|own| &own.columns));
+        names
+    }
+
+    /// Gives the columns other names, which come in the order of [`Noted::columns`].
+    pub fn rename_columns(&mut self, names: &[&str]) -> SqlResult<()> {
+        let old: Vec<String> = self.column_names().into_iter().cloned().collect();
+        let new = |name: &str| {
+            let place = old.iter().position(|own| own == name)?;
+            names.get(place).filter(|own| **own != name).map(|own| (*own).to_owned())
+        };
+        let mut plain: Vec<&mut String> = self.include.iter_mut().collect();
+        let mut expressions: Vec<&mut NewExpression> = self.predicate.iter_mut().collect();
+        for part in &mut self.parts {
+            match &mut part.of {
+                PartOf::Column(name) => plain.push(name),
+                PartOf::Expression(expression, _) => expressions.push(expression),
+            }
+        }
+        for NewExpression { sql, columns, .. } in expressions {
+            *sql = with_columns_renamed(sql, new)?;
+            plain.extend(columns);
+        }
+        for name in plain {
+            new(name).into_iter().for_each(|own| *name = own);
+        }
+        Ok(())
+    }
+
+    /// Whether the index can be built as an inverted one.
+    fn is_inverted(&self, table: &TableDef) -> bool {
+        let has_terms = |part: &NewPart| {
+            let ty = match &part.of {
+                PartOf::Column(name) => table.column_named(name).map(|own| own.ty),
+                PartOf::Expression(expression, _) => expression.ty,
+            };
+            ty.is_some_and(|ty| Scheme::of(ty, part.class.as_deref()).is_some())
+        };
+        self.inverted.is_some() && !self.unique && self.parts.iter().all(has_terms)
+    }
+
     pub(super) fn create(
         &self,
         catalog: &CatalogSnapshot,
@@ -123,22 +182,25 @@ impl NewIndex {
     ) -> SqlResult<()> {
         let mut table = TableDef::clone(catalog.expect_table(&self.table)?);
         let name = match &self.name {
-            Some(name) => {
-                let name = beside(&table.name, &short_name(name));
-                if catalog.is_taken(&name) {
-                    return exists(&name, self.if_not_exists, change);
-                }
-                name
-            }
+            Some(name) => beside(&table.name, &short_name(name)),
             None => free_name(catalog, &table, &self.names(), "idx"),
         };
+        let is_recorded = |own: &IndexDef| self.rebuilds && own.name == name && !own.has_entries();
+        let recorded = table.indexes.iter().position(is_recorded);
+        if recorded.is_none() && self.rebuilds {
+            return Ok(());
+        }
+        if recorded.is_none() && catalog.is_taken(&name) {
+            return exists(&name, self.if_not_exists, change);
+        }
         let id = IndexId(table.next_index_id);
         table.next_index_id += 1;
-        if let Some(noted) = self.noted(&table, &name, change)? {
-            table.indexes.push(IndexDef { noted: Some(noted), ..IndexDef::of(id, name, vec![]) });
-            return changed(table, change);
+        if let Some(sql) = self.noted.as_ref().filter(|_| !self.is_inverted(&table)) {
+            return self.record(table, IndexDef::of(id, name, Vec::new()), sql, change);
         }
-        let columns = parts_of(&mut table, &self.parts)?;
+        let recorded = recorded.map(|place| table.indexes.remove(place));
+        let (noted, comment) = recorded.map_or((None, None), |own| (own.noted, own.comment));
+        let columns = parts_of(&mut table, &self.parts, self.inverted.is_some())?;
         let by = table.partitioning.clone().filter(|_| self.unique);
         let include = self.include.iter().map(|name| column(&table, name, false).map(|c| c.id));
         let include = include.collect::<SqlResult<_>>()?;
@@ -150,6 +212,9 @@ impl NewIndex {
             include,
             nulls_equal: self.nulls_equal,
             hash: self.hash,
+            inverted: self.inverted,
+            noted,
+            comment,
             ..IndexDef::of(id, name, columns)
         });
         if let Some(by) = by {
@@ -159,28 +224,29 @@ impl NewIndex {
         changed(table, change)
     }
 
-    /// Records an index of an unsupported kind, which has no entries, and sends the client a
-    /// notice.
-    fn noted(
+    /// Records an index that cannot be built, and sends the client a notice.
+    fn record(
         &self,
-        table: &TableDef,
-        name: &str,
+        mut table: TableDef,
+        index: IndexDef,
+        sql: &str,
         change: &mut CatalogChange,
-    ) -> SqlResult<Option<Noted>> {
-        let Some(sql) = &self.noted else { return Ok(None) };
-        let mut names: Vec<&String> = self.include.iter().collect();
-        for part in &self.parts {
-            match &part.of {
-                PartOf::Column(name) => names.push(name),
-                PartOf::Expression(expression, _) => names.extend(&expression.columns),
-            }
+    ) -> SqlResult<()> {
+        let names = self.column_names().into_iter();
+        let columns = names.map(|name| column(&table, name, false).map(|own| own.id));
+        let noted = Noted { sql: sql.to_owned(), columns: columns.collect::<SqlResult<_>>()? };
+        let name = &index.name;
+        let message = format!("index \"{name}\" is recorded but not built, so no query uses it");
+        let hint = "gin and gist indexes are built for jsonb, arrays, tsvector and trigrams, once \
+                    all nodes are upgraded. REINDEX builds one that was recorded earlier.";
+        change
+            .notices
+            .push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_hint(hint));
+        if self.rebuilds {
+            return Ok(());
         }
-        names.extend(self.predicate.iter().flat_map(|own| &own.columns));
-        let columns = names.into_iter().map(|name| column(table, name, false).map(|c| c.id));
-        let columns = columns.collect::<SqlResult<_>>()?;
-        let message = format!("index \"{name}\" is shown, and not used: rows are found without it");
-        change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-        Ok(Some(Noted { sql: sql.clone(), columns }))
+        table.indexes.push(IndexDef { noted: Some(noted), ..index });
+        changed(table, change)
     }
 }
 
@@ -228,7 +294,11 @@ pub(super) fn check_type(ty: PgType) -> SqlResult<()> {
     }
 }
 
-fn parts_of(table: &mut TableDef, parts: &[NewPart]) -> SqlResult<Vec<IndexColumn>> {
+fn parts_of(
+    table: &mut TableDef,
+    parts: &[NewPart],
+    is_inverted: bool,
+) -> SqlResult<Vec<IndexColumn>> {
     check_count(parts.len())?;
     let mut out: Vec<IndexColumn> = Vec::new();
     for part in parts {
@@ -236,7 +306,9 @@ fn parts_of(table: &mut TableDef, parts: &[NewPart]) -> SqlResult<Vec<IndexColum
             PartOf::Column(name) => column(table, name, false)?.id,
             PartOf::Expression(expression, _) => compute(table, expression)?,
         };
-        check_type(table.part(id).map_or(PgType::Unknown, |part| part.ty))?;
+        if !is_inverted {
+            check_type(table.part(id).map_or(PgType::Unknown, |part| part.ty))?;
+        }
         if out.iter().all(|known| known.column != id) {
             let NewPart { descending, nulls_first, ref class, .. } = *part;
             out.push(IndexColumn { column: id, descending, nulls_first, class: class.clone() });

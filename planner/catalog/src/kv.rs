@@ -25,7 +25,8 @@ pub trait KvTxn: Send + Sync + Debug {
     /// [`ScanPage::resume`] until it is `None` or it has had enough.
     async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError>;
 
-    /// One page of each of several scans, read side by side where that is possible.
+    /// One page of each of several scans. If each has a limit of rows, they take one call to each
+    /// node; otherwise they are read in parallel.
     async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
         let mut pages = Vec::with_capacity(scans.len());
         for scan in scans {

@@ -489,6 +489,9 @@ const INVOKER_FORMAT: u32 = 13;
 /// The first format with definitions that refer to objects by id, and settings for a database.
 pub const BOUND_FORMAT: u32 = 14;
 
+/// The format from which on inverted indexes are built. Before it they are only recorded.
+pub const INVERTED_FORMAT: u32 = 15;
+
 /// The first format with types with fewer digits of a second, databases, and indexes that are built
 /// concurrently.
 pub const ROUNDED_FORMAT: u32 = 9;

@@ -319,6 +319,13 @@ pub fn asks(default: &str, sequence: &str) -> bool {
     renamed(default, sequence, sequence).is_some()
 }
 
+/// Whether a default needs a sequence to exist. In `nextval('s'::text)` it is looked up at each
+/// call.
+fn depends_on(default: &str, sequence: &str) -> bool {
+    asks(default, sequence)
+        && expressions::without_text_casts(default).is_ok_and(|own| asks(&own, sequence))
+}
+
 /// A default with another name for a sequence; `None` if it does not name that.
 fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
     if !may_contain(default, full_name::local(from)) {
@@ -354,7 +361,7 @@ pub(super) fn drop(
     for table in catalog.tables() {
         let mut left = TableDef::clone(table);
         for column in &mut left.columns {
-            if column.default.as_ref().is_some_and(|default| asks(&default.sql, name)) {
+            if column.default.as_ref().is_some_and(|default| depends_on(&default.sql, name)) {
                 uses.push(format!(
                     "default value for column {} of table {}",
                     column.name, table.name

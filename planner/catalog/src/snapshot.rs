@@ -1,6 +1,6 @@
 //! All definitions at one version.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
@@ -14,7 +14,6 @@ use crate::defs::{
     DatabaseName, IndexDef, IndexId, IndexState, ObjectId, SchemaDef, SequenceDef, TableDef,
     ViewDef,
 };
-use crate::expressions::literals_of;
 use crate::roles::{Access, On};
 use crate::user_types::TypeDef;
 
@@ -39,8 +38,7 @@ pub struct CatalogSnapshot {
     sequences: BTreeMap<ObjectId, Arc<SequenceDef>>,
     pub(super) views: BTreeMap<ObjectId, Arc<ViewDef>>,
     pub(super) schemas: BTreeMap<ObjectId, Arc<SchemaDef>>,
-    /// Literals in the conditions of indexes.
-    in_conditions: HashSet<String>,
+
     /// Roles, and what they may do; the same from every database.
     access: Arc<Access>,
     /// The database that this catalog belongs to.
@@ -80,11 +78,7 @@ impl CatalogSnapshot {
             if let Some(before) = &table.before {
                 snapshot.storage.insert(before.storage_id, table.id);
             }
-            for index in &table.indexes {
-                let condition = index.predicate.and_then(|id| table.part(id));
-                let condition = condition.and_then(|part| part.generated.as_ref());
-                snapshot.in_conditions.extend(condition.into_iter().flat_map(|c| literals_of(c)));
-            }
+
             snapshot.tables.insert(table.id, table);
         }
         snapshot.parameters = parameters.finish();
@@ -165,12 +159,6 @@ impl CatalogSnapshot {
     #[must_use]
     pub fn as_version(&self, version: u64) -> Self {
         Self { version, seen_from: Arc::default(), ..self.clone() }
-    }
-
-    /// Whether the condition of an index has this literal: a query with it may be answered by that
-    /// index, with another one not.
-    pub fn is_in_condition(&self, text: impl FnOnce() -> String) -> bool {
-        !self.in_conditions.is_empty() && self.in_conditions.contains(&text())
     }
 
     /// All types that users made, by id.

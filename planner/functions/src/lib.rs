@@ -5,6 +5,7 @@
 //! * [`call`]: what the code of a function receives.
 //! * [`session`], [`advisory`]: functions that the executor computes; [`fixed`]: constants.
 //! * [`aggregates`]: accumulators; [`sets`]: functions that return rows.
+//! * [`terms`]: what inverted indexes store of a value, and look up for a condition.
 //! * The other modules hold the code, by subject.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
@@ -27,6 +28,7 @@ pub mod resolve;
 mod search;
 pub mod session;
 pub mod sets;
+pub mod terms;
 pub mod text;
 pub mod time;
 
@@ -66,6 +68,7 @@ const DEFINITIONS: &[fn(&mut registry::Registry)] = &[
     time::of_day::define,
     text::like::define,
     sets::define,
+    text::trigrams::define,
 ];
 
 #[cfg(test)]

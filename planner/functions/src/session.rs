@@ -76,6 +76,8 @@ pub const CANCEL: &str = "pg_cancel_backend";
 /// Terminates another session.
 pub const TERMINATE: &str = "pg_terminate_backend";
 
+/// The rows of a relation according to its statistics; NULL without them.
+pub const ESTIMATED_ROWS: &str = "pg_estimated_rows";
 /// Resets the statement statistics.
 pub const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
 
@@ -174,7 +176,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (CONSTRAINT | VIEW | PARTITION, 2) => vec![Oid, Bool],
         (name, 1) if OF_RELATIONS.contains(&name) => vec![Oid],
         (CANCEL | TERMINATE, 1) => vec![Int4],
-        (USER_BY_ID, 1) => vec![Oid],
+        (USER_BY_ID | ESTIMATED_ROWS, 1) => vec![Oid],
         (NOTIFY, 2) => vec![Text, Text],
         (RESET_STATEMENTS | CLIENT_ENCODING, 0) => vec![],
         ("has_column_privilege", 2) => return None,
@@ -223,6 +225,7 @@ fn result_type(name: &str) -> PgType {
         }
         name if RELATION_SIZES.contains(&name) => Int8,
         CLOCK => PgType::TimestampTz,
+        ESTIMATED_ROWS => Int8,
         ANCESTORS => PgType::Array(quorate_types::Element::RegClass),
         "inet_client_addr" | "inet_server_addr" => PgType::Simple(quorate_types::Simple::Inet),
         "inet_client_port" | "inet_server_port" => PgType::Int4,
@@ -283,6 +286,7 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_type_is_visible|pg_my_temp_schema|pg_is_other_temp_schema stable",
             "acldefault|pg_is_accessible|pg_rows_of_pg_partition_ancestors stable",
             "pg_changed_setting volatile",
+            "pg_estimated_rows stable",
             "pg_get_userbyid|pg_has_role|has_table_privilege|has_schema_privilege stable",
             "has_database_privilege|has_sequence_privilege|has_type_privilege stable",
             "has_column_privilege|has_any_column_privilege|pg_object_oid stable",

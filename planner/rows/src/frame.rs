@@ -1,6 +1,7 @@
 //! The values of one execution, and buffers of rows.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -12,6 +13,8 @@ use quorate_types::memory::{Account, Exhausted, Ledger};
 use quorate_types::{PgType, order, watchdog};
 
 use crate::Run;
+use crate::ops::keys::KeySet;
+use crate::ops::reads::Found;
 use crate::ops::with::Shared;
 
 /// Rows after which an execution lets other tasks run.
@@ -46,6 +49,10 @@ pub struct Frame {
     pub(crate) shared: Vec<Shared>,
     /// The rows that the caller has supplied.
     pub(crate) input: RowBuffer,
+    /// What was read ahead for the next execution of some scans, and for which keys.
+    pub(crate) ahead: BTreeMap<usize, (KeySet, Found)>,
+    /// The scans among them that have needed more.
+    pub(crate) missed: BTreeSet<usize>,
     pub(crate) run: Option<Run>,
     /// Rows that tables and functions have produced in this execution.
     pub(crate) rows_read: u64,
@@ -114,6 +121,8 @@ impl Frame {
     pub(crate) fn release(&mut self) {
         (self.run, self.account) = (None, None);
         self.input.clear();
+        self.ahead.clear();
+        self.missed.clear();
         self.shared.iter_mut().for_each(Shared::release);
         for (value, is_constant) in self.values.iter_mut().zip(&self.is_constant) {
             if !is_constant

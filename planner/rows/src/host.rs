@@ -49,6 +49,9 @@ pub trait Session: Debug + Send + Sync {
     /// The current rows of a system table that shows sessions or settings.
     fn rows_of(&self, table: &SystemTable) -> SqlResult<Vec<Vec<Datum<'static>>>>;
 
+    /// The time in microseconds since 1970.
+    fn clock_us(&self) -> i64;
+
     /// How values are read and written as text.
     fn style(&self) -> FormatSettings;
 
@@ -75,6 +78,9 @@ pub enum Placement {
 pub trait Engine: Debug + Send + Sync {
     /// Whether the engine can run the top operator of a plan.
     fn runs(&self, plan: &Plan) -> bool;
+
+    /// Whether the engine would run it in this execution.
+    fn takes(&self, plan: &Plan, placement: Placement) -> bool;
 
     /// An operator for one run of a pure plan; `None` if the row executor is better after all.
     /// `builder` makes the operators for the inputs that the engine cannot run.

@@ -5,19 +5,23 @@
 //!    instance is a tree of [`ops`] and a [`Frame`] with one slot for each column.
 //! 3. An operator writes its row into the slots, and [`eval`] computes expressions from them.
 //! 4. [`mod@write`] turns rows into the writes of a table and its indexes.
+//! 5. [`explain`] shows a plan, and what its operators have [`actual`]ly done.
 //!
 //! Operators and expressions are polled like futures, so each can wait without a future of its own.
 //! A subtree that turns out to be large is handed to an [`Engine`] that works on batches.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
+pub mod actual;
 mod detached;
 pub mod eval;
 mod executable;
+pub mod explain;
 mod frame;
 pub mod guard;
 mod host;
 pub mod ops;
 pub mod plan;
+pub mod spans;
 pub mod statistics;
 pub mod write;
 

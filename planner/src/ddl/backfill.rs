@@ -13,7 +13,7 @@ use quorate_catalog::named::public_alone;
 use quorate_catalog::row::{Decoding, RowLayout};
 use quorate_catalog::{CatalogSnapshot, ColumnDef, IndexDef, TableDef, describe_key};
 use quorate_rows::write::Target;
-use quorate_rows::write::entries::{entries_of, entry_of};
+use quorate_rows::write::entries::{Entry, entries_of, entry_of};
 use quorate_rows::write::shape::{Row, Shape, row_id};
 use quorate_rows::{Detached, Run, Slot, supervised};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -48,11 +48,14 @@ impl Decoder {
     }
 }
 
-fn shape_of(build: &Build<'_>, table: &Arc<TableDef>) -> SqlResult<Definition<RowShape>> {
+pub(crate) fn shape_of(
+    build: &Build<'_>,
+    table: &Arc<TableDef>,
+) -> SqlResult<Definition<RowShape>> {
     style::with(FormatSettings::default(), || build.plain().table(table))
 }
 
-fn compiled(shape: &Definition<RowShape>, run: &Run) -> SqlResult<(Detached, Shape)> {
+pub(crate) fn compiled(shape: &Definition<RowShape>, run: &Run) -> SqlResult<(Detached, Shape)> {
     let mut detached = Detached::new(shape.columns.clone());
     let shape = Shape::new(&mut detached.builder(), &shape.bound)?;
     detached.start(run.clone());
@@ -120,11 +123,11 @@ impl Backfill {
                 let mut row = self.decoder.row(pair)?;
                 shape.add_parts(&mut row, &mut detached.frame).await?;
                 let entry = entry_of(&self.shape.bound.def, index, &row)?;
-                let Some((key, value)) = entry.pair else { continue };
-                if entry.own && !seen.insert(key.clone()) {
-                    return Err(violation(catalog, index, &key));
+                let unique = entry.pair.as_ref().filter(|_| entry.own);
+                if let Some((key, _)) = unique.filter(|(key, _)| !seen.insert(key.clone())) {
+                    return Err(violation(catalog, index, key));
                 }
-                ops.push(WriteOp { key, value: Some(value), must_be_absent: entry.own });
+                ops.extend(entry.into_ops());
             }
             Ok(ops)
         };
@@ -258,13 +261,7 @@ impl Copying {
                     .await
                     .map_err(|error| of_column(error, &self.finished.def))?;
                 shape.add_parts(&mut row, &mut new.frame).await?;
-                for entry in entries_of(&self.finished, &row)? {
-                    ops.extend(entry.pair.map(|(key, value)| WriteOp {
-                        key,
-                        value: Some(value),
-                        must_be_absent: entry.own,
-                    }));
-                }
+                ops.extend(entries_of(&self.finished, &row)?.into_iter().flat_map(Entry::into_ops));
             }
             Ok(ops)
         };

@@ -7,6 +7,7 @@
 pub mod backfill;
 mod bounds;
 mod references;
+pub mod reindex;
 mod validate;
 mod views;
 
@@ -266,6 +267,18 @@ fn settle_alterations(
 
 /// Finds out the types of the expressions of an index.
 fn settle_index(new: &mut NewIndex, table: &TableDef, build: &Build<'_>) -> SqlResult<()> {
+    match settle_index_expressions(new, table, build) {
+        // An index on a function that Quorate lacks is recorded, so that a schema still loads.
+        Err(_) if new.inverted.take().is_some() => Ok(()),
+        other => other,
+    }
+}
+
+fn settle_index_expressions(
+    new: &mut NewIndex,
+    table: &TableDef,
+    build: &Build<'_>,
+) -> SqlResult<()> {
     const PREDICATE: &str = "functions in index predicate must be marked IMMUTABLE";
     let condition = new.predicate.as_ref().map(|own| own.sql.clone());
     for expression in new.expressions() {

@@ -236,6 +236,24 @@ const PREPARED: [(&str, PgType); 7] = [
     ("custom_plans", PgType::Int8),
 ];
 
+/// The columns of `pg_stats`. Values are shown as texts, where PostgreSQL has `anyarray`.
+const STATISTICS: [(&str, PgType); 14] = [
+    ("schemaname", PgType::Name),
+    ("tablename", PgType::Name),
+    ("attname", PgType::Name),
+    ("inherited", PgType::Bool),
+    ("null_frac", PgType::Float4),
+    ("avg_width", PgType::Int4),
+    ("n_distinct", PgType::Float4),
+    ("most_common_vals", TEXTS),
+    ("most_common_freqs", PgType::Array(Element::Float4)),
+    ("histogram_bounds", TEXTS),
+    ("correlation", PgType::Float4),
+    ("most_common_elems", TEXTS),
+    ("most_common_elem_freqs", PgType::Array(Element::Float4)),
+    ("elem_count_histogram", PgType::Array(Element::Float4)),
+];
+
 /// A table of `pg_catalog` that has rows.
 fn made(name: &str, about: &About<'_>) -> Option<Relation> {
     pg::relation(name, about)
@@ -264,6 +282,7 @@ impl SystemTables for System {
         let table = match (schema, name) {
             ("pg_catalog", "pg_settings") => live(pg::SETTINGS),
             ("pg_catalog", "pg_cursors") => live(&CURSORS),
+            ("pg_catalog", "pg_stats") => live(&STATISTICS),
             ("pg_catalog", "pg_prepared_statements") => live(&PREPARED),
             ("pg_catalog", "pg_stat_activity") => live(views::ACTIVITY),
             ("pg_catalog", "pg_stat_progress_copy") => live(views::COPIES),

@@ -32,6 +32,8 @@ const UTF8_ENCODING: i32 = 6;
 /// `pg_am` of tables and of indexes, as PostgreSQL numbers them.
 const HEAP_OID: u32 = 2;
 const BTREE_OID: u32 = 403;
+const INDEX_METHODS: [(&str, u32); 6] =
+    [("btree", 403), ("hash", 405), ("gist", 783), ("gin", 2742), ("spgist", 4000), ("brin", 3580)];
 /// `pg_default`
 const TABLESPACE_OID: u32 = 1663;
 /// Where the oids of operator classes begin.
@@ -118,7 +120,7 @@ pub(super) fn index_definition(table: &TableDef, index: &IndexDef) -> String {
             _ => text,
         }
     });
-    let method = if index.hash { "hash" } else { "btree" };
+    let method = index.method();
     let columns = columns.collect::<Vec<_>>().join(", ");
     let mut text = format!("{on} USING {method} ({columns})");
     if !index.include.is_empty() {
@@ -395,7 +397,7 @@ fn pg_class(about: &About<'_>) -> Relation {
             boolean(matches!(kind, "r" | "m" | "p")),
             boolean(of.is_some()),
             text(if is_temporary(parts(name).0) { "t" } else { "p" }),
-            oid(if matches!(kind, "i" | "I") { BTREE_OID } else { HEAP_OID }),
+            oid(about.catalog.index(name).map_or(HEAP_OID, |(_, index)| method_oid(index))),
             oid(if kind == "c" { id } else { 0 }),
             oid(0),
             oid(id),
@@ -442,6 +444,10 @@ fn pg_class(about: &About<'_>) -> Relation {
         add(def.id.oid(), &def.name, "S", (3, 0, false), Datum::Null);
     }
     out
+}
+
+fn method_oid(index: &IndexDef) -> u32 {
+    INDEX_METHODS.iter().find(|(name, _)| *name == index.method()).map_or(BTREE_OID, |own| own.1)
 }
 
 fn options(shown: Vec<String>) -> Datum<'static> {
@@ -786,6 +792,6 @@ fn pg_tablespace() -> Relation {
 fn pg_am() -> Relation {
     let mut out = Relation::new(&[("oid", Oid), ("amname", Name), ("amtype", Byte)]);
     out.push(vec![oid(HEAP_OID), text("heap"), text("t")]);
-    out.push(vec![oid(BTREE_OID), text("btree"), text("i")]);
+    INDEX_METHODS.iter().for_each(|(name, id)| out.push(vec![oid(*id), text(*name), text("i")]));
     out
 }

@@ -1,71 +1,47 @@
-//! `EXPLAIN` and `EXPLAIN ANALYZE`.
+//! The options of `EXPLAIN`.
 
-use std::sync::Arc;
-
-use quorate_rows::{Executable, Execution, RowBuffer, Rows, Run};
+use quorate_rows::explain::{Format, Options};
 use quorate_types::PgType;
-use quorate_types::error::SqlResult;
-use quorate_types::keyenc::Datum;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast;
 
 use super::OutColumn;
 
-/// The options of an `EXPLAIN`.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Explain {
-    pub analyze: bool,
+/// The options if a statement is an `EXPLAIN`, and the statement to plan. Options without a meaning
+/// here, as `BUFFERS`, are ignored.
+pub(super) fn options_of(
+    statement: &ast::Statement,
+) -> SqlResult<(Option<Options>, &ast::Statement)> {
+    let ast::Statement::Explain { statement: inner, analyze, verbose, options, .. } = statement
+    else {
+        return Ok((None, statement));
+    };
+    let value = |name: &str| {
+        let own =
+            options.iter().flatten().rfind(|own| own.name.value.eq_ignore_ascii_case(name))?;
+        let text = own.arg.as_ref().map_or_else(|| String::from("on"), ToString::to_string);
+        Some(text.trim_matches(['\'', '"']).to_lowercase())
+    };
+    let flag =
+        |name, default| value(name).map_or(default, |own| matches!(&*own, "true" | "on" | "1"));
+    let format = match value("format").as_deref() {
+        None | Some("text") => Format::Text,
+        Some("json") => Format::Json,
+        Some("yaml") => Format::Yaml,
+        Some("xml") => Format::Xml,
+        Some(other) => {
+            let message = format!("unrecognized value for EXPLAIN option \"format\": \"{other}\"");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+    };
+    let (analyze, verbose) = (flag("analyze", *analyze), flag("verbose", *verbose));
+    let (costs, timing, summary) =
+        (flag("costs", true), flag("timing", true), flag("summary", analyze));
+    Ok((Some(Options { analyze, verbose, costs, timing, summary, format }), inner))
 }
 
-impl Explain {
-    /// The options if a statement is an `EXPLAIN`, and the statement to plan.
-    pub fn of(statement: &ast::Statement) -> (Option<Self>, &ast::Statement) {
-        let ast::Statement::Explain { statement: inner, analyze, options, .. } = statement else {
-            return (None, statement);
-        };
-        let is_on = |arg: &ast::Expr| {
-            matches!(arg.to_string().to_lowercase().trim_matches('\''), "true" | "on" | "1")
-        };
-        let analyzes = |own: &ast::UtilityOption| {
-            own.name.value.eq_ignore_ascii_case("analyze") && own.arg.as_ref().is_none_or(is_on)
-        };
-        (Some(Self { analyze: *analyze || options.iter().flatten().any(analyzes) }), inner)
-    }
-
-    pub fn columns() -> Vec<OutColumn> {
-        vec![OutColumn::new("QUERY PLAN", PgType::Text)]
-    }
-
-    pub async fn run(
-        self,
-        executable: &Arc<Executable>,
-        run: Run,
-        params: Vec<Datum<'static>>,
-    ) -> SqlResult<Rows> {
-        let (txn, mut summary) = (Arc::clone(&run.txn), None);
-        if self.analyze {
-            let before = txn.stats();
-            let mut count = 0;
-            match executable.execute(run, params, true).await? {
-                Execution::Command { count: written, .. } => count = written,
-                Execution::Rows(mut rows) => {
-                    while rows.next().await? {
-                        count += 1;
-                    }
-                }
-            }
-            let cost = txn.stats().since(&before);
-            summary = Some(format!(
-                "Actual: rows={count}, ranges={}, rpc_rounds={}, consensus_rounds={}, rows_read={}",
-                cost.ranges, cost.rpc_rounds, cost.consensus_rounds, cost.rows_read
-            ));
-        }
-        let mut rows = RowBuffer::default();
-        executable
-            .planned()
-            .explain(self.analyze)
-            .into_iter()
-            .chain(summary)
-            .for_each(|line| rows.push([line.into()]));
-        Ok(rows.into())
-    }
+/// The column of the output.
+pub(super) fn columns(options: Options) -> Vec<OutColumn> {
+    let ty = if options.format == Format::Json { PgType::Json } else { PgType::Text };
+    vec![OutColumn::new("QUERY PLAN", ty)]
 }

@@ -16,15 +16,16 @@ use quorate_bind::tree::{Command, Modify};
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
+use quorate_rows::explain::{Options, Report};
+use quorate_rows::plan::Variants;
 use quorate_rows::statistics::Basis;
-use quorate_rows::{Executable, Rows, Run};
+use quorate_rows::{Rows, Run};
 use quorate_syntax::fingerprint::Literal;
 use quorate_syntax::locking::LockStrength;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::{PgType, style};
 
-use self::explain::Explain;
 use crate::session::SessionValues;
 
 /// A planned statement.
@@ -40,8 +41,10 @@ pub struct Prepared {
     locks: Option<LockStrength>,
     /// Whether the statement calls `pg_advisory_lock` or a related function.
     advisory: bool,
-    executable: Arc<Executable>,
-    explain: Option<Explain>,
+    plans: Variants,
+    explain: Option<Options>,
+    /// Whether the result depends on the statistics of tables.
+    pub shows_statistics: bool,
     /// The privileges that the statement needs.
     pub needs: Vec<Need>,
     /// For a cursor's query: the table whose row's key follows the result columns.
@@ -81,16 +84,18 @@ pub enum Execution {
         /// The rows of `RETURNING`.
         returning: Option<Rows>,
     },
+    /// The result of `EXPLAIN`.
+    Explained(Box<Report>),
 }
 
 impl Prepared {
     /// Whether the statistics that the plan used still hold. If not, another plan may be faster.
     pub fn is_current(&self) -> bool {
-        self.executable.planned().bases.iter().all(Basis::holds)
+        self.plans.first().planned().bases.iter().all(Basis::holds)
     }
 
     fn writing(&self) -> impl Iterator<Item = &Modify> {
-        self.executable.planned().writing().filter(|_| self.runs())
+        self.plans.first().planned().writing().filter(|_| self.runs())
     }
 
     /// False for `EXPLAIN` without `ANALYZE`.
@@ -126,7 +131,12 @@ impl Prepared {
 
     /// The instances of the plan that have been built.
     pub fn plans_built(&self) -> u64 {
-        self.executable.built()
+        self.plans.first().built()
+    }
+
+    /// The plans that the statement keeps for different values of its parameters.
+    pub fn variants(&self) -> usize {
+        self.plans.count()
     }
 
     /// Executes the statement. `lifted` are the literals of its text.
@@ -152,12 +162,13 @@ impl Prepared {
             style::at(context.session.txn_time_us, || style::with(context.session.style, read))?;
         }
         params.extend(key);
-        if let Some(explain) = self.explain {
-            return Box::pin(explain.run(&self.executable, context.into_run(), params))
-                .await
-                .map(Execution::Rows);
+        let run = context.into_run();
+        if let Some(options) = self.explain {
+            let report = Box::pin(Report::of(options, &self.plans, run, params)).await?;
+            return Ok(Execution::Explained(Box::new(report)));
         }
-        Ok(match self.executable.execute(context.into_run(), params, false).await? {
+        let plan = self.plans.for_values(&run, &params, false)?;
+        Ok(match plan.execute(run, params, false).await? {
             quorate_rows::Execution::Rows(rows) => Execution::Rows(rows),
             quorate_rows::Execution::Command { command: Command::Insert, count, returning } => {
                 Execution::Command { tag: format!("INSERT 0 {count}"), returning }

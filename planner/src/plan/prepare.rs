@@ -7,17 +7,16 @@ use quorate_bind::{Purpose, Statement, StatementKind};
 use quorate_catalog::named::{Path, public_alone, with_names_of};
 use quorate_catalog::{CatalogSnapshot, DdlOp};
 use quorate_rows::guard::guarded;
-use quorate_rows::plan::Planning;
+use quorate_rows::plan::{Planning, Variants};
 use quorate_rows::statistics::Statistics;
-use quorate_rows::{Engine, Executable, Placement};
+use quorate_rows::{Engine, Placement};
 use quorate_syntax::fingerprint::Literal;
 use quorate_types::error::{SqlError, SqlResult};
-use quorate_types::text::to_text;
+
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
 
-use super::Prepared;
-use super::explain::Explain;
+use super::{Prepared, explain};
 use crate::cache::{CacheStats, PlanCache};
 use crate::ddl::{self, Build};
 
@@ -94,7 +93,7 @@ struct CacheKey {
 pub struct Planner {
     engine: Arc<dyn Engine>,
     cache: PlanCache<CacheKey, Prepared>,
-    statistics: Statistics,
+    statistics: Arc<Statistics>,
 }
 
 impl Planner {
@@ -103,12 +102,12 @@ impl Planner {
         Self {
             engine: Arc::new(DataFusion),
             cache: PlanCache::new(config.cached_statements_max),
-            statistics: Statistics::default(),
+            statistics: Arc::default(),
         }
     }
 
     /// What it knows of the rows of tables.
-    pub fn statistics(&self) -> &Statistics {
+    pub fn statistics(&self) -> &Arc<Statistics> {
         &self.statistics
     }
 
@@ -193,9 +192,7 @@ impl Planner {
             params: params.to_vec(),
         };
         let lifted_key = key(&statement.fingerprint, false);
-        let tells =
-            statement.lifted.iter().any(|literal| catalog.is_in_condition(|| shown(literal)));
-        if !tells && let Some(found) = self.kept(&lifted_key) {
+        if let Some(found) = self.kept(&lifted_key) {
             return Ok(found);
         }
         let literal_key = key(&statement.text, true);
@@ -207,50 +204,52 @@ impl Planner {
         let mut types = params.to_vec();
         types.resize(statement.params.max(params.len()), None);
         let own = types.len();
-        let plan = |tree: ast::Statement, types| {
-            guarded(|| self.plan(&tree, catalog, settings, (types, own))).flatten()
+        let plan = |tree: ast::Statement, types, lifted| {
+            guarded(|| self.plan(&tree, (catalog, settings), (types, own), lifted)).flatten()
         };
-        if !tells {
-            match plan(
-                statement.tree()?,
-                types.iter().copied().chain(statement.lifted_types()).collect(),
-            ) {
-                Ok(prepared) => return Ok(self.keep(lifted_key, prepared)),
-                Err(error) if statement.lifted.is_empty() => return Err(error),
-                Err(_) => {}
+        let all_types = types.iter().copied().chain(statement.lifted_types()).collect();
+        match plan(statement.tree()?, all_types, &statement.lifted[..]) {
+            Ok(prepared) => Ok(self.keep(lifted_key, prepared)),
+            Err(error) if statement.lifted.is_empty() => Err(error),
+            // Where a literal decides the meaning, the statement is planned with its literals.
+            Err(_) => {
+                Ok(self.keep(literal_key, plan(statement.tree_with_literals()?, types, &[])?))
             }
         }
-        // Where a literal decides the plan, the statement is planned with its literals.
-        Ok(self.keep(literal_key, plan(statement.tree_with_literals()?, types)?))
     }
 
     /// Plans a statement; of its parameters the first `own` are the client's.
     fn plan(
         &self,
         tree: &ast::Statement,
-        catalog: &Arc<CatalogSnapshot>,
-        settings: &Settings,
+        (catalog, settings): (&Arc<CatalogSnapshot>, &Settings),
         (params, own): (Vec<Option<PgType>>, usize),
+        lifted: &[Literal],
     ) -> SqlResult<Prepared> {
-        let ((explain, tree), count) = (Explain::of(tree), params.len());
+        let ((explain, tree), count) = (explain::options_of(tree)?, params.len());
         let mut bound =
             settings.build(catalog).binder(settings.purpose(), params).statement(tree)?;
+        // The first plan is made for the literals at hand, unless the client's values come first.
+        let literals = lifted.iter().zip(&bound.params[own..count]).take_while(|_| own == 0);
+        let values: Vec<_> =
+            literals.map_while(|(literal, ty)| literal.value_as(*ty).ok()).collect();
         Ok(Prepared {
+            shows_statistics: bound.shows_statistics || explain.is_some(),
             param_types: bound.params[..own].to_vec(),
             lifted_types: bound.params[own..count].to_vec(),
-            columns: explain.map(|_| Explain::columns()).or(bound.results.take()).map(Arc::from),
+            columns: explain.map(explain::columns).or(bound.results.take()).map(Arc::from),
             locks: bound.locks,
             advisory: bound.waits,
             explain,
             needs: std::mem::take(&mut bound.needs),
             keyed_by: bound.keyed_by,
             current_of: bound.current_of.clone(),
-            executable: Executable::new(self.planning(catalog, settings).plan(bound)?)?,
+            plans: Variants::new(
+                self.planning(catalog, settings),
+                bound,
+                &values,
+                explain.is_some(),
+            )?,
         })
     }
-}
-
-/// A lifted literal as the catalog keeps those of index conditions.
-fn shown(literal: &Literal) -> String {
-    to_text(&literal.value, literal.ty.unwrap_or(PgType::Text)).ok().flatten().unwrap_or_default()
 }

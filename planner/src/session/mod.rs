@@ -2,7 +2,8 @@
 //! and system tables that read or change the session.
 //!
 //! The gateway implements the traits of [`settings`], [`sequences`], [`advisory`], [`activity`],
-//! [`node`] and [`notify`]. `relations` and `rights` answer from the statement's catalog.
+//! [`node`] and [`notify`]. `relations` and `rights` answer from the statement's catalog, and
+//! `statistics` from the planner's statistics.
 
 pub mod activity;
 pub mod advisory;
@@ -12,6 +13,7 @@ mod relations;
 mod rights;
 pub mod sequences;
 pub mod settings;
+mod statistics;
 
 use std::sync::Arc;
 
@@ -21,6 +23,7 @@ use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::call::Call;
 use quorate_functions::cast::string;
 use quorate_functions::session::{self as names, SessionValue};
+use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
 use quorate_rows::{Reply, Session};
 use quorate_types::FormatSettings;
@@ -66,6 +69,8 @@ pub struct SessionValues {
     pub activity: Option<Arc<dyn activity::ActivityAccess>>,
     /// The node.
     pub node: Option<Arc<dyn node::NodeAccess>>,
+    /// The statistics of tables.
+    pub statistics: Option<Arc<Statistics>>,
     /// The ends of the session's connection.
     pub addresses: node::Addresses,
     /// The session's advisory locks.
@@ -151,6 +156,7 @@ impl Session for SessionValues {
             names::TYPE_IS_VISIBLE | names::TEMPORARY_SCHEMA | names::IS_OTHER_TEMPORARY => {
                 relations::of_path(self, call.name, args)
             }
+            names::ESTIMATED_ROWS => statistics::estimated_rows(self, &args[0]),
             names::DEFAULT_RIGHTS => rights::of_new_object(self, args),
             names::IS_ACCESSIBLE => rights::is_accessible(self, args),
             CLIENT_ENCODING | CURRENT_SETTING | names::CHANGED_SETTING | SET_CONFIG => {
@@ -169,6 +175,7 @@ impl Session for SessionValues {
     fn rows_of(&self, table: &SystemTable) -> SqlResult<Rows> {
         Ok(match table.name.as_str() {
             "pg_settings" => settings::all(self, table),
+            "pg_stats" => statistics::all(self, table)?,
             "pg_cursors" => settings::cursors(self, table),
             "pg_prepared_statements" => settings::prepared(self, table),
             "pg_stat_activity" => activity::sessions(self, table),
@@ -176,6 +183,10 @@ impl Session for SessionValues {
             "pg_stat_statements" => activity::statements(self, table),
             other => return Err(SqlError::internal(format!("the session has no rows of {other}"))),
         })
+    }
+
+    fn clock_us(&self) -> i64 {
+        self.node.as_ref().map_or(self.statement_time_us, |node| node.now_us())
     }
 
     fn style(&self) -> FormatSettings {

@@ -9,7 +9,7 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use quorate_catalog::kv::Span;
 use quorate_catalog::{CatalogSnapshot, IndexId, TableDef};
 use quorate_functions::session::{CLOCK, DATABASE_SIZE};
-use quorate_rows::Reply;
+use quorate_rows::{Reply, Session as _};
 use quorate_txn::keys::prefix_end;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -40,9 +40,7 @@ pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> S
     let address =
         if name.contains("client") { session.addresses.client } else { session.addresses.server };
     Ok(Reply::Ready(match (name, address) {
-        (CLOCK, _) => Datum::Int(
-            session.node.as_ref().map_or(session.statement_time_us, |node| node.now_us()),
-        ),
+        (CLOCK, _) => Datum::Int(session.clock_us()),
         _ if !args.is_empty() => return size(session, name, &args[0]),
         (_, None) => Datum::Null,
         (_, Some(own)) if name.ends_with("port") => Datum::Int(own.port().into()),

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use crate::infoschema::names_of;
+use crate::sample::Sample;
 use crate::session::SessionValues;
 use parking_lot::Mutex;
-use quorate_batch::sample::Sample;
+
 use quorate_bind::{Statement, StatementKind, parse};
 use quorate_catalog::after::finished;
 use quorate_catalog::kv::KvTxn;
@@ -18,7 +19,7 @@ use quorate_catalog::named::public_alone;
 use quorate_catalog::roles::FIRST_NAME;
 use quorate_catalog::{CatalogSnapshot, DdlOp, IndexState, Work, catalog_span, decode_catalog};
 use quorate_proto::Timestamp;
-use quorate_rows::ops::keys::whole_prefix;
+use quorate_rows::spans::whole_prefix;
 use quorate_rows::{Placement, Rows};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
@@ -26,7 +27,8 @@ use quorate_types::keyenc::Datum;
 use quorate_types::relations::{self, Names};
 use quorate_types::text::{from_text, to_text};
 
-use crate::ddl::{OpenDefault, open_defaults, with_values};
+use crate::ddl::{OpenDefault, open_defaults, reindex, with_values};
+use crate::parse::Reindex;
 use crate::plan::{ExecContext, Execution, OutColumn, Planner, PlannerConfig, Prepared, Settings};
 
 /// Microseconds since 1970 of the test clock's first reading: 2024-01-01.
@@ -107,6 +109,7 @@ impl MemDb {
             statement_time_us: now,
             node_started_us: now,
             names: Some((self.catalog()?, public_alone())),
+            statistics: Some(Arc::clone(self.planner.statistics())),
             ..SessionValues::default()
         };
         Ok(ExecContext { txn, params, session: Arc::new(session), catalog: self.catalog()? })
@@ -134,7 +137,8 @@ impl MemDb {
                 Ok(command("ROLLBACK"))
             }
             StatementKind::Ddl(op) => self.change(op).await,
-            StatementKind::Maintenance(_) => self.analyze().await,
+            StatementKind::Maintenance(asked) => self.analyze(&asked.tables).await,
+            StatementKind::Reindex(asked) => self.reindex(asked).await,
             _ => self.execute(&statement, params).await,
         };
         if answer.is_err() {
@@ -143,12 +147,21 @@ impl MemDb {
         answer
     }
 
+    async fn reindex(&self, asked: &Reindex) -> SqlResult<Answer> {
+        for (_, op) in reindex::builds(asked, &*self.catalog()?)? {
+            self.change(&op).await?;
+        }
+        Ok(command("REINDEX"))
+    }
+
     /// Gathers the statistics of all tables.
-    async fn analyze(&self) -> SqlResult<Answer> {
-        for table in self.catalog()?.tables() {
-            let mut sample = Sample::new(table)?;
-            while sample.read_page(&*self.store.begin(false)).await? {}
-            self.planner.statistics().put(table, sample.finish());
+    async fn analyze(&self, named: &[String]) -> SqlResult<Answer> {
+        let catalog = self.catalog()?;
+        named.iter().try_for_each(|name| catalog.expect_table(name).map(drop))?;
+        for table in catalog.tables() {
+            let mut sample = Sample::new(table, &catalog)?;
+            while sample.read_page(self.store.begin(false)).await? {}
+            self.planner.statistics().put(table.storage_id, Arc::new(sample.finish()?));
         }
         Ok(command("ANALYZE"))
     }
@@ -173,6 +186,10 @@ impl MemDb {
                 (tag, shown_rows(stream, &columns, &names).await?)
             }
             Execution::Command { tag, returning: None } => (tag, vec![]),
+            Execution::Explained(report) => {
+                let rows = shown_rows(report.rows(), &columns, &names).await?;
+                (String::from("EXPLAIN"), rows)
+            }
         };
         if open.is_none() {
             txn.commit()?;

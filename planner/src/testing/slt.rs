@@ -105,9 +105,15 @@ fn shown(value: Option<&str>) -> String {
 /// What is wrong with a case, if anything.
 fn judge(db: &MemDb, case: &Case) -> Option<String> {
     let runnable = match parse(&case.sql) {
-        Ok(all) => {
-            all.iter().all(|s| matches!(s.kind, StatementKind::Plan | StatementKind::Ddl(_)))
-        }
+        Ok(all) => all.iter().all(|s| {
+            matches!(
+                s.kind,
+                StatementKind::Plan
+                    | StatementKind::Ddl(_)
+                    | StatementKind::Maintenance(_)
+                    | StatementKind::Reindex(_)
+            )
+        }),
         Err(_) => true,
     };
     if !runnable {

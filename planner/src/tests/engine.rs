@@ -103,7 +103,7 @@ fn one_cached_plan_runs_concurrently_with_different_parameters() {
         let context = db.context(db.store.begin(true), params).expect("a context");
         match block_on(prepared.execute(context, &[])).expect("runs") {
             Execution::Rows(rows) => rows,
-            Execution::Command { .. } => panic!("a query gives rows"),
+            _ => panic!("a query gives rows"),
         }
     };
     // All are started before the first is read.

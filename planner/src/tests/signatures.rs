@@ -292,6 +292,7 @@ impl Judge {
     /// The results of expressions: text, `NULL`, or `ERROR` and the SQLSTATE.
     fn ask(&self, expressions: &[String]) -> Vec<String> {
         let mut script = String::from("\\set VERBOSITY sqlstate\n\\pset null NULL\n");
+        script.push_str("CREATE EXTENSION IF NOT EXISTS pg_trgm;\n");
         for e in expressions {
             script.push_str(&format!("\\echo '@@'\nselect {e};\n"));
         }

@@ -2,6 +2,10 @@
 
 use futures::executor::block_on;
 
+use quorate_catalog::kv::KvTxn as _;
+use quorate_types::keyenc::Datum;
+
+use crate::plan::Execution;
 use crate::testing::MemDb;
 
 fn lines(db: &MemDb, sql: &str) -> Vec<String> {
@@ -36,9 +40,13 @@ fn plans(sql: &str) -> [String; 2] {
     let db = shop();
     let plan = || lines(&db, &format!("EXPLAIN {sql}")).join("\n");
     let (rows, before) = (lines(&db, sql), plan());
-    assert!(!rows.is_empty() && !before.contains("(rows="), "{before}");
+    assert!(!rows.is_empty(), "{before}");
     lines(&db, "ANALYZE");
-    assert_eq!(lines(&db, sql), rows);
+    let sorted = |mut rows: Vec<String>| {
+        rows.sort();
+        rows
+    };
+    assert_eq!(sorted(lines(&db, sql)), sorted(rows));
     [before, plan()]
 }
 
@@ -49,25 +57,32 @@ fn explain_shows_how_many_rows_are_expected() {
         ("shop = 3", 300),
         ("amount IS NULL", 750),
         ("amount = 1 AND shop IN (1, 3, 5, 7, 9)", 375),
-        ("id BETWEEN 5 AND 9", 15),
+        ("id BETWEEN 500 AND 1099", 600),
+        ("paid", 2572),
         ("id = 7", 1),
     ] {
         let [_, plan] = plans(&format!("SELECT id FROM sale WHERE {condition}"));
-        assert!(plan.ends_with(&format!("(rows={rows})")), "{condition}: {plan}");
+        let shown = plan
+            .split(" rows=")
+            .nth(1)
+            .and_then(|rest| rest.split(' ').next()?.parse::<f64>().ok());
+        assert!(
+            shown.is_some_and(|own| (own / f64::from(rows) - 1.0).abs() < 0.02),
+            "{condition}: {plan}"
+        );
     }
 }
 
 #[test]
 fn the_index_that_leaves_the_fewest_rows_is_read() {
-    let [before, after] =
-        plans("SELECT id FROM sale WHERE paid IS NOT NULL AND item > 3 AND id > 9");
-    assert!(before.contains("index=sale_pkey") && after.contains("index=sale_pkey"), "{after}");
+    let [_, after] = plans("SELECT amount FROM sale WHERE paid IS NOT NULL AND item > 3");
+    assert!(after.starts_with("Seq Scan"), "{after}");
     let [before, after] =
         plans("SELECT amount FROM sale WHERE paid = (1 < $$2$$::int) AND item = 5");
-    assert!(after.contains("index=by_item"), "{before}\n{after}");
+    assert!(after.contains("using by_item"), "{before}\n{after}");
     let [before, after] =
         plans("SELECT amount FROM sale WHERE item IN (1, 2, 3, 4) AND id BETWEEN 1 AND 3");
-    assert!(after.contains("index=sale_pkey"), "{before}\n{after}");
+    assert!(after.contains("using sale_pkey"), "{before}\n{after}");
 }
 
 #[test]
@@ -76,10 +91,10 @@ fn joins_begin_with_the_fewest_rows() {
         "SELECT s.id, town FROM sale s JOIN shop p ON p.id = s.shop \
          JOIN item i ON i.id = s.item WHERE i.kind = 7 ORDER BY 1",
     );
-    let first = |plan: &str| plan.split("table=").nth(1).map(|rest| rest[..4].to_owned());
+    let first = |plan: &str| plan.split(" on ").nth(1).map(|rest| rest[..4].to_owned());
 
     assert_eq!(first(&after).as_deref(), Some("item"), "{before}\n{after}");
-    assert!(after.contains("table=sale, index=by_item, keys=[item = item.id]"), "{after}");
+    assert!(after.contains("Index Cond: (item = i.id)"), "{after}");
 }
 
 #[test]
@@ -87,7 +102,7 @@ fn the_smaller_side_is_hashed() {
     for from in ["sale s JOIN item i", "item i JOIN sale s"] {
         let [_, after] =
             plans(&format!("SELECT count(*), sum(i.id) FROM {from} ON i.kind = s.amount"));
-        assert!(after.contains("Hash: item.kind = sale.amount"), "{after}");
+        assert!(after.contains("Hash Cond: (s.amount = i.kind)"), "{after}");
     }
 }
 
@@ -113,23 +128,33 @@ fn few_groups_are_aggregated_beside_the_data() {
 }
 
 #[test]
-fn plans_are_kept_until_statistics_change_by_much() {
+fn plans_are_kept_until_statistics_change() {
     let db = shop();
     let plan = || db.prepare("SELECT amount FROM sale WHERE item = $1", &[]).expect("a plan");
-    let wanted = || {
-        let catalog = db.catalog().expect("a catalog");
-        let wanted = db.planner.statistics().wanted(|id| catalog.table_by_id(id).cloned());
-        wanted.iter().map(|table| table.name.clone()).collect::<Vec<_>>()
-    };
+    let missed = || db.planner.statistics().take_missed().count();
+    missed();
     let blind = plan();
-    assert_eq!(wanted(), ["sale"]);
+    assert!(missed() == 1 && blind.is_current());
     lines(&db, "ANALYZE");
-    assert!(wanted().is_empty() && !blind.is_current());
-    let informed = plan();
-    lines(&db, "DELETE FROM sale WHERE id < 20");
+    assert!(!blind.is_current() && plan().is_current() && missed() == 0);
+}
+
+#[test]
+fn a_cached_statement_has_a_plan_for_rare_values_and_one_for_frequent_ones() {
+    let db = shop();
+    lines(&db, "UPDATE sale SET item = 0 WHERE item > 100");
     lines(&db, "ANALYZE");
-    assert!(informed.is_current());
-    lines(&db, "DELETE FROM sale WHERE id < 2000");
-    lines(&db, "ANALYZE");
-    assert!(!informed.is_current() && plan().is_current());
+    let sql = "SELECT amount FROM sale WHERE item = $1";
+    let prepared = db.prepare(sql, &[]).expect("a plan");
+    let rows_read = |item| {
+        let txn = db.store.begin(false);
+        let context = db.context(txn.clone(), vec![Datum::Int(item)]).expect("a context");
+        let Ok(Execution::Rows(mut rows)) = block_on(prepared.execute(context, &[])) else {
+            panic!("no rows")
+        };
+        while block_on(rows.next()).expect("a row") {}
+        (txn.stats().rows_read, txn.gets().1)
+    };
+    assert_eq!([5, 0, 6, 0].map(rows_read), [(20, 10), (3000, 0), (20, 10), (3000, 0)]);
+    assert_eq!(prepared.variants(), 3, "one for unknown values, and one for each kind");
 }

@@ -26,6 +26,9 @@ pub struct FormatSettings {
     pub escapes_bytea: bool,
     /// `default_text_search_config`
     pub words: Config,
+    /// The thresholds of `pg_trgm` in millionths: for similarity, word similarity and strict word
+    /// similarity.
+    pub similarities: [u32; 3],
 }
 
 impl Default for FormatSettings {
@@ -37,6 +40,7 @@ impl Default for FormatSettings {
             float_digits: 1,
             escapes_bytea: false,
             words: Config::default(),
+            similarities: [300_000, 600_000, 500_000],
         }
     }
 }

@@ -14,6 +14,8 @@
 //! 5. A difference is shrunk step by step, as long as it persists ([`shrink`]), and then shown on
 //!    fresh tables with as few rows as possible ([`example`]).
 //! 6. Differences of one cause are counted together ([`report`]).
+//!
+//! These tables are too small for most plans. So [`paths`] compares a larger one with its twin.
 
 pub mod answer;
 pub mod example;
@@ -21,6 +23,7 @@ pub mod maker;
 pub mod more_types;
 pub mod options;
 pub mod pair;
+pub mod paths;
 pub mod query;
 pub mod report;
 pub mod run;
@@ -60,6 +63,24 @@ pub fn main(args: &[String]) -> ExitCode {
     }
     let seed = options.seed.unwrap_or_else(fresh_seed);
     println!("seed {seed}");
+    if let Some(rounds) = options.paths {
+        return match compare_paths(&options, seed, rounds) {
+            Ok(found) => {
+                found.differences.iter().for_each(|own| println!("{own}\n"));
+                let (count, covered, all) =
+                    (found.differences.len(), found.covered.len(), paths::PATHS.len());
+                println!(
+                    "seed {seed}, {} statements, {count} differ, {covered} of {all} paths",
+                    found.statements
+                );
+                ExitCode::from(u8::from(count > 0))
+            }
+            Err(error) => {
+                eprintln!("it could not be carried out: {error}");
+                ExitCode::from(2)
+            }
+        };
+    }
     match compare(&options, seed) {
         Ok(report) => {
             print!("{}", report.overview());
@@ -79,6 +100,19 @@ pub fn main(args: &[String]) -> ExitCode {
 /// A random seed.
 pub fn fresh_seed() -> u64 {
     rand::random_range(1..1_000_000_000)
+}
+
+fn compare_paths(options: &Options, seed: u64, rounds: u64) -> io::Result<paths::Findings> {
+    let demo = options.url.is_none().then(|| Demo::start(&[])).transpose()?;
+    let ours = options.url.as_deref().or(demo.as_ref().map(Demo::url)).expect("given or started");
+    let urls = [Url::parse(ours)?, Url::parse(options.postgres.as_deref().unwrap_or(ours))?];
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(paths::compare(
+        urls.each_ref(),
+        seed,
+        options.round..options.round + rounds,
+        1_200,
+    ))
 }
 
 fn compare(options: &Options, seed: u64) -> io::Result<Report> {

@@ -15,6 +15,8 @@ usage: compare [--seed N] [--seconds S] [--count K] [--url URL] [--postgres URL]
   --out FILE       where to write a script for each kind of difference
   --harmful        look into wrong rows, hangs and internal errors only, count the rest
   --refusals       list what was refused, and what PostgreSQL leaves open
+  --paths ROUNDS   compare access paths instead: a larger table with indexes and its twin without,
+                   which is on the server of --postgres if that is given
   --help           this text
 Tables named t, l or r with an underscore and a number are dropped and made anew.";
 
@@ -41,6 +43,8 @@ pub struct Options {
     pub harmful: bool,
     /// Whether refusals are listed.
     pub refusals: bool,
+    /// The rounds in which access paths are compared instead.
+    pub paths: Option<u64>,
     /// Whether only the usage is asked for.
     pub help: bool,
 }
@@ -58,6 +62,7 @@ impl Default for Options {
             out: None,
             harmful: false,
             refusals: false,
+            paths: None,
             help: false,
         }
     }
@@ -87,6 +92,7 @@ impl Options {
                 "--postgres" => options.postgres = Some(text()?),
                 "--jobs" => options.jobs = size(text())?.max(1),
                 "--out" => options.out = Some(text()?),
+                "--paths" => options.paths = Some(number(text())?),
                 "--harmful" => options.harmful = true,
                 "--refusals" => options.refusals = true,
                 "--help" | "-h" => options.help = true,

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_tests::cluster::Demo;
-use quorate_tests::generator::fresh_seed;
 use quorate_tests::generator::run::{Setup, run};
 use quorate_tests::generator::verdict::Kind;
+use quorate_tests::generator::{fresh_seed, paths};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
@@ -25,6 +25,17 @@ const SLOW_TIME: Duration = Duration::from_secs(180);
 
 /// Fewer statements than this have compared nothing.
 const STATEMENTS_MIN: usize = 50;
+
+#[tokio::test]
+async fn indexes_change_no_answer_on_any_access_path() {
+    let _permit = permit::heavy().await;
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let url = Url::parse(demo.url()).expect("it is a URL");
+    let found = paths::compare([&url, &url], SEED, 0..5, 150).await.expect("it answers");
+    assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
+    let missed: Vec<_> = paths::PATHS.iter().filter(|own| !found.covered.contains(*own)).collect();
+    assert!(missed.is_empty(), "no plan had {missed:?}");
+}
 
 #[tokio::test]
 async fn generated_statements_are_compared_with_postgresql() {

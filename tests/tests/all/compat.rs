@@ -22,15 +22,17 @@ async fn data_of_every_released_format_opens_and_answers_as_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_of_definitions_as_text_is_restored_and_answers_as_before() {
+async fn backups_of_earlier_formats_are_restored_and_answer_as_before() {
     let _permit = permit::light().await;
-    let format = root().join("tests/compat/format-12-definitions");
-    let folder = unpacked(&format.join("backup.tar.gz"));
-    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
-    let client = quorate_tests::bank::connect(demo.url()).await.expect("it answers");
-    let restore = format!("RESTORE FROM 'file://{}/backup'", folder.path().display());
-    client.batch_execute(&restore).await.expect("it is restored");
-    answers(&format, demo);
+    for name in ["format-12-definitions", "format-15"] {
+        let format = root().join("tests/compat").join(name);
+        let folder = unpacked(&format.join("backup.tar.gz"));
+        let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+        let client = quorate_tests::bank::connect(demo.url()).await.expect("it answers");
+        let restore = format!("RESTORE FROM 'file://{}/backup'", folder.path().display());
+        client.batch_execute(&restore).await.expect("it is restored");
+        answers(&format, demo);
+    }
 }
 
 fn unpacked(archive: &Path) -> tempfile::TempDir {

@@ -59,14 +59,30 @@ async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
     let urls = database.urls();
     three_rows(&urls).await;
     let client = session(&urls, 0, "").await;
-    let last = async |text: &str| {
+    let line = async |name: &str, text: &str| {
         let rows = shown(&client, &format!("EXPLAIN ANALYZE {text}")).await;
-        rows.last().and_then(|row| row.get(0)).expect("a line").trim().to_owned()
+        rows.iter()
+            .filter_map(|row| row.get(0))
+            .find(|own| own.starts_with(name))
+            .expect("a line")
+            .to_owned()
     };
-    let read = last("SELECT * FROM t").await;
+    let read = line("Actual", "SELECT * FROM t").await;
     assert_eq!(read, "Actual: rows=3, ranges=1, rpc_rounds=1, consensus_rounds=0, rows_read=3");
-    let commit = last("INSERT INTO t VALUES (5, 0), (6, 0)").await;
+    let commit = line("Commit", "INSERT INTO t VALUES (5, 0), (6, 0)").await;
     assert_eq!(commit, "Commit: ranges=1, rpc_rounds=1, consensus_rounds=1");
+
+    // The look-ups for all outer rows share one round, whichever ranges they go to.
+    let fill = "CREATE TABLE c (t int, n int, PRIMARY KEY (t, n));
+        INSERT INTO c SELECT g / 5, g % 5 FROM generate_series(0, 999) g; ANALYZE";
+    for text in [fill, "ALTER TABLE c SPLIT AT VALUES (2), (4), (6)", "SELECT count(*) FROM c"] {
+        client.batch_execute(text).await.expect(text);
+    }
+    let latest = "SELECT (SELECT n FROM c WHERE c.t = t.id ORDER BY n DESC LIMIT 1) FROM t";
+    assert_eq!(
+        line("Actual", latest).await,
+        "Actual: rows=5, ranges=6, rpc_rounds=2, consensus_rounds=0, rows_read=10"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

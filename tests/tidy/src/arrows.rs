@@ -40,7 +40,7 @@ const ARROWS: &[Arrow] = &[
     },
     Arrow {
         crate_folder: "planner/catalog",
-        may_use: &["syntax", "types", "txn", "proto"],
+        may_use: &["functions", "syntax", "types", "txn", "proto"],
         knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {

@@ -12,7 +12,7 @@ use super::Admin;
 use crate::executor::outcome::{Outcome, tag};
 
 impl Admin<'_> {
-    /// Gathers statistics for this node. As in PostgreSQL, tables of other owners are skipped.
+    /// Gathers and stores statistics. As in PostgreSQL, tables of other owners are skipped.
     pub(crate) async fn maintenance(&mut self, asked: &Maintenance) -> Result<Outcome, SqlError> {
         let done = if asked.vacuums { "VACUUM" } else { "ANALYZE" };
         if asked.vacuums {
@@ -27,7 +27,7 @@ impl Admin<'_> {
         for table in tables_of(&catalog, &asked.tables)? {
             let owner = access.owner(On::Object(table.id));
             if access.is_superuser(role) || access.has_rights_of(role, owner) {
-                self.gateway.analyzer.analyze(&table).await?;
+                self.gateway.analyzer.analyze(&TableDef::readable(&table), &catalog).await?;
             } else if !asked.tables.is_empty() {
                 let name = parts(&table.name).1;
                 let message = format!("skipping \"{name}\" --- only its owner can analyze it");

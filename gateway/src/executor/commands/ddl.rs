@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::databases::DatabaseOp;
-use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::operations::INVERTED_FORMAT;
+use quorate_planner::catalog::roles::{FIRST, On};
 use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
 use quorate_planner::copy::Copy;
+use quorate_planner::ddl::reindex;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
-use quorate_planner::parse::parse;
+use quorate_planner::parse::{Reindex, parse};
 use quorate_proto::OLDEST_FORMAT;
 
 use crate::executor::Executor;
@@ -23,7 +25,15 @@ use crate::schema::password;
 impl Executor {
     pub(crate) async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
         self.restrictions().check_may_write(op.tag())?;
-        let (notice, op) = (password::notice(op), &self.privileges().issued(&self.settings, op)?);
+        let (notice, mut op) =
+            (password::notice(op), self.privileges().issued(&self.settings, op)?);
+        if let DdlOp::CreateIndex(new) = &mut op
+            && new.inverted.is_some()
+            && !self.gateway.cluster.has_format(INVERTED_FORMAT).await?
+        {
+            new.inverted = None;
+        }
+        let op = &op;
         notice.iter().for_each(|notice| self.notices.note(notice));
         if let DdlOp::Database(database) = op {
             self.restrictions().outside_a_block(op.tag())?;
@@ -56,6 +66,25 @@ impl Executor {
         }
         self.admin().warn_of_constraints(&before).await;
         Ok(done)
+    }
+
+    /// `REINDEX`. As in PostgreSQL, tables of other owners are skipped unless they are named.
+    pub(crate) async fn reindex(&mut self, asked: &Reindex) -> Result<Outcome, SqlError> {
+        let (catalog, role) = (self.txn.catalog(), self.privileges().role);
+        let is_named = matches!(asked, Reindex::Index(_) | Reindex::Table(_));
+        for (table, op) in reindex::builds(asked, &catalog)? {
+            if is_named
+                || catalog
+                    .access()
+                    .has_rights_of(role, catalog.access().owner(On::Object(table.id)))
+            {
+                let settle =
+                    || self.gateway.planner().settle_ddl(&op, &catalog, &self.planner_settings);
+                let op = self.client.watched(settle)?;
+                self.ddl(&op).await?;
+            }
+        }
+        Ok(tag("REINDEX"))
     }
 
     /// Refuses to drop the session's database, and to create or drop the first database.

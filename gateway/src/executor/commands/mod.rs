@@ -96,6 +96,7 @@ impl Executor {
                 Ok(tag(done.clone()))
             }
             Kind::LockTable(lock) => self.lock_tables(lock).await,
+            Kind::Reindex(asked) => Box::pin(self.reindex(asked)).await,
             Kind::Maintenance(asked) => Box::pin(self.admin().maintenance(asked)).await,
         }
     }

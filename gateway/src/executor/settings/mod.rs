@@ -35,7 +35,11 @@ const PER_TRANSACTION: &[&str] = &[
 const AFFECT_MEANING: &[&str] = &[
     "bytea_output",
     "DateStyle",
+    "default_text_search_config",
     "extra_float_digits",
+    "pg_trgm.similarity_threshold",
+    "pg_trgm.strict_word_similarity_threshold",
+    "pg_trgm.word_similarity_threshold",
     "IntervalStyle",
     "search_path",
     "TimeZone",
@@ -361,6 +365,10 @@ impl SessionSettings {
             float_digits: of("extra_float_digits").parse().unwrap_or(1).min(1),
             escapes_bytea: of("bytea_output") == "escape",
             words: Config::named(&of("default_text_search_config")).unwrap_or_default(),
+            similarities: ["similarity", "word_similarity", "strict_word_similarity"].map(|name| {
+                let value: f64 = of(&format!("pg_trgm.{name}_threshold")).parse().unwrap_or(1.0);
+                (value * 1e6).round() as u32
+            }),
         };
         let path = SearchPath::parse(&of("search_path")).unwrap_or_default();
         (self.style, self.path) = (style, path);

@@ -72,46 +72,49 @@ impl Executor {
                 "cached plan must not change result type",
             ));
         }
+        self.check_may_run(&plan)?;
+        if let Some((cursor, table)) = &plan.current_of {
+            params.push(self.cursors.current(cursor, table)?);
+        }
+        self.lock_if_contended(&plan).await?;
+        if plan.shows_statistics {
+            Box::pin(self.gateway.analyzer.load()).await;
+        }
+        let portions = situation.in_portions && plan.writes_by().is_none();
+        let outcome = self.execute(statement, &plan, params, portions).await?;
+        match outcome {
+            Outcome::Command { tag, rows: Some(rows) }
+                if situation.is_last && plan.analyzes_write() =>
+            {
+                Ok(Outcome::Command { tag, rows: Some(Box::pin(self.with_commit(rows)).await?) })
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// Refuses a plan that writes or locks where the transaction may not.
+    fn check_may_run(&self, plan: &Prepared) -> Result<(), SqlError> {
         if let Some(command) = plan.writes_by() {
             self.restrictions().check_may_write(command)?;
         }
         for table in plan.writes_tables() {
             self.txn.refuse_while_building(table)?;
         }
-        if let Some(strength) = plan.locks_rows() {
-            self.restrictions().check_may_write(&format!("SELECT {}", strength.clause()))?;
-        }
-        if let Some((cursor, table)) = &plan.current_of {
-            params.push(self.cursors.current(cursor, table)?);
-        }
-        self.lock_if_contended(&plan).await?;
-        let portions = situation.in_portions && plan.writes_by().is_none();
-        let outcome = self.execute(statement, &plan, params, portions).await?;
-        match outcome {
-            Outcome::Rows(rows) if situation.is_last && plan.analyzes_write() => {
-                Box::pin(self.with_commit(rows)).await
-            }
-            other => Ok(other),
-        }
+        let locks = plan.locks_rows().map(|strength| format!("SELECT {}", strength.clause()));
+        locks.map_or(Ok(()), |command| self.restrictions().check_may_write(&command))
     }
 
     /// Commits the autocommit write under an `EXPLAIN ANALYZE`, and adds the commit's costs to the
     /// output.
-    async fn with_commit(&mut self, mut rows: RowSource) -> Result<Outcome, SqlError> {
-        let mut lines = Vec::new();
-        while rows.next().await? {
-            lines.push(rows.texts()?.into_iter().flatten().collect());
-        }
-        if let State::Implicit(open) = &self.txn.state {
-            let (txn, before) = (open.txn.clone(), open.txn.costs());
-            self.finish_implicit().await?;
-            let cost = txn.costs().since(&before);
-            lines.push(vec![format!(
-                "Commit: ranges={}, rpc_rounds={}, consensus_rounds={}",
-                cost.ranges, cost.rpc_rounds, cost.consensus_rounds
-            )]);
-        }
-        Ok(Outcome::Rows(RowSource::of_texts(&["QUERY PLAN"], lines)))
+    async fn with_commit(&mut self, mut rows: RowSource) -> Result<RowSource, SqlError> {
+        let (State::Implicit(open), Some(mut report)) = (&self.txn.state, rows.report.take())
+        else {
+            return Ok(rows);
+        };
+        let (txn, before) = (open.txn.clone(), open.txn.stats());
+        self.finish_implicit().await?;
+        report.add_commit(txn.stats().since(&before));
+        Ok(RowSource::new(rows.columns, report.rows()))
     }
 
     /// An autocommit statement locks no rows: its commit follows at once, and after a conflict it
@@ -215,6 +218,7 @@ impl Executor {
                 notify: Some(open.notifications.clone()),
                 activity: Some(self.gateway.cancels.clone()),
                 node: Some(self.gateway.cluster.clone()),
+                statistics: Some(self.gateway.planner().statistics().clone()),
                 addresses: self.client.addresses,
                 advisory: Some(self.advisory.clone()),
                 deferred: Some(open.deferred.clone()),
@@ -245,6 +249,11 @@ async fn attempt(
             Outcome::Rows(RowSource::taken(columns, stream).await?)
         }
         Execution::Rows(stream) => Outcome::Rows(RowSource::new(columns, stream)),
+        Execution::Explained(report) => {
+            let mut rows = RowSource::new(columns, report.rows());
+            rows.report = Some(report);
+            Outcome::Command { tag: String::from("EXPLAIN"), rows: Some(rows) }
+        }
         Execution::Command { tag, returning } => {
             Outcome::Command { tag, rows: returning.map(|stream| RowSource::new(columns, stream)) }
         }

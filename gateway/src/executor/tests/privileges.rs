@@ -19,7 +19,7 @@ const SET_UP: &str =
     "CREATE ROLE nobody; CREATE TABLE t (a int PRIMARY KEY, b text, c int NOT NULL);
     INSERT INTO t VALUES (1, 'secret', 1); CREATE INDEX i ON t (b); CREATE SEQUENCE s;
     CREATE VIEW v AS SELECT a FROM t; CREATE MATERIALIZED VIEW m AS SELECT a FROM t;
-    CREATE TYPE e AS ENUM ('x')";
+    CREATE INDEX recorded ON t USING brin (a); CREATE TYPE e AS ENUM ('x')";
 
 /// One case per line; the last statement of a line is the one that is denied.
 const DENIED: &str = "SELECT * FROM t
@@ -50,6 +50,7 @@ const DENIED: &str = "SELECT * FROM t
     ALTER VIEW v RENAME TO n
     REFRESH MATERIALIZED VIEW m
     DROP INDEX i
+    REINDEX TABLE t
     TRUNCATE t
     ALTER TABLE t SET (replicas = 1)
     ALTER TABLE t ADD n int
@@ -73,7 +74,7 @@ const DENIED: &str = "SELECT * FROM t
     COMMENT ON TABLE t IS ''";
 
 /// How many kinds [`guarded`] numbers.
-const GUARDED: usize = 33;
+const GUARDED: usize = 34;
 
 /// Numbers each statement kind that has effects beyond its session. A new kind must be classified
 /// here.
@@ -83,7 +84,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
     Some(match kind {
         K::Plan => 1, K::Copy(_) => 2, K::Declare(_) => 3, K::LockTable(_) => 4, K::Do(_) => 5,
         K::Show(_) => 6, K::Cluster(_) => 7, K::SplitAt(..) => 8, K::UnsplitAt(..) => 9,
-        K::Backup(_) => 10, K::Schedule(_) => 11,
+        K::Backup(_) => 10, K::Schedule(_) => 11, K::Reindex(_) => 33,
         K::Ddl(op) => match op {
             D::CreateTable { .. } => 12, D::DropTable { .. } => 13, D::CreateIndex(_) => 14,
             D::CreateOf(_) => 15, D::DropView { .. } => 16, D::AlterRelation { .. } => 17,

@@ -1,6 +1,5 @@
-//! Automatic gathering of statistics.
+//! Automatic gathering of statistics, and their way to other gateways.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_proto::Timestamp;
@@ -8,36 +7,43 @@ use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::{gateway, run, session};
-use crate::config::ANALYZE_INTERVAL;
+use crate::Gateway;
+use crate::config::ANALYZE_REST_MIN;
 use crate::schema::key_names::CatalogNames;
+use crate::statistics::Watch;
 use crate::testing::{FakeNode, TestClock};
 
+fn rows(gateway: &Gateway, table: &str) -> Option<f64> {
+    let catalog = gateway.catalog().current();
+    gateway.planner().statistics().of(catalog.table(table).unwrap()).map(|own| own.rows)
+}
+
 #[tokio::test]
-async fn a_table_is_read_once_a_plan_has_a_choice_and_it_has_waited() {
+async fn statistics_follow_enough_changes_and_reach_a_new_gateway() {
     let time = TestClock::new();
     let clock = Arc::new(NodeClock::new(time.clone(), Timestamp::ZERO, MAX_CLOCK_OFFSET));
     let node = FakeNode::new(clock.clone(), Arc::new(CatalogNames::new(SAFE_POINT_LAG)));
-    let gateway = gateway(&node, &clock);
-    let mut client = session(&gateway);
-    for text in [
-        "CREATE TABLE t (k int PRIMARY KEY, a int UNIQUE, b int)",
-        "CREATE TABLE idle (k int PRIMARY KEY)",
-        "INSERT INTO t SELECT i, i, i % 2 FROM generate_series(1, 20) i",
-        "INSERT INTO idle VALUES (1)",
-        "SELECT t.k FROM t JOIN t u ON u.a = t.b",
-    ] {
+    let (first, mut watch) = (gateway(&node, &clock), Watch::default());
+    let mut client = session(&first);
+    let mut after = async |text: &str| {
         run(&mut client, text).await.unwrap();
-    }
-    let catalog = gateway.catalog().current();
-    let rows = |name| {
-        let (found, _) =
-            gateway.planner().statistics().consult(catalog.table(name).unwrap(), false);
-        found.map(|found| found.rows)
+        time.advance(ANALYZE_REST_MIN);
+        first.analyzer.analyze_due(&mut watch).await;
+        rows(&first, "t")
     };
-    let mut due = BTreeMap::new();
-    gateway.analyzer.analyze_due(&mut due).await;
-    assert_eq!(rows("t"), None);
-    time.advance(ANALYZE_INTERVAL);
-    gateway.analyzer.analyze_due(&mut due).await;
-    assert_eq!((rows("t"), rows("idle")), (Some(20.0), None));
+    assert_eq!(
+        after("CREATE TABLE t (k int PRIMARY KEY, a int); CREATE TABLE idle (k int)").await,
+        None
+    );
+    assert_eq!(
+        after("INSERT INTO t SELECT i, i % 2 FROM generate_series(1, 1000) i").await,
+        Some(1000.0)
+    );
+    assert_eq!(after("DELETE FROM t WHERE k <= 100").await, Some(1000.0), "too few changes");
+    assert_eq!(after("DELETE FROM t WHERE k <= 200").await, Some(800.0));
+    assert_eq!(rows(&first, "idle"), None);
+
+    let started = gateway(&node, &clock);
+    run(&mut session(&started), "SELECT 1").await.unwrap();
+    assert_eq!(rows(&started, "t"), Some(800.0));
 }

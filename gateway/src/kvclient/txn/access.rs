@@ -83,6 +83,43 @@ impl Txn {
         current
     }
 
+    fn has_own_rows(&self, req: &ScanRequest) -> bool {
+        self.written(|written| written.touches(&req.span))
+    }
+
+    /// The program to send with a scan. One that must see buffered writes runs here instead.
+    pub(in crate::kvclient) fn travelling_program(&self, req: &ScanRequest) -> Bytes {
+        let program = req.program.as_ref().filter(|_| !self.has_own_rows(req));
+        program.map(|own| own.bytes().clone()).unwrap_or_default()
+    }
+
+    /// Records a page that was read from storage, and lays the buffered writes over it. Returns
+    /// `None` if the read timestamp has moved and the page must be read again.
+    pub(in crate::kvclient) fn accept_page(
+        &self,
+        req: &ScanRequest,
+        (page, clipped, read_ts): (pb::ScanResponse, Span, Timestamp),
+    ) -> Result<Option<ScanPage>, SqlError> {
+        let (covered, resume) = progress(req, &clipped, &page);
+        if !self.remember(read_ts, |reads| reads.add_span(covered.clone())) {
+            return Ok(None);
+        }
+        let rows_read = page.rows_read;
+        self.counters.rows_read.fetch_add(rows_read, Ordering::Relaxed);
+        let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
+        if !self.has_own_rows(req) {
+            let output = req.program.is_some().then_some(page.output);
+            return Ok(Some(ScanPage { rows, output, resume, rows_read }));
+        }
+        let rows = self.written(|written| written.overlay(rows, &covered, req.reverse));
+        let Some(program) = &req.program else {
+            return Ok(Some(ScanPage { rows, output: None, resume, rows_read }));
+        };
+        let (output, go_on) = self.kv.run_program(program, &rows)?;
+        let resume = resume.filter(|_| go_on);
+        Ok(Some(ScanPage { rows: Vec::new(), output: Some(output), resume, rows_read }))
+    }
+
     /// [`Self::stored_values`] for one key, boxed because such a read may itself need it.
     pub(in crate::kvclient) fn stored_value(
         &self,
@@ -178,43 +215,26 @@ impl KvTxn for Txn {
         if let Some(now) = self.for_private(&req.span.start) {
             return now.scan(req).await;
         }
-        let own_rows = self.written(|written| written.touches(&req.span));
-        let program = match &req.program {
-            Some(program) if !own_rows => program.bytes().clone(),
-            _ => Bytes::new(),
-        };
-        let started = self.kv.clock().monotonic();
-        let (page, covered, resume) = loop {
-            let asked = self.stored_page(&req, program.clone(), Past::default());
-            if let Some((page, clipped, read_ts)) = asked.await? {
-                let (covered, resume) = progress(&req, &clipped, &page);
-                if self.remember(read_ts, |reads| reads.add_span(covered.clone())) {
-                    break (page, covered, resume);
-                }
+        let (program, started) = (self.travelling_program(&req), self.kv.clock().monotonic());
+        loop {
+            if let Some(stored) = self.stored_page(&req, program.clone(), Past::default()).await?
+                && let Some(page) = self.accept_page(&req, stored)?
+            {
+                return Ok(page);
             }
             self.check_timeout(started, "scanning")?;
-        };
-        let rows_read = page.rows_read;
-        self.counters.rows_read.fetch_add(rows_read, Ordering::Relaxed);
-        if !own_rows {
-            let output = req.program.is_some().then_some(page.output);
-            let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
-            return Ok(ScanPage { rows, output, resume, rows_read });
-        }
-        let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
-        let rows = self.written(|written| written.overlay(rows, &covered, req.reverse));
-        match &req.program {
-            None => Ok(ScanPage { rows, output: None, resume, rows_read }),
-            Some(program) => {
-                let (output, go_on) = self.kv.run_program(program, &rows)?;
-                let resume = resume.filter(|_| go_on);
-                Ok(ScanPage { rows: Vec::new(), output: Some(output), resume, rows_read })
-            }
         }
     }
 
     async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
-        self.scan_in_parallel(scans).await
+        if scans.iter().any(|scan| scan.rows_max.is_none()) {
+            return self.scan_in_parallel(scans).await;
+        }
+        let count = scans.len();
+        match self.scan_in_one_round(scans).await {
+            Ok(pages) => pages.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error); count],
+        }
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {

@@ -107,7 +107,7 @@ impl Lowerer<'_, '_> {
         let (input, has_few_groups) =
             (&plan.inputs[0], keys.is_empty() || plan.is_known && plan.rows <= GROUPS_MAX);
         if has_few_groups
-            && self.takes(input)
+            && super::takes(input, self.planned.placement)
             && let Some(merged) = self.beside_data(input, keys, calls)?
         {
             return Ok(merged);
@@ -164,9 +164,10 @@ impl Lowerer<'_, '_> {
         let groups = keys
             .iter()
             .map(|(col, key)| place(key).filter(|_| self.type_of(*col).arrow() == key.ty.arrow()));
-        let (Some(groups), Some(travelling)) =
-            (groups.collect::<Option<Vec<_>>>(), calls.iter().map(travelling).collect())
-        else {
+        let (Some(groups), Some(mut travelling)) = (
+            groups.collect::<Option<Vec<_>>>(),
+            calls.iter().map(travelling).collect::<Option<Vec<_>>>(),
+        ) else {
             return Ok(None);
         };
 
@@ -175,6 +176,8 @@ impl Lowerer<'_, '_> {
         if !rest.is_empty() {
             return Ok(None);
         }
+        let meter = self.builder.meter(input).map(|own| (own, true));
+        travelling.extend(meter.iter().map(|_| (String::from("count"), None)));
         let reader = reader.summarizing(Aggregates { groups, calls: travelling })?;
         let names: Vec<String> = reader.schema().fields().iter().map(|_| self.new_name()).collect();
         let fields = reader
@@ -202,7 +205,7 @@ impl Lowerer<'_, '_> {
             let states = states.by_ref().take(own.state_types().len()).collect();
             own.udaf().call(states).alias(name_of(*col))
         });
-        self.table(scan, reader, schema)?
+        self.table(scan, (reader, schema), meter)?
             .aggregate(groups, merged.collect::<Vec<_>>())
             .or_sql()
             .map(Some)

@@ -19,9 +19,9 @@ use datafusion::logical_expr::{self as df, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::streaming::PartitionStream;
 use quorate_bind::tree::{Col, Cols, Expr, JoinKind, Op, SetOperator, SortKey};
 use quorate_catalog::kv::Span;
+use quorate_rows::actual::Meter;
 use quorate_rows::ops::Builder;
-use quorate_rows::ops::keys::KeySet;
-use quorate_rows::ops::scan::ScanKeys;
+use quorate_rows::ops::keys::{KeySet, ScanKeys};
 use quorate_rows::plan::{Node, Plan, Planned, Scan};
 use quorate_rows::{Frame, Placement};
 use quorate_types::PgType;
@@ -30,6 +30,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use self::expr::{Lowering, column, is_detached, name_of, with_constants};
 use crate::error::OrSql as _;
 use crate::feed::Feed;
+use crate::metering::counting;
 use crate::program::Reader;
 use crate::scan::TableScan;
 
@@ -52,7 +53,20 @@ pub fn runs(plan: &Plan) -> bool {
         Node::Hashed { .. } => true,
         _ => false,
     };
-    is_runnable && plan.node.exprs().into_iter().all(is_detached)
+    is_runnable && !plan.is_grouped() && plan.node.exprs().into_iter().all(is_detached)
+}
+
+/// Whether it does so in this execution. Look-ups stay with the row executor until an execution has
+/// had too many of them.
+pub fn takes(plan: &Plan, placement: Placement) -> bool {
+    runs(plan)
+        && match &plan.node {
+            Node::Lookup(own) => {
+                placement == Placement::Batches || own.has_fallen_back.load(Ordering::Relaxed)
+            }
+            Node::Hashed { .. } => false,
+            _ => true,
+        }
 }
 
 /// Whether the right side of a join is a hash table that does not depend on the left one.
@@ -79,7 +93,7 @@ pub fn lower(
     let planned = Arc::clone(builder.planned);
     let mut lowerer =
         Lowerer { builder, planned: &planned, own: plan.defined(), feeds: Vec::new(), names: 0 };
-    if !lowerer.takes(plan) {
+    if !takes(plan, planned.placement) {
         return Ok(None);
     }
     let logical = lowerer.plan(plan, limit)?.build().or_sql()?;
@@ -113,19 +127,6 @@ fn extended(input: LogicalPlanBuilder, more: Vec<df::Expr>) -> SqlResult<Logical
 }
 
 impl Lowerer<'_, '_> {
-    /// Look-ups stay with the row executor until an execution has had too many of them.
-    fn takes(&self, plan: &Plan) -> bool {
-        runs(plan)
-            && match &plan.node {
-                Node::Lookup(own) => {
-                    self.planned.placement == Placement::Batches
-                        || own.has_fallen_back.load(Ordering::Relaxed)
-                }
-                Node::Hashed { .. } => false,
-                _ => true,
-            }
-    }
-
     fn exprs(&self) -> Lowering<'_> {
         Lowering(&self.planned.columns)
     }
@@ -155,9 +156,11 @@ impl Lowerer<'_, '_> {
 
     #[recursive::recursive]
     fn plan(&mut self, plan: &Plan, limit: Option<usize>) -> SqlResult<LogicalPlanBuilder> {
-        let lowered = match &plan.node {
-            _ if !self.takes(plan) => self.feed(plan)?,
-            Node::Scan(scan) => self.scan(scan, &plan.live)?,
+        let is_taken = takes(plan, self.planned.placement);
+        let meter = is_taken.then(|| self.builder.meter(plan)).flatten();
+        let mut lowered = match &plan.node {
+            _ if !is_taken => self.feed(plan)?,
+            Node::Scan(scan) => self.scan(scan, &plan.live, meter.clone())?,
             Node::Op(Op::Filter(conditions)) => {
                 let input = self.plan(&plan.inputs[0], None)?;
                 self.filter(input, conditions)?
@@ -173,6 +176,9 @@ impl Lowerer<'_, '_> {
             }
             _ => return Err(SqlError::internal("an operator that the batch engine lacks")),
         };
+        if let Some(meter) = meter {
+            lowered = lowered.filter(counting(meter)).or_sql()?;
+        }
         // The alias drops the name of a leaf's table, which all leaves share.
         lowered.project(plan.live.iter().map(|col| column(*col).alias(name_of(*col)))).or_sql()
     }
@@ -201,20 +207,25 @@ impl Lowerer<'_, '_> {
     fn table(
         &mut self,
         scan: &Arc<Scan>,
-        reader: Reader,
-        schema: SchemaRef,
+        (reader, schema): (Reader, SchemaRef),
+        meter: Option<(Arc<Meter>, bool)>,
     ) -> SqlResult<LogicalPlanBuilder> {
         let (txn, spans) = (Arc::clone(&self.builder.frame.run()?.txn), self.spans(scan)?);
-        leaf(Arc::new(TableScan { txn, spans, reader: Arc::new(reader), schema }))
+        leaf(Arc::new(TableScan { txn, spans, reader: Arc::new(reader), schema, meter }))
     }
 
-    fn scan(&mut self, scan: &Arc<Scan>, live: &[Col]) -> SqlResult<LogicalPlanBuilder> {
+    fn scan(
+        &mut self,
+        scan: &Arc<Scan>,
+        live: &[Col],
+        meter: Option<Arc<Meter>>,
+    ) -> SqlResult<LogicalPlanBuilder> {
         let columns: Vec<_> =
             scan.table.columns.iter().copied().filter(|(_, col)| live.contains(col)).collect();
         let (reader, rest) =
             Reader::new(&scan.table, &conditions(scan, self.builder.frame)?, &columns)?;
         let schema = self.schema(reader.columns().iter().map(|(_, col)| *col));
-        let table = self.table(scan, reader, schema)?;
+        let table = self.table(scan, (reader, schema), meter.map(|own| (own, false)))?;
         self.filter(table, &rest)
     }
 

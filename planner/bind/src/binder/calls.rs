@@ -248,6 +248,14 @@ impl Binder<'_> {
             ("concat" | "concat_ws" | "num_nulls" | "num_nonnulls", []) => {
                 Err(resolve::undefined_function(name, &[]))
             }
+            ("set_limit", [_]) => {
+                let limit = self.convert(args.remove(0), PgType::Float4, false)?;
+                let (name, value) =
+                    ("pg_trgm.similarity_threshold", self.cast(limit, PgType::Text)?);
+                let set =
+                    self.call(SET_CONFIG, vec![Expr::text(name), value, Expr::boolean(false)])?;
+                self.cast(set, PgType::Float4)
+            }
             ("age", [_]) => {
                 args.insert(0, self.call("current_date", Vec::new())?);
                 self.call(name, args)

@@ -124,6 +124,7 @@ pub struct Binder<'a> {
     current_of: Option<(String, Arc<TableDef>)>,
     has_moments: bool,
     waits: bool,
+    shows_statistics: bool,
     /// Whether the statement has called `set_config` so far.
     configures: bool,
 }
@@ -154,6 +155,7 @@ impl<'a> Binder<'a> {
             current_of: None,
             has_moments: false,
             waits: false,
+            shows_statistics: false,
             configures: false,
         }
     }
@@ -253,6 +255,7 @@ impl<'a> Binder<'a> {
             current_of: self.current_of,
             has_moments: self.has_moments,
             waits: self.waits,
+            shows_statistics: self.shows_statistics,
         })
     }
 

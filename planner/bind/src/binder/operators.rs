@@ -4,6 +4,7 @@ use quorate_functions::cast::is_text;
 use quorate_functions::names::operator_function;
 use quorate_functions::resolve::common::common_type;
 use quorate_functions::resolve::{comparable, postgres, undefined_operator};
+use quorate_functions::text::trigrams;
 use quorate_syntax::spelling::SYMMETRIC;
 use quorate_types::array::{array_of, element_of};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -68,6 +69,17 @@ fn comparison(symbol: &str) -> Option<CompareOp> {
 
 fn negated_if(is_negated: bool, expr: Expr) -> Expr {
     if is_negated { expr.negated() } else { expr }
+}
+
+/// Whether an operator of `pg_trgm` is meant. Numbers have `%` too, and `tsquery` has `<->`.
+fn are_texts(symbol: &str, operands: [&Expr; 2]) -> bool {
+    let is_word = |own: &Expr| own.as_arg().text().is_some_and(|text| text.parse::<f64>().is_err());
+    let decides = |own: &&Expr| match symbol {
+        _ if own.ty != PgType::Unknown => true,
+        "%" => is_word(own),
+        _ => symbol != "<->",
+    };
+    operands.iter().all(|own| is_text(own.ty)) && operands.iter().any(decides)
 }
 
 /// An operand of a comparison: a row constructor is compared field by field.
@@ -165,6 +177,11 @@ impl Binder<'_> {
                 error
             });
             return Ok(negated_if(plain != symbol, found?));
+        }
+        if let Some(name) =
+            trigrams::function_of(symbol).filter(|_| are_texts(symbol, [&left, &right]))
+        {
+            return self.call(name, vec![left, right]);
         }
         match operator_function(symbol) {
             Some(name) => self.call(name, vec![left, right]),

@@ -7,7 +7,7 @@ use quorate_catalog::named::{TEMPORARY, is_temporary, public_alone};
 use quorate_catalog::privileges::Need;
 use quorate_catalog::roles::Rights;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, TableDef};
-use quorate_functions::session::{IS_ACCESSIBLE, SEQUENCE_PLACE};
+use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
@@ -15,6 +15,7 @@ use quorate_types::keyenc::Datum;
 
 use quorate_catalog::references::Form;
 use quorate_syntax::byte_at;
+use quorate_syntax::names::folded;
 use sqlparser::ast;
 
 use super::access::{Access, Reader};
@@ -22,7 +23,7 @@ use super::expr::name_parts;
 use super::items::{Attribute, Item, Stored, StoredRow};
 use super::references::offset_of;
 use super::{Binder, error};
-use crate::tree::{Col, CompareOp, Expr, Op, Rel, SetOperator, SystemTable, Table};
+use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, SetOperator, SystemTable, Table};
 
 /// Views within views that a statement may read.
 const VIEWS_DEEP_MAX: usize = 100;
@@ -195,7 +196,15 @@ impl<'a> Binder<'a> {
         self.note(at, relation.id(), Form::Relation(alias.map(|own| byte_at(own.name.span.start))));
         match relation {
             Relation::Table(def) => {
-                self.open_table(def, None, Rights::SELECT).map(|own| (own.rel, own.item))
+                let alias = alias.map(|own| folded(&own.name));
+                let Opened { rel, item, .. } =
+                    self.open_table(def, alias.as_deref(), Rights::SELECT)?;
+                // The caller applies the alias to the item, which then remembers the hidden name.
+                let (schema, name) = full_name::parts(&def.name);
+                Ok((
+                    rel,
+                    Item { name: Some(name.to_owned()), schema: Some(schema.to_owned()), ..item },
+                ))
             }
             Relation::View(view) => self.open_view(view),
             Relation::Sequence(def) => self.open_sequence(def),
@@ -231,7 +240,7 @@ impl<'a> Binder<'a> {
             (self.new_column("key", PgType::Bytea), self.new_column("tableoid", PgType::Oid));
         let rel = match def.partitioning {
             Some(_) => self.partitions(&def, &columns, [key, oid])?,
-            None => self.scan(&def, &columns, [key, oid])?,
+            None => self.scan(&def, alias, &columns, [key, oid])?,
         };
         let size = self.note_read(def.id, def.size_for_reads());
         let next = def.first_unknown_column(size);
@@ -296,6 +305,7 @@ impl<'a> Binder<'a> {
     fn scan(
         &mut self,
         def: &Arc<TableDef>,
+        alias: Option<&str>,
         columns: &[Col],
         [key, oid]: [Col; 2],
     ) -> SqlResult<Rel> {
@@ -314,6 +324,7 @@ impl<'a> Binder<'a> {
         let own = Expr::constant(Datum::Int(def.id.oid().into()), PgType::Oid);
         let table = Table {
             def,
+            alias: alias.map(str::to_owned),
             columns: columns.iter().copied().enumerate().collect(),
             key: Some(key),
             parts,
@@ -351,7 +362,7 @@ impl<'a> Binder<'a> {
                     .chain(own_extra.map(|col| self.column(col)))
                     .collect(),
             );
-            inputs.push(self.scan(&leaf, &own, own_extra)?);
+            inputs.push(self.scan(&leaf, None, &own, own_extra)?);
         }
         Ok(Rel {
             op: Op::SetOperation(SetOperator::Append, [columns, &extra].concat(), lists),
@@ -438,6 +449,22 @@ impl<'a> Binder<'a> {
         Ok((Rel::leaf(Op::Values(columns, vec![row])), item))
     }
 
+    /// The number of a relation's rows changes without the catalog, so it is looked up for each
+    /// row.
+    fn with_estimated_rows(&mut self, rel: Rel, item: &mut Item) -> SqlResult<Rel> {
+        let place = |name: &str| item.columns.iter().position(|own| own.name == name);
+        let found = [("reltuples", "oid", -1), ("n_live_tup", "relid", 0)]
+            .into_iter()
+            .find_map(|(rows, oid, unknown)| Some((place(rows)?, place(oid)?, unknown)));
+        let Some((rows, oid, unknown)) = found else { return Ok(rel) };
+        let known = self.call(ESTIMATED_ROWS, vec![item.columns[oid].expr.clone()])?;
+        let value = Expr::new(Kind::Coalesce, known.ty, vec![known, Expr::int(unknown)]);
+        let value = self.cast(value, item.columns[rows].expr.ty)?;
+        let col = self.column_for(&item.columns[rows].name, &value);
+        item.columns[rows].expr = self.column(col);
+        Ok(rel.compute(vec![(col, value)]))
+    }
+
     /// Every role may read the system tables.
     fn open_system(&mut self, schema: String, table: Arc<SystemTable>) -> SqlResult<(Rel, Item)> {
         let mut item =
@@ -451,7 +478,9 @@ impl<'a> Binder<'a> {
         }
         let col = self.new_column("tableoid", PgType::Oid);
         item.system.push(Attribute::new("tableoid", self.column(col)));
-        let mut rel = Rel::leaf(Op::System(table, columns));
+        self.shows_statistics |= table.name == "pg_stats";
+        let rel = Rel::leaf(Op::System(table, columns));
+        let mut rel = self.with_estimated_rows(rel, &mut item)?;
         if let Some(guard) = item.columns.pop_if(|own| own.name == SystemTable::GUARD) {
             let column = item
                 .columns

@@ -13,6 +13,7 @@ mod databases;
 pub(crate) mod likes;
 mod maintenance;
 mod objects;
+mod reindex;
 mod roles;
 mod schedules;
 mod schemas;
@@ -39,6 +40,7 @@ pub use channels::ChannelCommand;
 pub use cluster::{ClusterCommand, JobAction};
 pub use cursors::{Declare, Direction, Fetch};
 pub use maintenance::Maintenance;
+pub use reindex::Reindex;
 pub use schedules::ScheduleCommand;
 pub use sets::SetValue;
 pub use split::{SplitTarget, key_prefix, split_keys};
@@ -126,6 +128,7 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
             StatementKind::Maintenance(maintenance::read(first == "vacuum", &mut r)?)
         }
         "lock" => absent::lock_table(&mut r)?,
+        "reindex" => StatementKind::Reindex(reindex::read(&mut r)?),
         word if REFUSED.contains(&word) => {
             return Err(SqlError::unsupported(first.to_uppercase()));
         }
@@ -174,12 +177,12 @@ fn of_transaction(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Statement
     }))
 }
 
-/// Commands that other databases need and Quorate accepts without effect: indexes need no
-/// rebuilding, and commits are already on disk.
+/// Commands that other databases need and Quorate accepts without effect: rows are always in
+/// the order of their keys, and commits are already on disk.
 fn without_effect(first: &str) -> Option<StatementKind> {
     Some(match first {
         "cluster" => StatementKind::Nothing("CLUSTER"),
-        "reindex" => StatementKind::Nothing("REINDEX"),
+
         "checkpoint" => StatementKind::Nothing("CHECKPOINT"),
         _ => return None,
     })

@@ -106,6 +106,8 @@ pub enum Op {
 pub struct Table {
     /// The definition.
     pub def: Arc<TableDef>,
+    /// The name that the query gives it, for `EXPLAIN`.
+    pub alias: Option<String>,
     /// The columns, each with its place in the definition.
     pub columns: Vec<(usize, Col)>,
     /// A `bytea` column with the key under which the row is stored.

@@ -39,6 +39,8 @@ pub struct Bound {
     pub has_moments: bool,
     /// Whether the statement calls a function for advisory locks, or sleeps.
     pub waits: bool,
+    /// Whether the statement reads `pg_stats`.
+    pub shows_statistics: bool,
 }
 
 /// What a statement does.

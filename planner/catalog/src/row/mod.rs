@@ -10,6 +10,7 @@
 //! end; not every release writes or reads these, so the key stands in for them.
 
 mod decoder;
+pub mod inverted;
 
 use bytes::Bytes;
 use quorate_types::value::{corrupt, value_bytes, value_from};

@@ -9,5 +9,7 @@ pub(crate) mod format;
 pub mod like;
 mod number_format;
 pub mod patterns;
+pub mod prefixes;
 pub mod strings;
+pub mod trigrams;
 mod unicode;

@@ -12,6 +12,8 @@ use crate::{Frame, Placement};
 
 /// Rows from which on a subtree is large.
 const LARGE: u64 = 8_000;
+/// The estimated cost before its first row from which on a subtree begins in the batch engine.
+const COSTLY: f64 = 60_000.0;
 
 struct Adaptive {
     plan: Arc<Plan>,
@@ -23,17 +25,25 @@ struct Adaptive {
     /// Whether it is too late to switch: a row has been returned, or the engine has been asked.
     is_settled: bool,
     wanted: Option<Wanted>,
+    counts: bool,
+}
+
+/// Forgets the counts of an attempt that was given up.
+#[recursive::recursive]
+fn forget_counts(plan: &Plan) {
+    plan.actual.change(|own| *own = Default::default());
+    plan.inputs.iter().for_each(forget_counts);
 }
 
 impl Adaptive {
     fn switch(&mut self, frame: &mut Frame) -> SqlResult<()> {
         let Some(engine) = &self.planned.engine else { return Ok(()) };
         frame.is_spent = true;
-        self.batches = engine.start(
-            &self.plan,
-            &mut Builder::new(frame, &self.planned, false),
-            self.wanted,
-        )?;
+        if self.counts && engine.takes(&self.plan, self.planned.placement) {
+            forget_counts(&self.plan);
+        }
+        let mut builder = Builder::new(frame, &self.planned, self.counts);
+        self.batches = engine.start(&self.plan, &mut builder, self.wanted)?;
         self.is_settled = true;
         if self.batches.is_some() {
             self.rows.reset(Reset::Release);
@@ -44,7 +54,9 @@ impl Adaptive {
 
 impl Operator for Adaptive {
     fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
-        if !self.is_settled && self.planned.placement == Placement::Batches {
+        let Plan { is_known, cost, .. } = &*self.plan;
+        let is_costly = *is_known && cost.once + cost.startup >= COSTLY && self.start.is_none();
+        if !self.is_settled && (is_costly || self.planned.placement == Placement::Batches) {
             self.switch(frame)?;
         }
         if let Some(batches) = &mut self.batches {
@@ -88,6 +100,7 @@ impl Builder<'_> {
             start: None,
             is_settled: false,
             wanted: None,
+            counts: self.counts,
         }))
     }
 }

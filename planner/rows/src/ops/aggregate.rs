@@ -113,6 +113,8 @@ struct Aggregate {
     set_column: Option<Slot>,
     /// The set and the group to return next, once all rows have been read.
     at: Option<(usize, usize)>,
+    /// If the input comes in groups: the estimated input rows for each row of the result.
+    fan_in: Option<u64>,
     key: Vec<u8>,
     memory: Reservation,
 }
@@ -174,13 +176,23 @@ impl Operator for Aggregate {
             *place += 1;
             return row(true);
         }
-        row(false)
+        if self.fan_in.is_none() || self.sets[0].groups.keys.is_empty() {
+            return row(false);
+        }
+        self.reset(Reset::NextGroup);
+        self.next(frame, cx)
     }
 
     fn reset(&mut self, how: Reset) {
         (self.at, self.memory) = (None, Reservation::default());
         self.sets.iter_mut().for_each(|set| set.groups = Groups::default());
         self.input.reset(how);
+    }
+
+    fn expect(&mut self, wanted: Wanted) {
+        if let Some(each) = self.fan_in {
+            self.input.expect(Wanted { rows: wanted.rows.saturating_mul(each), is_exact: false });
+        }
     }
 }
 
@@ -315,6 +327,9 @@ impl Builder<'_> {
             key_columns,
             set_column: sets.map(|(_, col)| Slot::from(*col)),
             at: None,
+            fan_in: plan
+                .is_grouped()
+                .then(|| (plan.inputs[0].rows / plan.rows).ceil().min(64.0) as u64),
             key: Vec::new(),
             memory: Reservation::default(),
         }))

@@ -1,25 +1,26 @@
 //! The keys and spans of one execution of a scan.
 
-use std::cmp::Ordering;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
-use quorate_catalog::bounds::{Bound, overlap};
+use quorate_catalog::bounds::KeySpan;
 use quorate_catalog::kv::Span;
 use quorate_catalog::{ColumnId, TableDef};
 use quorate_functions::arrays::elements;
-use quorate_txn::keys::prefix_end;
 use quorate_types::PgType;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{self, Datum};
-use quorate_types::numeric::Numeric;
-use quorate_types::value::exact;
 
-use crate::plan::{Access, Equal};
+use super::{Builder, Reset};
+use crate::eval::Program;
+use crate::plan::{Access, Equal, Holds, Keys, Pruning, Scan};
+use crate::spans::{self, Edge, append_exact, whole_prefix};
 use crate::{Frame, Slot};
 
-/// What a scan reads, in ascending order.
-#[derive(Debug, Default)]
+/// What a scan reads.
+#[derive(Debug, Default, Clone, PartialEq)]
 pub struct KeySet {
     /// Single keys.
     pub points: Vec<Bytes>,
@@ -27,208 +28,149 @@ pub struct KeySet {
     pub spans: Vec<Span>,
 }
 
-/// All keys that start with `prefix`.
-pub fn whole_prefix(prefix: &[u8]) -> Span {
-    Span::new(prefix.to_vec(), prefix_end(prefix))
-}
+/// The slots of a scan's expressions, in their order.
+pub(super) type Slots = std::vec::IntoIter<Slot>;
 
-/// The nearest value that a column can hold, and how the wanted value compares with it. `None` if
-/// the wanted one is beyond all of them, on the side that the ordering tells.
-fn nearest<'v>(
-    value: &'v Datum<'_>,
-    from: PgType,
-    to: PgType,
-) -> SqlResult<(Option<Datum<'v>>, Ordering)> {
-    let range = quorate_types::order::range_of(to);
-    let is_number = |ty: PgType| matches!(ty, PgType::Numeric(_));
-    if !is_number(from) && !is_number(to) || from == to {
-        return Ok(match value {
-            Datum::Int(own) if !range.contains(own) => (None, own.cmp(&0)),
-            _ => (Some(value.borrowed()), Ordering::Equal),
-        });
-    }
-    let wanted = exact(value, from)?;
-    Ok(match quorate_types::order::nearest(wanted, to) {
-        Some(own) => {
-            let order = wanted.compare(&exact(&own, to)?);
-            (Some(own), order)
-        }
-        None => (None, wanted.compare(&Numeric::ZERO)),
-    })
-}
-
-/// Appends a value as a key column. Returns false if no value of the column equals it.
-pub(crate) fn append_exact(
-    value: &Datum<'_>,
-    from: PgType,
-    to: PgType,
-    key: &mut Vec<u8>,
-) -> SqlResult<bool> {
-    if value.is_null() {
-        return Ok(false);
-    }
-    match nearest(value, from, to)? {
-        (Some(own), Ordering::Equal) => keyenc::encode(&own, to, key).map(|()| true),
-        _ => Ok(false),
-    }
-}
-
-/// Turns the values of an [`Access`] into keys.
-pub struct KeyMaker {
-    access: Access,
-    prefix: Bytes,
-    types: Vec<PgType>,
-    /// The slots of [`Access::exprs`].
-    values: Vec<Slot>,
+/// Turns the values of some [`Keys`] into stored keys.
+pub(super) struct KeyMaker {
+    /// Each alternative with the slots of its expressions.
+    alternatives: Vec<(Keys, Vec<Slot>)>,
+    is_points: bool,
+    pub prefix: Bytes,
+    /// The types of the columns after the prefix.
+    pub types: Vec<PgType>,
     scratch: Vec<u8>,
     /// Keys are cut from one buffer, which is reused once they have been dropped.
     arena: BytesMut,
 }
 
 impl KeyMaker {
-    /// For keys that have these columns after a prefix.
-    pub fn new(
-        access: &Access,
+    fn new(
+        (keys, is_points): (&[Keys], bool),
         def: &TableDef,
         (prefix, columns): (Bytes, &[ColumnId]),
-        values: Vec<Slot>,
+        slots: &mut Slots,
     ) -> Self {
+        let with_slots = |own: &Keys| {
+            let mut exprs = Vec::new();
+            own.exprs(&mut exprs);
+            (own.clone(), slots.by_ref().take(exprs.len()).collect())
+        };
         let types = columns.iter().filter_map(|id| def.part(*id)).map(|part| part.ty).collect();
-        Self {
-            access: access.clone(),
-            prefix,
-            types,
-            values,
-            scratch: Vec::new(),
-            arena: BytesMut::new(),
-        }
+        let (alternatives, (scratch, arena)) =
+            (keys.iter().map(with_slots).collect(), Default::default());
+        Self { alternatives, is_points, prefix, types, scratch, arena }
     }
 
     /// For the index of an access path.
-    pub fn of_index(access: &Access, def: &TableDef, values: Vec<Slot>) -> SqlResult<Self> {
-        let index = def
-            .index(access.index)
-            .ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
-        let columns: Vec<ColumnId> = index.columns.iter().map(|part| part.column).collect();
-        Ok(Self::new(access, def, (def.index_prefix(index.id), &columns), values))
+    pub fn of_index(access: &Access, def: &TableDef, slots: &mut Slots) -> SqlResult<Self> {
+        let index = def.index(access.index);
+        let index = index.ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
+        let own = index.columns.iter().map(|part| part.column);
+        let columns: Vec<ColumnId> = own.chain(def.key_suffix(index)).collect();
+        Ok(Self::new(
+            (&access.keys, access.is_points),
+            def,
+            (def.index_prefix(index.id), &columns),
+            slots,
+        ))
     }
 
-    /// Adds the keys for the values that the frame has now.
-    pub fn make(&mut self, frame: &Frame, keys: &mut KeySet) -> SqlResult<()> {
+    /// Fills an empty set with the keys for the values that the frame has now, ascending.
+    pub fn make(&mut self, frame: &Frame, set: &mut KeySet) -> SqlResult<()> {
         let is_single = |own: &Equal| matches!(own, Equal::Values(values) if values.len() == 1);
-        if self.access.is_points && self.access.equal.iter().all(is_single) {
-            self.scratch.clear();
-            self.scratch.extend_from_slice(&self.prefix);
-            for ((value, slot), ty) in self.access.exprs().zip(&self.values).zip(&self.types) {
-                if !append_exact(&frame[*slot], value.ty, *ty, &mut self.scratch)? {
-                    return Ok(());
-                }
-            }
-            self.arena.reserve(
-                self.scratch.len().max(if self.arena.capacity() < self.scratch.len() {
-                    256
-                } else {
-                    0
-                }),
-            );
-            self.arena.extend_from_slice(&self.scratch);
-            keys.points.push(self.arena.split().freeze());
+        if let [(keys, _)] = &self.alternatives[..]
+            && self.is_points
+            && keys.equal.iter().all(is_single)
+        {
+            set.points.extend(self.single_point(frame)?);
             return Ok(());
         }
-        let mut values = self.values.iter().map(|slot| &frame[*slot]);
+        for (keys, slots) in &self.alternatives {
+            self.add(keys, &mut slots.iter().map(|slot| &frame[*slot]), set)?;
+        }
+        if self.alternatives.len() > 1 {
+            set.points.sort_unstable();
+            set.points.dedup();
+            spans::coalesce(&mut set.spans);
+        }
+        Ok(())
+    }
+
+    fn single_point(&mut self, frame: &Frame) -> SqlResult<Option<Bytes>> {
+        let (keys, slots) = &self.alternatives[0];
+        self.scratch.clear();
+        self.scratch.extend_from_slice(&self.prefix);
+        for ((equal, slot), ty) in keys.equal.iter().zip(slots).zip(&self.types) {
+            let Equal::Values(values) = equal else { unreachable!("the caller has checked") };
+            if !append_exact(&frame[*slot], values[0].ty, *ty, &mut self.scratch)? {
+                return Ok(None);
+            }
+        }
+        if self.arena.capacity() < self.scratch.len() {
+            self.arena.reserve(self.scratch.len().max(256));
+        }
+        self.arena.extend_from_slice(&self.scratch);
+        Ok(Some(self.arena.split().freeze()))
+    }
+
+    fn add<'f>(
+        &self,
+        keys: &Keys,
+        values: &mut impl Iterator<Item = &'f Datum<'static>>,
+        set: &mut KeySet,
+    ) -> SqlResult<()> {
         let mut prefixes = vec![self.prefix.to_vec()];
-        for (equal, ty) in self.access.equal.iter().zip(&self.types) {
+        for (equal, ty) in keys.equal.iter().zip(&self.types) {
             if let Equal::Key(_) = equal {
-                let key = values
-                    .next()
-                    .and_then(|own| own.bytes().ok())
-                    .filter(|own| own.starts_with(&self.prefix));
-                keys.points.extend(key.map(Bytes::copy_from_slice));
+                let key = values.next().and_then(|own| own.bytes().ok());
+                set.points.extend(
+                    key.filter(|own| own.starts_with(&self.prefix)).map(Bytes::copy_from_slice),
+                );
                 return Ok(());
             }
-            let tails = tails(equal, *ty, &mut values)?;
+            let tails = tails(equal, *ty, values)?;
             prefixes = prefixes
                 .iter()
                 .flat_map(|prefix| tails.iter().map(move |tail| [&prefix[..], tail].concat()))
                 .collect();
         }
-        if self.access.is_points {
-            keys.points.extend(prefixes.into_iter().map(Bytes::from));
+        if self.is_points {
+            set.points.extend(prefixes.into_iter().map(Bytes::from));
             return Ok(());
         }
-        let bounds: Vec<&Datum<'_>> = values.collect();
+        let limits: Vec<&Datum<'_>> = values.collect();
         for prefix in prefixes {
-            keys.spans.extend(self.bounded(&prefix, &bounds)?.filter(|span| !span.is_empty()));
+            set.spans.extend(self.limited(keys, &prefix, &limits)?.filter(|span| !span.is_empty()));
         }
         Ok(())
     }
 
-    /// The span of a prefix within the bounds on the next column; `None` if nothing can match.
-    fn bounded(&self, prefix: &[u8], values: &[&Datum<'_>]) -> SqlResult<Option<Span>> {
-        let Span { mut start, mut end } = whole_prefix(prefix);
-        let bounds = self
-            .access
-            .bounds
-            .iter()
-            .zip([true, false])
-            .flat_map(|(side, is_lower)| side.iter().map(move |own| (own, is_lower)));
+    /// The span of a prefix within the limits of the next column; `None` if nothing can match.
+    fn limited(
+        &self,
+        keys: &Keys,
+        prefix: &[u8],
+        values: &[&Datum<'_>],
+    ) -> SqlResult<Option<Span>> {
+        let mut span = whole_prefix(prefix);
+        let sides = keys.bounds.iter().zip([true, false]);
+        let bounds = sides.flat_map(|(side, is_lower)| side.iter().map(move |own| (own, is_lower)));
         for (((bound, is_inclusive), is_lower), value) in bounds.zip(values) {
-            if value.is_null() {
-                return Ok(None);
-            }
-            let ty = self.types[self.access.equal.len()];
-            let (own, order) = match nearest(value, bound.ty, ty)? {
-                (Some(own), order) => (own, order),
-                (None, side) if side.is_lt() == is_lower => continue,
-                (None, _) => return Ok(None),
-            };
-            let mut key = prefix.to_vec();
-            keyenc::encode(&own, ty, &mut key)?;
-            let includes_own =
-                if order.is_eq() { *is_inclusive } else { order.is_lt() == is_lower };
-            let edge = if includes_own == is_lower { Bytes::from(key) } else { prefix_end(&key) };
-            if is_lower { start = start.max(edge) } else { end = end.min(edge) }
+            let edge = Edge { value, ty: bound.ty, is_lower, is_inclusive: *is_inclusive };
+            spans::narrow(&mut span, prefix, self.types[keys.equal.len()], &edge)?;
         }
-        if self.access.not_null {
-            end = end.min(Bytes::from([prefix, &[keyenc::NULL]].concat()));
+        if keys.not_null {
+            span.end = span.end.min(Bytes::from([prefix, &[keyenc::NULL]].concat()));
         }
-        Ok(Some(Span { start, end }))
-    }
-
-    /// For the partition key: whether no row of a partition can be wanted.
-    pub fn spares(&mut self, def: &TableDef, frame: &Frame) -> SqlResult<bool> {
-        let (Some(of), mut wanted) = (&def.partition_of, KeySet::default()) else {
-            return Ok(false);
-        };
-        self.make(frame, &mut wanted)?;
-        if let Bound::Hash(modulus, rest) = of.bound {
-            let is_elsewhere = |span: &Span| {
-                self.hash_of(&span.start[1..]).is_ok_and(|hash| hash % modulus != rest)
-            };
-            return Ok(self.access.equal.len() == self.types.len()
-                && wanted.spans.iter().all(is_elsewhere));
-        }
-        let behind = |key: &Vec<u8>| [&self.prefix[..], key].concat();
-        let own: Vec<_> = of
-            .spans
-            .iter()
-            .map(|(from, to)| (behind(from), if to.is_empty() { Vec::new() } else { behind(to) }))
-            .collect();
-        let meets = |span: &Span| {
-            own.iter().any(|own| overlap(own, &(span.start.to_vec(), span.end.to_vec())))
-        };
-        Ok(!wanted.spans.iter().any(meets))
-    }
-
-    /// The hash of the values in a partition key.
-    fn hash_of(&self, mut key: &[u8]) -> SqlResult<u64> {
-        let mut values = Vec::with_capacity(self.types.len());
-        for ty in &self.types {
-            let (value, rest) = keyenc::decode(key, *ty)?;
-            values.push(value);
-            key = rest;
-        }
-        quorate_types::hash::of_keys(values.iter().zip(self.types.iter().copied()))
+        Ok(match keys.prefix.as_ref().zip(values.last()) {
+            None => Some(span),
+            Some((_, Datum::Null)) => None,
+            Some(((syntax, _), pattern)) => spans::common(
+                &span,
+                &spans::starting_with(prefix, &syntax.prefix(pattern.bytes()?))?,
+            ),
+        })
     }
 }
 
@@ -259,4 +201,104 @@ fn tails<'f>(
     tails.sort_unstable();
     tails.dedup();
     Ok(tails)
+}
+
+/// The test of one level of partitioning.
+struct Pruner(KeyMaker, Holds);
+
+impl Pruner {
+    /// The keys need a prefix for their spans to have an end.
+    const PREFIX: Bytes = Bytes::from_static(&[0]);
+
+    fn new(Pruning { columns, keys, holds }: &Pruning, def: &TableDef, slots: &mut Slots) -> Self {
+        let is_points = matches!(holds, Holds::Hash(..))
+            && keys.iter().all(|own| own.equal.len() == columns.len());
+        Self(KeyMaker::new((keys, is_points), def, (Self::PREFIX, columns), slots), holds.clone())
+    }
+
+    /// Whether the partition has no wanted row.
+    fn spares(&mut self, frame: &Frame) -> SqlResult<bool> {
+        let mut wanted = KeySet::default();
+        self.0.make(frame, &mut wanted)?;
+        let prefixed = |(from, to): &KeySpan| {
+            let end = if to.is_empty() { vec![1] } else { [&Self::PREFIX[..], to].concat() };
+            Span::new([&Self::PREFIX[..], from].concat(), end)
+        };
+        let mut spans = wanted.spans.iter();
+        Ok(match &self.1 {
+            Holds::Hash(modulus, rest) => {
+                let is_elsewhere =
+                    |key: &Bytes| self.hash_of(&key[1..]).is_ok_and(|hash| hash % modulus != *rest);
+                wanted.spans.is_empty() && wanted.points.iter().all(is_elsewhere)
+            }
+            Holds::Spans(own) => {
+                let own: Vec<Span> = own.iter().map(prefixed).collect();
+                spans.all(|span| own.iter().all(|own| spans::common(own, span).is_none()))
+            }
+            Holds::AllBut(others) => {
+                let others: Vec<Span> = others.iter().map(prefixed).collect();
+                spans.all(|span| {
+                    others.iter().any(|own| own.start <= span.start && span.end <= own.end)
+                })
+            }
+        })
+    }
+
+    /// The hash of the values in a partition key.
+    fn hash_of(&self, mut key: &[u8]) -> SqlResult<u64> {
+        let mut values = Vec::with_capacity(self.0.types.len());
+        for ty in &self.0.types {
+            let (value, rest) = keyenc::decode(key, *ty)?;
+            values.push(value);
+            key = rest;
+        }
+        quorate_types::hash::of_keys(values.iter().zip(self.0.types.iter().copied()))
+    }
+}
+
+/// The keys of a scan, computed from the current values of a frame.
+pub struct ScanKeys {
+    reverse: bool,
+    program: Program,
+    pub(super) maker: KeyMaker,
+    pruners: Vec<Pruner>,
+    /// The slots that are left for the scan's search.
+    pub(super) rest: Slots,
+}
+
+impl ScanKeys {
+    /// Compiles the expressions of a scan's keys.
+    pub fn new(builder: &mut Builder<'_>, scan: &Arc<Scan>) -> SqlResult<Self> {
+        let ([exprs, _], def) = (scan.exprs(), &scan.table.def);
+        let (program, slots) = builder.program(exprs)?;
+        let mut rest = slots.into_iter();
+        let maker = KeyMaker::of_index(&scan.access, def, &mut rest)?;
+        let pruners = scan.pruning.iter().map(|own| Pruner::new(own, def, &mut rest)).collect();
+        Ok(Self { reverse: scan.reverse, program, maker, pruners, rest })
+    }
+
+    /// Fills an empty set with the keys, in the order in which the scan reads them.
+    pub fn poll(
+        &mut self,
+        keys: &mut KeySet,
+        frame: &mut Frame,
+        cx: &mut Context<'_>,
+    ) -> Poll<SqlResult<()>> {
+        ready!(self.program.poll(frame, cx))?;
+        for pruner in &mut self.pruners {
+            if pruner.spares(frame)? {
+                return Poll::Ready(Ok(()));
+            }
+        }
+        self.maker.make(frame, keys)?;
+        if self.reverse {
+            keys.points.reverse();
+            keys.spans.reverse();
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    pub(super) fn reset(&mut self, how: Reset) {
+        self.program.reset(how);
+    }
 }

@@ -9,7 +9,7 @@ use quorate_bind::tree::Expr;
 use quorate_catalog::kv::{KvTxn, RowLock};
 use quorate_types::error::SqlResult;
 
-use super::scan::GETS_PER_REQUEST;
+use super::reads::GETS_PER_REQUEST;
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted, finish, row, slots};
 use crate::plan::Plan;
 use crate::{Frame, RowBuffer, Slot};

@@ -1,26 +1,34 @@
 //! The operators of the row executor.
 //!
-//! * `scan` reads a table by the `keys` of its index, in `pages`; `lookup` does so for many rows.
+//! * `scan` reads a table by the `keys` of its index, in `pages` or in a `mixed` order, or by a
+//!   `search`. `lookup` and `ahead` batch the `reads` of scans that run for many rows.
 //! * `basic`: filters, computed columns, limits, `VALUES` and functions.
 //! * `join`, `aggregate`, `sort`, `window`, `sets`, `with` and `lock` are what their names say.
-//! * `adaptive` hands a large subtree to the batch engine.
+//! * `ordered` works on inputs that have an order already.
+//! * `adaptive` hands a large subtree to the batch engine, and `observed` counts rows.
 
 mod adaptive;
 mod aggregate;
+mod ahead;
 mod basic;
 mod join;
 pub mod keys;
 mod lock;
-pub(crate) mod lookup;
+mod lookup;
+mod mixed;
+mod observed;
+mod ordered;
 pub mod pages;
-pub mod scan;
+pub mod reads;
+mod scan;
+mod search;
 mod sets;
 mod sort;
 mod window;
 pub(crate) mod with;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+
 use std::task::{Context, Poll, ready};
 
 use futures::future::BoxFuture;
@@ -28,6 +36,8 @@ use quorate_bind::tree::{Col, Expr, JoinKind, Op, Scope, SetOperator};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::{PgType, watchdog};
 
+use self::observed::Observed;
+use crate::actual::{Actual, Meter};
 use crate::plan::{Node, Plan, Planned};
 use crate::{Frame, Slot};
 
@@ -51,6 +61,8 @@ pub trait Operator: Send {
 pub enum Reset {
     /// The operator runs again, and may keep what does not depend on outer values.
     Rescan,
+    /// An input that comes in groups moves on to its next one.
+    NextGroup,
     /// The execution is over, and nothing of it may be kept.
     Release,
 }
@@ -123,18 +135,29 @@ impl<'a> Builder<'a> {
         self.depth -= 1;
         let (inner, is_deep) = (operator?, self.depth % 32 == 31);
         Ok(match self.counts || is_deep {
-            true => Box::new(Observed {
-                inner,
-                returned: self.counts.then(|| Arc::clone(&plan.returned)),
-            }),
+            true => Box::new(Observed::new(inner, self.actual(plan))),
             false => inner,
         })
+    }
+
+    fn actual(&self, plan: &Plan) -> Option<Arc<Actual>> {
+        self.counts.then(|| Arc::clone(&plan.actual))
+    }
+
+    /// Under `EXPLAIN ANALYZE`, the meter for a run of an operator in the batch engine.
+    pub fn meter(&self, plan: &Plan) -> Option<Arc<Meter>> {
+        let actual = self.actual(plan)?;
+        actual.change(|own| own.is_batched = true);
+        Some(Arc::new(Meter::start(&actual, &self.frame.run().ok()?.session)))
     }
 
     fn bare_operator(&mut self, plan: &Plan) -> SqlResult<Boxed> {
         let op = match &plan.node {
             Node::Op(op) => op,
-            Node::Scan(scan) => return Ok(Box::new(scan::Scan::new(self, scan, &plan.live)?)),
+            Node::Scan(scan) => return Ok(Box::new(scan::Scan::new(self, scan, plan)?)),
+            Node::Groups(keys) => return self.groups(plan, keys),
+            Node::Merge(union, order) => return self.merge(plan, union, order),
+            Node::ReadAhead(scans) => return self.read_ahead(plan, scans),
             Node::Gate(conditions) => return self.gate(plan, conditions),
             Node::Hashed { .. } => return Ok(Box::new(join::Hashed::new(self, plan)?)),
             Node::Lookup(lookup) => return self.lookup(plan, lookup),
@@ -189,32 +212,6 @@ impl<'a> Builder<'a> {
         let (input, exprs) = (self.operator(plan)?, Vec::from_iter(exprs));
         let (input, slots) = self.computed(input, exprs.iter().copied())?;
         Ok((input, slots.into_iter().zip(exprs.iter().map(|own| own.ty)).collect()))
-    }
-}
-
-/// Counts the rows of an operator if asked to, and makes sure that the stack has room for it.
-struct Observed {
-    inner: Boxed,
-    returned: Option<Arc<AtomicU64>>,
-}
-
-impl Operator for Observed {
-    #[recursive::recursive]
-    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
-        let has_row = ready!(self.inner.next(frame, cx))?;
-        if let Some(returned) = &self.returned {
-            returned.fetch_add(u64::from(has_row), Ordering::Relaxed);
-        }
-        Poll::Ready(Ok(has_row))
-    }
-
-    #[recursive::recursive]
-    fn reset(&mut self, how: Reset) {
-        self.inner.reset(how);
-    }
-
-    fn expect(&mut self, wanted: Wanted) {
-        self.inner.expect(wanted);
     }
 }
 

@@ -14,8 +14,14 @@ use bytes::Bytes;
 use quorate_catalog::kv::{KvTxn, ScanPage, ScanRequest, Span};
 use quorate_types::error::SqlResult;
 
+use super::reads::SPANS_PER_ROUND;
+use crate::plan::Scan;
+
+/// The rows that are read at first of each span among many.
+const FIRST_ROWS: u64 = Scan::FIRST_ROWS_MAX;
+
 /// Rows from which on a scan is long.
-const LONG: u64 = if cfg!(test) { 150 } else { 40_000 };
+pub(super) const LONG: u64 = if cfg!(test) { 150 } else { 40_000 };
 
 /// Parts that are read concurrently.
 const PARTS: usize = 4;
@@ -26,6 +32,9 @@ const PARTS_MAX: usize = 3 * PARTS;
 const DIGITS: usize = 64;
 
 enum Part {
+    /// A span of which nothing has been read.
+    New(Span),
+    /// The rest of a span.
     Unread(Span),
     /// A page that was read. An error is returned only when its rows are needed.
     Read(SqlResult<ScanPage>),
@@ -42,7 +51,7 @@ pub struct Pages {
 impl Pages {
     /// The pages of these spans, in order.
     pub fn new(spans: Vec<Span>) -> Self {
-        Self { parts: spans.into_iter().map(Part::Unread).collect(), rows_read: 0, stride: None }
+        Self { parts: spans.into_iter().map(Part::New).collect(), rows_read: 0, stride: None }
     }
 
     /// Whether a page may follow.
@@ -58,10 +67,13 @@ impl Pages {
         request: impl Fn(Span) -> ScanRequest,
         ahead: bool,
     ) -> SqlResult<Option<ScanPage>> {
+        if let (Some(Part::New(_)), Some(Part::New(_))) = (self.parts.front(), self.parts.get(1)) {
+            Box::pin(self.begin_many(txn, &request)).await;
+        }
         let span = match self.parts.pop_front() {
             None => return Ok(None),
-            Some(Part::Read(page)) => return page.map(Some),
-            Some(Part::Unread(span)) => span,
+            Some(Part::Read(page)) => return page.map(|own| Some(self.with_following(own))),
+            Some(Part::New(span) | Part::Unread(span)) => span,
         };
         let cuts = ahead && self.rows_read >= LONG && self.parts.len() < PARTS_MAX;
         if let Some(stride) = self.stride.as_ref().filter(|_| cuts) {
@@ -72,6 +84,38 @@ impl Pages {
         let mut page = txn.scan(request(span)).await?;
         self.note(ahead.then_some(&start), &mut page);
         Ok(Some(page))
+    }
+
+    /// Reads the first rows of many new spans in one round.
+    async fn begin_many(&mut self, txn: &Arc<dyn KvTxn>, request: &impl Fn(Span) -> ScanRequest) {
+        let (mut scans, mut most) = (Vec::new(), SPANS_PER_ROUND as u64);
+        while (scans.len() as u64) < most
+            && let Some(Part::New(span)) =
+                self.parts.pop_front_if(|own| matches!(own, Part::New(_)))
+        {
+            let scan = request(span);
+            let rows = scan.rows_max.unwrap_or(u64::MAX);
+            most = most.min(rows);
+            scans.push(ScanRequest { rows_max: Some(rows.min(FIRST_ROWS)), ..scan });
+        }
+        for mut page in Arc::clone(txn).scan_each(scans).await.into_iter().rev() {
+            page.iter_mut().for_each(|own| self.note(None, own));
+            self.parts.push_front(Part::Read(page));
+        }
+    }
+
+    /// A short page of rows together with those that have been read after it.
+    fn with_following(&mut self, mut page: ScanPage) -> ScanPage {
+        let is_short = |own: &ScanPage| own.output.is_none() && own.rows_read <= FIRST_ROWS;
+        let joins = is_short(&page);
+        while let Some(Part::Read(Ok(next))) = self
+            .parts
+            .pop_front_if(|own| joins && matches!(own, Part::Read(Ok(own)) if is_short(own)))
+        {
+            page.rows.extend(next.rows);
+            page.rows_read += next.rows_read;
+        }
+        page
     }
 
     /// Reads a page of each part, and returns the first.
@@ -90,7 +134,9 @@ impl Pages {
         }
         match self.parts.pop_front() {
             Some(Part::Read(page)) => page.map(Some),
-            Some(Part::Unread(_)) | None => unreachable!("a span has a part at least"),
+            Some(Part::New(_) | Part::Unread(_)) | None => {
+                unreachable!("a span has a part at least")
+            }
         }
     }
 

@@ -14,20 +14,21 @@ use quorate_bind::tree::Col;
 use quorate_catalog::kv::{ScanPage, ScanRequest};
 use quorate_catalog::row::{self, Decoding, RowLayout};
 use quorate_catalog::{ColumnId, IndexId};
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 
-use super::keys::{KeyMaker, KeySet};
-use super::pages::Pages;
+use super::keys::{KeySet, ScanKeys};
+use super::mixed::MixedPages;
+use super::pages::{LONG, Pages};
+use super::reads::{Found, GETS_PER_REQUEST, Pair};
+use super::search::{Candidates, Searcher};
 use super::{Builder, Next, Operator, Reset, Wanted, finish, row};
-use crate::eval::{Program, Test};
+use crate::actual::Actual;
+use crate::eval::Test;
 use crate::{Engine, Frame, Pushed, RowBuffer, Slot, plan};
 
 /// A request for the next page.
-type Paging = BoxFuture<'static, SqlResult<(Pages, Option<ScanPage>)>>;
-
-/// Point reads that one request may carry.
-pub const GETS_PER_REQUEST: usize = 1024;
+type Paging = BoxFuture<'static, SqlResult<(Unpaged, Option<ScanPage>)>>;
 
 /// Rows of the first page of a scan that a program could shorten. Most tables end there.
 const FIRST_ROWS: u64 = 1_000;
@@ -35,82 +36,28 @@ const FIRST_ROWS: u64 = 1_000;
 /// By how much pages grow when their reader wants more than the first.
 const PAGE_GROWTH: u64 = 8;
 
-/// A key with its value.
-pub type Pair = (Bytes, Bytes);
-
-/// The keys of a scan, computed from the current values of a frame.
-pub struct ScanKeys {
-    scan: Arc<plan::Scan>,
-    program: Program,
-    maker: KeyMaker,
-    pruner: Option<KeyMaker>,
+/// The entries of a scan that are yet to be read.
+enum Unpaged {
+    Plain(Pages),
+    Mixed(MixedPages),
 }
 
-impl ScanKeys {
-    /// Compiles the expressions of a scan's keys.
-    pub fn new(builder: &mut Builder<'_>, scan: &Arc<plan::Scan>) -> SqlResult<Self> {
-        let def = &scan.table.def;
-        let (program, mut slots) = builder.program(
-            scan.access.exprs().chain(scan.pruning.iter().flat_map(plan::Access::exprs)),
-        )?;
-        let of_pruning = slots.split_off(scan.access.exprs().count());
-        // The keys need a prefix for their spans to have an end.
-        let pruner = scan.pruning.as_ref().zip(def.partition_of.as_ref());
-        let pruner = pruner.map(|(access, of)| {
-            KeyMaker::new(access, def, (Bytes::from_static(&[0]), &of.columns), of_pruning)
-        });
-        Ok(Self {
-            scan: Arc::clone(scan),
-            program,
-            maker: KeyMaker::of_index(&scan.access, def, slots)?,
-            pruner,
-        })
-    }
-
-    /// Adds the keys, in the order in which the scan reads them.
-    pub fn poll(
-        &mut self,
-        keys: &mut KeySet,
-        frame: &mut Frame,
-        cx: &mut Context<'_>,
-    ) -> Poll<SqlResult<()>> {
-        ready!(self.program.poll(frame, cx))?;
-        if !self.pruner.as_mut().map_or(Ok(false), |own| own.spares(&self.scan.table.def, frame))? {
-            self.maker.make(frame, keys)?;
+impl Unpaged {
+    fn has_more(&self) -> bool {
+        match self {
+            Self::Plain(pages) => pages.has_more(),
+            Self::Mixed(pages) => pages.has_more(),
         }
-        if self.scan.reverse {
-            keys.points.reverse();
-            keys.spans.reverse();
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl plan::Scan {
-    /// The keys of the rows that some entries of the scan's index stand for.
-    pub fn keys_behind<'e>(
-        &self,
-        entries: impl IntoIterator<Item = &'e Pair>,
-    ) -> SqlResult<Vec<Bytes>> {
-        let def = &self.table.def;
-        let index = def
-            .index(self.access.index)
-            .ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
-        entries
-            .into_iter()
-            .map(|(key, value)| row::primary_key_of_entry(def, index, key, value))
-            .collect()
-    }
-
-    /// Whether the scan reads spans of rows, which a program can work on.
-    pub fn reads_rows(&self) -> bool {
-        self.access.index == IndexId::PRIMARY && !self.access.is_points
     }
 }
 
 pub(super) struct Scan {
     plan: Arc<plan::Scan>,
     pub keys: ScanKeys,
+    searcher: Option<Searcher>,
+    /// The prefix of the table's rows.
+    rows_prefix: Bytes,
+    actual: Option<Arc<Actual>>,
     decoding: Decoding,
     /// The id and the slot of each decoded column.
     columns: Vec<(ColumnId, Slot)>,
@@ -121,13 +68,20 @@ pub(super) struct Scan {
     is_started: bool,
     is_filtering: bool,
     wanted: Option<Wanted>,
+    returned: u64,
+    /// Whether it has asked for a page.
+    pub has_paged: bool,
     /// What is left to read: keys of the index, keys of rows behind its entries, and spans.
     unread: KeySet,
     behind: VecDeque<Bytes>,
-    pages: Option<Pages>,
+    pages: Option<Unpaged>,
+    /// The entries or keys that the next request reads at most.
     page_rows: Option<u64>,
-    /// The keys of the read under way, and whether they are those of rows.
-    asked: (Vec<Bytes>, bool),
+    /// Whether the last request was cut short by that limit.
+    is_short: bool,
+    /// The keys of the read under way.
+    asked: Vec<Bytes>,
+    searching: Option<BoxFuture<'static, SqlResult<Candidates>>>,
     getting: Option<BoxFuture<'static, SqlResult<Vec<Option<Bytes>>>>>,
     paging: Option<Paging>,
     /// Rows, or entries of a covering index, that are yet to be decoded.
@@ -138,8 +92,15 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub fn new(builder: &mut Builder<'_>, plan: &Arc<plan::Scan>, live: &[Col]) -> SqlResult<Self> {
-        let (table, def) = (&plan.table, &plan.table.def);
+    pub fn new(
+        builder: &mut Builder<'_>,
+        plan: &Arc<plan::Scan>,
+        whole: &plan::Plan,
+    ) -> SqlResult<Self> {
+        let (table, def, live) = (&plan.table, &plan.table.def, &whole.live);
+        let mut keys = ScanKeys::new(builder, plan)?;
+        let searcher =
+            plan.search.as_ref().map(|own| Searcher::new(own, def, &mut keys.rest, builder.counts));
         let columns: Vec<(ColumnId, Slot)> = table
             .columns
             .iter()
@@ -159,22 +120,30 @@ impl Scan {
         let has_key = table.key.is_none()
             || pushed_columns.iter().filter(|(place, _)| is_in_key(*place)).count()
                 == def.primary().columns.len();
+        let is_pushable = plan.reads_rows() || plan.search.is_some();
         Ok(Self {
             plan: Arc::clone(plan),
-            keys: ScanKeys::new(builder, plan)?,
+            keys,
+            searcher: searcher.transpose()?,
+            rows_prefix: def.index_prefix(IndexId::PRIMARY),
+            actual: builder.actual(whole),
             decoding: Decoding::new(RowLayout::new(def, &ids)?),
             columns,
             pushed_columns,
             filter: builder.test(&plan.filter)?,
-            engine: builder.planned.engine.clone().filter(|_| plan.reads_rows() && has_key),
+            engine: builder.planned.engine.clone().filter(|_| is_pushable && has_key),
             is_started: false,
             is_filtering: false,
             wanted: None,
+            returned: 0,
+            has_paged: false,
             unread: KeySet::default(),
             behind: VecDeque::new(),
             pages: None,
             page_rows: None,
-            asked: (Vec::new(), false),
+            is_short: false,
+            asked: Vec::new(),
+            searching: None,
             getting: None,
             paging: None,
             ready: VecDeque::new(),
@@ -184,38 +153,79 @@ impl Scan {
     }
 
     /// Starts with rows that were read ahead, and the spans that are left.
-    pub fn preload(&mut self, rows: Vec<Pair>, spans: Vec<quorate_catalog::kv::Span>) {
-        self.ready.extend(rows);
+    pub fn preload(&mut self, (rows, spans): Found, frame: &mut Frame) -> SqlResult<()> {
+        frame.rows_read += rows.len() as u64;
+        self.receive(rows.into_iter())?;
+        self.unread.points.clear();
         self.unread.spans = spans;
-        self.start();
+        self.start()?;
+        self.page_rows = self.page_rows.map(|rows| rows.max(self.plan.first_rows * PAGE_GROWTH));
+        Ok(())
     }
 
-    fn start(&mut self) {
-        self.is_started = true;
+    /// Computes the keys to read.
+    fn open(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Poll<SqlResult<()>> {
+        if self.searching.is_none() {
+            ready!(self.keys.poll(&mut self.unread, frame, cx))?;
+            let searcher = self.searcher.as_mut().filter(|_| !self.unread.spans.is_empty());
+            self.searching =
+                searcher.map(|own| own.start(&self.plan.table.def, frame)).transpose()?;
+        }
+        if self.searching.is_some()
+            && let Some(mut points) = ready!(finish(&mut self.searching, cx))?
+        {
+            if self.plan.reverse {
+                points.reverse();
+            }
+            self.unread = KeySet { points, spans: Vec::new() };
+        }
+        Poll::Ready(match self.plan.ahead.and_then(|place| frame.ahead.remove(&place)) {
+            Some((keys, found)) if keys == self.unread => self.preload(found, frame),
+            _ => self.start(),
+        })
+    }
+
+    fn start(&mut self) -> SqlResult<()> {
+        let (plan, spans) = (&*self.plan, std::mem::take(&mut self.unread.spans));
+        let may_push = self.engine.is_some() && !spans.is_empty();
+        self.page_rows = match self.wanted.map(|own| own.rows.max(1)) {
+            None => (may_push && (!plan.filter.is_empty() || !plan.access.is_selective()))
+                .then_some(FIRST_ROWS),
+            Some(rows) if plan.filter.is_empty() && plan.mixed.is_none() => Some(rows),
+            Some(rows) if may_push => Some(rows.saturating_mul(PAGE_GROWTH).max(FIRST_ROWS / 10)),
+            Some(rows) => Some(
+                plan.first_rows.clamp(rows.saturating_mul(2), rows.saturating_mul(PAGE_GROWTH)),
+            ),
+        };
+        self.pages = match &plan.mixed {
+            _ if spans.is_empty() => None,
+            Some(order) => Some(Unpaged::Mixed(MixedPages::new(spans, order, &self.keys.maker)?)),
+            None => Some(Unpaged::Plain(Pages::new(spans))),
+        };
         // Keys are taken from the end.
         self.unread.points.reverse();
-        self.pages = (!self.unread.spans.is_empty())
-            .then(|| Pages::new(std::mem::take(&mut self.unread.spans)));
-        let may_push = self.engine.is_some()
-            && (!self.plan.filter.is_empty() || !self.plan.access.is_selective());
-        self.page_rows = match self.wanted {
-            Some(Wanted { rows, .. }) if self.plan.filter.is_empty() || !self.plan.reads_rows() => {
-                Some(rows.max(1))
-            }
-            Some(Wanted { rows, .. }) => {
-                Some(rows.saturating_mul(PAGE_GROWTH).max(FIRST_ROWS / 10))
-            }
-            None => may_push.then_some(FIRST_ROWS),
-        };
+        self.is_started = true;
+        Ok(())
+    }
+
+    /// Makes the next request larger: a little if most of the wanted rows have been returned.
+    fn grow(&mut self) {
+        let is_near =
+            self.wanted.is_some_and(|own| (own.rows / 2 + 1..own.rows).contains(&self.returned));
+        let rows =
+            self.page_rows.map(|rows| rows.saturating_mul(if is_near { 2 } else { PAGE_GROWTH }));
+        self.page_rows = rows.filter(|rows| *rows < LONG || self.wanted.is_some());
+    }
+
+    fn count_examined(&self, rows: u64) {
+        self.actual.iter().for_each(|actual| actual.change(|own| own.examined += rows));
     }
 
     fn decode(&self, (key, value): &Pair, frame: &mut Frame) -> SqlResult<()> {
-        let plan::Scan { table, access, is_covering, .. } = &*self.plan;
-        let index = table
-            .def
-            .index(access.index)
-            .filter(|_| *is_covering && access.index != IndexId::PRIMARY);
-        let Some(index) = index else {
+        let plan::Scan { table, access, .. } = &*self.plan;
+        self.count_examined(1);
+        let index = (!key.starts_with(&self.rows_prefix)).then(|| table.def.index(access.index));
+        let Some(index) = index.flatten() else {
             table
                 .key
                 .into_iter()
@@ -261,8 +271,11 @@ impl Scan {
     }
 
     /// Takes entries of the index, or rows.
-    fn receive(&mut self, pairs: impl Iterator<Item = Pair>, are_rows: bool) -> SqlResult<()> {
-        match are_rows || self.plan.is_covering {
+    fn receive(&mut self, pairs: impl Iterator<Item = Pair>) -> SqlResult<()> {
+        let mut pairs = pairs.peekable();
+        match self.plan.is_covering
+            || pairs.peek().is_none_or(|(key, _)| key.starts_with(&self.rows_prefix))
+        {
             true => self.ready.extend(pairs),
             false => self.behind.extend(self.plan.keys_behind(&pairs.collect::<Vec<_>>())?),
         }
@@ -270,73 +283,75 @@ impl Scan {
     }
 
     /// Starts the next read. Returns false if there is nothing left.
-    fn request(&mut self, frame: &Frame) -> SqlResult<bool> {
-        let is_unfiltered = |own: &Wanted| own.is_exact && self.plan.filter.is_empty();
-        let most = self
-            .wanted
-            .filter(is_unfiltered)
-            .map_or(GETS_PER_REQUEST, |own| own.rows.clamp(1, GETS_PER_REQUEST as u64) as usize);
-        self.asked.1 = !self.behind.is_empty();
-        match self.asked.1 {
-            true => {
-                self.asked.0.extend(self.behind.drain(..GETS_PER_REQUEST.min(self.behind.len())))
-            }
-            false => {
-                self.asked.0.extend(std::iter::from_fn(|| self.unread.points.pop()).take(most))
-            }
+    fn request(&mut self, frame: &mut Frame) -> SqlResult<bool> {
+        if self.is_short && self.behind.is_empty() {
+            self.is_short = false;
+            self.grow();
         }
-        if !self.asked.0.is_empty() {
-            let (txn, keys) = (Arc::clone(&frame.run()?.txn), self.asked.0.clone());
+        let most = self
+            .page_rows
+            .map_or(GETS_PER_REQUEST, |own| own.min(GETS_PER_REQUEST as u64) as usize);
+        if self.behind.is_empty() {
+            self.asked.extend(std::iter::from_fn(|| self.unread.points.pop()).take(most));
+            self.is_short = self.asked.len() == most;
+        } else {
+            self.asked.extend(self.behind.drain(..most.min(self.behind.len())));
+        }
+        if !self.asked.is_empty() {
+            let (txn, keys) = (Arc::clone(&frame.run()?.txn), self.asked.clone());
             self.getting = Some(Box::pin(async move { txn.get(keys).await }));
             return Ok(true);
         }
-        let Some(mut pages) = self.pages.take().filter(Pages::has_more) else { return Ok(false) };
+        let Some(mut pages) = self.pages.take().filter(Unpaged::has_more) else { return Ok(false) };
+        self.has_paged = true;
+        frame.missed.extend(self.plan.ahead);
         let (txn, reverse, rows_max) =
             (Arc::clone(&frame.run()?.txn), self.plan.reverse, self.page_rows);
         let (program, ahead) =
             (self.pushed.as_ref().map(|own| own.program()), !reverse && self.wanted.is_none());
         self.paging = Some(Box::pin(async move {
             let request = |span| ScanRequest { span, reverse, rows_max, program: program.clone() };
-            let page = pages.next(&txn, request, ahead).await?;
+            let page = match &mut pages {
+                Unpaged::Plain(pages) => pages.next(&txn, request, ahead).await?,
+                Unpaged::Mixed(pages) => pages.next(&*txn, rows_max).await?,
+            };
             Ok((pages, page))
         }));
         Ok(true)
     }
 
-    fn receive_page(&mut self, pages: Pages, page: ScanPage, frame: &mut Frame) -> SqlResult<()> {
+    fn receive_page(&mut self, pages: Unpaged, page: ScanPage, frame: &mut Frame) -> SqlResult<()> {
         frame.rows_read += page.rows_read;
-        let is_full = self.page_rows.is_some_and(|most| page.rows_read >= most);
-        self.page_rows = self
-            .page_rows
-            .map(|rows| if is_full { rows.saturating_mul(PAGE_GROWTH) } else { rows });
+        self.is_short = self.page_rows.is_some_and(|most| page.rows_read >= most);
         match (&page.output, &self.pushed, &self.engine) {
             (Some(output), Some(pushed), _) => {
+                self.count_examined(page.rows_read);
                 self.output = Default::default();
                 pushed.decode(output, &mut self.output.0)?;
             }
             (_, None, Some(engine))
-                if is_full && page.rows_read >= FIRST_ROWS / 10 && pages.has_more() =>
+                if self.is_short && page.rows_read >= FIRST_ROWS / 10 && pages.has_more() =>
             {
                 self.pushed = engine.push_down(&self.plan, &self.pushed_columns, frame)?;
             }
             _ => {}
         }
         self.pages = Some(pages);
-        self.receive(page.rows.into_iter(), false)
+        self.receive(page.rows.into_iter())
     }
 }
 
 impl Operator for Scan {
     fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
         if !self.is_started {
-            ready!(self.keys.poll(&mut self.unread, frame, cx))?;
-            self.start();
+            ready!(self.open(frame, cx))?;
         }
         loop {
             if self.is_filtering {
                 let holds = ready!(self.filter.poll(frame, cx))?;
                 self.is_filtering = false;
                 if holds {
+                    self.returned += 1;
                     return row(true);
                 }
             }
@@ -347,16 +362,16 @@ impl Operator for Scan {
             } else if self.output.1 < self.output.0.len() {
                 self.load_output(frame)?;
                 if !self.is_filtering {
+                    self.returned += 1;
                     return row(true);
                 }
             } else if self.getting.is_some() {
                 let values = ready!(finish(&mut self.getting, cx))?;
-                let mut keys = std::mem::take(&mut self.asked.0);
+                let mut keys = std::mem::take(&mut self.asked);
                 self.receive(
                     keys.drain(..).zip(values).filter_map(|(key, value)| Some((key, value?))),
-                    self.asked.1,
                 )?;
-                self.asked.0 = keys;
+                self.asked = keys;
             } else if self.paging.is_some() {
                 if let (pages, Some(page)) = ready!(finish(&mut self.paging, cx))? {
                     self.receive_page(pages, page, frame)?;
@@ -370,9 +385,10 @@ impl Operator for Scan {
     fn reset(&mut self, how: Reset) {
         (self.is_started, self.is_filtering, self.wanted) = (false, false, None);
         (self.pages, self.getting, self.paging, self.pushed) = (None, None, None, None);
+        (self.searching, self.returned, self.is_short, self.has_paged) = (None, 0, false, false);
         self.unread.points.clear();
         self.unread.spans.clear();
-        self.asked.0.clear();
+        self.asked.clear();
         self.behind.clear();
         self.ready.clear();
         self.output = Default::default();
@@ -381,7 +397,7 @@ impl Operator for Scan {
             self.behind.shrink_to(128);
             self.unread.points.shrink_to(128);
         }
-        self.keys.program.reset(how);
+        self.keys.reset(how);
         self.filter.reset(how);
     }
 

@@ -45,6 +45,8 @@ struct Sort {
     sorted: Sorted,
     at: Option<usize>,
     key: Vec<u8>,
+    /// Whether the input comes in groups, which are sorted one by one.
+    is_grouped: bool,
 }
 
 impl Sort {
@@ -85,7 +87,14 @@ impl Operator for Sort {
         }
         let at = self.at.get_or_insert(0);
         ready!(frame.tick(cx))?;
-        let Some((_, place)) = self.sorted.entries.get(*at) else { return row(false) };
+        let Some((_, place)) = self.sorted.entries.get(*at) else {
+            if !self.is_grouped || *at == 0 {
+                return row(false);
+            }
+            (self.sorted, self.at, self.cutoff) = Default::default();
+            self.input.reset(Reset::NextGroup);
+            return self.next(frame, cx);
+        };
         self.sorted.rows.load(*place, frame, &self.columns);
         *at += 1;
         row(true)
@@ -98,6 +107,9 @@ impl Operator for Sort {
 
     fn expect(&mut self, wanted: Wanted) {
         self.limit = usize::try_from(wanted.rows).ok().filter(|_| wanted.is_exact);
+        if self.is_grouped {
+            self.input.expect(wanted);
+        }
     }
 }
 
@@ -119,6 +131,7 @@ impl Builder<'_> {
             sorted,
             at: None,
             key: Vec::new(),
+            is_grouped: plan.is_grouped(),
         }))
     }
 }

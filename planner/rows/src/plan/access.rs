@@ -1,333 +1,213 @@
-//! The index through which a table is read, and the conditions that its keys answer.
-//!
-//! An index answers equalities on a prefix of its columns (single values, lists, or `= ANY` of an
-//! array), and bounds on the column after them. `IS NULL` is an equality too. A part of an index
-//! may be an expression, and the index may be partial if the conditions imply its predicate.
+//! The cheapest way to read a table: through one of its ordered indexes, or by a search.
 
 use std::sync::Arc;
 
-use quorate_bind::implication::is_implied;
-use quorate_bind::tree::{Cols, CompareOp, Expr, Kind, SortKey, Table};
-use quorate_catalog::bounds::Bound;
-use quorate_catalog::{ColumnId, IndexDef, IndexId, IndexState};
-use quorate_types::PgType;
-use quorate_types::array::element_of;
-use quorate_types::keyenc::{self, Datum};
-use quorate_types::order::{Comparator, Direction};
+use quorate_bind::tree::{Cols, CompareOp, Expr, Kind, Table};
+use quorate_catalog::{CatalogSnapshot, IndexDef, IndexId};
 
-use super::estimate::{BOUNDED, CALL, ELEMENTS, Estimator, GET, UNKNOWN_ROWS, WORK, sorting};
-use super::physical::Want;
-use super::pushdown::reads_any;
-use super::{Access, Equal, Node, Plan, Scan};
+use super::cost::{BATCH, CALL, Cost, ENTRY, GET, SEEK, WORK, Want};
+use super::estimate::{Estimator, UNKNOWN_ROWS};
+use super::ordering::Reading;
+use super::paths::{Finder, Path};
+use super::{Access, Equal, Keys, Node, Plan, Scan};
 
-/// Combinations of values that lists on several columns may give.
-const COMBINATIONS_MAX: usize = 4096;
+/// The rows that reading a whole table is taken to cost at least. A table may have grown, and a
+/// transaction that has read all of it conflicts with every writer.
+const WHOLE_ROWS_MIN: f64 = 200.0;
 
-/// What a condition says about one part of an index.
-enum Restriction {
-    Equal(Equal),
-    /// The side (0 for the lower one), the value, and whether it is inclusive.
-    Bound(usize, Expr, bool),
-    NotNull,
+/// The rows that pass a filter are rarely spread evenly over an index.
+const UNEVEN: f64 = 2.0;
+
+/// What the choice of a scan depends on beside the table and its conditions.
+pub(super) struct Setting<'a, 'e> {
+    pub estimator: &'e Estimator<'a>,
+    pub catalog: &'e CatalogSnapshot,
+    /// The columns that anything reads but the filters of their own tables.
+    pub read: &'e Cols,
+    pub want: &'e Want,
 }
 
-struct Chooser<'a> {
-    table: &'a Table,
-    /// The columns of the table.
-    own: Cols,
-    conditions: &'a [Expr],
-    estimator: &'a Estimator<'a>,
-}
-
-/// A path through an index, with the conditions that it answers entirely.
-struct Path {
-    access: Access,
-    answered: Vec<usize>,
-    /// The share of the index's entries that it reads, and the number of keys or spans.
-    share: f64,
-    pieces: f64,
+struct Chooser<'a, 'e> {
+    finder: Finder<'a, 'e>,
+    setting: Setting<'a, 'e>,
+    /// The rows of the table, and the calls that reading all of them takes.
+    size: (f64, f64),
 }
 
 /// The cheapest scan of a table.
-pub(super) fn best_scan(
-    table: &Table,
-    conditions: &[Expr],
-    want: &Want,
-    estimator: &Estimator<'_>,
-) -> Plan {
-    let own = table.columns.iter().map(|(_, col)| *col).chain(table.key).collect();
-    let chooser = Chooser { table, own, conditions, estimator };
-    let total = |plan: &Plan| match (plan.is_ordered, want.rows) {
-        (true, Some(rows)) if plan.rows > rows => CALL + (plan.cost - CALL) * rows / plan.rows,
-        (true, _) => plan.cost,
-        (false, _) => plan.cost + sorting(plan.rows),
-    };
-    let plans = table.def.indexes.iter().filter_map(|index| chooser.plan(index, want));
-    plans.min_by(|a, b| total(a).total_cmp(&total(b))).expect("the primary key can always be read")
+pub(super) fn best_scan(table: &Table, conditions: &[Expr], setting: Setting<'_, '_>) -> Plan {
+    let (estimator, known) = (setting.estimator, setting.estimator.table(table));
+    let size = known.map_or((UNKNOWN_ROWS, 1.0), |own| (own.rows, own.calls));
+    let chooser = Chooser { finder: Finder::new(table, conditions, estimator), setting, size };
+    let mut best = chooser.single_row().unwrap_or_else(|| {
+        let rows = (size.0 * estimator.share(conditions, &chooser.finder.own)).max(1.0);
+        let ordered = table.def.indexes.iter().flat_map(|index| chooser.through(index, rows));
+        let priced = ordered.chain(chooser.searching(rows)).map(|own| (chooser.price(&own), own));
+        priced.min_by(|a, b| a.0.total_cmp(&b.0)).expect("the primary key can always be read").1
+    });
+    if let (Node::Scan(scan), Some(_)) = (&mut best.node, &table.def.partition_of) {
+        Arc::make_mut(scan).pruning = chooser.finder.pruning(chooser.setting.catalog);
+    }
+    Plan { is_known: known.is_some(), ..best }
 }
 
-impl Chooser<'_> {
-    /// The expression that a part of an index is, if the query has it.
-    fn part(&self, id: ColumnId) -> Option<Expr> {
-        let def = &self.table.def;
-        match def.position(id) {
-            Some(place) => {
-                let col = self.table.columns.iter().find(|(own, _)| *own == place)?.1;
-                Some(Expr::column(col, def.columns[place].ty))
-            }
-            None => {
-                self.table.parts.iter().find(|(own, _)| *own == id).map(|(_, part)| part.clone())
-            }
-        }
-    }
-
-    /// Whether a value is known before the scan starts, and can become a key of this type.
-    fn is_value(&self, value: &Expr, of: PgType, ty: PgType) -> bool {
-        Comparator::of(ty, of).is_some() && !reads_any(value, &self.own) && !value.is_volatile()
-    }
-
-    fn restriction(&self, condition: &Expr, part: &Expr) -> Option<Restriction> {
-        let is_part = |own: &Expr| {
-            own.kind == part.kind
-                && own.args == part.args
-                && (own.as_column().is_some() || own.ty == part.ty)
-        };
-        let is_value = |own: &Expr| self.is_value(own, own.ty, part.ty);
-        let equal = |values: &[Expr]| Some(Restriction::Equal(Equal::Values(values.to_vec())));
-        match (&condition.kind, condition.args.as_slice()) {
-            (Kind::Compare(op), [left, right]) => {
-                let (op, value) = match (is_part(left), is_part(right)) {
-                    (true, _) if is_value(right) => (*op, right),
-                    (_, true) if is_value(left) => (op.flipped(), left),
-                    _ => return None,
-                };
-                let (side, is_inclusive) = match op {
-                    CompareOp::Eq => return equal(std::slice::from_ref(value)),
-                    CompareOp::Ne => return None,
-                    CompareOp::Gt | CompareOp::Ge => (0, op == CompareOp::Ge),
-                    CompareOp::Lt | CompareOp::Le => (1, op == CompareOp::Le),
-                };
-                Some(Restriction::Bound(side, value.clone(), is_inclusive))
-            }
-            (Kind::In, [value, items @ ..]) if is_part(value) && items.iter().all(is_value) => {
-                equal(items)
-            }
-            (Kind::AnyElement(CompareOp::Eq), [value, array])
-                if is_part(value) && self.is_value(array, element_of(array.ty)?, part.ty) =>
-            {
-                Some(Restriction::Equal(Equal::Elements(array.clone())))
-            }
-            (Kind::IsNull, [value]) if is_part(value) => Some(Restriction::Equal(Equal::Null)),
-            (Kind::Not, [test]) if test.kind == Kind::IsNull && is_part(&test.args[0]) => {
-                Some(Restriction::NotNull)
-            }
-            (Kind::Not, [value]) if is_part(value) => equal(&[Expr::boolean(false)]),
-            _ if is_part(condition) => equal(&[Expr::boolean(true)]),
-            _ => None,
-        }
-    }
-
-    fn path(&self, index: IndexId, columns: impl IntoIterator<Item = ColumnId>) -> Path {
-        let access = Access {
-            index,
-            equal: Vec::new(),
-            bounds: Default::default(),
-            not_null: false,
-            is_points: false,
-        };
-        let (mut path, mut combinations) =
-            (Path { access, answered: Vec::new(), share: 1.0, pieces: 1.0 }, 1);
-        for part in columns.into_iter().map_while(|id| self.part(id)) {
-            let mut found: Vec<(usize, Restriction)> = self
-                .conditions
-                .iter()
-                .enumerate()
-                .filter_map(|(place, own)| Some((place, self.restriction(own, &part)?)))
-                .collect();
-            let count = |own: &Restriction| match own {
-                Restriction::Equal(Equal::Values(values)) => Some(values.len()),
-                Restriction::Equal(Equal::Elements(_)) => Some(COMBINATIONS_MAX),
-                Restriction::Equal(_) => Some(1),
-                _ => None,
-            };
-            let counts =
-                found.iter().enumerate().filter_map(|(at, (_, own))| Some((count(own)?, at)));
-            let best = counts
-                .filter(|(count, _)| combinations == 1 || combinations * count <= COMBINATIONS_MAX)
-                .min();
-            let Some((count, (place, Restriction::Equal(equal)))) =
-                best.map(|(count, at)| (count, found.swap_remove(at)))
-            else {
-                path.add_bounds(found);
-                break;
-            };
-            let (pieces, share) = match &equal {
-                Equal::Null => (1.0, self.estimator.nulls(&part)),
-                Equal::Elements(_) => (ELEMENTS, self.estimator.equal(&part)),
-                _ => (count as f64, self.estimator.equal(&part)),
-            };
-            (combinations, path.pieces, path.share) = (
-                combinations * count,
-                path.pieces * pieces,
-                path.share * (pieces * share).min(1.0),
-            );
-            path.access.equal.push(equal);
-            path.answered.push(place);
-        }
-        path
+impl<'e> Chooser<'_, 'e> {
+    fn price(&self, plan: &Plan) -> f64 {
+        let is_filtered = matches!(&plan.node, Node::Scan(own) if !own.filter.is_empty());
+        let want = self.setting.want;
+        let want = if is_filtered { &want.before(1.0 / UNEVEN) } else { want };
+        self.setting.estimator.price(plan.estimates(), want)
     }
 
     /// `WHERE CURRENT OF` names the stored key itself.
-    fn by_stored_key(&self) -> Option<Path> {
-        let is_it = |own: &Expr| {
-            own.kind == Kind::Compare(CompareOp::Eq)
-                && own.args[0].as_column()
-                    == Some(self.table.key.unwrap_or(quorate_bind::tree::Col(u32::MAX)))
+    fn by_stored_key(&self) -> Option<Path<'e>> {
+        let key = self.finder.table.key?;
+        let is_it = |own: &&Expr| {
+            own.kind == Kind::Compare(CompareOp::Eq) && own.args[0].as_column() == Some(key)
         };
-        let place = self.conditions.iter().position(is_it)?;
-        let mut path = self.path(IndexId::PRIMARY, []);
-        (path.access.equal, path.access.is_points) =
-            (vec![Equal::Key(self.conditions[place].args[1].clone())], true);
-        Some(Path { answered: vec![place], ..path })
+        let condition = self.finder.conditions.iter().map(|own| own.0).find(is_it)?;
+        let keys = Keys { equal: vec![Equal::Key(condition.args[1].clone())], ..Keys::default() };
+        Some(Path { keys: vec![keys], used: vec![(condition, true)], share: 0.0, pieces: 1.0 })
     }
 
-    fn plan(&self, index: &IndexDef, want: &Want) -> Option<Plan> {
-        let (def, is_primary) = (&self.table.def, index.id == IndexId::PRIMARY);
-        if !is_primary && (index.state != IndexState::Public || index.noted.is_some()) {
-            return None;
-        }
-        let predicate =
-            index.predicate.map(|id| self.part(id).filter(|own| is_implied(own, self.conditions)));
-        let predicate = predicate.map_or(Some(Vec::new()), |own| own.map(Expr::conjuncts))?;
-        let columns: Vec<ColumnId> = index.columns.iter().map(|part| part.column).collect();
-        let mut path = self
-            .by_stored_key()
-            .filter(|_| is_primary)
-            .unwrap_or_else(|| self.path(index.id, columns.clone()));
-        let has_null = path.access.equal.iter().any(|own| matches!(own, Equal::Null));
-        path.access.is_points |=
-            (is_primary || index.unique) && path.access.equal.len() == columns.len() && !has_null;
-        let reverse =
-            self.direction(&path.access, &[columns, def.key_suffix(index)].concat(), &want.order);
-        let serves = path.access.is_selective()
-            || !predicate.is_empty()
-            || reverse.is_some() && !want.order.is_empty();
-        if !is_primary && !serves {
-            return None;
-        }
-        let stays = |(place, own): &(usize, &Expr)| {
-            !path.answered.contains(place) && !predicate.contains(own)
+    /// The scan for conditions that name one row. Nothing is cheaper, whatever the values are.
+    fn single_row(&self) -> Option<Plan> {
+        let (finder, def) = (&self.finder, &self.finder.table.def);
+        let is_key =
+            |own: &&IndexDef| own.id == IndexId::PRIMARY || own.unique && own.is_complete();
+        let by_key = |index: &'e IndexDef| {
+            let path = finder.plain_path(&finder.columns(index), &finder.conditions);
+            let is_single = path.names_rows(index.columns.len())
+                && path.keys[0].equal.iter().all(Equal::is_single);
+            is_single.then_some((index, Path { share: 0.0, ..path }))
         };
-        let filter: Vec<Expr> =
-            self.conditions.iter().enumerate().filter(stays).map(|(_, own)| own.clone()).collect();
-        let known = self.estimator.table_rows(self.table);
-        let all = known.unwrap_or(UNKNOWN_ROWS) * self.estimator.share(&predicate, &self.own);
-        // A longer prefix wins over a shorter one even where both seem to find a single row.
-        let read = if path.access.is_points {
-            path.pieces.min(all).max(1.0)
-        } else {
-            1.0 + all * path.share
+        let stored = self.by_stored_key().map(|path| (def.primary(), path));
+        let (index, path) =
+            stored.or_else(|| def.indexes.iter().filter(is_key).find_map(by_key))?;
+        let plan = self.plan(index, &[], (path, true), 1.0);
+        Some(Plan { ordered: usize::MAX, ..plan })
+    }
+
+    /// The scans through an ordered index that are of any use.
+    fn through(&self, index: &IndexDef, rows: f64) -> Vec<Plan> {
+        let (finder, is_primary) = (&self.finder, index.id == IndexId::PRIMARY);
+        let usable = index.inverted.is_none().then(|| finder.predicate(index, &finder.conditions));
+        let Some(predicate) = usable.flatten() else { return Vec::new() };
+        let plan = |path: Path<'e>| {
+            let is_points = (is_primary || index.unique) && path.names_rows(index.columns.len());
+            let narrows = is_primary || !path.used.is_empty() || !predicate.is_empty();
+            let plan = (narrows || !self.setting.want.order.is_empty())
+                .then(|| self.plan(index, &predicate, (path, is_points), rows));
+            plan.filter(|own| narrows || own.ordered > 0)
         };
-        let is_covering = is_primary || self.is_covered(index);
-        let per_row =
-            if path.access.is_points { GET } else { 1.0 } + if is_covering { 0.0 } else { GET };
-        let spans = if path.access.is_points { 0.0 } else { GET * (path.pieces + 1.0) };
-        let cost = CALL
-            + spans
-            + read * (per_row + WORK * filter.len().min(1) as f64)
-            + if is_covering { 0.0 } else { WORK };
-        let found = if path.access.is_points { read } else { all * path.share };
-        let rows = (found * self.estimator.share(&filter, &self.own)).max(1.0);
-        let (table, pruning) = (self.table.clone(), self.pruning());
+        finder
+            .paths(&finder.columns(index), &finder.conditions)
+            .into_iter()
+            .filter_map(plan)
+            .collect()
+    }
+
+    /// A scan with its filter. Its order is yet to be chosen.
+    fn scan(&self, access: Access, filter: Vec<Expr>) -> Scan {
+        let (search, mixed, pruning, ahead, reverse) = Default::default();
+        let (table, first_rows) = (self.finder.table.clone(), Scan::FIRST_ROWS_MAX);
         let scan = Scan {
             table,
-            access: path.access,
+            access,
+            search,
             filter,
-            reverse: reverse == Some(true),
-            is_covering,
+            reverse,
+            mixed,
+            is_covering: true,
             pruning,
+            first_rows,
+            ahead,
         };
-        Some(Plan {
-            is_ordered: reverse.is_some(),
-            is_known: known.is_some(),
-            ..Plan::new(Node::Scan(Arc::new(scan)), Vec::new(), rows, cost)
-        })
+        Scan { is_covering: scan.covers(self.setting.read), ..scan }
     }
 
-    /// Whether the index must be read backwards for an order; `None` if it does not have the order.
-    fn direction(&self, access: &Access, columns: &[ColumnId], order: &[SortKey]) -> Option<bool> {
-        let is_single = |at: usize| match access.equal.get(at) {
-            Some(Equal::Values(values)) => values.len() == 1,
-            own => matches!(own, Some(Equal::Null | Equal::Key(_))),
+    fn plan(
+        &self,
+        index: &IndexDef,
+        predicate: &[Expr],
+        (path, is_points): (Path<'e>, bool),
+        rows: f64,
+    ) -> Plan {
+        let (finder, Setting { estimator, want, .. }) = (&self.finder, &self.setting);
+        let is_given = |own: &Expr| {
+            !predicate.is_empty()
+                && !own.is_volatile()
+                && estimator.asker.is_implied(own, predicate)
         };
-        let is_part = |at: usize, key: &SortKey| {
-            self.part(columns[at])
-                .is_some_and(|own| own.kind == key.expr.kind && own.args == key.expr.args)
-        };
-        let (mut left, mut reverse) = ((0..columns.len()).filter(|at| !is_single(*at)), None);
-        for key in order
+        let filter = finder
+            .conditions
             .iter()
-            .filter(|key| !(0..columns.len()).any(|at| is_single(at) && is_part(at, key)))
-        {
-            // The index's key ends with the primary key, so no two rows tie on all of it.
-            let Some(at) = left.next().filter(|at| !access.is_points || *at < access.equal.len())
-            else {
-                break;
-            };
-            let is_bounded = at < access.equal.len() || at == access.equal.len() && access.not_null;
-            let has_nulls =
-                !is_bounded && self.table.def.part(columns[at]).is_none_or(|own| own.nullable);
-            let Direction { descending, nulls_first } = key.direction;
-            if !is_part(at, key)
-                || *reverse.get_or_insert(descending) != descending
-                || has_nulls && nulls_first != descending
-            {
-                return None;
-            }
-        }
-        Some(reverse.unwrap_or(false))
-    }
-
-    /// Whether an index's entries hold the value of every column that is read.
-    fn is_covered(&self, index: &IndexDef) -> bool {
-        let def = &self.table.def;
-        let is_held =
-            |id| index.columns.iter().chain(&def.primary().columns).any(|part| part.column == id);
-        let mut columns = self.table.columns.iter().map(|(place, _)| &def.columns[*place]);
-        columns.all(|own| {
-            is_held(own.id) && !keyenc::is_lossy(own.ty) && !keyenc::drops_blanks(own.ty)
-        })
-    }
-
-    fn pruning(&self) -> Option<Access> {
-        let of = self.table.def.partition_of.as_ref().filter(|of| of.bound != Bound::Default)?;
-        let access = self.path(IndexId::PRIMARY, of.columns.iter().copied()).access;
-        (access.is_selective() && !access.exprs().any(Expr::has_subquery)).then_some(access)
-    }
-}
-
-impl Path {
-    fn add_bounds(&mut self, restrictions: Vec<(usize, Restriction)>) {
-        for (place, restriction) in restrictions {
-            match restriction {
-                Restriction::Equal(_) => continue,
-                Restriction::Bound(side, value, is_inclusive) => {
-                    self.access.bounds[side].push((value, is_inclusive))
-                }
-                Restriction::NotNull => {}
-            }
-            self.access.not_null = true;
-            self.answered.push(place);
-        }
-        self.share *= match self.access.bounds.iter().filter(|side| !side.is_empty()).count() {
-            0 => 1.0,
-            1 => BOUNDED,
-            _ => 0.005,
+            .map(|own| own.0)
+            .filter(|own| !path.answers(own) && !is_given(own));
+        let filter = filter.cloned().collect();
+        let mut scan = self.scan(Access { index: index.id, keys: path.keys, is_points }, filter);
+        let Reading { ordered, reverse, mixed } =
+            finder.reading(index, &scan.access, &want.order, !is_points);
+        (scan.reverse, scan.mixed) = (reverse, mixed);
+        let share = path.share * estimator.share(predicate, &finder.own);
+        // A longer prefix wins over a shorter one even where both seem to find a single row.
+        let read = match scan.access.is_selective() || !predicate.is_empty() {
+            _ if is_points => path.pieces.max(1.0),
+            true => 1.0 + self.size.0 * share,
+            false => self.size.0.max(WHOLE_ROWS_MIN),
         };
+        let rows = rows.min(read);
+        if let Some(wanted) = want.rows.filter(|_| ordered >= want.order.len()) {
+            // A power of four does not change with each sample.
+            let rounded = |own: f64| 4_f64.powf(own.log(4.0).ceil());
+            let first = if scan.filter.is_empty() {
+                wanted
+            } else {
+                rounded(UNEVEN * wanted * read / rows)
+            };
+            scan.first_rows = (first.ceil() as u64).clamp(1, Scan::FIRST_ROWS_MAX);
+        }
+        let each = match index.id {
+            _ if is_points => GET,
+            IndexId::PRIMARY => 1.0,
+            _ => ENTRY,
+        };
+        let each =
+            each + f64::from(!scan.is_covering) * GET + f64::from(!scan.filter.is_empty()) * WORK;
+        let rounds = 1.0 + f64::from(!scan.is_covering) + f64::from(scan.mixed.is_some());
+        let seeks = if is_points { 0.0 } else { path.pieces * SEEK };
+        let cost = self.calls(&scan, rounds)
+            + Cost::first(seeks)
+            + Cost::spread(read * each + CALL * self.size.1 * share);
+        Plan { ordered, cost, ..Plan::new(Node::Scan(Arc::new(scan)), Vec::new(), rows, 0.0) }
     }
-}
 
-/// The constant that a count is, if it is one.
-pub(super) fn constant_count(count: &Expr) -> Option<f64> {
-    if let Some(Datum::Int(count)) = count.as_const() { Some(*count as f64) } else { None }
+    /// The cost of so many rounds of calls. Runs for many outer rows share them.
+    fn calls(&self, scan: &Scan, rounds: f64) -> Cost {
+        let is_batched = self.setting.estimator.loops > 1.0
+            && scan.is_plain()
+            && scan.exprs()[0].iter().any(|own| !own.columns().is_empty());
+        match is_batched {
+            true => Cost { once: rounds * CALL, ..Cost::first(rounds * CALL / BATCH) },
+            false => Cost::first(rounds * CALL),
+        }
+    }
+
+    fn searching(&self, rows: f64) -> Option<Plan> {
+        let (finder, found) = (&self.finder, self.finder.search()?);
+        let access =
+            Access { index: IndexId::PRIMARY, keys: vec![Keys::default()], is_points: false };
+        let mut scan =
+            self.scan(access, finder.conditions.iter().map(|own| own.0.clone()).collect());
+        let Reading { ordered, reverse, .. } = finder.reading(
+            finder.table.def.primary(),
+            &scan.access,
+            &self.setting.want.order,
+            false,
+        );
+        let read = found.rows.max(rows);
+        let cost = Cost::first(2.0 * CALL + found.cost) + Cost::spread(read * (GET + WORK));
+        (scan.search, scan.reverse) = (Some(found), reverse);
+        Some(Plan { ordered, cost, ..Plan::new(Node::Scan(Arc::new(scan)), Vec::new(), rows, 0.0) })
+    }
 }

@@ -1,166 +1,309 @@
-//! How many rows conditions keep, and what operators cost. The unit is reading one row in a scan.
+//! How many rows conditions keep. Without statistics the shares are much like PostgreSQL's.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use quorate_bind::tree::{Col, Cols, CompareOp, Expr, Kind, Op, Rel, Table};
-use quorate_catalog::{IndexId, ObjectId};
+use quorate_bind::tree::{Col, Cols, CompareOp, Expr, Kind, Op, Rel, SetOperator, Table};
+use quorate_catalog::{ColumnId, IndexDef, IndexId, ObjectId};
+use quorate_functions::terms::Scheme;
+use quorate_types::PgType;
+use quorate_types::keyenc::Datum;
+use quorate_types::order::Comparator;
 
-use crate::statistics::{Basis, Statistics};
+use super::cost::{Cost, Want, sorting};
+use super::pushdown::reads_any;
+use super::questions::{Asker, Sampled, Test, Values};
+use super::restrictions::{self, Restriction, under_cast};
+use crate::statistics::{Basis, Statistics, TableStatistics};
 
-/// A request to a range.
-pub(super) const CALL: f64 = 20.0;
-/// Reading one row by its key, among many in a request.
-pub(super) const GET: f64 = 3.0;
-/// Evaluating expressions for a row, or finding it in a hash table.
-pub(super) const WORK: f64 = 0.2;
 /// The rows of a table without statistics.
 pub(super) const UNKNOWN_ROWS: f64 = 10_000.0;
-/// The share of rows that equal a value, or lie between two, if no more is known: PostgreSQL's.
+/// The share of rows that equal a value, or lie between two, if no more is known.
 const FEW: f64 = 0.005;
 /// The share of rows on one side of a bound. It is low, so that an index is preferred.
-pub(super) const BOUNDED: f64 = 0.15;
+const BOUNDED: f64 = 0.15;
+/// The share of rows that match a pattern with no fixed start.
+const MATCHING: f64 = 0.05;
 /// The share of rows for which any other condition holds.
 const SOME: f64 = 1.0 / 3.0;
-/// The elements that an array is taken to have, as in PostgreSQL.
-pub(super) const ELEMENTS: f64 = 10.0;
+/// The elements that an array is taken to have.
+const ELEMENTS: f64 = 10.0;
 
-#[derive(Debug, Clone, Copy)]
-struct Values {
+/// What is known of a column, or of an expression of an index.
+#[derive(Debug, Clone, Default)]
+struct Subject {
+    /// The rows of its table.
+    rows: f64,
     distinct: Option<f64>,
-    nulls: Option<f64>,
+    sampled: Option<Sampled>,
+    scheme: Option<Scheme>,
 }
 
 /// The statistics of the tables of one statement.
 pub(super) struct Estimator<'a> {
+    pub asker: Asker<'a>,
+    /// How often the relation that is being planned is expected to run.
+    pub loops: f64,
+    pub bases: Vec<Basis>,
     statistics: Option<&'a Statistics>,
-    rows: BTreeMap<ObjectId, Option<f64>>,
-    columns: BTreeMap<Col, Values>,
-    bases: Vec<Basis>,
+    tables: BTreeMap<ObjectId, Option<Arc<TableStatistics>>>,
+    columns: BTreeMap<Col, Subject>,
+    /// The expressions of indexes, by their first column.
+    parts: BTreeMap<Col, Vec<(Expr, Subject)>>,
 }
 
 impl<'a> Estimator<'a> {
-    pub fn new(statistics: Option<&'a Statistics>) -> Self {
-        Self { statistics, rows: BTreeMap::new(), columns: BTreeMap::new(), bases: Vec::new() }
-    }
-
-    pub fn bases(&mut self) -> Vec<Basis> {
-        std::mem::take(&mut self.bases)
+    pub fn new(statistics: Option<&'a Statistics>, values: Values<'a>) -> Self {
+        let (bases, tables, columns, parts) = Default::default();
+        Self { asker: Asker::new(values), loops: 1.0, bases, statistics, tables, columns, parts }
     }
 
     /// Looks up the statistics of the tables in a relation.
+    #[recursive::recursive]
     pub fn learn(&mut self, rel: &Rel) {
-        let has_join = rel.contains(&|op| matches!(op, Op::Join(..)));
-        let is_filtered = rel.contains(&|op| matches!(op, Op::Filter(_)));
-        rel.visit(&mut |op| {
-            if let Op::Table(table) = op {
-                self.learn_table(table, has_join || is_filtered && table.def.indexes.len() > 1);
+        rel.inputs.iter().for_each(|input| self.learn(input));
+        let derived: Vec<(Col, &Expr)> = match &rel.op {
+            Op::Table(table) => return self.learn_table(table),
+            Op::Aggregate { keys: own, .. } | Op::Compute(own) => {
+                own.iter().map(|(col, key)| (*col, key)).collect()
             }
-        });
+            Op::SetOperation(SetOperator::Append, columns, lists) => {
+                columns.iter().copied().zip(lists.iter().flatten()).collect()
+            }
+            _ => return,
+        };
+        for (col, value) in derived {
+            if let Some(Subject { rows, distinct, .. }) = self.subject(value).cloned() {
+                self.columns.insert(col, Subject { rows, distinct, ..Subject::default() });
+            }
+        }
     }
 
-    fn learn_table(&mut self, table: &Table, has_choice: bool) {
+    fn learn_table(&mut self, table: &Table) {
         let def = &table.def;
-        let (known, basis) = self.statistics.map(|all| all.consult(def, has_choice)).unzip();
-        let known = known.flatten();
-        self.bases.extend(basis);
-        let rows = known.as_ref().map(|own| own.rows);
-        self.rows.insert(def.id, rows);
-        for (place, col) in &table.columns {
-            let column = &def.columns[*place];
-            let is_key = |index: &quorate_catalog::IndexDef| {
-                (index.unique || index.id == IndexId::PRIMARY)
-                    && matches!(index.columns.as_slice(), [only] if only.column == column.id)
+        let known = self.tables.entry(def.id).or_insert_with(|| {
+            let (known, basis) = self.statistics?.consult(def);
+            self.bases.push(basis);
+            known
+        });
+        let rows = known.as_ref().map_or(UNKNOWN_ROWS, |own| own.rows);
+        let subject = |id: ColumnId, ty| {
+            let is_key = |index: &IndexDef| {
+                (index.unique && index.predicate.is_none() || index.id == IndexId::PRIMARY)
+                    && matches!(index.columns.as_slice(), [only] if only.column == id)
             };
-            let own = known.as_ref().and_then(|own| own.columns.get(&column.id));
-            let unique = def.indexes.iter().any(is_key).then(|| rows.unwrap_or(UNKNOWN_ROWS));
-            self.columns.insert(
-                *col,
-                Values {
-                    distinct: unique.or(own.map(|own| own.distinct)),
-                    nulls: own.map(|own| own.nulls),
-                },
-            );
+            let table = known.clone().filter(|own| own.columns.contains_key(&id));
+            let sampled = table.map(|table| Sampled { table, id, ty });
+            let distinct = sampled.as_ref().map(|own| own.column().distinct);
+            let inverted = def.indexes.iter().filter(|index| index.inverted.is_some());
+            let parts = inverted.flat_map(|index| &index.columns).filter(|own| own.column == id);
+            let scheme =
+                parts.filter_map(|own| Some(def.scheme(own)?.0)).min_by_key(|own| *own as u8);
+            let distinct = def.indexes.iter().any(is_key).then_some(rows).or(distinct);
+            Subject { rows, distinct, sampled, scheme: scheme.filter(|own| *own != Scheme::Scalar) }
+        };
+        for (place, col) in &table.columns {
+            self.columns.insert(*col, subject(def.columns[*place].id, def.columns[*place].ty));
+        }
+        let mut parts: BTreeMap<Col, Vec<_>> = BTreeMap::new();
+        for (id, part) in &table.parts {
+            if let (Some(first), Some(own)) = (part.columns().first(), def.part(*id)) {
+                parts.entry(*first).or_default().push((part.clone(), subject(*id, own.ty)));
+            }
+        }
+        self.parts.append(&mut parts);
+    }
+
+    /// Takes the columns of which nothing is known to have a value for each of so many rows.
+    pub fn assume_distinct(&mut self, columns: &Cols, rows: f64) {
+        for col in columns {
+            let subject = Subject { rows, distinct: Some(rows), ..Subject::default() };
+            self.columns.entry(*col).or_insert(subject);
         }
     }
 
-    /// The rows of a table, if it has statistics.
-    pub fn table_rows(&self, table: &Table) -> Option<f64> {
-        self.rows.get(&table.def.id).copied().flatten()
+    /// The statistics of a table.
+    pub fn table(&self, table: &Table) -> Option<&TableStatistics> {
+        self.tables.get(&table.def.id)?.as_deref()
     }
 
-    /// The statistics of the one column that an expression is computed from.
-    fn values(&self, expr: &Expr) -> Option<Values> {
+    fn subject(&self, expr: &Expr) -> Option<&Subject> {
+        if let Some(col) = expr.as_column() {
+            return self.columns.get(&col);
+        }
+        let parts = self.parts.get(expr.columns().first()?)?;
+        parts.iter().find(|(part, _)| self.asker.is_part(expr, part)).map(|(_, own)| own)
+    }
+
+    fn sampled(&self, expr: &Expr) -> Option<&Sampled> {
+        self.subject(expr)?.sampled.as_ref()
+    }
+
+    /// The number of values of an expression. A function of one column has no more than that one.
+    fn distinct(&self, expr: &Expr) -> f64 {
         let columns = expr.columns();
-        columns
-            .first()
-            .filter(|_| columns.len() == 1)
-            .and_then(|col| self.columns.get(col))
-            .copied()
-    }
-
-    /// The share of rows in which an expression has a given value.
-    pub fn equal(&self, expr: &Expr) -> f64 {
-        let own = self.values(expr);
-        match own.and_then(|own| own.distinct) {
-            Some(distinct) => (1.0 - own.and_then(|own| own.nulls).unwrap_or(0.0)) / distinct,
-            None if expr.ty == quorate_types::PgType::Bool => 0.5,
-            None => FEW,
+        let only =
+            columns.first().filter(|_| columns.len() == 1).and_then(|col| self.columns.get(col));
+        match self.subject(expr).and_then(|own| own.distinct) {
+            Some(distinct) => distinct.max(1.0),
+            None if expr.ty == PgType::Bool => 2.0,
+            None if expr.as_const().is_some() => 1.0,
+            None => only.and_then(|own| own.distinct).unwrap_or(1.0 / FEW).max(1.0),
         }
     }
 
-    pub fn nulls(&self, expr: &Expr) -> f64 {
-        self.values(expr).and_then(|own| own.nulls).unwrap_or(10.0 * FEW)
+    fn nulls(&self, expr: &Expr) -> Option<f64> {
+        self.sampled(expr).map(|own| own.column().nulls)
+    }
+
+    /// The share of rows in which an expression has a value that is not known yet.
+    pub fn equal(&self, expr: &Expr) -> f64 {
+        (1.0 - self.nulls(expr).unwrap_or(0.0)) / self.distinct(expr)
     }
 
     /// The number of groups that some keys make of so many rows.
     pub fn groups<'e>(&self, keys: impl IntoIterator<Item = &'e Expr>, rows: f64) -> f64 {
-        keys.into_iter()
-            .map(|key| 1.0 / self.equal(key).max(1e-12))
-            .product::<f64>()
-            .min(rows)
-            .max(1.0)
+        keys.into_iter().map(|key| self.distinct(key)).product::<f64>().min(rows).max(1.0)
+    }
+
+    /// The elements of an array.
+    pub fn length(&self, array: &Expr) -> f64 {
+        self.asker.count(array).unwrap_or(ELEMENTS)
+    }
+
+    /// The share of pairs of rows for which some equalities between two relations hold. Several
+    /// columns of a foreign key together find one row, not a fraction of one.
+    pub fn joining(&self, equalities: &[&Expr]) -> f64 {
+        let each =
+            || equalities.iter().map(|own| self.equal(&own.args[0]).min(self.equal(&own.args[1])));
+        let sides = equalities.iter().flat_map(|own| &own.args);
+        let rows = sides.filter_map(|own| Some(self.subject(own)?.rows)).fold(f64::MAX, f64::min);
+        each().product::<f64>().max(each().fold(1.0 / rows.max(1.0), f64::min))
     }
 
     /// The share of rows for which all conditions hold. The rows have the columns `own`.
     pub fn share<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>, own: &Cols) -> f64 {
-        let mut bounded = Vec::new();
-        let share = |condition: &'e Expr| match &condition.kind {
-            Kind::Compare(CompareOp::Lt | CompareOp::Le | CompareOp::Gt | CompareOp::Ge) => {
-                let value = &condition.args[0];
-                let is_second = bounded.contains(&value);
-                bounded.push(value);
-                if is_second { FEW / BOUNDED } else { BOUNDED }
+        let (mut ranges, mut share) = (Vec::<(&Expr, Vec<_>)>::new(), 1.0);
+        for condition in conditions {
+            let (subject, restriction) = restrictions::of(condition, own);
+            let inner = under_cast(subject).filter(|_| self.subject(subject).is_none());
+            let bounds = restriction.bounds().into_iter();
+            let bounds: Vec<_> = bounds
+                .map(|(side, value, is_inclusive)| (side, value.clone(), is_inclusive))
+                .collect();
+            let is_range = matches!(restriction, Restriction::Bound(..))
+                || inner.is_some() && !bounds.is_empty();
+            let subject_of_range = inner.unwrap_or(subject);
+            match ranges.iter_mut().find(|(known, _)| *known == subject_of_range) {
+                _ if !is_range => share *= self.share_of(condition, (subject, restriction), own),
+                Some((_, known)) => known.extend(bounds),
+                None => ranges.push((subject_of_range, bounds)),
             }
-            _ => self.share_of(condition, own),
-        };
-        conditions.into_iter().map(share).product()
+        }
+        share
+            * ranges
+                .into_iter()
+                .map(|(subject, bounds)| self.range(subject, bounds))
+                .product::<f64>()
+    }
+
+    fn range(&self, subject: &Expr, bounds: Vec<(usize, Expr, bool)>) -> f64 {
+        let guess = if bounds.iter().all(|own| own.0 == bounds[0].0) { BOUNDED } else { FEW };
+        let sampled = self.sampled(subject).filter(|own| quorate_types::keyenc::can_be_key(own.ty));
+        sampled.and_then(|own| self.asker.share(own, Test::Range(bounds))).unwrap_or(guess)
+    }
+
+    /// The share of rows that an inverted index finds for a condition; `None` if there is no index.
+    pub fn found(&self, condition: &Expr, own: &Cols) -> Option<f64> {
+        let (subject, relation, value) =
+            restrictions::relation(condition, own, |expr| self.subject(expr)?.scheme)?;
+        let Subject { sampled, scheme, .. } = self.subject(subject)?;
+        let test = Test::Terms((*scheme)?, relation, value.clone());
+        Some(sampled.as_ref().and_then(|own| self.asker.share(own, test)).unwrap_or(FEW))
+    }
+
+    /// The share of rows whose text begins as a pattern's matches do.
+    pub fn starting(&self, subject: &Expr, restriction: Restriction<'_>) -> f64 {
+        let Restriction::Prefix(syntax, pattern) = restriction else { return 1.0 };
+        let sampled =
+            self.sampled(subject).filter(|own| Comparator::of(own.ty, pattern.ty).is_some());
+        let known =
+            sampled.and_then(|own| self.asker.share(own, Test::Prefix(syntax, pattern.clone())));
+        let is_open = pattern
+            .as_const()
+            .is_some_and(|own| own.bytes().is_ok_and(|own| syntax.prefix(own).is_empty()));
+        known.unwrap_or(if is_open { 1.0 } else { FEW })
     }
 
     #[recursive::recursive]
-    fn share_of(&self, condition: &Expr, own: &Cols) -> f64 {
+    fn share_of(
+        &self,
+        condition: &Expr,
+        (subject, restriction): (&Expr, Restriction<'_>),
+        own: &Cols,
+    ) -> f64 {
+        // Unless some values are much more frequent than others, it is not worth asking for them.
+        let skewed = |test: &dyn Fn() -> Test| {
+            self.asker.share(self.sampled(subject).filter(|own| own.column().is_skewed())?, test())
+        };
+        match restriction {
+            Restriction::Values(values) => skewed(&|| Test::Values(values.to_vec()))
+                .unwrap_or_else(|| self.equal(subject) * values.len() as f64),
+            Restriction::Elements(array) => skewed(&|| Test::Elements(array.clone()))
+                .unwrap_or_else(|| self.equal(subject) * self.length(array)),
+            Restriction::Null => self.nulls(subject).unwrap_or(10.0 * FEW),
+            Restriction::NotNull => 1.0 - self.nulls(subject).unwrap_or(10.0 * FEW),
+            Restriction::Prefix(..) => {
+                let share = self
+                    .starting(subject, restriction)
+                    .min(self.found(condition, own).unwrap_or(1.0));
+                if share > 0.9 { MATCHING } else { share }
+            }
+            Restriction::Truth(truth) if let Some(own) = self.sampled(subject) => {
+                self.asker.share(own, Test::Values(vec![Expr::boolean(truth)])).unwrap_or(0.5)
+            }
+            Restriction::Truth(false) => 1.0 - self.share([subject], own),
+            Restriction::Truth(true) if subject != condition => self.share([subject], own),
+            _ => self.share_of_other(condition, own),
+        }
+        .min(1.0)
+    }
+
+    fn share_of_other(&self, condition: &Expr, own: &Cols) -> f64 {
         let args = condition.args.as_slice();
         let equal = || {
-            let sides = args.iter().filter(|side| super::pushdown::reads_any(side, own));
+            let sides = args.iter().filter(|side| reads_any(side, own));
             sides.map(|side| self.equal(side)).reduce(f64::min).unwrap_or(1.0)
         };
         match &condition.kind {
-            Kind::Const(value) => {
-                f64::from(u8::from(*value == quorate_types::keyenc::Datum::Bool(true)))
-            }
+            Kind::Const(value) => f64::from(*value == Datum::Bool(true)),
             Kind::And => self.share(args, own),
-            Kind::Or => 1.0 - args.iter().map(|arg| 1.0 - self.share_of(arg, own)).product::<f64>(),
-            Kind::Not => 1.0 - self.share_of(&args[0], own),
+            Kind::Or => 1.0 - args.iter().map(|arg| 1.0 - self.share([arg], own)).product::<f64>(),
             Kind::Compare(CompareOp::Eq) | Kind::Same => equal(),
-            Kind::Compare(CompareOp::Ne) => 1.0 - equal(),
-            Kind::In => (self.equal(&args[0]) * (args.len() - 1) as f64).min(1.0),
-            Kind::AnyElement(CompareOp::Eq) => (self.equal(&args[0]) * ELEMENTS).min(1.0),
-            Kind::IsNull => self.nulls(&args[0]),
-            _ => SOME,
+            Kind::Compare(CompareOp::Ne) => {
+                1.0 - self.share([&Expr::test(Kind::Compare(CompareOp::Eq), args)], own)
+            }
+            Kind::Column(_) => 0.5,
+            _ => self.found(condition, own).unwrap_or(SOME),
         }
     }
-}
 
-/// The cost of sorting so many rows.
-pub(super) fn sorting(rows: f64) -> f64 {
-    rows * (1.0 + 0.05 * rows.max(2.0).log2())
+    /// The rows that a reader takes from a relation with so many rows, and with so many leading
+    /// keys of the wanted order. A group of rows that tie on those keys must be read to its end.
+    pub fn taken(&self, rows: f64, ordered: usize, want: &Want) -> f64 {
+        let Some(wanted) = want.rows else { return rows };
+        let group = match ordered {
+            _ if ordered >= want.order.len() => 0.0,
+            0 => rows,
+            _ => rows / self.groups(want.order[..ordered].iter().map(|key| &key.expr), rows),
+        };
+        (wanted + group).min(rows)
+    }
+
+    /// What one run of a plan costs its reader, with the sort that it may need.
+    pub fn price(&self, (cost, rows, ordered): (Cost, f64, usize), want: &Want) -> f64 {
+        let taken = self.taken(rows, ordered, want);
+        let sort = if ordered < want.order.len() { sorting(taken, want.rows) } else { 0.0 };
+        cost.once / self.loops + cost.of(taken / rows) + sort
+    }
 }

@@ -1,26 +1,82 @@
-//! The last passes over a plan: subqueries, live columns, and the work for the batch engine.
+//! The plan of a whole statement, and the last passes over each of its trees: subqueries, reading
+//! ahead, live columns, and the work for the batch engine.
 
 use std::sync::Arc;
 
 use quorate_bind::tree::{
-    Cols, Command, CompareOp, Effect, Expr, Kind, Modify, Op, Query, Rel, SetOperator, SubqueryKind,
+    Body, Bound, Cols, Command, CompareOp, Effect, Expr, JoinKind, Kind, Modify, Op, Query, Rel,
+    SetOperator, SubqueryKind,
 };
 use quorate_catalog::kv::{LockStrength, RowLock};
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
 
-use super::physical::{Planner, Want};
-use super::{Change, Node, Plan, Selection, Subplan};
+use super::cost::Want;
+use super::physical::Planner;
+use super::questions::{Answers, Values};
+use super::{Change, Main, Node, Plan, Planned, Planning, Scan, Selection, Subplan, prune};
 use crate::Placement;
 use crate::write::{Target, strength_of};
 
+/// The scans for which one operator reads ahead.
+const AHEADS_MAX: usize = 16;
+
+impl Planning<'_> {
+    /// Plans a statement for any values of its parameters.
+    pub fn plan(self, mut bound: Bound) -> SqlResult<Planned> {
+        prune::rewrite(&mut bound)?;
+        Ok(self.plan_for(bound, Values::default())?.0)
+    }
+
+    /// Plans a pruned statement. The plan is correct for the values that give the same answers.
+    pub(super) fn plan_for(
+        self,
+        bound: Bound,
+        values: Values<'_>,
+    ) -> SqlResult<(Planned, Answers)> {
+        let Bound { body, ctes, writes, columns, params, .. } = bound;
+        let (mut planner, mut queries) = (Planner::new(self, values), Vec::new());
+        for query in ctes {
+            let own = query.map(|query| planner.selection(query)).transpose()?;
+            planner.cte_rows.push(own.as_ref().map(|own| own.plan.rows));
+            queries.push(own);
+        }
+        let writes = writes.into_iter().map(|(id, modify)| Ok((id, planner.change(modify)?)));
+        let writes = writes.collect::<SqlResult<_>>()?;
+        let main = match body {
+            Body::Query(query) => Main::Query(planner.selection(query)?),
+            Body::Modify(modify) => Main::Change(Box::new(planner.change(*modify)?)),
+        };
+        let answers = planner.estimator.asker.take_answers();
+        let planned = Planned {
+            main,
+            ctes: queries,
+            writes,
+            params: params.len(),
+            engine: self.engine.filter(|_| self.placement != Placement::Rows).cloned(),
+            placement: self.placement,
+            bases: planner.estimator.bases,
+            subplans: planner.subplans,
+            columns,
+        };
+        Ok((planned, answers))
+    }
+}
+
+impl Plan {
+    /// The rows that the plan is expected to produce before its reader stops.
+    fn produced(&self) -> f64 {
+        self.taken.map_or(self.rows, |own| own.min(self.rows))
+    }
+}
+
 impl Planner<'_> {
-    pub(super) fn selection(&mut self, Query { rel, mut outputs }: Query) -> SqlResult<Selection> {
+    fn selection(&mut self, Query { rel, mut outputs }: Query) -> SqlResult<Selection> {
         let plan = self.finished(rel, &Want::default(), outputs.iter_mut().collect(), Cols::new());
         Ok(Selection { plan, outputs })
     }
 
-    pub(super) fn change(&mut self, mut modify: Modify) -> SqlResult<Change> {
+    fn change(&mut self, mut modify: Modify) -> SqlResult<Change> {
         let mut source = std::mem::take(&mut modify.source);
         let mut columns = Cols::new();
         if modify.command != Command::Insert {
@@ -43,12 +99,11 @@ impl Planner<'_> {
         readers: Vec<&mut Expr>,
         mut needed: Cols,
     ) -> Plan {
-        let mut plan = self.root(rel, want);
-        for expr in readers {
-            self.plan_subqueries(expr, plan.rows);
-            expr.add_columns(&mut needed);
-        }
+        readers.iter().for_each(|expr| expr.add_columns(&mut needed));
+        let mut plan = self.root(rel, want, &needed);
         self.subqueries_of(&mut plan);
+        let places = self.plan_subqueries(readers, plan.produced());
+        self.read_ahead(&mut plan, &places, None);
         set_live(&mut plan, &needed);
         if self.planning.placement != Placement::Rows {
             self.mark_batches(&mut plan, false);
@@ -58,17 +113,61 @@ impl Planner<'_> {
 
     #[recursive::recursive]
     fn subqueries_of(&mut self, plan: &mut Plan) {
-        if plan.node.exprs().into_iter().any(Expr::has_subquery) {
-            let rows = plan.inputs.first().map_or(plan.rows, |input| input.rows);
-            plan.node.exprs_mut().into_iter().for_each(|expr| self.plan_subqueries(expr, rows));
-        }
         plan.inputs.iter_mut().for_each(|input| self.subqueries_of(input));
+        let mut places = Vec::new();
+        if plan.node.exprs().into_iter().any(Expr::has_subquery) {
+            let rows = plan.inputs.first().unwrap_or(plan).produced();
+            places = self.plan_subqueries(plan.node.exprs_mut(), rows);
+        }
+        match (&plan.node, plan.inputs.as_mut_slice()) {
+            (Node::Op(Op::Filter(_) | Op::Compute(_) | Op::Aggregate { .. }), [input]) => {
+                self.read_ahead(input, &places, None);
+            }
+            (Node::Op(Op::Join(kind, _)), [left, right]) if *kind != JoinKind::Full => {
+                self.read_ahead(left, &[], Some(right));
+            }
+            _ => {}
+        }
     }
 
-    /// Replaces the subqueries of an expression that is evaluated for so many rows by their plans.
+    /// Batches the reads of the subqueries at some places, and of a join's right side, which run
+    /// for each row of an input.
+    fn read_ahead(&mut self, input: &mut Plan, places: &[usize], right: Option<&mut Plan>) {
+        let is_needed = !places.is_empty() || right.is_some();
+        // An input with effects must not run ahead of its reader.
+        if !is_needed
+            || input.produced() <= 1.0
+            || matches!(input.node, Node::Groups(_))
+            || !self.is_pure(input)
+        {
+            return;
+        }
+        let (left, mut scans) = (input.defined(), Vec::new());
+        let mut collect = |plan: &mut Plan| {
+            let inner = plan.defined();
+            mark_aheads(plan, (&left, &inner), self.aheads, &mut scans);
+        };
+        right.into_iter().for_each(&mut collect);
+        places.iter().for_each(|place| collect(&mut self.subplans[*place].plan));
+        if !scans.is_empty() {
+            self.aheads += scans.len();
+            let own =
+                std::mem::replace(input, Plan::new(Node::Gate(Vec::new()), Vec::new(), 0.0, 0.0));
+            *input = own.then(Node::ReadAhead(scans), 1.0);
+        }
+    }
+
+    /// Replaces the subqueries of expressions that are evaluated for so many rows by their plans,
+    /// and returns the places of these.
+    fn plan_subqueries(&mut self, exprs: Vec<&mut Expr>, rows: f64) -> Vec<usize> {
+        let mut places = Vec::new();
+        exprs.into_iter().for_each(|expr| self.plan_subqueries_in(expr, rows, &mut places));
+        places
+    }
+
     #[recursive::recursive]
-    fn plan_subqueries(&mut self, expr: &mut Expr, rows: f64) {
-        expr.args.iter_mut().for_each(|arg| self.plan_subqueries(arg, rows));
+    fn plan_subqueries_in(&mut self, expr: &mut Expr, rows: f64, places: &mut Vec<usize>) {
+        expr.args.iter_mut().for_each(|arg| self.plan_subqueries_in(arg, rows, places));
         let Kind::Subquery(own) = &mut expr.kind else { return };
         let (outer, is_volatile) =
             (own.outer_columns(), own.rel.is_volatile() || own.value.is_volatile());
@@ -83,13 +182,14 @@ impl Planner<'_> {
             let (right, left) = (value.args.remove(1), value.args.remove(0));
             (probe, value) = (Some(left), right);
         }
-        let want = Want { order: Vec::new(), rows: (kind == SubqueryKind::Exists).then_some(1.0) };
+        let want = Want::rows((kind == SubqueryKind::Exists).then_some(1.0));
         let repeats = !outer.is_empty() || probe.is_none() && !expr.args.is_empty();
-        let times = if repeats { rows.max(2.0) } else { 0.0 };
+        let times = if repeats { (self.estimator.loops * rows).max(2.0) } else { 1.0 };
         let plan = self
             .repeated(times, |planner| planner.finished(rel, &want, vec![&mut value], Cols::new()));
         let plan = if outer.is_empty() && repeats { kept(plan) } else { plan };
         expr.kind = Kind::Planned(self.subplans.len(), outer.into_iter().collect());
+        places.push(self.subplans.len());
         self.subplans.push(Subplan { kind, plan, value, probe, is_volatile });
     }
 
@@ -137,13 +237,45 @@ impl Planner<'_> {
                 node: Node::Gate(Vec::new()),
                 inputs: Vec::new(),
                 live: plan.live.clone(),
-                returned: Default::default(),
+                actual: Default::default(),
                 ..*plan
             };
             let inner = std::mem::replace(plan, outer);
             plan.node = Node::Batch(Arc::new(inner));
         }
     }
+}
+
+/// Gives a place in the frame to each scan of a plan whose keys follow from a left row alone. The
+/// places begin at `first`.
+#[recursive::recursive]
+fn mark_aheads(
+    plan: &mut Plan,
+    (left, inner): (&Cols, &Cols),
+    first: usize,
+    scans: &mut Vec<Arc<Scan>>,
+) {
+    let is_known = |own: &&Expr| {
+        let has_operand = own.contains(&|part| matches!(part.kind, Kind::Operand(..)));
+        own.columns().is_disjoint(inner)
+            && !own.has_subquery()
+            && !has_operand
+            && !own.is_volatile()
+    };
+    let inputs = match &mut plan.node {
+        Node::Scan(scan) => {
+            let fits = scan.is_plain() && scan.ahead.is_none() && scan.is_keyed_by(left);
+            if fits && scans.len() < AHEADS_MAX && scan.exprs()[0].iter().all(is_known) {
+                Arc::make_mut(scan).ahead = Some(first + scans.len());
+                scans.push(Arc::clone(scan));
+            }
+            return;
+        }
+        Node::Batch(own) => std::slice::from_mut(Arc::make_mut(own)),
+        Node::Lookup(_) => &mut plan.inputs[..1],
+        _ => &mut plan.inputs[..],
+    };
+    inputs.iter_mut().for_each(|input| mark_aheads(input, (left, inner), first, scans));
 }
 
 /// A plan whose rows are computed once and then read again.
@@ -179,9 +311,15 @@ fn write_lock(modify: &Modify) -> (Expr, RowLock) {
 fn set_live(plan: &mut Plan, needed: &Cols) {
     let defined = plan.defined();
     plan.live = needed.intersection(&defined).copied().collect();
+    if let Node::Scan(scan) = &mut plan.node
+        && scan.covers(needed) != scan.is_covering
+    {
+        Arc::make_mut(scan).is_covering ^= true;
+    }
     let passes = !matches!(
         plan.node,
-        Node::Op(Op::Aggregate { .. } | Op::SetOperation(..) | Op::Recursive { .. })
+        Node::Merge(..)
+            | Node::Op(Op::Aggregate { .. } | Op::SetOperation(..) | Op::Recursive { .. })
     );
     let mut below: Cols = plan.live.iter().copied().filter(|_| passes).collect();
     plan.node.exprs().into_iter().for_each(|expr| expr.add_columns(&mut below));

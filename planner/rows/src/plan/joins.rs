@@ -1,70 +1,30 @@
-//! The order of joins, and how each finds the rows of its right side: by running it for each left
-//! row, by batched look-ups in an index, or in a hash table.
+//! The order of joins, and how each finds the rows of its right side: in a hash table, or by
+//! running it with the values of each left row.
+//!
+//! Plans grow by one relation at a time. Of each set of relations only the cheapest plan is kept,
+//! and of each size only the cheapest sets, so a small join is searched exhaustively.
 
 use std::collections::HashMap;
 
-use quorate_bind::tree::{Cols, CompareOp, Expr, JoinKind, Kind, Op, Rel, SetOperator};
+use quorate_bind::tree::{Cols, CompareOp, Expr, JoinKind, Kind, Op, Rel, SortKey, SubqueryKind};
 use quorate_types::PgType;
 use quorate_types::order::Comparator;
 
-use super::estimate::{CALL, WORK, sorting};
-use super::physical::{Planner, Want, is_order_of};
+use super::cost::{BATCH, BUILD, Cost, WORK, Want};
+use super::join_graph::{Condition, Graph, Set};
+use super::physical::Planner;
 use super::pushdown::{push, reads_any};
 use super::{Lookup, Node, Plan};
 
-/// Relations up to which each is tried as the first of a join.
-const STARTS_MAX: usize = 6;
+/// The plans of one size that are kept: in a join of up to so many relations, and in a larger one.
+const KEPT_MAX: (usize, usize, usize) = (12, 48, 3);
+
+/// The runs for which a lateral relation is planned, before the rows on its left are known.
+const LATERAL_LOOPS: f64 = 16.0;
 
 /// Left rows after which look-ups in a table without statistics give way to hashing it: for single
 /// keys, and for spans.
 const LOOKUPS_MAX: [u64; 2] = [1024, 128];
-
-/// The right side of a join, with what has been planned for it.
-struct Side {
-    rel: Rel,
-    columns: Cols,
-    /// The outer columns that it reads.
-    outer: Cols,
-    /// The plan without join conditions.
-    whole: Option<Plan>,
-    /// The plans with some join conditions, by their places.
-    probes: HashMap<Vec<usize>, Option<Plan>>,
-}
-
-impl Side {
-    fn new(rel: Rel) -> Self {
-        Self {
-            columns: rel.defined(),
-            outer: rel.outer_columns(),
-            rel,
-            whole: None,
-            probes: HashMap::new(),
-        }
-    }
-}
-
-/// One join of a left side with a [`Side`].
-struct Step {
-    node: Node,
-    /// The inputs after the left one.
-    inputs: Vec<Plan>,
-    rows: f64,
-    cost: f64,
-}
-
-/// Whether conditions can reach the indexes of a relation, and planning it again is cheap.
-fn is_simple(rel: &Rel) -> bool {
-    !rel.is_volatile()
-        && !rel.contains(&|op| {
-            !matches!(
-                op,
-                Op::Table(_)
-                    | Op::Filter(_)
-                    | Op::Compute(_)
-                    | Op::SetOperation(SetOperator::Append, ..)
-            )
-        })
-}
 
 /// Splits conditions into the keys of a hash table over the columns `own`, and the rest.
 fn hash_keys(conditions: &[Expr], own: &Cols) -> (Vec<[Expr; 2]>, Vec<Expr>) {
@@ -96,37 +56,76 @@ fn hash_keys(conditions: &[Expr], own: &Cols) -> (Vec<[Expr; 2]>, Vec<Expr>) {
     (keys, rest)
 }
 
-/// Whether a plan's scans use some outer columns for their keys.
+/// Whether a plan finds some of its rows by the values of outer columns.
+#[recursive::recursive]
 fn probes_by(plan: &Plan, outer: &Cols) -> bool {
-    let mut all = true;
-    plan.visit(&mut |node| {
-        if let Node::Scan(scan) = node {
-            all &= scan.access.exprs().any(|value| reads_any(value, outer));
-        }
-    });
-    all
+    match &plan.node {
+        Node::Scan(scan) => scan.is_keyed_by(outer),
+        _ => plan.inputs.iter().any(|input| probes_by(input, outer)),
+    }
 }
 
-#[recursive::recursive]
-fn flatten(mut rel: Rel, sides: &mut Vec<Side>, conditions: &mut Vec<Expr>) {
-    // Conditions that read no column of a join stay in a filter, which then gates it.
-    let Op::Join(JoinKind::Inner, on) = &mut rel.op else { return sides.push(Side::new(rel)) };
-    conditions.append(on);
-    rel.inputs.into_iter().for_each(|input| flatten(input, sides, conditions));
+/// The cost of building a hash table, which is kept unless its rows depend on outer values.
+fn building(whole: &Plan, is_kept: bool) -> Cost {
+    let (once, own) = (whole.cost.once, whole.cost.total + whole.rows * BUILD);
+    if is_kept {
+        Cost { once: once + own, ..Cost::default() }
+    } else {
+        Cost { once, ..Cost::first(own) }
+    }
+}
+
+/// One relation that is added to those before it.
+#[derive(Clone)]
+struct Step {
+    side: usize,
+    /// The places of the conditions of the join, and of those that are tested after it.
+    on: Vec<usize>,
+    after: Vec<usize>,
+    is_probed: bool,
+    /// The rows of the join, before the conditions after it.
+    rows: f64,
+    /// The cost of all steps up to this one.
+    cost: Cost,
+}
+
+/// A plan for some of the relations.
+#[derive(Clone)]
+struct Partial {
+    /// The place of the first relation's plan among the starts.
+    start: usize,
+    steps: Vec<Step>,
+    set: Set,
+    rows: f64,
+    cost: Cost,
+    ordered: usize,
+}
+
+struct Search<'p, 'a> {
+    planner: &'p mut Planner<'a>,
+    graph: Graph,
+    /// The share of rows that each condition keeps.
+    shares: Vec<f64>,
+    /// The plan of each relation without join conditions.
+    wholes: Vec<Plan>,
+    /// The plans of relations with some join conditions, if those reach an index.
+    probes: HashMap<(usize, Vec<usize>), Option<Plan>>,
+    starts: Vec<Plan>,
 }
 
 impl Planner<'_> {
-    /// A hash table over a plan. Its cost is that of one search; `loops` share that of building it.
-    fn hashed(&self, whole: Plan, keys: Vec<[Expr; 2]>, loops: f64, patience: u32) -> Plan {
-        let share: f64 = keys.iter().map(|[inner, _]| self.estimator.equal(inner)).product();
-        let rows = whole.rows * share;
-        let cost = (whole.cost + whole.rows) / loops + WORK * (1.0 + rows);
+    /// A hash table over a plan. Its rows and its cost are those of one search.
+    fn hashed(&self, whole: Plan, keys: Vec<[Expr; 2]>, patience: u32) -> Plan {
+        let rows =
+            whole.rows * keys.iter().map(|[inner, _]| self.estimator.equal(inner)).product::<f64>();
+        let cost = building(&whole, true) + Cost::spread(WORK * (1.0 + rows));
         Plan { cost, ..Plan::new(Node::Hashed { keys, patience }, vec![whole], rows.max(1.0), 0.0) }
     }
 
-    /// A filter that reads outer columns, in a relation that runs many times.
+    /// A filter that reads outer columns, in a relation that runs many times. It runs for each
+    /// outer row through an index, unless it is cheaper to hash all rows once.
     pub(super) fn correlated(&mut self, input: Rel, conditions: Vec<Expr>, want: &Want) -> Plan {
-        let (own, loops) = (input.defined(), self.loops);
+        let own = input.defined();
         let outer: Cols = &conditions.iter().flat_map(Expr::columns).collect() - &own;
         let (varying, fixed): (Vec<Expr>, Vec<Expr>) =
             conditions.iter().cloned().partition(|one| reads_any(one, &outer) || one.is_volatile());
@@ -134,284 +133,344 @@ impl Planner<'_> {
         if keys.is_empty() || input.is_volatile() {
             return self.plain_filter(input, conditions, want);
         }
-        if matches!(input.op, Op::Table(_)) {
-            let direct = self.plain_filter(input.clone(), conditions, want);
-            if probes_by(&direct, &outer) {
-                return direct;
-            }
-        }
+        let direct = matches!(input.op, Op::Table(_))
+            .then(|| self.plain_filter(input.clone(), conditions, want));
+        let direct = match direct.filter(|own| probes_by(own, &outer)) {
+            Some(own) if self.is_probing => return own,
+            direct => direct,
+        };
         let share = self.estimator.share(&rest, &own);
         let whole =
-            self.repeated(0.0, |planner| planner.plain_filter(input, fixed, &Want::default()));
-        let plan = self.hashed(whole, keys, loops, 1);
-        if rest.is_empty() { plan } else { plan.then(Node::Op(Op::Filter(rest)), share) }
+            self.repeated(1.0, |planner| planner.plain_filter(input, fixed, &Want::default()));
+        let mut hashed = self.hashed(whole, keys, 1);
+        if !rest.is_empty() {
+            hashed = hashed.then(Node::Op(Op::Filter(rest)), share);
+        }
+        // Hashing costs a whole scan even if far fewer outer rows come than were expected.
+        let is_cheaper =
+            |own: &Plan| !own.is_known || self.price(own, want) < 2.0 * self.price(&hashed, want);
+        direct.filter(is_cheaper).unwrap_or(hashed)
     }
 
-    pub(super) fn join(&mut self, mut rel: Rel, want: &Want) -> Plan {
-        let Op::Join(kind, on) = &mut rel.op else { unreachable!("the caller has matched a join") };
-        let kind = *kind;
-        if kind == JoinKind::Inner {
-            let (mut sides, mut conditions) = (Vec::new(), Vec::new());
-            flatten(rel, &mut sides, &mut conditions);
-            return self.ordered_joins(sides, &conditions, want);
-        }
-        let (on, mut right, left) =
-            (std::mem::take(on), Side::new(rel.inputs.remove(1)), rel.inputs.remove(0));
-        let (columns, places) = (left.defined(), Vec::from_iter(0..on.len()));
-        let mut as_inner = None;
-        if kind == JoinKind::Semi && right.outer.is_disjoint(&columns) {
-            let is_probed = self.probe(&mut right, &places, &on, &columns).is_some();
-            if is_simple(&left) || !is_probed {
-                as_inner = self.distinct_join(&left, &right, &on, want);
-            }
-            // Planning nested joins in both ways would take exponential time.
-            if let Some(plan) = as_inner.take_if(|_| !is_simple(&left) || !is_simple(&right.rel)) {
-                return plan;
-            }
-        }
-        let keeps_order = kind != JoinKind::Full && is_order_of(want, &columns);
-        let left = self.plan(left, &if keeps_order { want.clone() } else { Want::default() });
-        let step = self.step(kind, (left.rows, &columns), &mut right, &places, &on);
-        let plan = Plan { is_ordered: keeps_order && left.is_ordered, ..joined(left, step) };
-        as_inner.filter(|other| total(other, want) < total(&plan, want)).unwrap_or(plan)
-    }
-
-    /// A semi join as an inner join with the distinct keys of its right side, which may then lead.
-    fn distinct_join(
-        &mut self,
-        left: &Rel,
-        right: &Side,
-        on: &[Expr],
-        want: &Want,
-    ) -> Option<Plan> {
-        let (keys, rest) = hash_keys(on, &right.columns);
-        if keys.is_empty() || !rest.is_empty() {
-            return None;
-        }
-        let (mut values, mut distinct, mut conditions) = (Vec::new(), Vec::new(), Vec::new());
-        for [inner, outer] in keys {
-            let key = Expr::column(
-                inner.as_column().unwrap_or_else(|| self.new_column("key", inner.ty)),
-                inner.ty,
-            );
-            values.extend(key.as_column().filter(|_| key != inner).map(|col| (col, inner)));
-            conditions.push(Expr::test(Kind::Compare(CompareOp::Eq), [outer, key.clone()]));
-            distinct.push(key);
-        }
-        let right = right.rel.clone().compute(values).then(Op::Distinct(distinct));
-        Some(self.join(
-            Rel { op: Op::Join(JoinKind::Inner, conditions), inputs: vec![left.clone(), right] },
-            want,
-        ))
-    }
-
-    /// The plan of a side with join conditions, if they reach an index.
-    fn probe(
-        &mut self,
-        side: &mut Side,
-        places: &[usize],
-        on: &[Expr],
-        left: &Cols,
-    ) -> Option<Plan> {
-        if !side.probes.contains_key(places) {
-            let conditions = places
-                .iter()
-                .map(|place| on[*place].clone())
-                .filter(|own| !own.is_volatile() && !own.has_subquery());
-            let pushed = (!places.is_empty() && is_simple(&side.rel))
-                .then(|| push(side.rel.clone(), conditions.collect()));
-            let plan =
-                pushed.map(|rel| self.repeated(0.0, |planner| planner.plan(rel, &Want::default())));
-            side.probes.insert(places.to_vec(), plan.filter(|plan| probes_by(plan, left)));
-        }
-        side.probes[places].clone()
-    }
-
-    /// The cheapest join of so many left rows with a side, on the conditions at some places.
-    fn step(
-        &mut self,
-        kind: JoinKind,
-        (count, left): (f64, &Cols),
-        side: &mut Side,
-        places: &[usize],
-        all: &[Expr],
-    ) -> Step {
-        let on: Vec<Expr> = places.iter().map(|place| all[*place].clone()).collect();
-        let is_lateral = !side.outer.is_disjoint(left);
-        let times = if is_lateral { count.max(2.0) } else { 1.0 };
-        let whole = side
-            .whole
-            .get_or_insert_with(|| {
-                self.repeated(times, |planner| planner.plan(side.rel.clone(), &Want::default()))
-            })
-            .clone();
-        let matches = whole.rows * self.estimator.share(&on, &(left | &side.columns));
-        let (size, is_known) = (whole.rows, whole.is_known);
-        let (right, rest) = match hash_keys(&on, &side.columns) {
-            _ if is_lateral => (whole, on.clone()),
-            (keys, rest) => (
-                self.hashed(
-                    whole,
-                    keys,
-                    count * if side.outer.is_empty() { self.loops } else { 1.0 },
-                    0,
-                ),
-                rest,
-            ),
+    /// A join, of whose rows only those are wanted for which some conditions hold.
+    pub(super) fn join(&mut self, mut rel: Rel, conditions: Vec<Expr>, want: &Want) -> Plan {
+        let Op::Join(JoinKind::Full, on) = &rel.op else {
+            return Search::new(self, Graph::new(rel, conditions)).best(want);
         };
-        let probe = if is_lateral || kind == JoinKind::Full {
-            None
+        let (own, (keys, rest)) = (rel.defined(), hash_keys(on, &rel.inputs[1].defined()));
+        let share = self.estimator.share(on, &own);
+        let [left, right] = [(); 2].map(|()| self.plan(rel.inputs.remove(0), &Want::default()));
+        let rows = (left.rows * right.rows * share).max(left.rows).max(right.rows);
+        let inputs = vec![left, self.hashed(right, keys, 0)];
+        let plan = Plan::new(Node::Op(Op::Join(JoinKind::Full, rest)), inputs, rows, rows * WORK);
+        let share = self.estimator.share(&conditions, &own);
+        if conditions.is_empty() {
+            plan
         } else {
-            self.probe(side, places, all, left)
+            plan.then(Node::Op(Op::Filter(conditions)), share)
+        }
+    }
+}
+
+impl<'p, 'a> Search<'p, 'a> {
+    fn new(planner: &'p mut Planner<'a>, graph: Graph) -> Self {
+        let mut wholes = Vec::new();
+        for side in &graph.sides {
+            let (loops, want) = match side.lateral {
+                0 => (
+                    if side.outer.is_empty() { 1.0 } else { planner.estimator.loops },
+                    Want::default(),
+                ),
+                _ => (LATERAL_LOOPS, wanted_of(side.kind)),
+            };
+            let whole = planner.repeated(loops, |planner| planner.plan(side.rel.clone(), &want));
+            planner.estimator.assume_distinct(&side.columns, whole.rows);
+            wholes.push(whole);
+        }
+        let all: Cols = graph.sides.iter().flat_map(|side| side.columns.iter().copied()).collect();
+        let share = |(place, own): (usize, &Condition)| {
+            if own.keyed == 0 || own.sides.count_ones() != 2 {
+                return planner.estimator.share([&own.expr], &all);
+            }
+            // The first equality between two relations stands for all of them.
+            let is_alike = |other: &&Condition| {
+                other.keyed != 0 && (other.sides, other.owner) == (own.sides, own.owner)
+            };
+            let alike: Vec<&Expr> =
+                graph.conditions.iter().filter(is_alike).map(|own| &own.expr).collect();
+            let is_first = !graph.conditions[..place].iter().any(|other| is_alike(&other));
+            if is_first { planner.estimator.joining(&alike) } else { 1.0 }
         };
-        let matches = probe.as_ref().map_or(matches, |own| matches.min(own.rows));
+        let shares = graph.conditions.iter().enumerate().map(share).collect();
+        Self { planner, graph, shares, wholes, probes: HashMap::new(), starts: Vec::new() }
+    }
+
+    fn exprs(&self, places: &[usize]) -> Vec<Expr> {
+        places.iter().map(|place| self.graph.conditions[*place].expr.clone()).collect()
+    }
+
+    fn start(&mut self, side: usize, plan: Plan) -> Partial {
+        let ((cost, rows, ordered), start) = (plan.estimates(), self.starts.len());
+        self.starts.push(plan);
+        Partial { start, steps: Vec::new(), set: 1 << side, rows, cost, ordered }
+    }
+
+    /// The plans with which the join can begin at a relation. `rows` are those of the whole join.
+    fn starts_at(&mut self, place: usize, want: &Want, rows: f64) -> Vec<Plan> {
+        let (side, whole) =
+            (&self.graph.sides[place], Plan { ordered: 0, ..self.wholes[place].clone() });
+        if side.kind == JoinKind::Semi && side.lateral == 0 {
+            // With each key only once, a semi join is an inner join.
+            let own = self.graph.conditions.iter().filter(|own| own.owner == Some(place));
+            let (keys, rest) =
+                hash_keys(&Vec::from_iter(own.map(|own| own.expr.clone())), &side.columns);
+            let keys: Vec<Expr> = keys.into_iter().map(|[inner, _]| inner).collect();
+            let share = self.planner.estimator.groups(&keys, whole.rows) / whole.rows;
+            let is_keyed = !keys.is_empty() && rest.is_empty() && side.requires != 0;
+            return Vec::from_iter(
+                is_keyed.then(|| whole.then(Node::Op(Op::Distinct(keys)), share)),
+            );
+        }
+        if side.kind != JoinKind::Inner || side.requires != 0 {
+            return Vec::new();
+        }
+        let is_own = |key: &&SortKey| {
+            key.expr.columns().is_subset(&side.columns)
+                && !key.expr.is_volatile()
+                && !key.expr.has_subquery()
+        };
+        let order: Vec<SortKey> = want.order.iter().take_while(is_own).cloned().collect();
+        let (count, own) = (order.len(), Want { order, ..want.before(rows / whole.rows) });
+        let helps = match want.rows {
+            Some(_) => count > 0 || want.order.is_empty(),
+            None => count > 0 && count == want.order.len(),
+        };
+        if !helps || !self.planner.may_try(&side.rel) {
+            return vec![whole];
+        }
+        let mut plan = self.planner.plan(side.rel.clone(), &own);
+        if want.rows.is_some() && plan.ordered == 0 {
+            // Sorting first saves the joins of the rows that are not taken.
+            plan = plan.sorted(own);
+        }
+        vec![Plan { ordered: plan.ordered.min(count), ..plan }, whole]
+    }
+
+    fn best(mut self, want: &Want) -> Plan {
+        let count = self.graph.sides.len();
+        let written = self.start(0, Plan { ordered: 0, ..self.wholes[0].clone() });
+        let rows = (1..count).fold(written, |partial, side| self.extended(&partial, side)).rows;
+        let mut partials = Vec::new();
+        for side in 0..count {
+            for plan in self.starts_at(side, want, rows) {
+                partials.push(self.start(side, plan));
+            }
+        }
+        for size in 1..=count {
+            let price = |own: &Partial| {
+                let rest = if size < count { own.rows * WORK } else { 0.0 };
+                self.planner
+                    .estimator
+                    .price((own.cost + Cost::spread(rest), rows, own.ordered), want)
+            };
+            let mut priced: Vec<(f64, Partial)> =
+                partials.drain(..).map(|own| (price(&own), own)).collect();
+            priced.sort_by(|a, b| a.0.total_cmp(&b.0));
+            let mut seen = std::collections::HashSet::new();
+            priced.retain(|(_, own)| seen.insert((own.set, own.ordered)));
+            priced.truncate(if count <= KEPT_MAX.0 { KEPT_MAX.1 } else { KEPT_MAX.2 });
+            if size == count {
+                return self.built(&priced[0].1, rows, want);
+            }
+            for (_, partial) in priced {
+                for side in self.next_sides(&partial) {
+                    partials.push(self.extended(&partial, side));
+                }
+            }
+        }
+        unreachable!("a join has relations")
+    }
+
+    /// The relations that can be added next. A product is formed only if it is small or
+    /// unavoidable.
+    fn next_sides(&self, partial: &Partial) -> Vec<usize> {
+        let Graph { sides, conditions } = &self.graph;
+        let is_ready = |side: &usize| {
+            partial.set >> side & 1 == 0 && sides[*side].requires & !partial.set == 0
+        };
+        let is_connected = |side: &usize| {
+            let joins = |own: Set| {
+                own >> side & 1 == 1 && own & partial.set != 0 && own & !partial.set == 1 << side
+            };
+            sides[*side].requires != 0 || conditions.iter().any(|own| joins(own.sides))
+        };
+        let mut ready: Vec<usize> = (0..sides.len()).filter(is_ready).collect();
+        if ready.iter().any(is_connected) {
+            ready.retain(|side| is_connected(side) || self.wholes[*side].rows <= 1.0);
+        }
+        ready
+    }
+
+    /// Whether a relation's plan can test a condition itself.
+    fn is_probing(&self, side: usize, place: usize) -> bool {
+        let (own, columns) = (&self.graph.conditions[place].expr, &self.graph.sides[side].columns);
+        let is_inner = |part: &Expr| match &part.kind {
+            Kind::Subquery(own) => {
+                own.kind != SubqueryKind::Scalar || !own.outer_columns().is_disjoint(columns)
+            }
+            _ => false,
+        };
+        !own.is_volatile() && !own.contains(&is_inner)
+    }
+
+    /// The plan of a relation with join conditions, if they reach an index.
+    fn probe(&mut self, side: usize, on: &[usize]) -> Option<&Plan> {
+        let key = (side, on.to_vec());
+        if !self.probes.contains_key(&key) {
+            let places: Vec<usize> =
+                on.iter().copied().filter(|own| self.is_probing(side, *own)).collect();
+            let (own, conditions) = (&self.graph.sides[side], self.exprs(&places));
+            let left = &conditions.iter().flat_map(Expr::columns).collect() - &own.columns;
+            let is_worth =
+                !places.is_empty() && !own.rel.is_volatile() && self.planner.may_try(&own.rel);
+            let want = if places.len() == on.len() { wanted_of(own.kind) } else { Want::default() };
+            let plan = is_worth.then(|| {
+                let rel = push(own.rel.clone(), conditions);
+                let before = std::mem::replace(&mut self.planner.is_probing, true);
+                let plan = self.planner.repeated(BATCH, |planner| planner.plan(rel, &want));
+                self.planner.is_probing = before;
+                plan
+            });
+            self.probes.insert(key.clone(), plan.filter(|plan| probes_by(plan, &left)));
+        }
+        self.probes[&key].as_ref()
+    }
+
+    /// A plan with one more relation.
+    fn extended(&mut self, partial: &Partial, side: usize) -> Partial {
+        let (set, kind, count) =
+            (partial.set | 1 << side, self.graph.sides[side].kind, partial.rows);
+        let conditions = &self.graph.conditions;
+        let is_new = |place: &usize| {
+            conditions[*place].sides & !set == 0 && conditions[*place].sides & !partial.set != 0
+        };
+        let is_own = |place: &usize| match kind {
+            JoinKind::Inner => !conditions[*place].has_subquery || self.is_probing(side, *place),
+            _ => conditions[*place].owner == Some(side),
+        };
+        let (on, after): (Vec<usize>, Vec<usize>) =
+            (0..conditions.len()).filter(is_new).partition(is_own);
+        let share = |places: &mut dyn Iterator<Item = &usize>| {
+            places.map(|own| self.shares[*own]).product::<f64>()
+        };
+        let (whole, own) = (&self.wholes[side], &self.graph.sides[side]);
+        let matches = whole.rows * share(&mut on.iter());
         let rows = count
             * match kind {
                 JoinKind::Inner => matches,
                 JoinKind::Left | JoinKind::Full => matches.max(1.0),
-                JoinKind::Semi | JoinKind::Anti => 0.5,
+                JoinKind::Semi => 1.0 - (-matches).exp(),
+                JoinKind::Anti => (-matches).exp().max(0.05),
             };
-        let plain = Step {
-            cost: count * right.cost,
-            node: Node::Op(Op::Join(kind, rest.clone())),
-            inputs: vec![right],
-            rows: rows.max(1.0),
+        let (kept, is_known) = (share(&mut after.iter()), whole.is_known);
+        let running = |plan: &Plan| {
+            let each = plan.cost.of(wanted_of(kind).rows.map_or(1.0, |own| own / plan.rows));
+            Cost { total: count * each, ..plan.cost }
         };
-        match probe {
-            Some(probe) => {
-                probing(plain, probe, (kind, on, rest), (count, is_known.then_some(size)))
-            }
-            None => plain,
-        }
+        let plain = if own.lateral == 0 {
+            let found = whole.rows
+                * share(&mut on.iter().filter(|own| conditions[**own].keyed >> side & 1 == 1));
+            building(whole, own.outer.is_empty()) + Cost::spread(count * WORK * (1.0 + found))
+        } else {
+            running(whole)
+        };
+        let loops = self.planner.estimator.loops;
+        let probed =
+            self.probe(side, &on).map(|plan| (running(plan), matches!(plan.node, Node::Scan(_))));
+
+        let price = |own: &Cost| own.once / loops + own.of(self.fraction(partial));
+        let (is_probed, cost) = match probed {
+            Some((cost, _)) if price(&cost) < price(&plain) => (true, cost),
+            // Look-ups give way to hashing by themselves, so they are the safer guess.
+            Some((_, true)) if !is_known || !self.starts[partial.start].is_known => (true, plain),
+            _ => (false, plain),
+        };
+        let (rows, cost) = (rows.clamp(1.0, 1e30), partial.cost + cost + Cost::spread(rows * WORK));
+        let cost = Cost { total: cost.total.max(cost.startup), ..cost };
+        let steps =
+            partial.steps.iter().cloned().chain([Step { side, on, after, is_probed, rows, cost }]);
+        Partial { steps: steps.collect(), set, rows: (rows * kept).max(1.0), cost, ..*partial }
     }
 
-    /// Inner joins, each with the side that is cheapest to add.
-    fn ordered_joins(&mut self, mut sides: Vec<Side>, conditions: &[Expr], want: &Want) -> Plan {
-        let all: Cols = sides.iter().flat_map(|side| side.columns.iter().copied()).collect();
-        let reads: Vec<Cols> = conditions.iter().map(|own| &own.columns() & &all).collect();
-        let mut starts = Vec::new();
-        for (place, side) in
-            sides.iter_mut().enumerate().filter(|(_, side)| side.outer.is_disjoint(&all))
-        {
-            let whole =
-                side.whole.get_or_insert_with(|| self.plan(side.rel.clone(), &Want::default()));
-            let mut plan = Plan { is_ordered: want.order.is_empty(), ..whole.clone() };
-            if !want.order.is_empty() && is_order_of(want, &side.columns) && is_simple(&side.rel) {
-                plan = self.plan(side.rel.clone(), want);
-            }
-            starts.push((place, plan));
-        }
-        if sides.len() > STARTS_MAX {
-            starts.sort_by(|a, b| a.1.rows.total_cmp(&b.1.rows));
-            starts.truncate(1);
-        }
-        let plans: Vec<Plan> = starts
-            .into_iter()
-            .map(|start| self.greedy(start, &mut sides, (conditions, &reads), &all))
-            .collect();
-        plans
-            .into_iter()
-            .min_by(|a, b| total(a, want).total_cmp(&total(b, want)))
-            .expect("the first side reads no other")
+    /// The fraction of a plan's rows that its reader takes.
+    fn fraction(&self, partial: &Partial) -> f64 {
+        let start = &self.starts[partial.start];
+        start.taken.map_or(1.0, |taken| taken / start.rows)
     }
 
-    fn greedy(
-        &mut self,
-        (first, mut plan): (usize, Plan),
-        sides: &mut [Side],
-        (conditions, reads): (&[Expr], &[Cols]),
-        all: &Cols,
-    ) -> Plan {
-        let mut left: Vec<usize> = (0..sides.len()).filter(|place| *place != first).collect();
-        let (mut open, mut have): (Vec<usize>, _) =
-            ((0..conditions.len()).collect(), sides[first].columns.clone());
-        while !left.is_empty() {
-            let has = |side: &Side, col| have.contains(col) || side.columns.contains(col);
-            let usable = |side: &Side| {
-                open.iter()
-                    .copied()
-                    .filter(|place| reads[*place].iter().all(|col| has(side, col)))
-                    .collect::<Vec<usize>>()
+    fn built(mut self, partial: &Partial, rows: f64, want: &Want) -> Plan {
+        let fraction = self.planner.estimator.taken(rows, partial.ordered, want) / rows;
+        let mut plan = self.starts.swap_remove(partial.start);
+        for step in &partial.steps {
+            plan.taken = Some(plan.rows * fraction);
+            let (node, mut inputs, mut after) = self.joined(step);
+            inputs.insert(0, plan);
+            let (cost, taken) = (step.cost, Some(step.rows * fraction));
+            plan = Plan {
+                ordered: partial.ordered,
+                cost,
+                taken,
+                ..Plan::new(node, inputs, step.rows, 0.0)
             };
-            let ready = left.iter().filter(|place| {
-                sides[**place].outer.iter().all(|col| have.contains(col) || !all.contains(col))
-            });
-            let mut candidates: Vec<(usize, Vec<usize>)> =
-                ready.map(|place| (*place, usable(&sides[*place]))).collect();
-            if candidates.iter().any(|(_, places)| !places.is_empty()) {
-                candidates.retain(|(_, places)| !places.is_empty());
+            after.extend(&step.after);
+            if !after.is_empty() {
+                let share = step.after.iter().map(|own| self.shares[*own]).product();
+                plan = plan.then(Node::Op(Op::Filter(self.exprs(&after))), share);
             }
-            candidates.truncate(2 * STARTS_MAX);
-            let steps = candidates.into_iter().map(|(place, places)| {
-                (
-                    self.step(
-                        JoinKind::Inner,
-                        (plan.rows, &have),
-                        &mut sides[place],
-                        &places,
-                        conditions,
-                    ),
-                    place,
-                    places,
-                )
-            });
-            let best = steps.min_by(|a, b| (a.0.cost + a.0.rows).total_cmp(&(b.0.cost + b.0.rows)));
-            let (step, place, places) = best.expect("a side reads only those before it");
-            plan = Plan { is_ordered: plan.is_ordered, ..joined(plan, step) };
-            have.extend(&sides[place].columns);
-            left.retain(|own| *own != place);
-            open.retain(|own| !places.contains(own));
         }
         plan
     }
-}
 
-/// A join that probes an index for each of `count` left rows, if that is cheaper than `plain`.
-/// `rest` are the conditions that `plain` tests; `size` is that of the right side, if it is known.
-fn probing(
-    plain: Step,
-    probe: Plan,
-    (kind, mut on, rest): (JoinKind, Vec<Expr>, Vec<Expr>),
-    (count, size): (f64, Option<f64>),
-) -> Step {
-    on.retain(|own| own.is_volatile() || own.has_subquery());
-    let Node::Scan(scan) = &probe.node else {
-        let (cost, node) = (count * probe.cost, Node::Op(Op::Join(kind, on)));
-        return if cost < plain.cost {
-            Step { node, inputs: vec![probe], cost, ..plain }
-        } else {
-            plain
+    /// The operator of a step, its inputs after the left one, and the conditions that it leaves.
+    fn joined(&mut self, step: &Step) -> (Node, Vec<Plan>, Vec<usize>) {
+        let probe = self.probe(step.side, &step.on).filter(|_| step.is_probed).cloned();
+        let (side, whole) = (&self.graph.sides[step.side], self.wholes[step.side].clone());
+        // The batch engine can run a join without subqueries.
+        let is_late =
+            |own: &usize| side.kind == JoinKind::Inner && self.graph.conditions[*own].has_subquery;
+        let (late, on): (Vec<usize>, Vec<usize>) =
+            step.on.iter().copied().partition(|own| probe.is_none() && is_late(own));
+        let (kind, size) =
+            (side.kind, whole.is_known.then_some(whole.cost.total + whole.rows * BUILD));
+        let (plain, rest) = match hash_keys(&self.exprs(&on), &side.columns) {
+            _ if side.lateral != 0 => (whole, self.exprs(&on)),
+            (keys, rest) => (self.planner.hashed(whole, keys, 0), rest),
         };
-    };
-    let each = probe.cost - CALL;
-    let cost = CALL + count * each;
-    // Estimates may be wrong, so a look-up gives way to hashing once it has cost as much.
-    let limit = match size {
-        Some(_) if cost > plain.cost => return plain,
-        Some(size) => (2.0 * size / each).max(16.0) as u64,
-        None => LOOKUPS_MAX[usize::from(!scan.access.is_points)],
-    };
-    let has_keys = matches!(&plain.inputs[0].node, Node::Hashed { keys, .. } if !keys.is_empty());
-    let fallback = has_keys.then_some((limit, rest));
-    let node =
-        Node::Lookup(Box::new(Lookup { kind, on, fallback, has_fallen_back: Default::default() }));
-    let inputs = [probe].into_iter().chain(plain.inputs.into_iter().filter(|_| has_keys)).collect();
-    Step { node, inputs, cost: plain.cost.min(cost), rows: plain.rows }
-}
-
-fn joined(left: Plan, Step { node, mut inputs, rows, cost }: Step) -> Plan {
-    let cost = left.cost + cost + rows * WORK;
-    inputs.insert(0, left);
-    Plan { cost, ..Plan::new(node, inputs, rows, 0.0) }
-}
-
-/// The cost of a plan with that of the order which it lacks, or less if a part of it is enough.
-fn total(plan: &Plan, want: &Want) -> f64 {
-    match want.rows {
-        _ if !plan.is_ordered => plan.cost + sorting(plan.rows),
-        Some(rows) if rows < plan.rows && !want.order.is_empty() => {
-            plan.cost * (rows / plan.rows).max(0.01)
-        }
-        _ => plan.cost,
+        let Some(probe) = probe else { return (Node::Op(Op::Join(kind, rest)), vec![plain], late) };
+        let on = self
+            .exprs(&Vec::from_iter(on.into_iter().filter(|own| !self.is_probing(step.side, *own))));
+        let is_points = match &probe.node {
+            Node::Scan(scan) if scan.is_plain() => scan.access.is_points,
+            _ => return (Node::Op(Op::Join(kind, on)), vec![probe], late),
+        };
+        // Estimates may be wrong, so look-ups give way to hashing once they have cost twice as
+        // much.
+        let limit = size.map_or(LOOKUPS_MAX[usize::from(!is_points)], |size| {
+            (2.0 * size / probe.cost.total).max(16.0) as u64
+        });
+        let has_keys = matches!(&plain.node, Node::Hashed { keys, .. } if !keys.is_empty());
+        let fallback = has_keys.then_some((limit, rest));
+        let node = Node::Lookup(Box::new(Lookup {
+            kind,
+            on,
+            fallback,
+            has_fallen_back: Default::default(),
+        }));
+        (node, [probe].into_iter().chain(has_keys.then_some(plain)).collect(), late)
     }
+}
+
+/// A semi or anti join needs only the first match.
+fn wanted_of(kind: JoinKind) -> Want {
+    Want::rows(matches!(kind, JoinKind::Semi | JoinKind::Anti).then_some(1.0))
 }

@@ -1,179 +1,322 @@
 //! The operator for each node of the bound tree.
 
 use quorate_bind::tree::{
-    AggregateCall, Col, Cols, ColumnInfo, Expr, Kind, Op, Rel, SetOperator, SortKey, Subquery,
-    SubqueryKind, SystemRows,
+    AggregateCall, Col, Cols, Expr, Kind, Op, Rel, SetCall, SetOperator, SortKey, Subquery,
+    SubqueryKind, SystemRows, Table,
 };
+use quorate_types::keyenc::Datum;
 use quorate_types::order::Direction;
 use quorate_types::{PgType, watchdog};
 
-use super::access::{best_scan, constant_count};
-use super::estimate::{Estimator, UNKNOWN_ROWS, WORK, sorting};
+use super::access::{Setting, best_scan};
+use super::cost::{BUILD, Cost, WORK, Want, sorting};
+use super::estimate::{Estimator, UNKNOWN_ROWS};
 use super::pushdown::{push, reads_any, substituted};
+use super::questions::Values;
+use super::restrictions::varies;
+use super::simplify::specialize;
 use super::{Node, Plan, Planning, Subplan};
 
-/// The rows that a function or a `WITH` query is taken to return.
+/// The rows that a function is taken to return, and a limit that is not known to keep.
 const GUESSED_ROWS: f64 = 100.0;
-
-/// What the reader of a relation would like: an order, and that it needs only so many rows.
-#[derive(Debug, Default, Clone)]
-pub(super) struct Want {
-    pub order: Vec<SortKey>,
-    pub rows: Option<f64>,
-}
+/// The iterations of a recursive query, and the rows of each.
+const ITERATIONS: f64 = 10.0;
+/// The joins and aggregations that are planned before their alternatives are no longer tried. Each
+/// level of nesting would multiply the time.
+const EFFORT_MAX: usize = 200;
 
 pub(super) struct Planner<'a> {
     pub planning: Planning<'a>,
     pub estimator: Estimator<'a>,
-    pub columns: Vec<ColumnInfo>,
     pub subplans: Vec<Subplan>,
-    /// How often the relation that is being planned is expected to run.
-    pub loops: f64,
+    /// The estimated rows of the `WITH` queries that have been planned.
+    pub cte_rows: Vec<Option<f64>>,
+    /// The scans whose first rows are read ahead.
+    pub aheads: usize,
+    /// Whether the relation is being planned as the look-up of a join, which has a hash table as
+    /// its alternative.
+    pub is_probing: bool,
+    /// The columns that anything reads but the filters of their own tables.
+    read: Cols,
+    effort: usize,
 }
 
 impl Plan {
-    /// An operator whose own work costs `cost`.
+    /// An operator whose own work costs `cost`, which is spread over its rows.
     pub(super) fn new(node: Node, inputs: Vec<Plan>, rows: f64, cost: f64) -> Self {
+        let all = inputs.iter().fold(Cost::spread(cost), |sum, input| sum + input.cost);
         Self {
             node,
             live: Vec::new(),
             rows,
             is_known: !inputs.is_empty() && inputs.iter().all(|input| input.is_known),
-            cost: cost + inputs.iter().map(|input| input.cost).sum::<f64>(),
-            is_ordered: false,
+            cost: Cost { startup: inputs.first().map_or(0.0, |own| own.cost.startup), ..all },
+            ordered: 0,
+            taken: None,
             is_sorted: false,
-            returned: Default::default(),
+            actual: Default::default(),
             inputs,
         }
     }
 
     /// An operator above this one that keeps the order of a share of its rows.
     pub(super) fn then(self, node: Node, share: f64) -> Self {
-        let (rows, is_ordered) = (self.rows, self.is_ordered);
-        Self {
-            is_ordered,
-            is_sorted: self.is_sorted,
-            ..Self::new(node, vec![self], (rows * share).max(1.0), rows * WORK)
+        let Self { rows, ordered, is_sorted, taken, .. } = self;
+        let plan = Self::new(node, vec![self], (rows * share).max(1.0), rows * WORK);
+        Self { ordered, is_sorted, taken: taken.map(|own| own * share), ..plan }
+    }
+
+    /// The plan with all its work before its first row.
+    pub(super) fn blocking(self) -> Self {
+        Self { cost: self.cost.blocking(), ..self }
+    }
+
+    pub(super) fn estimates(&self) -> (Cost, f64, usize) {
+        (self.cost, self.rows, self.ordered)
+    }
+
+    /// Records that a reader relies on the order, which comes from the first input of each
+    /// operator.
+    fn keep_order(&mut self) {
+        let mut next = Some(self);
+        while let Some(plan) = next.filter(|plan| !plan.is_sorted) {
+            plan.is_sorted = true;
+            next = plan.inputs.first_mut();
         }
+    }
+
+    /// The rows in groups that tie on the leading keys of the plan's order.
+    fn in_groups(mut self, order: &[SortKey]) -> Self {
+        let keys = order.iter().take(self.ordered).map(|key| key.expr.clone()).collect();
+        self.keep_order();
+        self.then(Node::Groups(keys), 1.0)
+    }
+
+    /// The rows after a sort, unless they have the order already.
+    pub(super) fn sorted(mut self, want: Want) -> Self {
+        let (rows, taken) = (self.rows, self.taken);
+        if self.ordered >= want.order.len() {
+            if !want.order.is_empty() {
+                self.keep_order();
+            }
+            return self;
+        }
+        let plan = if self.ordered > 0 && want.rows.is_some() {
+            let input = self.in_groups(&want.order);
+            Self::new(Node::Op(Op::Sort(want.order)), vec![input], rows, rows * sorting(1.0, None))
+        } else {
+            Self::new(Node::Op(Op::Sort(want.order)), vec![self], rows, sorting(rows, want.rows))
+                .blocking()
+        };
+        Self { is_sorted: true, ordered: usize::MAX, taken: want.rows.or(taken), ..plan }
     }
 }
 
+/// The leading keys of an order, over the expressions that some columns stand for.
+fn order_below<'e>(want: &Want, value_of: impl Fn(Col) -> Option<&'e Expr> + Copy) -> Vec<SortKey> {
+    let key = |key: &SortKey| Some(SortKey { expr: substituted(&key.expr, value_of)?, ..*key });
+    want.order.iter().map_while(key).collect()
+}
+
 impl<'a> Planner<'a> {
-    pub fn new(planning: Planning<'a>, columns: Vec<ColumnInfo>) -> Self {
-        Self {
-            planning,
-            estimator: Estimator::new(planning.statistics),
-            columns,
-            subplans: Vec::new(),
-            loops: 1.0,
-        }
+    pub fn new(planning: Planning<'a>, values: Values<'a>) -> Self {
+        let estimator = Estimator::new(planning.statistics.map(|own| &**own), values);
+        let (subplans, cte_rows, read, aheads, is_probing, effort) = Default::default();
+        Self { planning, estimator, subplans, cte_rows, aheads, is_probing, read, effort }
     }
 
-    pub fn new_column(&mut self, name: &str, ty: PgType) -> Col {
-        self.columns.push(ColumnInfo { name: name.to_owned(), ty });
-        Col(u32::try_from(self.columns.len() - 1).expect("a statement has fewer columns"))
-    }
-
-    /// Runs `plan` for a relation that runs so many times as often as the current one.
-    pub fn repeated<T>(&mut self, times: f64, plan: impl FnOnce(&mut Self) -> T) -> T {
-        let before = self.loops;
-        self.loops = if times == 0.0 { 1.0 } else { before * times };
+    /// Runs `plan` for a relation that runs so many times.
+    pub fn repeated<T>(&mut self, loops: f64, plan: impl FnOnce(&mut Self) -> T) -> T {
+        let before = std::mem::replace(&mut self.estimator.loops, loops.max(1.0));
         let planned = plan(self);
-        self.loops = before;
+        self.estimator.loops = before;
         planned
     }
 
-    /// The plan of a relation that stands by itself.
-    pub fn root(&mut self, rel: Rel, want: &Want) -> Plan {
+    /// Whether a relation may be planned once more, in another way.
+    pub fn may_try(&self, rel: &Rel) -> bool {
+        self.effort < EFFORT_MAX
+            || !rel.contains(&|op| matches!(op, Op::Join(..) | Op::Aggregate { .. }))
+    }
+
+    pub fn price(&self, plan: &Plan, want: &Want) -> f64 {
+        self.estimator.price(plan.estimates(), want)
+    }
+
+    /// The plan of a relation that stands by itself, and of whose rows some columns are read.
+    pub fn root(&mut self, mut rel: Rel, want: &Want, read: &Cols) -> Plan {
+        specialize(&mut rel, &|condition| self.estimator.asker.truth(condition));
         let rel = push(rel, Vec::new());
         self.estimator.learn(&rel);
+        self.read.extend(read);
+        note_read(&rel, &mut self.read);
         self.plan(rel, want)
     }
 
     #[recursive::recursive]
     pub fn plan(&mut self, mut rel: Rel, want: &Want) -> Plan {
         watchdog::step();
-        let any = Want::default();
-        let mut plan = match rel.op {
-            Op::Table(table) => best_scan(&table, &[], want, &self.estimator),
+        self.effort += usize::from(matches!(rel.op, Op::Join(..) | Op::Aggregate { .. }));
+        let plan = match rel.op {
+            Op::Table(table) => self.scan(&table, &[], want),
             Op::Filter(conditions) => self.filter(rel.inputs.remove(0), conditions, want),
-            Op::Join(..) => self.join(rel, want),
+            Op::Join(..) => self.join(rel, Vec::new(), want),
             Op::Compute(values) => {
-                let value_of =
-                    |col| values.iter().find(|(own, _)| *own == col).map(|(_, value)| value);
-                let key = |key: &SortKey| {
-                    Some(SortKey { expr: substituted(&key.expr, value_of)?, ..*key })
-                };
-                let order: Option<Vec<SortKey>> = want.order.iter().map(key).collect();
-                let is_passed = order.is_some();
-                let input = self.plan(
-                    rel.inputs.remove(0),
-                    &order.map_or(any, |order| Want { order, rows: want.rows }),
-                );
-                let plan = input.then(Node::Op(Op::Compute(values)), 1.0);
-                Plan { is_ordered: plan.is_ordered && is_passed, ..plan }
+                let order = order_below(want, |col| {
+                    values.iter().find(|own| own.0 == col).map(|own| &own.1)
+                });
+                let input = self.plan_prefix(rel.inputs.remove(0), order, want);
+                input.then(Node::Op(Op::Compute(values)), 1.0)
             }
             Op::Sort(order) => {
-                let is_wanted = order.starts_with(&want.order);
-                Plan {
-                    is_ordered: is_wanted,
-                    ..self.sorted(rel.inputs.remove(0), order, want.rows.filter(|_| is_wanted))
-                }
+                let ordered = want.met_by(&order);
+                let own = Want {
+                    order,
+                    rows: want.rows.filter(|_| ordered > 0 || want.order.is_empty()),
+                };
+                Plan { ordered, ..self.plan(rel.inputs.remove(0), &own).sorted(own) }
             }
-            Op::Limit { ref count, ref offset, .. } => {
-                let most =
-                    constant_count(count).or(count.as_const().is_none().then_some(GUESSED_ROWS));
-                let rows = most.map(|most| most + constant_count(offset).unwrap_or(0.0));
-                let input = self.plan(rel.inputs.remove(0), &Want { order: Vec::new(), rows });
-                let share = most.map_or(1.0, |most| (most / input.rows).min(1.0));
-                Plan { is_ordered: false, ..input.then(Node::Op(rel.op), share) }
-            }
+            Op::Limit { .. } => self.limit(rel, want),
             Op::Lock(_) => self.plan(rel.inputs.remove(0), want).then(Node::Op(rel.op), 1.0),
             Op::Window(ref window, _) => {
-                let partition = window
-                    .partition
-                    .iter()
-                    .map(|key| SortKey { expr: key.clone(), direction: Direction::default() });
-                let order: Vec<SortKey> = partition.chain(window.order.iter().cloned()).collect();
-                let is_ordered = order.starts_with(&want.order);
-                Plan {
-                    is_ordered,
-                    ..self.sorted(rel.inputs.remove(0), order, None).then(Node::Op(rel.op), 1.0)
-                }
+                let key =
+                    |key: &Expr| SortKey { expr: key.clone(), direction: Direction::default() };
+                let order: Vec<SortKey> =
+                    window.partition.iter().map(key).chain(window.order.clone()).collect();
+                let (ordered, own) = (want.met_by(&order), Want { order, rows: None });
+                let input = self.plan(rel.inputs.remove(0), &own).sorted(own);
+                Plan { ordered, ..input.then(Node::Op(rel.op), 1.0).blocking() }
             }
-            Op::Aggregate { .. } if let Some(plan) = self.extremes(&rel) => plan,
+            // Only a reader that stops early makes up for the batch engine, which loses the order.
+            Op::Distinct(ref keys) if want.rows.is_some() => {
+                let input = self.plan(rel.inputs.remove(0), &want.before(0.5));
+                let share = self.estimator.groups(keys, input.rows) / input.rows;
+                input.then(Node::Op(rel.op), share)
+            }
+            Op::SetOperation(SetOperator::Append, ..) if want.rows.is_some() => {
+                self.merge(rel, want)
+            }
+            Op::Aggregate { .. } => self.aggregate(rel, want),
             _ => self.unordered(rel),
         };
-        plan.is_ordered |= want.order.is_empty();
-        plan
+        Plan { taken: Some(self.estimator.taken(plan.rows, plan.ordered, want)), ..plan }
     }
 
-    fn sorted(&mut self, rel: Rel, order: Vec<SortKey>, rows: Option<f64>) -> Plan {
-        let want = Want { order, rows };
-        let mut input = self.plan(rel, &want);
-        if input.is_ordered {
-            // The order comes from the first input of each operator.
-            let mut next = Some(&mut input).filter(|_| !want.order.is_empty());
-            while let Some(plan) = next.filter(|plan| !plan.is_sorted) {
-                plan.is_sorted = true;
-                next = plan.inputs.first_mut();
-            }
-            return input;
+    /// Plans a relation that can provide at most these leading keys of a wanted order.
+    pub fn plan_prefix(&mut self, rel: Rel, order: Vec<SortKey>, want: &Want) -> Plan {
+        let (count, rows) =
+            (order.len(), want.rows.filter(|_| !order.is_empty() || want.order.is_empty()));
+        let order = if count < want.order.len() && rows.is_none() { Vec::new() } else { order };
+        let most = order.len();
+        let plan = self.plan(rel, &Want { order, rows });
+        Plan { ordered: plan.ordered.min(most), ..plan }
+    }
+
+    fn scan(&self, table: &Table, conditions: &[Expr], want: &Want) -> Plan {
+        let (estimator, catalog) = (&self.estimator, self.planning.catalog);
+        best_scan(table, conditions, Setting { estimator, catalog, read: &self.read, want })
+    }
+
+    fn limit(&mut self, Rel { op, mut inputs }: Rel, want: &Want) -> Plan {
+        let Op::Limit { count, offset, .. } = &op else {
+            unreachable!("the caller has matched a limit")
+        };
+        let known = |own: &Expr| match own.as_const() {
+            Some(Datum::Null) => None,
+            _ => Some(self.estimator.asker.count(own).unwrap_or(GUESSED_ROWS).max(0.0)),
+        };
+        let (most, skipped) = (known(count), known(offset).unwrap_or(0.0));
+        let needed = [most, want.rows.filter(|_| want.order.is_empty())]
+            .into_iter()
+            .flatten()
+            .reduce(f64::min);
+        let input = self.plan(inputs.remove(0), &Want::rows(needed.map(|own| own + skipped)));
+        let rows = (input.rows - skipped).min(most.unwrap_or(f64::MAX)).max(1.0);
+        let (startup, total) =
+            (input.cost.of(skipped / input.rows), input.cost.of((rows + skipped) / input.rows));
+        let cost = Cost { startup, total, ..input.cost };
+        Plan { rows, cost, ordered: 0, ..input.then(Node::Op(op), 1.0) }
+    }
+
+    /// A union of which only the first rows are read: each input has the order, and stops early.
+    fn merge(&mut self, rel: Rel, want: &Want) -> Plan {
+        let Op::SetOperation(_, columns, lists) = &rel.op else {
+            unreachable!("the caller has matched a union")
+        };
+        let order_in = |list: &Vec<Expr>| {
+            order_below(want, |col| {
+                columns.iter().position(|own| *own == col).map(|place| &list[place])
+            })
+        };
+        let orders: Vec<Vec<SortKey>> = lists.iter().map(order_in).collect();
+        let own = Cols::from_iter(columns.iter().copied());
+        let is_plain = |key: &SortKey| {
+            !key.expr.is_volatile() && !key.expr.has_subquery() && reads_any(&key.expr, &own)
+        };
+        if !want.order.iter().all(is_plain) || orders.iter().any(|own| own.len() < want.order.len())
+        {
+            return self.unordered(rel);
         }
-        let rows = input.rows;
-        Plan {
-            is_sorted: true,
-            ..Plan::new(Node::Op(Op::Sort(want.order)), vec![input], rows, sorting(rows))
+        let plan = |(input, order)| {
+            let own = Want { order, rows: want.rows };
+            self.plan(input, &own).sorted(own)
+        };
+        let inputs: Vec<Plan> = rel.inputs.into_iter().zip(orders).map(plan).collect();
+        let rows = inputs.iter().map(|own| own.rows).sum::<f64>().max(1.0);
+        if want.order.is_empty() {
+            return Plan::new(Node::Op(rel.op), inputs, rows, rows * WORK);
+        }
+        let startup = inputs.iter().map(|own| own.cost.startup).sum();
+        let plan = Plan::new(Node::Merge(rel.op, want.order.clone()), inputs, rows, rows * WORK);
+        Plan { ordered: usize::MAX, is_sorted: true, cost: Cost { startup, ..plan.cost }, ..plan }
+    }
+
+    /// An aggregation of all rows at once, or group by group if its reader stops early.
+    fn aggregate(&mut self, rel: Rel, want: &Want) -> Plan {
+        if let Some(plan) = self.extremes(&rel) {
+            return plan;
+        }
+        let Op::Aggregate { keys, sets, .. } = &rel.op else {
+            unreachable!("the caller has matched one")
+        };
+        let key = |own: &SortKey| {
+            let (_, expr) = keys.iter().find(|(col, _)| own.expr.as_column() == Some(*col))?;
+            (!expr.is_volatile() && !expr.has_subquery())
+                .then(|| SortKey { expr: expr.clone(), ..*own })
+        };
+        let order: Vec<SortKey> = want.order.iter().map_while(key).collect();
+        if sets.is_some()
+            || order.is_empty()
+            || want.rows.is_none()
+            || rel.is_volatile()
+            || !self.may_try(&rel)
+        {
+            return self.unordered(rel);
+        }
+        let hashed = self.unordered(rel.clone());
+        let (Rel { op, mut inputs }, share) = (rel, hashed.rows / hashed.inputs[0].rows);
+        let input =
+            self.plan(inputs.remove(0), &Want { order: order.clone(), ..want.before(share) });
+        let ordered = input.ordered.min(order.len());
+        let grouped = Plan {
+            ordered,
+            rows: hashed.rows,
+            ..input.in_groups(&order).then(Node::Op(op), share)
+        };
+        if ordered > 0 && self.price(&grouped, want) < self.price(&hashed, want) {
+            grouped
+        } else {
+            hashed
         }
     }
 
     /// Operators that need no order and promise none.
     fn unordered(&mut self, Rel { op, inputs }: Rel) -> Plan {
-        let times = |place: usize| {
-            if place == 1 && matches!(op, Op::Recursive { .. }) { 10.0 } else { 1.0 }
-        };
+        let loops = self.estimator.loops;
         let plan = |(place, input)| {
-            self.repeated(times(place), |planner| planner.plan(input, &Want::default()))
+            let times =
+                if place == 1 && matches!(op, Op::Recursive { .. }) { ITERATIONS } else { 1.0 };
+            self.repeated(loops * times, |planner| planner.plan(input, &Want::default()))
         };
         let inputs: Vec<Plan> = inputs.into_iter().enumerate().map(plan).collect();
         let all: f64 = inputs.iter().map(|input| input.rows).sum();
@@ -190,10 +333,31 @@ impl<'a> Planner<'a> {
             Op::SetOperation(SetOperator::Append, ..) => (all, false),
             Op::SetOperation(..) => (inputs[0].rows, false),
             Op::Input(_) => (UNKNOWN_ROWS, false),
+            Op::Sets(calls, _) if let Some(rows) = self.generated(&calls[0]) => (rows, true),
+            Op::Cte { id, .. } if let Some(Some(rows)) = self.cte_rows.get(id.0) => (*rows, false),
+            Op::WorkTable { .. } => (ITERATIONS, false),
             _ => (GUESSED_ROWS, false),
         };
-        let plan = Plan::new(Node::Op(op), inputs, rows.max(1.0), (all + rows) * WORK);
-        Plan { is_known: plan.is_known || is_known, ..plan }
+        let hashes = matches!(op, Op::Aggregate { .. } | Op::Distinct(_));
+        let (blocks, work) = (
+            matches!(op, Op::Aggregate { .. }),
+            all * WORK + rows * if hashes { BUILD } else { WORK },
+        );
+        let plan = Plan::new(Node::Op(op), inputs, rows.max(1.0), work);
+        Plan { is_known: plan.is_known || is_known, ..if blocks { plan.blocking() } else { plan } }
+    }
+
+    /// The rows of a function whose arguments tell their number.
+    fn generated(&self, call: &SetCall) -> Option<f64> {
+        let count = |own: &Expr| self.estimator.asker.count(own);
+        match (call.function.map(|own| own.0.name), call.args.as_slice()) {
+            (None, _) => Some(1.0),
+            (Some("unnest"), [array]) => Some(self.estimator.length(array)),
+            (Some("generate_series"), [first, last]) if first.ty.is_integer() => {
+                Some(count(last)? - count(first)? + 1.0)
+            }
+            _ => None,
+        }
     }
 
     fn filter(&mut self, input: Rel, mut conditions: Vec<Expr>, want: &Want) -> Plan {
@@ -201,7 +365,7 @@ impl<'a> Planner<'a> {
         let gate: Vec<Expr> =
             conditions.extract_if(.., |one| !one.is_volatile() && !reads_any(one, &own)).collect();
         let is_outer = |one: &Expr| !one.columns().is_subset(&own);
-        let plan = if self.loops > 1.0
+        let plan = if self.estimator.loops > 1.0
             && conditions.iter().any(is_outer)
             && input.outer_columns().is_empty()
         {
@@ -212,35 +376,46 @@ impl<'a> Planner<'a> {
         if gate.is_empty() { plan } else { plan.then(Node::Gate(gate), 1.0) }
     }
 
-    pub fn plain_filter(&mut self, input: Rel, conditions: Vec<Expr>, want: &Want) -> Plan {
-        if let Op::Table(table) = &input.op {
-            return best_scan(table, &conditions, want, &self.estimator);
-        }
-        let share = self.estimator.share(&conditions, &input.defined());
-        let plan = self.plan(
-            input,
-            &Want { rows: want.rows.map(|rows| rows / share.max(1e-9)), ..want.clone() },
-        );
-        if conditions.is_empty() {
-            plan
-        } else {
-            plan.then(Node::Op(Op::Filter(conditions)), share)
-        }
+    pub fn plain_filter(&mut self, input: Rel, mut conditions: Vec<Expr>, want: &Want) -> Plan {
+        let own = input.defined();
+        let is_correlated = |part: &Expr| match &part.kind {
+            Kind::Subquery(query) => !query.outer_columns().is_disjoint(&own),
+            _ => false,
+        };
+        // The subqueries of a filter of its own can be run for many rows at once.
+        let has_correlated = conditions.iter().any(|one| one.contains(&is_correlated));
+        let is_late = |one: &mut Expr| match input.op {
+            Op::Table(_) => has_correlated && (one.contains(&is_correlated) || varies(one)),
+            Op::Join(..) => one.is_volatile(),
+            _ => true,
+        };
+        let late: Vec<Expr> = conditions.extract_if(.., is_late).collect();
+        let share = self.estimator.share(&late, &own);
+        let want = &want.before(share);
+        let mut plan = match &input.op {
+            Op::Table(table) => self.scan(table, &conditions, want),
+            Op::Join(..) => self.join(input, conditions, want),
+            _ => self.plan(input, want),
+        };
+        plan.taken = Some(self.estimator.taken(plan.rows, plan.ordered, want));
+        if late.is_empty() { plan } else { plan.then(Node::Op(Op::Filter(late)), share) }
     }
 
     /// `min` and `max` of a table as the first rows of indexes, if there are such indexes.
     fn extremes(&mut self, rel: &Rel) -> Option<Plan> {
         let Op::Aggregate { keys, calls, sets: None } = &rel.op else { return None };
         let input = &rel.inputs[0];
-        let table = if matches!(input.op, Op::Filter(_)) { &input.inputs[0] } else { input };
+        let is_plain = |op: &Op| {
+            matches!(op, Op::Table(_) | Op::Filter(_) | Op::SetOperation(SetOperator::Append, ..))
+        };
         if !keys.is_empty()
             || calls.is_empty()
-            || !matches!(table.op, Op::Table(_))
+            || input.contains(&|op| !is_plain(op))
             || input.is_volatile()
         {
             return None;
         }
-        let mut values = Vec::new();
+        let (mut values, mut cost) = (Vec::new(), Cost::default());
         for (col, AggregateCall { name, args, filter, ty, .. }) in calls {
             let ([value], "min" | "max", None) = (args.as_slice(), *name, filter) else {
                 return None;
@@ -250,30 +425,32 @@ impl<'a> Planner<'a> {
                 direction: Direction::of_index(*name == "max"),
             }];
             let rows = push(input.clone(), vec![value.clone().is_null().negated()]);
-            if value.has_subquery()
-                || !self
-                    .plan(rows.clone(), &Want { order: order.clone(), rows: Some(1.0) })
-                    .is_ordered
-            {
+            let want = Want { order, rows: Some(1.0) };
+            let (plan, mut sorts) = (self.plan(rows.clone(), &want), false);
+            plan.visit(&mut |node| sorts |= matches!(node, Node::Op(Op::Sort(_))));
+            if value.has_subquery() || plan.ordered == 0 || sorts {
                 return None;
             }
+            cost =
+                cost + Cost { once: plan.cost.once, ..Cost::first(plan.cost.of(1.0 / plan.rows)) };
             let first = Op::Limit {
                 count: Expr::int(1),
                 offset: Expr::null(PgType::Int8),
                 ties: Vec::new(),
             };
-            let subquery = Subquery {
-                kind: SubqueryKind::Scalar,
-                rel: rows.then(Op::Sort(order)).then(first),
-                value: value.clone(),
-            };
+            let rel = rows.then(Op::Sort(want.order)).then(first);
+            let subquery = Subquery { kind: SubqueryKind::Scalar, rel, value: value.clone() };
             values.push((*col, Expr::new(Kind::Subquery(Box::new(subquery)), *ty, Vec::new())));
         }
-        Some(self.plan(Rel::default().compute(values), &Want::default()))
+        Some(Plan { cost, ..self.plan(Rel::default().compute(values), &Want::default()) })
     }
 }
 
-/// Whether an order is that of some columns alone.
-pub(super) fn is_order_of(want: &Want, columns: &Cols) -> bool {
-    want.order.iter().all(|key| key.expr.columns().is_subset(columns) && !key.expr.is_volatile())
+#[recursive::recursive]
+fn note_read(rel: &Rel, read: &mut Cols) {
+    if !matches!((&rel.op, rel.inputs.first()), (Op::Filter(_), Some(Rel { op: Op::Table(_), .. })))
+    {
+        rel.op.exprs().into_iter().for_each(|own| own.add_columns(read));
+    }
+    rel.inputs.iter().for_each(|input| note_read(input, read));
 }

@@ -1,8 +1,12 @@
-//! Rewrites of the whole statement: columns that only rename another one, and unread columns.
+//! Rewrites of the whole statement: columns that only rename another one, and the columns and outer
+//! joins that nothing reads.
 
 use std::collections::BTreeMap;
 
-use quorate_bind::tree::{Body, Bound, Col, Cols, Expr, Kind, Modify, Op, Query, Rel, SetOperator};
+use quorate_bind::tree::{
+    Body, Bound, Col, Cols, CompareOp, Expr, JoinKind, Kind, Modify, Op, Query, Rel, SetOperator,
+};
+use quorate_catalog::{IndexColumn, IndexDef, IndexId};
 use quorate_types::error::SqlResult;
 
 use super::simplify::{simplify, simplify_rel};
@@ -102,6 +106,37 @@ fn prune_expr(expr: &mut Expr, needed: &mut Cols) {
     expr.args.iter_mut().for_each(|arg| prune_expr(arg, needed));
 }
 
+/// Whether a left join adds no column that is read, and finds at most one row for each left one.
+fn is_idle_join(rel: &Rel, needed: &Cols) -> bool {
+    let (Op::Join(JoinKind::Left, on), [_, right]) = (&rel.op, rel.inputs.as_slice()) else {
+        return false;
+    };
+    let mut inner = right;
+    while matches!(inner.op, Op::Compute(_) | Op::Filter(_)) {
+        inner = &inner.inputs[0];
+    }
+    let (Op::Table(table), own) = (&inner.op, right.defined()) else { return false };
+    let is_given = |part: &IndexColumn| {
+        let found =
+            table.columns.iter().find(|(place, _)| table.def.columns[*place].id == part.column);
+        let gives = |a: &Expr, b: &Expr| {
+            a.as_column() == found.map(|own| own.1) && b.columns().is_disjoint(&own)
+        };
+        let mut equalities = on.iter().filter(|one| one.kind == Kind::Compare(CompareOp::Eq));
+        found.is_some()
+            && equalities
+                .any(|one| gives(&one.args[0], &one.args[1]) || gives(&one.args[1], &one.args[0]))
+    };
+    let is_key =
+        |index: &&IndexDef| index.id == IndexId::PRIMARY || index.unique && index.is_complete();
+    own.is_disjoint(needed)
+        && !right.is_volatile()
+        && !on.iter().any(Expr::is_volatile)
+        && table.def.indexes.iter().filter(is_key).any(|index| index.columns.iter().all(is_given))
+        // A constant that fails must still do so.
+        && on.iter().all(|one| simplify(&mut one.clone()).is_ok())
+}
+
 /// Columns are unique, so one set serves a whole tree if readers are visited before definers.
 #[recursive::recursive]
 fn prune(rel: &mut Rel, needed: &mut Cols) {
@@ -133,6 +168,7 @@ fn prune(rel: &mut Rel, needed: &mut Cols) {
     }
     if matches!(&rel.op, Op::Compute(values) if values.is_empty())
         || matches!(&rel.op, Op::Window(_, calls) if calls.is_empty())
+        || is_idle_join(rel, needed)
     {
         *rel = rel.inputs.remove(0);
         return prune(rel, needed);

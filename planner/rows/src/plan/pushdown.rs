@@ -1,7 +1,8 @@
 //! Moves conditions as close to the tables as their meaning permits.
 //!
-//! A volatile condition stays where it is written. A condition with a subquery stays above the
-//! joins, and becomes a semi join or an anti join there if it can.
+//! A volatile condition stays where it is written. A subquery that gives one value for all rows
+//! moves like a parameter. A condition with any other subquery stays above the joins, and becomes a
+//! semi join or an anti join there if it can.
 
 use quorate_bind::tree::{
     Col, Cols, CompareOp, Expr, JoinKind, Kind, Op, Rel, Scope, SetOperator, SubqueryKind,
@@ -16,7 +17,14 @@ pub(super) fn reads_any(expr: &Expr, columns: &Cols) -> bool {
 }
 
 fn may_move(condition: &Expr) -> bool {
-    !condition.is_volatile() && !condition.has_subquery()
+    let is_costly = |part: &Expr| match &part.kind {
+        Kind::Subquery(own) => {
+            !matches!(own.kind, SubqueryKind::Scalar | SubqueryKind::Array)
+                || !own.outer_columns().is_empty()
+        }
+        _ => false,
+    };
+    !condition.is_volatile() && !condition.contains(&is_costly)
 }
 
 /// A condition over the expressions that some columns stand for; `None` if it cannot be.
@@ -30,7 +38,7 @@ pub(super) fn substituted<'e>(
     let mut fits = true;
     new.replace(&mut |part| {
         let value = value_of(part.as_column()?)?;
-        fits &= may_move(value) && !is_large(value);
+        fits &= !value.is_volatile() && !value.has_subquery() && !is_large(value);
         // The column's type tells a function how to read a text or a number with limits.
         fits.then(|| value.clone())
     });
@@ -52,7 +60,7 @@ fn is_null_with(expr: &Expr, columns: &Cols) -> bool {
 
 /// Whether a condition cannot be true where an outer join has set some columns to NULL.
 #[recursive::recursive]
-fn rejects_nulls(condition: &Expr, columns: &Cols) -> bool {
+pub(super) fn rejects_nulls(condition: &Expr, columns: &Cols) -> bool {
     match (&condition.kind, condition.args.as_slice()) {
         (Kind::And, args) => args.iter().any(|arg| rejects_nulls(arg, columns)),
         (Kind::Or, args) => args.iter().all(|arg| rejects_nulls(arg, columns)),

@@ -9,6 +9,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
 use quorate_types::{PgType, watchdog};
 
+use super::questions::{is_fixed, is_variable};
 use crate::eval;
 
 /// Bytes from which on a computed value is not kept in a plan.
@@ -27,6 +28,51 @@ pub(super) fn simplify_rel(rel: &mut Rel) -> SqlResult<()> {
         rel.op.exprs_mut().into_iter().try_for_each(simplify)?;
     }
     rel.inputs.iter_mut().try_for_each(simplify_rel)
+}
+
+/// Decides the alternatives of conditions that depend only on the execution's values, as in
+/// `$1 IS NULL OR a = $1`. `truth` returns such a condition as a constant, if it is known.
+#[recursive::recursive]
+pub(super) fn specialize(rel: &mut Rel, truth: &dyn Fn(&Expr) -> Option<Expr>) {
+    if let Op::Filter(all) | Op::Join(_, all) = &mut rel.op {
+        for condition in all.iter_mut().filter(|own| is_variable(own) && !is_fixed(own)) {
+            let mut own = condition.clone();
+            if decide(&mut own, truth) && simplify(&mut own).is_ok() {
+                *condition = own;
+            }
+        }
+    }
+    rel.inputs.iter_mut().for_each(|input| specialize(input, truth));
+}
+
+/// Returns whether the expression has changed.
+#[recursive::recursive]
+fn decide(expr: &mut Expr, truth: &dyn Fn(&Expr) -> Option<Expr>) -> bool {
+    let is_open = |own: &Expr| is_variable(own) && is_fixed(own);
+    if expr.kind == Kind::Coalesce
+        && expr.args.len() > 1
+        && !is_fixed(expr)
+        && is_open(&expr.args[0])
+        && let Some(is_null) = truth(&expr.args[0].clone().is_null())
+    {
+        match is_null == Expr::boolean(true) {
+            true => drop(expr.args.remove(0)),
+            false => expr.args.truncate(1),
+        }
+        return true;
+    }
+    let (branches, mut has_changed) =
+        (matches!(expr.kind, Kind::And | Kind::Or | Kind::Case), false);
+    for arg in &mut expr.args {
+        has_changed |= match is_open(arg) {
+            true if branches && arg.ty == PgType::Bool => {
+                truth(arg).map(|own| *arg = own).is_some()
+            }
+            true => false,
+            false => decide(arg, truth),
+        };
+    }
+    has_changed
 }
 
 /// Simplifies an expression and its subqueries.

@@ -19,7 +19,7 @@ use super::entries::Entries;
 use super::shape::Row;
 use super::{Pending, Writer};
 use crate::Frame;
-use crate::ops::lookup::get_all;
+use crate::ops::reads::get_all;
 
 /// A row that is to be inserted into a leaf.
 pub(super) struct Proposed {

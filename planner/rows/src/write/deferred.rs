@@ -14,7 +14,7 @@ use quorate_types::error::SqlResult;
 use super::foreign::{finds_row, key_of, missing_parent, planned, span_of, still_referred};
 use super::queue::Deferred;
 use crate::Run;
-use crate::ops::scan::GETS_PER_REQUEST;
+use crate::ops::reads::GETS_PER_REQUEST;
 
 /// Looks at what waits, unless it may go on waiting.
 ///

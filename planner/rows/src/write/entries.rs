@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use quorate_catalog::kv::WriteOp;
+use quorate_catalog::row::inverted;
 use quorate_catalog::{ColumnId, IndexDef, IndexId, IndexState, TableDef, row};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -34,11 +35,23 @@ pub struct Entry {
     pub index: IndexId,
     /// Key and value; `None` if the row has no entry there.
     pub pair: Option<(Bytes, Bytes)>,
+    /// The keys in an inverted index, ascending.
+    pub terms: Vec<Bytes>,
     /// Whether no other row may have the key.
     pub own: bool,
     /// Whether a new row gets it: writers take away what an index has that is not filled yet, and
     /// add nothing (rule D1).
     pub added: bool,
+}
+
+impl Entry {
+    /// The writes that put the entry into an index that lacks it.
+    pub fn into_ops(self) -> impl Iterator<Item = WriteOp> {
+        let (pair, must_be_absent) = (self.pair.into_iter(), self.own);
+        let pair =
+            pair.map(move |(key, value)| WriteOp { key, value: Some(value), must_be_absent });
+        pair.chain(self.terms.into_iter().map(|key| WriteOp::put(key, inverted::VALUE)))
+    }
 }
 
 /// The entries of one row, one for each index of its table.
@@ -58,7 +71,8 @@ pub fn entries_before(table: &Target, row: &[Datum<'_>]) -> SqlResult<Entries> {
 fn entries_with(table: &Target, row: &[Datum<'_>], value: Bytes) -> SqlResult<Entries> {
     let pair = (table.encoding.key(row)?, value);
     let mut entries = Vec::with_capacity(table.def.indexes.len());
-    entries.push(Entry { index: IndexId::PRIMARY, pair: Some(pair), own: true, added: true });
+    let (index, terms) = (IndexId::PRIMARY, Vec::new());
+    entries.push(Entry { index, pair: Some(pair), terms, own: true, added: true });
     for index in table.def.indexes.iter().filter(|index| index.id != IndexId::PRIMARY) {
         entries.push(entry_of(&table.def, index, row)?);
     }
@@ -80,24 +94,29 @@ pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlRes
     let value_of = |id| value_in(table, row, id);
     let left_out = match index.predicate {
         Some(predicate) => value_of(predicate)? != Datum::Bool(true),
-        None => index.noted.is_some(),
+        None => !index.has_entries(),
     };
+    let empty = Entry { index: index.id, pair: None, terms: Vec::new(), own: false, added: true };
     if left_out {
-        return Ok(Entry { index: index.id, pair: None, own: false, added: true });
+        return Ok(empty);
     }
     let added = index.state != IndexState::DeleteOnly;
+    if index.inverted.is_some() {
+        return Ok(Entry { terms: inverted::keys(table, index, &value_of)?, added, ..empty });
+    }
     let mut own = index.unique && added;
     for part in &index.columns {
         own &= index.nulls_equal || !matches!(value_of(part.column)?, Datum::Null);
     }
     let pair = Some(row::index_entry(table, index, &value_of)?);
-    Ok(Entry { index: index.id, pair, own, added })
+    Ok(Entry { pair, own, added, ..empty })
 }
 
 impl Writes {
     /// A new row.
     pub fn insert(&mut self, entries: Entries) -> SqlResult<()> {
-        for Entry { pair, own, .. } in entries.into_iter().filter(|entry| entry.added) {
+        for Entry { pair, terms, own, .. } in entries.into_iter().filter(|entry| entry.added) {
+            terms.into_iter().try_for_each(|key| self.put(key, inverted::VALUE, false))?;
             if let Some((key, value)) = pair {
                 self.put(key, value, own)?;
             }
@@ -129,12 +148,19 @@ impl Writes {
 
     /// A row that goes.
     pub fn delete(&mut self, before: Entries) {
-        self.deletes.extend(before.into_iter().filter_map(|entry| entry.pair).map(|(key, _)| key));
+        self.deletes.extend(before.into_iter().flat_map(Entry::into_ops).map(|op| op.key));
     }
 
     /// A row that changes: only entries that differ are written.
     pub fn update(&mut self, before: Entries, after: Entries) -> SqlResult<()> {
-        for (old, Entry { index, pair, own, added }) in before.into_iter().zip(after) {
+        for (old, Entry { index, pair, terms, own, added }) in before.into_iter().zip(after) {
+            let gone = old.terms.iter().filter(|key| terms.binary_search(key).is_err());
+            self.deletes.extend(gone.cloned());
+            for key in
+                terms.into_iter().filter(|key| added && old.terms.binary_search(key).is_err())
+            {
+                self.put(key, inverted::VALUE, false)?;
+            }
             match (old.pair, pair) {
                 (old, new) if !added => self
                     .deletes

@@ -23,7 +23,7 @@ use super::entries::value_in;
 use super::queue::Later;
 use super::shape::Row;
 use super::{Target, Unsettled};
-use crate::ops::scan::GETS_PER_REQUEST;
+use crate::ops::reads::GETS_PER_REQUEST;
 use crate::plan::Planning;
 use crate::{Engine, Executable, Execution, Placement, Run};
 

@@ -25,7 +25,7 @@ use quorate_catalog::{CatalogSnapshot, TableDef, describe_key};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::Run;
-use crate::ops::scan::GETS_PER_REQUEST;
+use crate::ops::reads::GETS_PER_REQUEST;
 use crate::plan::Planning;
 use entries::{Entries, Writes};
 use foreign::{References, Touched};

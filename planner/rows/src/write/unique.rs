@@ -12,7 +12,7 @@ use super::foreign::{shown, values};
 use super::queue::Later;
 use super::shape::Row;
 use crate::Run;
-use crate::ops::keys::whole_prefix;
+use crate::spans::whole_prefix;
 
 fn columns(index: &IndexDef) -> Vec<ColumnId> {
     index.columns.iter().map(|part| part.column).collect()

@@ -16,7 +16,7 @@ use super::entries::{entries_before, entries_of};
 use super::shape::{Row, Shape, failing, row_id};
 use super::{Pending, Target, strength_of};
 use crate::eval::{Program, Test};
-use crate::ops::scan::GETS_PER_REQUEST;
+use crate::ops::reads::GETS_PER_REQUEST;
 use crate::ops::{Boxed, Builder, Reset, slots};
 use crate::plan::Change;
 use crate::{Frame, RowBuffer, Slot};
@@ -32,12 +32,16 @@ pub(super) struct Action {
 impl Action {
     fn new(builder: &mut Builder<'_>, action: &tree::Action) -> SqlResult<Self> {
         let condition = builder.test(std::slice::from_ref(&action.condition))?;
-        let (program, slots) = builder.program(action.values.iter().map(|(_, value)| value))?;
+        // A value that does not fit its column must fail before a default has drawn from a
+        // sequence.
+        let mut values: Vec<_> = action.values.iter().collect();
+        values.sort_by_key(|(_, value)| value.is_volatile());
+        let (program, slots) = builder.program(values.iter().map(|(_, value)| value))?;
         Ok(Self {
             condition,
             effect: action.effect,
             program,
-            values: action.values.iter().map(|(place, _)| *place).zip(slots).collect(),
+            values: values.iter().map(|(place, _)| *place).zip(slots).collect(),
         })
     }
 

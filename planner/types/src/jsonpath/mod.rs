@@ -5,6 +5,7 @@
 
 mod eval;
 mod parse;
+mod required;
 mod tree;
 
 pub use tree::Path;

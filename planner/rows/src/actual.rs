@@ -1,0 +1,68 @@
+//! What an operator has done under `EXPLAIN ANALYZE`.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::Session;
+
+/// The counts of one operator, summed over all its runs.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Counts {
+    pub loops: u64,
+    pub rows: u64,
+    /// The rows of a scan before its filter.
+    pub examined: u64,
+    /// The microseconds until the first row, and until the last one.
+    pub first_us: i64,
+    pub total_us: i64,
+    /// Whether the batch engine has run the operator.
+    pub is_batched: bool,
+}
+
+/// The shared counts of one operator.
+#[derive(Debug, Default)]
+pub struct Actual(Mutex<Counts>);
+
+impl Actual {
+    pub(crate) fn counts(&self) -> Counts {
+        *self.0.lock()
+    }
+
+    pub(crate) fn change(&self, change: impl FnOnce(&mut Counts)) {
+        change(&mut self.0.lock());
+    }
+}
+
+/// Counts one run of an operator that works on batches. Its time is that from its start until its
+/// last batch.
+#[derive(Debug)]
+pub struct Meter {
+    actual: Arc<Actual>,
+    session: Arc<dyn Session>,
+    /// The time of the last batch, and whether there has been one.
+    last: Mutex<(i64, bool)>,
+}
+
+impl Meter {
+    pub(crate) fn start(actual: &Arc<Actual>, session: &Arc<dyn Session>) -> Self {
+        actual.change(|own| own.loops += 1);
+        let last = Mutex::new((session.clock_us(), false));
+        Self { actual: Arc::clone(actual), session: Arc::clone(session), last }
+    }
+
+    /// Counts rows that the operator has returned.
+    pub fn returned(&self, rows: u64) {
+        let now = self.session.clock_us();
+        let (before, has_rows) = std::mem::replace(&mut *self.last.lock(), (now, true));
+        self.actual.change(|own| {
+            (own.rows, own.total_us) = (own.rows + rows, own.total_us + now - before);
+            own.first_us += if has_rows { 0 } else { now - before };
+        });
+    }
+
+    /// Counts rows that a scan has read.
+    pub fn examined(&self, rows: u64) {
+        self.actual.change(|own| own.examined += rows);
+    }
+}

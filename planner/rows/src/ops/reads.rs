@@ -1,0 +1,203 @@
+//! Reads the first rows of many executions of a scan in one round of requests.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use quorate_catalog::IndexId;
+use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
+use quorate_catalog::row::primary_key_of_entry;
+use quorate_types::error::{SqlError, SqlResult};
+
+use super::finish;
+use super::keys::KeySet;
+use crate::Frame;
+use crate::plan::Scan;
+
+/// Point reads that one request may carry.
+pub const GETS_PER_REQUEST: usize = 1024;
+/// Scans that one round may have.
+pub(super) const SPANS_PER_ROUND: usize = 128;
+
+/// The executions that need more rows than were read for them before more are read for all.
+const MISSES_MAX: u32 = 2;
+
+/// A key with its value.
+pub type Pair = (Bytes, Bytes);
+
+/// The first rows or entries of one execution of a scan, and the spans that are left.
+pub(crate) type Found = (Vec<Pair>, Vec<Span>);
+
+impl Scan {
+    /// The keys of the rows that some entries of the scan's index stand for.
+    pub(super) fn keys_behind<'e>(
+        &self,
+        entries: impl IntoIterator<Item = &'e Pair>,
+    ) -> SqlResult<Vec<Bytes>> {
+        let def = &self.table.def;
+        let index = def.index(self.access.index).filter(|own| own.id != IndexId::PRIMARY);
+        let index = index.ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
+        entries
+            .into_iter()
+            .map(|(key, value)| primary_key_of_entry(def, index, key, value))
+            .collect()
+    }
+
+    /// The executions whose first rows are read in one round.
+    pub(super) fn round_max(&self) -> usize {
+        if self.access.is_points { GETS_PER_REQUEST } else { SPANS_PER_ROUND }
+    }
+}
+
+/// Reads any number of keys.
+pub(crate) async fn get_all(txn: &dyn KvTxn, keys: &[Bytes]) -> SqlResult<Vec<Option<Bytes>>> {
+    let mut values = Vec::with_capacity(keys.len());
+    for some in keys.chunks(GETS_PER_REQUEST) {
+        values.extend(txn.get(some.to_vec()).await?);
+    }
+    Ok(values)
+}
+
+/// The pairs that exist for each list of keys. A key that several lists have is read once.
+async fn get_each(txn: &dyn KvTxn, lists: Vec<Vec<Bytes>>) -> SqlResult<Vec<Vec<Pair>>> {
+    let mut keys = lists.concat();
+    keys.sort_unstable();
+    keys.dedup();
+    let values = get_all(txn, &keys).await?;
+    let pair =
+        |key: Bytes| values[keys.binary_search(&key).ok()?].clone().map(|value| (key, value));
+    Ok(lists.into_iter().map(|list| list.into_iter().filter_map(pair).collect()).collect())
+}
+
+/// The number of outer rows whose reads share a round.
+pub(super) struct Round {
+    pub rows: usize,
+    most: usize,
+}
+
+impl Round {
+    pub fn new(most: usize) -> Self {
+        Self { rows: most, most }
+    }
+
+    /// Begins with so many rows, because the reader may not take more.
+    pub fn begin_with(&mut self, rows: u64) {
+        self.rows = usize::try_from(rows).unwrap_or(usize::MAX).clamp(1, self.most);
+    }
+
+    /// Rounds grow slowly enough that at most about two thirds of the reads are in vain.
+    pub fn grow(&mut self) {
+        self.rows = (self.rows * 3).min(self.most);
+    }
+
+    pub fn reset(&mut self) {
+        self.rows = self.most;
+    }
+}
+
+/// The first rows of the coming executions of a scan.
+pub(super) struct Prefetch {
+    pub scan: Arc<Scan>,
+    /// The entries that are read for each, and the executions for which they were too few.
+    depth: u64,
+    misses: u32,
+    found: VecDeque<Found>,
+    reading: Option<BoxFuture<'static, SqlResult<Vec<Found>>>>,
+}
+
+impl Prefetch {
+    pub fn new(scan: &Arc<Scan>) -> Self {
+        Self {
+            scan: Arc::clone(scan),
+            depth: scan.first_rows,
+            misses: 0,
+            found: VecDeque::new(),
+            reading: None,
+        }
+    }
+
+    /// Starts reading for executions with these keys.
+    pub fn begin(&mut self, keys: Vec<KeySet>, frame: &Frame) -> SqlResult<()> {
+        self.found.resize_with(keys.len(), Found::default);
+        let txn = Arc::clone(&frame.run()?.txn);
+        self.reading = Some(Box::pin(first_rows(txn, Arc::clone(&self.scan), keys, self.depth)));
+        Ok(())
+    }
+
+    /// Notes that an execution has read further rows itself.
+    pub fn missed(&mut self, frame: &Frame) -> SqlResult<()> {
+        self.misses += 1;
+        if self.misses < MISSES_MAX || self.depth >= Scan::FIRST_ROWS_MAX {
+            return Ok(());
+        }
+        (self.misses, self.depth) = (0, (self.depth * 8).min(Scan::FIRST_ROWS_MAX));
+        let rest =
+            |own: &mut Found| KeySet { points: Vec::new(), spans: std::mem::take(&mut own.1) };
+        let keys = self.found.iter_mut().map(rest).collect();
+        self.begin(keys, frame)
+    }
+
+    /// Waits for the read that is under way.
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SqlResult<()>> {
+        if self.reading.is_some() {
+            for (known, (rows, spans)) in
+                self.found.iter_mut().zip(ready!(finish(&mut self.reading, cx))?)
+            {
+                known.0.extend(rows);
+                known.1 = spans;
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// The executions that are left.
+    pub fn left(&self) -> usize {
+        self.found.len()
+    }
+
+    /// What was found for the next execution.
+    pub fn take(&mut self) -> Option<Found> {
+        self.found.pop_front()
+    }
+
+    pub fn reset(&mut self) {
+        *self = Self::new(&self.scan);
+    }
+}
+
+/// Reads the points of each set of keys, and so many entries of its first span.
+async fn first_rows(
+    txn: Arc<dyn KvTxn>,
+    scan: Arc<Scan>,
+    all: Vec<KeySet>,
+    depth: u64,
+) -> SqlResult<Vec<Found>> {
+    let (points, mut spans): (Vec<_>, Vec<_>) =
+        all.into_iter().map(|own| (own.points, own.spans)).unzip();
+    let mut pairs = get_each(&*txn, points).await?;
+    let mut firsts: Vec<Span> = spans.iter().filter_map(|own| own.first()).cloned().collect();
+    firsts.sort_unstable();
+    firsts.dedup();
+    if !firsts.is_empty() {
+        let (reverse, rows_max) = (scan.reverse, Some(depth));
+        let request =
+            |span: &Span| ScanRequest { span: span.clone(), reverse, rows_max, program: None };
+        let pages = Arc::clone(&txn).scan_each(firsts.iter().map(request).collect()).await;
+        for (pairs, spans) in pairs.iter_mut().zip(&mut spans) {
+            let Some(Ok(place)) = spans.first().map(|own| firsts.binary_search(own)) else {
+                continue;
+            };
+            let page = pages[place].clone()?;
+            *pairs = page.rows;
+            spans.splice(..1, page.resume.filter(|rest| !rest.is_empty()));
+        }
+    }
+    if !scan.is_covering {
+        let keys =
+            pairs.iter().map(|entries| scan.keys_behind(entries)).collect::<SqlResult<_>>()?;
+        pairs = get_each(&*txn, keys).await?;
+    }
+    Ok(pairs.into_iter().zip(spans).collect())
+}

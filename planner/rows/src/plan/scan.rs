@@ -1,0 +1,275 @@
+//! How a plan reads a table.
+
+use std::sync::Arc;
+
+use quorate_bind::tree::{Cols, Expr, Table};
+use quorate_catalog::bounds::KeySpan;
+use quorate_catalog::{ColumnId, IndexId};
+use quorate_functions::terms::{Relation, Scheme};
+use quorate_functions::text::prefixes::Syntax;
+use quorate_types::keyenc;
+use quorate_types::order::Direction;
+
+use crate::actual::Actual;
+
+/// A table through its indexes.
+#[derive(Debug, Clone)]
+pub struct Scan {
+    /// The table and the columns to decode.
+    pub table: Table,
+    /// The keys to read.
+    pub access: Access,
+    /// The rows to read instead, in the order of their keys. If a search finds too many, `access`
+    /// is read after all.
+    pub search: Option<Search>,
+    /// The conditions that the keys do not answer.
+    pub filter: Vec<Expr>,
+    /// Whether the index is read backwards.
+    pub reverse: bool,
+    /// The order of the rows, if it is neither that of the index nor the reverse.
+    pub mixed: Option<Mixed>,
+    /// Whether the index's entries hold all columns.
+    pub is_covering: bool,
+    /// For a partition: a test for each level of partitioning.
+    pub pruning: Vec<Pruning>,
+    /// The entries of each span that are worth reading before any is asked for.
+    pub first_rows: u64,
+    /// The place in the frame where the scan's first rows may wait, which were read ahead.
+    pub ahead: Option<usize>,
+}
+
+/// An order of an index's columns with different directions.
+#[derive(Debug, Clone)]
+pub struct Mixed {
+    /// The leading columns, which have one value.
+    pub fixed: usize,
+    /// The directions of the columns after them.
+    pub directions: Vec<Direction>,
+}
+
+/// The keys that a scan reads, up to the values of expressions.
+#[derive(Debug, Clone)]
+pub struct Access {
+    /// The index.
+    pub index: IndexId,
+    /// The scan reads the union of these.
+    pub keys: Vec<Keys>,
+    /// Whether each combination of values names at most one row.
+    pub is_points: bool,
+}
+
+/// Values for the first columns of an index, and limits for the next one.
+#[derive(Debug, Clone, Default)]
+pub struct Keys {
+    /// The values of the first columns.
+    pub equal: Vec<Equal>,
+    /// The lower and the upper bounds of the next column, each with whether it is inclusive. One
+    /// that cannot be compared with the column is widened, and the filter then decides.
+    pub bounds: [Vec<(Expr, bool)>; 2],
+    /// A pattern that the next column matches.
+    pub prefix: Option<(Syntax, Expr)>,
+    /// Whether NULL in the next column is left out.
+    pub not_null: bool,
+}
+
+/// The values that one column of an index may have.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Equal {
+    /// NULL.
+    Null,
+    /// One of these.
+    Values(Vec<Expr>),
+    /// An element of this array.
+    Elements(Expr),
+    /// Not a column's value, but the whole stored key.
+    Key(Expr),
+}
+
+/// A set of rows that is put together from several indexes, or from an inverted one. It may have
+/// more rows than the conditions permit.
+#[derive(Debug, Clone)]
+pub struct Search {
+    /// How the rows are found.
+    pub by: By,
+    /// Their estimated number.
+    pub rows: f64,
+    /// The estimated cost of finding their keys.
+    pub cost: f64,
+    /// What it has done under `EXPLAIN ANALYZE`.
+    pub actual: Arc<Actual>,
+}
+
+/// The method of a [`Search`].
+#[derive(Debug, Clone)]
+pub enum By {
+    /// The rows behind some entries.
+    Index(Access),
+    /// The rows that have some terms.
+    Terms(Box<Terms>),
+    /// The intersection.
+    All(Vec<Search>),
+    /// The union.
+    Any(Vec<Search>),
+}
+
+/// A condition on a column of an inverted index.
+#[derive(Debug, Clone)]
+pub struct Terms {
+    /// The index.
+    pub index: IndexId,
+    /// The column's place in the index.
+    pub column: usize,
+    /// How the column is cut into terms.
+    pub scheme: Scheme,
+    /// The column's relation to `value`.
+    pub relation: Relation,
+    /// The other operand.
+    pub value: Expr,
+    /// The whole condition, for `EXPLAIN`.
+    pub shown: Expr,
+}
+
+/// The test whether a partition can have any of the wanted rows.
+#[derive(Debug, Clone)]
+pub struct Pruning {
+    /// The columns of the partition key.
+    pub columns: Vec<ColumnId>,
+    /// The values that the conditions permit for them.
+    pub keys: Vec<Keys>,
+    /// The values that the partition has.
+    pub holds: Holds,
+}
+
+/// The keys of a partition.
+#[derive(Debug, Clone)]
+pub enum Holds {
+    /// The keys in these spans.
+    Spans(Vec<KeySpan>),
+    /// The keys whose hash has this modulus and remainder.
+    Hash(u64, u64),
+    /// The keys outside these spans, which are sorted and do not touch.
+    AllBut(Vec<KeySpan>),
+}
+
+/// Defines the methods that list expressions in the order in which a scan evaluates them, for one
+/// kind of reference.
+macro_rules! list_expressions {
+    ($name:ident $(, $mutable:tt)?) => {
+        impl Keys {
+            pub(crate) fn $name<'a>(&'a $($mutable)? self, all: &mut Vec<&'a $($mutable)? Expr>) {
+                for equal in &$($mutable)? self.equal {
+                    match equal {
+                        Equal::Null => {}
+                        Equal::Values(values) => all.extend(values),
+                        Equal::Elements(own) | Equal::Key(own) => all.push(own),
+                    }
+                }
+                for side in &$($mutable)? self.bounds {
+                    all.extend(IntoIterator::into_iter(side).map(|(bound, _)| bound));
+                }
+                all.extend(IntoIterator::into_iter(&$($mutable)? self.prefix).map(|(_, own)| own));
+            }
+        }
+
+        impl Search {
+            #[recursive::recursive]
+            fn $name<'a>(&'a $($mutable)? self, all: &mut Vec<&'a $($mutable)? Expr>) {
+                match &$($mutable)? self.by {
+                    By::Index(Access { keys, .. }) => {
+                        IntoIterator::into_iter(keys).for_each(|own| own.$name(all));
+                    }
+                    By::Terms(terms) => all.push(&$($mutable)? terms.value),
+                    By::All(parts) | By::Any(parts) => {
+                        IntoIterator::into_iter(parts).for_each(|own| own.$name(all));
+                    }
+                }
+            }
+        }
+
+        impl Scan {
+            /// The expressions of the keys, and those of the filter.
+            pub(crate) fn $name(&$($mutable)? self) -> [Vec<&$($mutable)? Expr>; 2] {
+                let (Self { access, pruning, search, filter, .. }, mut all) = (self, Vec::new());
+                let pruning = IntoIterator::into_iter(pruning);
+                let pruning = pruning.flat_map(|own| &$($mutable)? own.keys);
+                for keys in IntoIterator::into_iter(&$($mutable)? access.keys).chain(pruning) {
+                    keys.$name(&mut all);
+                }
+                IntoIterator::into_iter(search).for_each(|own| own.$name(&mut all));
+                [all, IntoIterator::into_iter(filter).collect()]
+            }
+        }
+    };
+}
+
+list_expressions!(exprs);
+list_expressions!(exprs_mut, mut);
+
+impl Equal {
+    /// Whether the column has only one value.
+    pub(crate) fn is_single(&self) -> bool {
+        match self {
+            Self::Values(values) => values.len() == 1,
+            own => !matches!(own, Self::Elements(_)),
+        }
+    }
+}
+
+impl Keys {
+    /// Whether these are only some of an index's keys.
+    pub fn is_selective(&self) -> bool {
+        !self.equal.is_empty()
+            || self.prefix.is_some()
+            || self.bounds.iter().any(|side| !side.is_empty())
+    }
+}
+
+impl Access {
+    /// Whether the scan reads only a part of its index.
+    pub fn is_selective(&self) -> bool {
+        self.keys.iter().all(Keys::is_selective)
+    }
+}
+
+impl Scan {
+    /// The entries of a span that are read ahead at most.
+    pub(crate) const FIRST_ROWS_MAX: u64 = 256;
+
+    /// Whether the scan reads spans of rows, which a program can work on.
+    pub fn reads_rows(&self) -> bool {
+        self.access.index == IndexId::PRIMARY && !self.access.is_points && self.is_plain()
+    }
+
+    /// Whether the scan's keys are all that is needed to read its first rows.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.search.is_none() && self.mixed.is_none()
+    }
+
+    /// Whether the keys that the scan reads depend on some columns.
+    pub(crate) fn is_keyed_by(&self, columns: &Cols) -> bool {
+        let mut all = Vec::new();
+        self.access.keys.iter().for_each(|own| own.exprs(&mut all));
+        self.search.iter().for_each(|own| own.exprs(&mut all));
+        all.into_iter().any(|own| !own.columns().is_disjoint(columns))
+    }
+
+    /// Whether the entries of the scan's index hold the columns that its filter and others read.
+    pub(crate) fn covers(&self, read: &Cols) -> bool {
+        let def = &self.table.def;
+        let Some(index) = def.index(self.access.index).filter(|own| own.id != IndexId::PRIMARY)
+        else {
+            return true;
+        };
+        let filtered: Cols = self.filter.iter().flat_map(Expr::columns).collect();
+        let is_held =
+            |id| index.columns.iter().chain(&def.primary().columns).any(|own| own.column == id);
+        let needed = self
+            .table
+            .columns
+            .iter()
+            .filter(|(_, col)| read.contains(col) || filtered.contains(col));
+        needed.map(|(place, _)| &def.columns[*place]).all(|own| {
+            is_held(own.id) && !keyenc::is_lossy(own.ty) && !keyenc::drops_blanks(own.ty)
+        })
+    }
+}

@@ -1,0 +1,69 @@
+//! `REINDEX` builds the indexes that an earlier release has only recorded. Other indexes are kept
+//! by transactions, and need no rebuilding.
+
+use std::sync::Arc;
+
+use quorate_bind::commands::Reindex;
+use quorate_bind::{StatementKind, parse};
+use quorate_catalog::indexes::NewIndex;
+use quorate_catalog::{CatalogSnapshot, DdlOp, IndexDef, TableDef};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{local, parts};
+
+/// The statements that build the recorded indexes among those that a `REINDEX` names, each with its
+/// table. They are not settled yet.
+///
+/// # Errors
+/// `42P01` or `3F000` for a name that does not exist.
+pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<TableDef>, DdlOp)>> {
+    let mut definition = None;
+    let tables = match of {
+        Reindex::Index(name) | Reindex::Table(name)
+            if !catalog.is_taken(name) && local(name).starts_with("pg_") =>
+        {
+            Vec::new()
+        }
+        Reindex::Index(name) => {
+            let Some((table, index)) = catalog.index(name) else {
+                catalog.expect_table(name)?;
+                let message = format!("\"{name}\" is not an index");
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            };
+            definition = Some(index.noted.as_ref().map(|own| &own.sql));
+            catalog.with_partitions(table)
+        }
+        Reindex::Table(name) => catalog.with_partitions(catalog.expect_table(name)?),
+        Reindex::Schema(name) if !catalog.has_schema(name) => {
+            let message = format!("schema \"{name}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
+        }
+        Reindex::Schema(name) => {
+            catalog.tables().filter(|own| parts(&own.name).0 == name).cloned().collect()
+        }
+        Reindex::Database => catalog.tables().cloned().collect(),
+        Reindex::System => Vec::new(),
+    };
+    let is_named = |index: &&IndexDef| {
+        let own = index.noted.as_ref().map(|own| &own.sql);
+        !index.has_entries() && definition.is_none_or(|wanted| wanted == own)
+    };
+    let mut all = Vec::new();
+    for table in tables {
+        for index in table.indexes.iter().filter(is_named) {
+            all.push((Arc::clone(&table), DdlOp::CreateIndex(statement(&table, index)?)));
+        }
+    }
+    Ok(all)
+}
+
+/// The statement that recorded an index, with the names that its columns have now.
+fn statement(table: &TableDef, index: &IndexDef) -> SqlResult<NewIndex> {
+    let damaged = || SqlError::corrupt(format!("the definition of {} is damaged", index.name));
+    let noted = index.noted.as_ref().ok_or_else(damaged)?;
+    let kind = parse(&format!("CREATE INDEX ON t {}", noted.sql))?.pop().map(|own| own.kind);
+    let Some(StatementKind::Ddl(DdlOp::CreateIndex(mut new))) = kind else { return Err(damaged()) };
+    let names = noted.columns.iter().map(|id| table.column(*id).map(|own| own.name.as_str()));
+    new.rename_columns(&names.collect::<Option<Vec<_>>>().ok_or_else(damaged)?)?;
+    let (name, table) = (Some(local(&index.name).to_owned()), table.name.clone());
+    Ok(NewIndex { name, table, only: true, rebuilds: true, ..new })
+}

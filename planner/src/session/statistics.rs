@@ -1,0 +1,93 @@
+//! `pg_stats`, and the estimated number of a relation's rows.
+
+use quorate_bind::tree::SystemTable;
+use quorate_catalog::roles::{On, Rights, Sort};
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, TableDef};
+use quorate_rows::statistics::{ColumnStatistics, Value};
+use quorate_types::PgType;
+use quorate_types::array::PgArray;
+use quorate_types::error::SqlResult;
+use quorate_types::full_name::{local, parts};
+use quorate_types::keyenc::Datum;
+
+use super::{Rows, SessionValues, oid_of, rows, text};
+use crate::infoschema::texts;
+
+/// The rows of a table and of its partitions, if any of them has statistics.
+pub(super) fn estimated_rows(
+    session: &SessionValues,
+    oid: &Datum<'_>,
+) -> SqlResult<Datum<'static>> {
+    let catalog = session.names()?.0;
+    let table = oid_of(oid).and_then(ObjectId::of_oid).and_then(|id| catalog.table_by_id(id));
+    let all = table.map(|own| match own.partitioning {
+        Some(_) => catalog.with_partitions(own),
+        None => vec![own.clone()],
+    });
+    let known = all.iter().flatten().filter_map(|own| session.statistics.as_ref()?.of(own));
+    Ok(known.map(|own| own.rows as i64).reduce(|a, b| a + b).map_or(Datum::Null, Datum::Int))
+}
+
+/// A column, or an expression of an index, with the name of its relation.
+fn subjects(table: &TableDef) -> impl Iterator<Item = (&str, &ColumnDef)> {
+    let expressions = table.indexes.iter().flat_map(|index| {
+        let parts = index.columns.iter().filter(|part| table.column(part.column).is_none());
+        parts.filter_map(|part| Some((index.name.as_str(), table.part(part.column)?)))
+    });
+    table.visible_columns().map(|own| (table.name.as_str(), own)).chain(expressions)
+}
+
+/// Statistics show values, so a role sees only those of columns that it may read.
+fn may_read(
+    catalog: &CatalogSnapshot,
+    role: ObjectId,
+    table: &TableDef,
+    column: &ColumnDef,
+) -> bool {
+    let access = catalog.access();
+    access.rights(role, On::Object(table.id), Sort::Table).has(Rights::SELECT)
+        || access.column_rights(role, table.id, column.id).has(Rights::SELECT)
+}
+
+/// The rows of `pg_stats`.
+pub(super) fn all(session: &SessionValues, view: &SystemTable) -> SqlResult<Rows> {
+    let (catalog, mut all) = (session.names()?.0, Vec::new());
+    for table in catalog.tables() {
+        let known = session.statistics.as_ref().and_then(|own| own.of(table));
+        let Some(known) = known.filter(|own| own.rows > 0.0) else { continue };
+        let shown = subjects(table).filter(|(_, own)| may_read(catalog, session.role, table, own));
+        let shown = shown.filter_map(|(name, own)| Some((name, own, known.columns.get(&own.id)?)));
+        all.extend(rows(
+            &Vec::from_iter(shown),
+            view,
+            |(name, column, own), wanted| match wanted {
+                "schemaname" => text(parts(name).0),
+                "tablename" => text(local(name)),
+                "attname" => text(&column.name),
+                _ => value(own, known.rows, wanted),
+            },
+        ));
+    }
+    Ok(all)
+}
+
+fn value(own: &ColumnStatistics, rows: f64, column: &str) -> Datum<'static> {
+    let shown = |value: &Value| value.text.clone();
+    match column {
+        "inherited" => Datum::Bool(false),
+        "null_frac" => Datum::Float4(own.nulls as f32),
+        "avg_width" => Datum::Int(own.width.round() as i64),
+        // As in PostgreSQL, a number that grows with the table is shown as a negative share.
+        "n_distinct" if own.distinct > 0.1 * rows => Datum::Float4((-own.distinct / rows) as f32),
+        "n_distinct" => Datum::Float4(own.distinct as f32),
+        "most_common_vals" if !own.frequent.is_empty() => {
+            texts(own.frequent.iter().map(|(value, _)| shown(value)))
+        }
+        "most_common_freqs" if !own.frequent.is_empty() => {
+            let shares = own.frequent.iter().map(|(_, share)| Datum::Float4(*share as f32));
+            PgArray::of(shares.collect()).datum(PgType::Float4).unwrap_or(Datum::Null)
+        }
+        "histogram_bounds" if !own.histogram.is_empty() => texts(own.histogram.iter().map(shown)),
+        _ => Datum::Null,
+    }
+}

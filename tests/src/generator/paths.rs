@@ -1,0 +1,244 @@
+//! Compares the access paths of the planner: each statement runs on a table with indexes of every
+//! kind, and on a twin that has none. The table is large enough for pages, batches and estimates.
+//!
+//! The statements follow the grammar in `paths.txt`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::answer::Answer;
+use super::session::Session;
+use crate::wire::Url;
+
+/// What a plan shows for each access path.
+pub const PATHS: [&str; 23] = [
+    "Index Only Scan",
+    "Scan Backward",
+    "Order By: ",
+    "Index Cond: \\ OR ",
+    "Index Cond: \\ ~~ ",
+    "Index Cond: \\ = ANY ",
+    "Index Cond: \\ IS NULL",
+    "using p_expression",
+    "using p_partial ",
+    "using p_partial_",
+    "BitmapOr",
+    "BitmapAnd",
+    "Scan on p_json ",
+    "Scan on p_json_paths",
+    "Scan on p_array",
+    "Scan on p_words",
+    "Scan on p_trigrams",
+    "Batched: true",
+    "Incremental Sort",
+    "GroupAggregate",
+    "Merge Append",
+    "Nested Loop Anti Join",
+    "Nested Loop Left Join",
+];
+
+/// The values with which each statement runs.
+const USES: usize = 3;
+
+/// What a comparison has found.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// The statements that were compared.
+    pub statements: usize,
+    /// A text for each statement with different answers.
+    pub differences: Vec<String>,
+    /// The entries of [`PATHS`] that some plan had.
+    pub covered: BTreeSet<&'static str>,
+}
+
+struct Grammar {
+    rules: BTreeMap<&'static str, Vec<&'static str>>,
+    rng: StdRng,
+}
+
+/// The text with each word between two brackets replaced, if `value` knows it.
+fn replaced(
+    text: &str,
+    [open, close]: [char; 2],
+    mut value: impl FnMut(&str) -> Option<String>,
+) -> String {
+    let mut pieces = text.split(open);
+    let first = pieces.next().unwrap_or_default().to_owned();
+    pieces.fold(first, |out, piece| {
+        match piece.split_once(close).and_then(|(name, rest)| Some((value(name)?, rest))) {
+            Some((own, rest)) => out + &own + rest,
+            None => format!("{out}{open}{piece}"),
+        }
+    })
+}
+
+impl Grammar {
+    fn new(seed: u64) -> Self {
+        let rules = include_str!("paths.txt")
+            .split("\n[")
+            .skip(1)
+            .filter_map(|rule| rule.split_once("]\n"));
+        let rules = rules
+            .map(|(name, lines)| (name, lines.lines().filter(|own| !own.is_empty()).collect()));
+        Self { rules: rules.collect(), rng: StdRng::seed_from_u64(seed) }
+    }
+
+    fn expanded(&mut self, text: &str) -> String {
+        replaced(text, ['{', '}'], |name| {
+            let chosen = *self.rules.get(name)?.choose(&mut self.rng)?;
+            Some(if chosen == "~" { String::new() } else { self.expanded(chosen) })
+        })
+    }
+
+    fn with_values(&mut self, text: &str) -> String {
+        let rng = &mut self.rng;
+        replaced(text, ['<', '>'], |name| {
+            Some(match name {
+                "a" => rng.random_range(0..42).to_string(),
+                "b" => rng.random_range(0..5).to_string(),
+                "id" => rng.random_range(0..1250).to_string(),
+                "odd" => [7, 11, 13, 17, 19, 23].choose(rng)?.to_string(),
+                "s" => format!("{:02x}", rng.random::<u8>()),
+                "t" => format!(
+                    "2025-0{}-{:02} {:02}:00",
+                    rng.random_range(3..5),
+                    rng.random_range(1..31),
+                    rng.random_range(0..3) * 5
+                ),
+                "truth" => rng.random_bool(0.5).to_string(),
+                _ => return None,
+            })
+        })
+    }
+
+    fn statement(&mut self, text: &str) -> String {
+        let text = self.expanded(text);
+        self.with_values(&text)
+    }
+}
+
+/// The rows or the error of an answer. Without `ORDER BY` at the top, the order is open.
+fn outcome(sql: &str, mut answer: Answer) -> (Vec<Vec<Option<String>>>, String, String) {
+    let top = sql.rsplit_once(" ORDER BY ").map(|own| own.1);
+    if top.is_none_or(|rest| rest.matches(')').count() > rest.matches('(').count()) {
+        answer.rows.sort();
+    }
+    let code = answer.code().to_owned();
+    (answer.rows, answer.tag, code)
+}
+
+/// Two sessions that call their tables `p`, each in its own schema.
+struct Twins([Session; 2]);
+
+async fn must(session: &mut Session, sql: &str) -> io::Result<()> {
+    for part in sql.split("; ") {
+        if let Some((code, message)) = session.run(part).await?.error {
+            return Err(io::Error::other(format!("{part}: {code} {message}")));
+        }
+    }
+    Ok(())
+}
+
+impl Twins {
+    /// Makes the tables, and returns the statements that made the one with indexes.
+    async fn create(&mut self, grammar: &mut Grammar, round: u64) -> io::Result<String> {
+        let layouts = &grammar.rules["layout"];
+        let layout = layouts[round as usize % layouts.len()];
+        let (rows, mut made) =
+            (grammar.statement("INSERT INTO p {rows}"), grammar.statement(layout));
+        for index in grammar.rules["index"].clone() {
+            if round == 0 || grammar.rng.random_bool(0.7) {
+                made += &format!("; CREATE INDEX {index}");
+            }
+        }
+        if !layout.contains("PARTITION") {
+            made += "; CREATE UNIQUE INDEX p_u ON p (u)";
+        }
+        made += &format!("; {rows}; ANALYZE p");
+        let plain = format!("{}; {rows}", grammar.statement("CREATE TABLE p ({columns})"));
+        for (session, (schema, sql)) in
+            self.0.iter_mut().zip([("paths_indexed", &made), ("paths_plain", &plain)])
+        {
+            must(
+                session,
+                &format!("DROP SCHEMA IF EXISTS {schema} CASCADE; CREATE SCHEMA {schema}"),
+            )
+            .await?;
+            must(session, "CREATE EXTENSION IF NOT EXISTS pg_trgm SCHEMA public").await?;
+            must(session, "SET TIME ZONE 'Europe/Berlin'").await?;
+            must(session, &format!("SET search_path = {schema}, public; {sql}")).await?;
+        }
+        Ok(made)
+    }
+
+    /// Runs a statement on both tables, and returns how the answers differ.
+    async fn compare(&mut self, sql: &str, findings: &mut Findings) -> io::Result<Option<String>> {
+        let [indexed, plain] = &mut self.0;
+        let plan = indexed.run(&format!("EXPLAIN {sql}")).await?.rows;
+        let lines: Vec<&str> = plan.iter().flatten().flatten().map(String::as_str).collect();
+        let is_shown =
+            |path: &&str| lines.iter().any(|line| path.split('\\').all(|own| line.contains(own)));
+        findings.covered.extend(PATHS.into_iter().filter(is_shown));
+        findings.statements += 1;
+        let (ours, theirs) = (indexed.run(sql).await?, plain.run(sql).await?);
+        let text = format!(
+            "{sql}\n{}\nwith indexes: {}\nwithout: {}",
+            lines.join("\n"),
+            ours.summary(),
+            theirs.summary()
+        );
+        Ok((ours.error.is_some() || outcome(sql, ours) != outcome(sql, theirs)).then_some(text))
+    }
+}
+
+/// Runs some rounds, each with a new table and so many statements. The twin is on the second
+/// server.
+pub async fn compare(
+    urls: [&Url; 2],
+    seed: u64,
+    rounds: std::ops::Range<u64>,
+    statements: usize,
+) -> io::Result<Findings> {
+    let (mut twins, mut findings) =
+        (Twins(urls.map(|url| Session::new(url, Arc::default()))), Findings::default());
+    for round in rounds {
+        let mut grammar = Grammar::new(seed ^ round << 32);
+        let (made, before) = (twins.create(&mut grammar, round).await?, findings.differences.len());
+        // The first round has all indexes, and tries each kind of condition alone.
+        for test in grammar.rules["test"].clone().into_iter().filter(|_| round == 0) {
+            let sql = grammar.statement(&format!("SELECT id FROM p WHERE {test}"));
+            let found = twins.compare(&sql, &mut findings).await?;
+            findings.differences.extend(found);
+        }
+        for number in 0..statements / USES {
+            // The later statements read the writes of their own transaction.
+            let is_late = number > statements / USES * 3 / 4;
+            if number == statements / USES * 3 / 4 {
+                for session in &mut twins.0 {
+                    must(session, "BEGIN").await?;
+                }
+            }
+            let writes = number % if is_late { 10 } else { 50 } == 0;
+            let text = grammar.expanded(if writes { "{write}" } else { "{query}" });
+            for _ in 0..if writes { 1 } else { USES } {
+                let found = twins.compare(&grammar.with_values(&text), &mut findings).await?;
+                findings
+                    .differences
+                    .extend(found.map(|own| format!("round {round}: {own}\ntable: {made}")));
+            }
+            // The tables may differ now, or the transaction may have failed.
+            if findings.differences.len() > before && (writes || is_late) {
+                break;
+            }
+        }
+        for session in &mut twins.0 {
+            must(session, "ROLLBACK").await?;
+        }
+    }
+    Ok(findings)
+}
