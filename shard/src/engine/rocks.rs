@@ -29,9 +29,9 @@ use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBCompressionType, DBRawIterator, FlushOptions, IngestExternalFileOptions, LruCacheOptions,
-    Options, Range, ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
-    properties,
+    DBCompressionType, DBRawIterator, DataBlockIndexType, FlushOptions, IngestExternalFileOptions,
+    LruCacheOptions, Options, Range, ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch,
+    WriteOptions, properties,
 };
 use rustix::process::{Resource, getrlimit};
 
@@ -78,6 +78,9 @@ const EXPORT_REST: Duration = Duration::from_millis(5);
 const KEYS_AT_ONCE: usize = 256;
 
 const BLOCK_BYTES: usize = 16 << 10;
+/// The keys of a block that a point read steps through at most. A block has its hash index only
+/// with up to 253 such groups.
+const BLOCK_RESTART_KEYS: i32 = 8;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 const INFO_LOG_FILES_MAX: usize = 4;
@@ -343,6 +346,9 @@ fn family_options(cf: Cf, config: &RocksConfig, safe_points: Option<&Arc<SafePoi
         // Point reads, most of which find nothing in `locks` and for inserts nothing in `latest`.
         Cf::Latest | Cf::Locks | Cf::Txns => {
             table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
+            // A binary search in a block misses the processor's cache at each step.
+            table.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
+            table.set_block_restart_interval(BLOCK_RESTART_KEYS);
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_SHARE);
         }

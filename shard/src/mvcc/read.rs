@@ -1,6 +1,6 @@
 //! [`get`]: one key at a timestamp; and the look into `history` that scans share.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate_proto::Timestamp;
 use quorate_txn::apply::ViewError;
 use quorate_txn::keys;
@@ -17,8 +17,10 @@ use crate::engine::{Cf, EngineIter, EngineSnapshot};
 /// [`ViewError`]: stop the node.
 pub fn get(view: &dyn EngineSnapshot, key: &[u8], at: &ReadAt) -> Result<Read, ViewError> {
     let mut current = None;
-    view.read(Cf::Latest, key, &mut |bytes| current = Some(Current::of(bytes, at)))
-        .map_err(engine_failed)?;
+    view.read(Cf::Latest, key, &mut |bytes| {
+        current = Some(Current::of(bytes, at, Bytes::copy_from_slice))
+    })
+    .map_err(engine_failed)?;
     decide(view, key, at, current.transpose()?)
 }
 
@@ -36,9 +38,19 @@ pub fn get_each<'k>(
         take(key, get(view, key, at)?);
         return Ok(());
     }
-    let mut all = Vec::from_iter(keys.iter().map(|_| None));
-    view.read_each(Cf::Latest, keys, &mut |place, bytes| all[place] = Some(Current::of(bytes, at)))
-        .map_err(engine_failed)?;
+    let (mut all, mut buffer) = (Vec::from_iter(keys.iter().map(|_| None)), BytesMut::new());
+    // Short values share their allocations.
+    let mut copy = |value: &[u8]| {
+        if buffer.capacity() < value.len() {
+            buffer = BytesMut::with_capacity(value.len().max(64 * keys.len().min(64)));
+        }
+        buffer.extend_from_slice(value);
+        buffer.split().freeze()
+    };
+    view.read_each(Cf::Latest, keys, &mut |place, bytes| {
+        all[place] = Some(Current::of(bytes, at, &mut copy))
+    })
+    .map_err(engine_failed)?;
     for (key, current) in keys.iter().zip(all) {
         if !take(key, decide(view, key, at, current.transpose()?)?) {
             break;
@@ -103,11 +115,11 @@ enum Current {
 }
 
 impl Current {
-    fn of(bytes: &[u8], at: &ReadAt) -> Result<Self, ViewError> {
+    fn of(bytes: &[u8], at: &ReadAt, copy: impl FnOnce(&[u8]) -> Bytes) -> Result<Self, ViewError> {
         read_version(bytes, |version| {
             if version.commit_ts <= at.read_ts() {
                 // Nothing happened to the key since.
-                Self::Seen(Bytes::copy_from_slice(version.value))
+                Self::Seen(copy(version.value))
             } else {
                 Self::Later(version.commit_ts, version.local_ts)
             }

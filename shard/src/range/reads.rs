@@ -167,8 +167,12 @@ impl Replica {
     ) -> Result<Option<Attempt>, pb::RangeError> {
         let leaving = match what {
             ReadSet::Keys(asked) => {
-                let ends: Vec<Bytes> = asked.iter().map(|key| keys::next_key(key)).collect();
-                let spans = asked.iter().zip(&ends).map(|(key, end)| (&key[..], &end[..]));
+                // The key after each one is that key and a zero.
+                let mut ends = Vec::with_capacity(asked.iter().map(|key| key.len() + 1).sum());
+                asked.iter().for_each(|key| ends.extend(key.iter().chain(&[0])));
+                let spans = asked
+                    .iter()
+                    .scan(&ends[..], |rest, key| Some((&key[..], rest.split_off(..=key.len())?)));
                 self.check_route(core, epoch, spans)?;
                 asked.iter().any(|key| core.leaving(key))
             }
