@@ -91,7 +91,8 @@ impl Operator for ReadAhead {
                     for Served { place, prefetch, keys, .. } in &mut self.served {
                         frame.ahead.extend(
                             prefetch
-                                .take()
+                                .found
+                                .pop_front()
                                 .map(|own| (*place, (std::mem::take(&mut keys[at]), own))),
                         );
                     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
+use quorate_bind::tree::{Expr, JoinKind};
 use quorate_types::error::{SqlError, SqlResult};
 
 use super::join::Matcher;
@@ -30,6 +31,9 @@ struct Lookup {
     is_left_done: bool,
     rows: RowBuffer,
     keys: Vec<KeySet>,
+    kind: JoinKind,
+    /// For a semi or anti join: whether screening has found a match for each row of the round.
+    matched: Vec<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -38,6 +42,8 @@ enum Phase {
     /// The keys of the current left row are being computed.
     Keying,
     Reading,
+    /// The left row at this place is next, or with `true` is being tested.
+    Screening(usize, bool),
     Matching,
     Hashing,
 }
@@ -61,9 +67,37 @@ impl Lookup {
         }
         self.taken += self.rows.len() as u64;
         self.round.grow();
+        if matches!(self.kind, JoinKind::Semi | JoinKind::Anti) {
+            self.matched = vec![false; self.rows.len()];
+            self.prefetch.reset();
+        }
         self.prefetch.begin(std::mem::take(&mut self.keys), frame)?;
         self.phase = Phase::Reading;
         Poll::Ready(Ok(()))
+    }
+
+    /// A semi or anti join needs one match for each left row. So it tests the rows that it has
+    /// read, and reads further ones only for the left rows that have none yet.
+    fn screen(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Poll<SqlResult<()>> {
+        let (scan, matcher) = &mut self.right;
+        while let Phase::Screening(place, is_testing) = self.phase
+            && let Some((rows, spans)) = self.prefetch.found.get_mut(place)
+        {
+            if is_testing {
+                let has_row = ready!(matcher.next(scan, frame, cx))?;
+                self.matched[place] = has_row == (self.kind == JoinKind::Semi);
+                spans.retain(|_| !self.matched[place]);
+            } else if !spans.is_empty() {
+                self.rows.load(place, frame, &self.left.1);
+                matcher.start(scan, None);
+                scan.inner.preload((std::mem::take(rows), Vec::new()), frame)?;
+                self.phase = Phase::Screening(place, true);
+                continue;
+            }
+            self.phase = Phase::Screening(place + 1, false);
+        }
+        self.phase = Phase::Reading;
+        Poll::Ready(if self.prefetch.may_deepen() { self.prefetch.deepen(frame) } else { Ok(()) })
     }
 
     fn hash(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
@@ -86,8 +120,11 @@ impl Operator for Lookup {
                 Phase::Reading => {
                     ready!(self.prefetch.poll(cx))?;
 
-                    self.phase = Phase::Matching;
+                    let screens = self.matched.len() == self.prefetch.found.len()
+                        && self.prefetch.may_deepen();
+                    self.phase = if screens { Phase::Screening(0, false) } else { Phase::Matching };
                 }
+                Phase::Screening(..) => ready!(self.screen(frame, cx))?,
                 Phase::Matching if ready!(self.right.1.next(&mut self.right.0, frame, cx))? => {
                     return row(true);
                 }
@@ -95,15 +132,16 @@ impl Operator for Lookup {
                     self.prefetch.missed(frame)?;
                     self.phase = Phase::Reading;
                 }
-                Phase::Matching => match self.prefetch.take() {
+                Phase::Matching => match self.prefetch.found.pop_front() {
                     Some(found) => {
-                        self.rows.load(
-                            self.rows.len() - self.prefetch.left() - 1,
-                            frame,
-                            &self.left.1,
-                        );
-                        self.right.1.start(&mut self.right.0, None);
-                        self.right.0.inner.preload(found, frame)?;
+                        let place = self.rows.len() - self.prefetch.found.len() - 1;
+                        self.rows.load(place, frame, &self.left.1);
+                        if self.matched.get(place) != Some(&true) {
+                            self.right.1.start(&mut self.right.0, None);
+                            self.right.0.inner.preload(found, frame)?;
+                        } else if self.kind == JoinKind::Semi {
+                            return row(true);
+                        }
                     }
                     None if self.is_left_done => return row(false),
                     None => {
@@ -161,6 +199,7 @@ impl Builder<'_> {
             has_effects |=
                 node.exprs().into_iter().any(|own| own.is_volatile() && own.needs_session())
         });
+        has_effects |= lookup.on.iter().any(Expr::is_volatile);
         let round_max = if has_effects { 1 } else { scan.round_max() };
         Ok(Box::new(Lookup {
             fallback: fallback.transpose()?,
@@ -179,6 +218,8 @@ impl Builder<'_> {
             is_left_done: false,
             rows: RowBuffer::default(),
             keys: Vec::new(),
+            kind: lookup.kind,
+            matched: Vec::new(),
         }))
     }
 }

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use quorate_catalog::IndexId;
 use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
 use quorate_catalog::row::primary_key_of_entry;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc;
 
 use super::finish;
 use super::keys::KeySet;
@@ -39,10 +40,30 @@ impl Scan {
         let def = &self.table.def;
         let index = def.index(self.access.index).filter(|own| own.id != IndexId::PRIMARY);
         let index = index.ok_or_else(|| SqlError::internal("the index of a plan is gone"))?;
-        entries
-            .into_iter()
-            .map(|(key, value)| primary_key_of_entry(def, index, key, value))
-            .collect()
+        let suffix = def.key_suffix(index);
+        if index.unique || !suffix.iter().eq(def.primary().columns.iter().map(|own| &own.column)) {
+            let entries = entries.into_iter();
+            return entries
+                .map(|(key, value)| primary_key_of_entry(def, index, key, value))
+                .collect();
+        }
+        // Each entry ends with the key of its row, and all keys share one buffer.
+        let (prefix, mut buffer) = (def.index_prefix(IndexId::PRIMARY), BytesMut::new());
+        let types =
+            Vec::from_iter(index.columns.iter().filter_map(|own| Some(def.part(own.column)?.ty)));
+        let (entries, skipped) = (entries.into_iter(), def.index_prefix(index.id).len());
+        let count = entries.size_hint().0;
+        let key_of = |(key, _): &Pair| {
+            let skip = |rest, ty: &_| keyenc::decode(rest, *ty).map(|own| own.1);
+            let rest = types.iter().try_fold(&key[skipped..], skip)?;
+            if buffer.capacity() < prefix.len() + rest.len() {
+                buffer.reserve((prefix.len() + rest.len()) * count.min(GETS_PER_REQUEST));
+            }
+            buffer.extend_from_slice(&prefix);
+            buffer.extend_from_slice(rest);
+            Ok(buffer.split().freeze())
+        };
+        entries.map(key_of).collect()
     }
 
     /// The executions whose first rows are read in one round.
@@ -103,7 +124,8 @@ pub(super) struct Prefetch {
     /// The entries that are read for each, and the executions for which they were too few.
     depth: u64,
     misses: u32,
-    found: VecDeque<Found>,
+    /// The rows and the unread spans of each.
+    pub found: VecDeque<Found>,
     reading: Option<BoxFuture<'static, SqlResult<Vec<Found>>>>,
 }
 
@@ -129,9 +151,16 @@ impl Prefetch {
     /// Notes that an execution has read further rows itself.
     pub fn missed(&mut self, frame: &Frame) -> SqlResult<()> {
         self.misses += 1;
-        if self.misses < MISSES_MAX || self.depth >= Scan::FIRST_ROWS_MAX {
-            return Ok(());
-        }
+        if self.misses >= MISSES_MAX && self.may_deepen() { self.deepen(frame) } else { Ok(()) }
+    }
+
+    /// Whether some executions have unread rows that are worth another shared round.
+    pub fn may_deepen(&self) -> bool {
+        self.depth < Scan::FIRST_ROWS_MAX && self.found.iter().any(|own| !own.1.is_empty())
+    }
+
+    /// Starts reading further rows for all executions that have some.
+    pub fn deepen(&mut self, frame: &Frame) -> SqlResult<()> {
         (self.misses, self.depth) = (0, (self.depth * 8).min(Scan::FIRST_ROWS_MAX));
         let rest =
             |own: &mut Found| KeySet { points: Vec::new(), spans: std::mem::take(&mut own.1) };
@@ -150,16 +179,6 @@ impl Prefetch {
             }
         }
         Poll::Ready(Ok(()))
-    }
-
-    /// The executions that are left.
-    pub fn left(&self) -> usize {
-        self.found.len()
-    }
-
-    /// What was found for the next execution.
-    pub fn take(&mut self) -> Option<Found> {
-        self.found.pop_front()
     }
 
     pub fn reset(&mut self) {
