@@ -1,10 +1,11 @@
-//! The timeouts and intervals of the gateway, and the relations between them. Those of the
-//! transaction protocol are in [`quorate_txn::config`].
+//! The timeouts and intervals of the gateway, and the relations between them. Those of requests and
+//! row locks are in [`quorate_kvclient::config`], and those of the transaction protocol in
+//! [`quorate_txn::config`].
 
 use std::time::Duration;
 
 use quorate_txn::config::{
-    ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE, LOCK_TTL, MAX_CLOCK_OFFSET_MAX, TXN_FLOOR_LAG,
+    ABORT_RETRY_GRACE, COMMIT_RETRY_DEADLINE, MAX_CLOCK_OFFSET_MAX, TXN_FLOOR_LAG,
 };
 
 // Connections and logins
@@ -37,58 +38,6 @@ pub const CONTENTION_TTL: Duration = Duration::from_secs(1);
 /// How long a statement computes before the other tasks of its thread move to another one. They
 /// include the task that receives a cancel request.
 pub const WORKER_HELD_MAX: Duration = Duration::from_millis(50);
-/// How long a commit token is kept.
-pub const COMMIT_TOKEN_TTL: Duration = Duration::from_secs(24 * 60 * 60);
-
-// Requests to ranges
-
-/// The first pause before a request is resent to the same node.
-pub const SEND_RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The longest pause before a request is resent.
-pub const SEND_RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
-/// How long a node that did not answer is avoided if another replica can be used.
-pub const SUSPECT_TTL: Duration = Duration::from_secs(2);
-/// How long after [`SUSPECT_TTL`] the node still counts as unresponsive, unless it answers.
-pub const UNRESPONSIVE_TTL: Duration = Duration::from_secs(3);
-/// How long the finding that a range has no majority stays valid.
-pub const NO_MAJORITY_TTL: Duration = Duration::from_secs(1);
-/// How long a statement waits for a range without a majority: other nodes may be starting.
-pub const MAJORITY_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a read is retried while leaders change before the statement fails.
-pub const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause before a failed read is retried.
-pub const READ_RETRY_PAUSE: Duration = Duration::from_millis(10);
-/// The pause before a failed check of earlier reads is retried.
-pub const READ_REFRESH_RETRY_PAUSE: Duration = Duration::from_millis(5);
-/// How long a lagging replica may take to answer, and a leader to close a timestamp.
-pub const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long a replica that missed [`FOLLOWER_TIMEOUT`] gets no reads for that range.
-pub const SLOW_FOLLOWER_TTL: Duration = Duration::from_secs(5);
-/// How long a committer that may not wait for an undecided transaction polls it before failing.
-pub const DECIDING_GRACE: Duration = Duration::from_millis(200);
-/// The interval between those polls.
-pub const DECIDING_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// How long finished transaction records are collected, to be deleted in one batch.
-pub const RECORD_GC_DELAY: Duration = Duration::from_millis(500);
-
-// Row locks and deadlocks
-
-/// How long `NOWAIT` and `SKIP LOCKED` wait for locks that this gateway is releasing.
-pub const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long releasing locks is retried: longer than a leader election takes.
-pub const UNLOCK_TIMEOUT: Duration = LOCK_TTL.saturating_mul(2);
-/// The pause between two attempts to release locks.
-pub const UNLOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How often lock owners are checked for due keep-alives and for deadlocks.
-pub const LOCK_OWNER_TICK: Duration = Duration::from_millis(50);
-/// A transaction that waits for a lock longer than this may be in a deadlock.
-pub const DEADLOCK_CHECK_AFTER: Duration = Duration::from_millis(50);
-/// The longest interval between two deadlock checks.
-pub const DEADLOCK_CHECK_INTERVAL_MAX: Duration = Duration::from_millis(400);
-/// How long a node may take to list its locks.
-pub const LOCK_LIST_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for a node that did not answer the previous listing.
-pub const LOCK_LIST_TIMEOUT_UNRESPONSIVE: Duration = Duration::from_millis(100);
 
 // The catalog and schema changes
 

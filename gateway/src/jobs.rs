@@ -8,6 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_kvclient::KvClient;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::job::State;
 use quorate_proto::pb::{self, node_request, node_response};
@@ -15,7 +16,6 @@ use tokio::sync::watch;
 
 use crate::cluster::Cluster;
 use crate::config::JOB_LIST_TIMEOUT;
-use crate::kvclient::KvClient;
 
 /// A job's id is its node's id times this factor, plus a counter.
 const PER_NODE: u64 = 1_000_000;

@@ -6,17 +6,17 @@
 //!    which runs statements with an [`executor::Executor`].
 //! 3. The executor finds the plan in the planner's cache, or builds it against the catalog copy in
 //!    [`schema::catalog::CatalogStore`].
-//! 4. The plan reads through [`kvclient::Txn`]: keys are grouped by range
-//!    ([`kvclient::ranges::RangeCache`]) and ranges by leader, and all are requested in one round
-//!    ([`kvclient::sender::Sender::round`]). A blocking transaction is waited for or recovered
-//!    ([`kvclient::commit`]).
-//! 5. Batches become rows of the protocol as the client takes them ([`pg::reply`]).
+//! 4. The plan reads through a [`Txn`]: keys are grouped by range
+//!    ([`quorate_kvclient::ranges::RangeCache`]) and ranges by leader, and all are requested in one
+//!    round ([`Sender::round`]). A blocking transaction is waited for or recovered
+//!    ([`quorate_kvclient::commit`]).
+//! 5. Rows are encoded for the protocol as the client takes them ([`pg::reply`]).
 //!
 //! # The life of a write
-//! 1. to 3. as above; the plan's writes go to [`kvclient::buffer::WriteBuffer`], where the
+//! 1. to 3. as above; the plan's writes go to [`quorate_kvclient::buffer::WriteBuffer`], where the
 //!    transaction's own reads see them.
-//! 4. At the end of the transaction [`kvclient::commit`] runs the coordinator: one proposal when
-//!    one range holds everything, else prepares in parallel and a verdict.
+//! 4. At the end of the transaction [`quorate_kvclient::commit`] runs the coordinator: one proposal
+//!    when one range holds everything, else prepares in parallel and a verdict.
 //! 5. The commit is acknowledged after its timestamp has passed on this node's physical clock (rule
 //!    T4).
 
@@ -31,24 +31,24 @@ pub mod cluster;
 pub mod config;
 pub mod executor;
 pub mod jobs;
-pub mod kvclient;
 pub mod monitor;
 pub mod notifications;
 pub mod pg;
-pub mod runtime;
 pub mod schema;
+mod scram;
 pub mod sequences;
 pub mod session;
 mod shutdown;
 pub mod statistics;
-#[cfg(test)]
-mod testing;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kvclient::commit::Committed;
+use quorate_kvclient::sender::Sender;
+use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::{Planner, PlannerConfig};
 use quorate_proto::{Connector, Timestamp, tls};
@@ -59,11 +59,8 @@ use cluster::Cluster;
 use config::MAINTENANCE_INTERVAL;
 use executor::contention::Contention;
 use jobs::Jobs;
-use kvclient::commit::Committed;
-use kvclient::sender::Sender;
-use kvclient::{KvClient, Txn};
+use monitor::cancel::CancelRegistry;
 use notifications::Notifications;
-use pg::cancel::CancelRegistry;
 use schema::abandoned::Orphans;
 use schema::builds::Builds;
 use schema::catalog::{CatalogStore, Pin};
@@ -227,7 +224,7 @@ impl Gateway {
     /// # Errors
     /// `57P03` while the clock is off.
     pub fn check_clock(&self) -> Result<(), SqlError> {
-        kvclient::errors::check_own_clock(self.kv.clock())
+        quorate_kvclient::errors::check_own_clock(self.kv.clock())
     }
 
     /// Commits a transaction that uses the pinned catalog.

@@ -20,6 +20,9 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use quorate_kvclient::internal::delete_all;
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::defs::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
@@ -30,10 +33,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::config::{NOTIFICATION_POLL_INTERVAL, NOTIFICATION_TTL, NOTIFY_TIMEOUT};
-use crate::kvclient::internal::delete_all;
-use crate::kvclient::{KvClient, Txn};
 use crate::monitor::activity::Activity;
-use crate::runtime;
 
 /// The exclusive limits on the bytes of a payload and of a channel name, as in PostgreSQL.
 const PAYLOAD_BYTES_MAX: usize = 8000;

@@ -16,6 +16,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::roles::{On, Rights, Sort, denied};
 use quorate_planner::catalog::{
     CatalogSnapshot, ObjectId, SequenceDef, SequenceState, object_named,
@@ -31,8 +33,6 @@ use quorate_proto::pb::{self, node_request};
 use crate::config::{
     CONFLICT_ATTEMPTS_MAX, SEQUENCE_BLOCK_LIFETIME_MIN, SEQUENCE_INVALIDATE_TIMEOUT,
 };
-use crate::kvclient::{KvClient, Txn};
-use crate::runtime;
 
 /// Either right allows `nextval`.
 const NEXT: Rights = Rights::USAGE.and(Rights::UPDATE);

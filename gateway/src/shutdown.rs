@@ -4,13 +4,14 @@
 
 use std::future::Future;
 
+use quorate_kvclient::runtime;
 use tokio::sync::watch;
 
+use crate::Gateway;
 use crate::config::{
     SHUTDOWN_CLEANUP_GRACE, SHUTDOWN_COMMITS_GRACE, SHUTDOWN_STATEMENTS_GRACE,
     SHUTDOWN_TRANSACTIONS_GRACE,
 };
-use crate::{Gateway, runtime};
 
 /// The stage of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

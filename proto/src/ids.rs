@@ -99,6 +99,11 @@ impl Timestamp {
         if self.is_whole_nanoseconds() { rounded_up } else { rounded_up - Duration::from_nanos(1) }
     }
 
+    /// The microseconds since 1970, as SQL stores a `timestamptz`.
+    pub fn to_micros(self) -> i64 {
+        i64::try_from(self.to_duration().as_micros()).unwrap_or(i64::MAX)
+    }
+
     /// Whether the fraction is a multiple of 2⁻⁹ s: 10⁹ has nine factors of two.
     fn is_whole_nanoseconds(self) -> bool {
         self.0.trailing_zeros() >= 32 - 9

@@ -7,6 +7,11 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use quorate_kvclient::changes::{Changes, Past};
+use quorate_kvclient::errors::{check_own_clock, too_old};
+use quorate_kvclient::runtime;
+use quorate_kvclient::statement_info::StatementInfo;
+use quorate_kvclient::{KvClient, Txn, tokens};
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::{CatalogSnapshot, IndexId, IndexState, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
@@ -17,7 +22,6 @@ use quorate_txn::clock::NodeClock;
 use quorate_txn::keys::prefix_end;
 
 use super::chain::Base;
-use super::definitions::read_definitions;
 use super::files::{FILE_BYTES, FileInfo, GONE, PRESENT, Rows};
 use super::history::{add_history, unchanged_since};
 use super::manifest::{CHANGES_FORMAT, FORMAT, HISTORY_FORMAT, Kind, Manifest, TableBackup};
@@ -26,12 +30,8 @@ use super::store::{self, Store};
 use super::{PARALLEL, Summary, Wanted};
 use crate::cluster::Cluster;
 use crate::jobs::Jobs;
-use crate::kvclient::changes::{Changes, Past};
-use crate::kvclient::errors::{check_own_clock, too_old};
-use crate::kvclient::statement_info::StatementInfo;
-use crate::kvclient::{KvClient, Txn, tokens};
-use crate::runtime;
 use crate::schema::catalog::{CatalogStore, read};
+use crate::schema::definitions::{read_definitions, with_partitions};
 
 /// The number of files between two partial manifests.
 const NOTED_EVERY: usize = 32;
@@ -182,7 +182,7 @@ impl Backups {
         // Reading a page compares definitions with this gateway's catalog, which must not be older.
         self.catalog.refresh().await?;
         let all: Vec<&TableDef> = catalog.tables().map(|table| &**table).collect();
-        let definitions = chosen(&catalog, &super::definitions::with_partitions(&all, tables))?;
+        let definitions = chosen(&catalog, &with_partitions(&all, tables))?;
         let mut others = read_definitions(&txn, &catalog).await?;
         if !tables.is_empty() {
             others.only_for(&definitions.iter().collect::<Vec<_>>());

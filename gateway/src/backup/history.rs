@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use quorate_kvclient::Txn;
+use quorate_kvclient::changes::{Changes, Event, Past};
 use quorate_planner::catalog::codec::{self, Definition, catalog_span, version_key};
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::error::SqlError;
@@ -11,8 +13,6 @@ use quorate_planner::kv::WriteOp;
 use quorate_proto::Timestamp;
 
 use super::files::{GONE, PRESENT, Rows};
-use crate::kvclient::Txn;
-use crate::kvclient::changes::{Changes, Event, Past};
 
 /// Adds all versions in a page, ordered by key and timestamp. The previous backup has the last
 /// version before `after`.

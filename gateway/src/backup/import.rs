@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn, tokens};
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
@@ -22,10 +24,9 @@ use super::schedules::Schedules;
 use super::store::{self, Store};
 use super::{PARALLEL, Summary, is_retryable};
 use crate::cluster::Cluster;
-use crate::kvclient::{KvClient, Txn, tokens};
 use crate::schema::catalog::CatalogStore;
 use crate::schema::changer::SchemaChanger;
-use crate::{runtime, statistics};
+use crate::statistics;
 
 /// The most bytes that one transaction writes, unless a single row is larger.
 const TXN_BYTES: usize = 1 << 20;
@@ -203,7 +204,7 @@ fn choose(manifest: &mut Manifest, names: &[String]) -> Result<(), SqlError> {
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
     }
     let all: Vec<&TableDef> = manifest.tables.iter().map(|table| &table.definition).collect();
-    let names = super::definitions::with_partitions(&all, names);
+    let names = crate::schema::definitions::with_partitions(&all, names);
     manifest.tables.retain(|table| names.contains(&table.definition.name));
     let left: Vec<&TableDef> = manifest.tables.iter().map(|table| &table.definition).collect();
     manifest.definitions.only_for(&left);

@@ -8,10 +8,10 @@ use quorate_planner::rows::statistics::TableStatistics;
 use quorate_proto::{OLDEST_FORMAT, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::definitions::Definitions;
 use super::files::{FileInfo, checksum, damaged};
 use super::store::Store;
 use super::{Schedule, Summary};
+use crate::schema::definitions::Definitions;
 
 /// The file's name.
 const FILE: &str = "MANIFEST";

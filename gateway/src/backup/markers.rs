@@ -19,6 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kvclient::internal::delete_all;
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
@@ -26,9 +29,6 @@ use quorate_txn::keys::{self, SystemClass};
 use serde::{Deserialize, Serialize};
 
 use crate::config::LATE_COMMIT_WINDOW;
-use crate::kvclient::internal::delete_all;
-use crate::kvclient::{KvClient, Txn};
-use crate::runtime;
 use crate::schema::builds::{BuildGuard, Builds};
 
 /// The ids of tables that are being restored and are not visible yet.

@@ -43,7 +43,6 @@
 
 mod chain;
 mod crontab;
-pub(crate) mod definitions;
 mod export;
 mod history;
 mod import;

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::Txn;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::KvTxn;
 
-use super::definitions::Definitions;
 use super::import::Restores;
 use super::is_retryable;
 use super::markers::RestoreMarker;
 use crate::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
-use crate::kvclient::Txn;
 use crate::schema::catalog::read;
+use crate::schema::definitions::Definitions;
 
 /// Fails if the name of a table or of one of its indexes is taken.
 ///

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use quorate_kvclient::KvClient;
+use quorate_kvclient::active_readers::Reader;
+use quorate_kvclient::runtime;
 use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlError;
 use quorate_proto::Timestamp;
@@ -14,9 +17,6 @@ use quorate_proto::Timestamp;
 use super::Wanted;
 use super::export::Backups;
 use super::schedules::{Schedule, Schedules};
-use crate::kvclient::KvClient;
-use crate::kvclient::active_readers::Reader;
-use crate::runtime;
 use crate::schema::builds::Builds;
 
 /// Checks the schedules, and keeps the history that their next backups need.

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::sql;
 use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
@@ -22,7 +23,6 @@ use serde::{Deserialize, Serialize};
 use super::crontab::{self, next_time};
 use super::{Wanted, is_retryable, store};
 use crate::cluster::Cluster;
-use crate::kvclient::{KvClient, Txn};
 
 /// How often an update of a schedule is attempted when it conflicts with others.
 const ATTEMPTS_MAX: usize = 20;

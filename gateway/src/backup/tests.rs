@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_kvclient::Txn;
+use quorate_kvclient::runtime;
+use quorate_kvclient::sender::Outgoing;
+use quorate_kvclient::testing::{FakeNode, FaultKind, OneNode, TestClock};
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanRequest, Span};
@@ -18,12 +22,9 @@ use tempfile::TempDir;
 
 use super::markers::{DeadRestores, RestoreMarker};
 use super::store;
+use crate::Gateway;
 use crate::executor::{Executor, Hello, Outcome, Situation};
-use crate::kvclient::Txn;
-use crate::kvclient::sender::Outgoing;
 use crate::schema::key_names::CatalogNames;
-use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
-use crate::{Gateway, runtime};
 
 mod failures;
 mod objects;

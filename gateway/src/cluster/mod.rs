@@ -7,14 +7,14 @@ mod splits;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_kvclient::KvClient;
+use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::{Connector, NodeId};
 
 use crate::config::{ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, FORMAT_POLL_INTERVAL, FORMAT_TIMEOUT};
-use crate::kvclient::KvClient;
-use crate::runtime;
 
 /// The client for requests about the cluster as a whole: membership, format, ids and placement.
 pub struct Cluster {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_kvclient::sender::Outgoing;
 use quorate_planner::catalog::{CatalogSnapshot, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::locality::{Locality, total_nearness};
@@ -11,7 +12,6 @@ use quorate_proto::pb::{self, node_request, node_response, range_request};
 
 use super::Cluster;
 use crate::config::{RANGE_STATUS_TIMEOUT, RELOCATE_TIMEOUT};
-use crate::kvclient::sender::Outgoing;
 
 /// The number of ranges per lookup.
 const LOCATED_MAX: u32 = 1_000;

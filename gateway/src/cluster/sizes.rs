@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use quorate_kvclient::Txn;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span};
 use quorate_planner::session::node::NodeAccess;
 
 use super::Cluster;
-use crate::kvclient::Txn;
 
 /// If a span has more than this in a range that it shares, the whole range counts.
 const SCANNED_BYTES_MAX: u64 = 16 << 20;
@@ -21,7 +21,7 @@ impl std::fmt::Debug for Cluster {
 
 impl NodeAccess for Cluster {
     fn now_us(&self) -> i64 {
-        crate::executor::micros(self.kv.clock().physical())
+        self.kv.clock().physical().to_micros()
     }
 
     fn bytes_in(self: Arc<Self>, spans: Vec<Span>) -> BoxFuture<'static, Result<u64, SqlError>> {

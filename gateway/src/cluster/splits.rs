@@ -1,12 +1,12 @@
 //! Manual splits of ranges, and their removal.
 
 use bytes::Bytes;
+use quorate_kvclient::sender::Outgoing;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::{self, range_request, range_response};
 
 use super::Cluster;
 use crate::config::SPLIT_TIMEOUT;
-use crate::kvclient::sender::Outgoing;
 
 fn refused(what: &str, why: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, what).with_detail(why)

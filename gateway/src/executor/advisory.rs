@@ -28,11 +28,11 @@ use quorate_planner::session::advisory::{AdvisoryAccess, AdvisoryKey, Asked};
 use quorate_proto::Timestamp;
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
 
-use crate::kvclient::KvClient;
-use crate::kvclient::advisory_keys::{row_of, row_of_table};
-use crate::kvclient::locks::{Locks, Wanted};
-use crate::kvclient::statement_info::StatementInfo;
-use crate::runtime;
+use quorate_kvclient::KvClient;
+use quorate_kvclient::advisory_keys::{row_of, row_of_table};
+use quorate_kvclient::locks::{Locks, Wanted};
+use quorate_kvclient::runtime;
+use quorate_kvclient::statement_info::StatementInfo;
 
 /// The ways in which a session holds a lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

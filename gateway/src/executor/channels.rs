@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::Txn;
 use quorate_planner::error::SqlError;
 
 use super::client::Client;
-use crate::kvclient::Txn;
 use crate::notifications::{Listener, Notification, Notifications, PendingNotifications};
 
 /// The channels that a session listens on.

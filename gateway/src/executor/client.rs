@@ -12,13 +12,12 @@ use quorate_planner::watchdog::{Interrupt, watched};
 use quorate_txn::clock::NodeClock;
 
 use super::interrupt::Interrupts;
-use super::rows::micros;
 use super::settings::SessionSettings;
 use super::transaction::Status;
 use crate::Gateway;
 use crate::monitor::activity::Activity;
 use crate::monitor::audit::Event;
-use crate::pg::cancel::Registration;
+use crate::monitor::cancel::Registration;
 
 /// The startup parameters of a client.
 pub struct Hello {
@@ -78,7 +77,7 @@ impl Client {
             addresses.client,
             &self.user,
             &self.database,
-            micros(self.clock.physical()),
+            self.clock.physical().to_micros(),
         );
     }
 
@@ -140,7 +139,7 @@ impl Client {
             Status::InTransaction => "idle in transaction",
             Status::Failed => "idle in transaction (aborted)",
         };
-        self.activity.set_idle(state, micros(self.clock.physical()));
+        self.activity.set_idle(state, self.clock.physical().to_micros());
     }
 
     /// Qualifies table names with the session's database, as the cluster-wide catalog stores them.

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_kvclient::KvClient;
+use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::watchdog::Interrupt;
 
 use crate::config::WORKER_HELD_MAX;
-use crate::kvclient::KvClient;
 use crate::monitor::activity::Activity;
-use crate::runtime;
 use crate::shutdown::{Stage, Stopping};
 
 /// The interrupts of one session.

@@ -6,8 +6,8 @@
 //! 3. [`Executor::run`]: an implicit transaction begins if none is open; the plan is executed with
 //!    its parameters, or the command (DDL, `BEGIN`, `SET`, …) is run.
 //! 4. [`RowSource`]: rows are pulled as the client takes them.
-//! 5. [`Executor::finish_implicit`]: the implicit transaction commits ([`crate::kvclient::commit`])
-//!    before success is reported to the client.
+//! 5. [`Executor::finish_implicit`]: the implicit transaction commits
+//!    ([`quorate_kvclient::commit`]) before success is reported to the client.
 
 mod admin;
 mod advisory;
@@ -40,7 +40,7 @@ use quorate_planner::infoschema::names_of;
 use quorate_planner::plan::Settings;
 use quorate_planner::types::PgType;
 
-use crate::pg::cancel::Registration;
+use crate::monitor::cancel::Registration;
 use crate::schema::in_block::Releases;
 use crate::{Gateway, sequences};
 use advisory::Advisory;
@@ -51,7 +51,6 @@ use notices::Notices;
 use privileges::{Privileges, begin_session};
 use quorate_planner::session::node::Addresses;
 use recorder::Recorder;
-pub(crate) use rows::micros;
 use settings::defs::ROLE;
 use settings::in_use::InUse;
 pub(crate) use statement::listed::Listed;

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_kvclient::Txn;
+use quorate_kvclient::commit::Committed;
+use quorate_kvclient::costs::Costs;
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::Statement;
 use quorate_planner::syntax::fingerprint::without_values;
@@ -13,9 +16,6 @@ use super::client::Client;
 use super::settings::SessionSettings;
 use super::timeline::Timeline;
 use crate::Gateway;
-use crate::kvclient::Txn;
-use crate::kvclient::commit::Committed;
-use crate::kvclient::costs::Costs;
 
 /// The measurements of one session.
 pub(crate) struct Recorder {

@@ -123,7 +123,7 @@ pub fn int8(n: u64) -> Datum<'static> {
 
 /// Converts a timestamp to a `timestamptz`.
 pub fn timestamptz(at: Option<Timestamp>) -> Datum<'static> {
-    at.map_or(Datum::Null, |at| Datum::Int(micros(at)))
+    at.map_or(Datum::Null, |at| Datum::Int(at.to_micros()))
 }
 
 /// Columns of these types.
@@ -156,8 +156,3 @@ impl TextFormat {
 
 /// Values bound to a statement's parameters.
 pub type Params = Vec<Datum<'static>>;
-
-/// Microseconds since 1970.
-pub(crate) fn micros(ts: Timestamp) -> i64 {
-    i64::try_from(ts.to_duration().as_micros()).unwrap_or(i64::MAX)
-}

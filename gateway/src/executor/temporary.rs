@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::runtime::spawn_if_running;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::named::Path;
 use quorate_planner::catalog::roles::FIRST;
@@ -10,7 +11,6 @@ use quorate_planner::catalog::{CatalogSnapshot, DdlOp, OnCommit};
 use quorate_planner::parse::{Statement, StatementKind};
 
 use crate::Gateway;
-use crate::runtime::spawn_if_running;
 use crate::schema::abandoned::drop_schema;
 use crate::schema::builds::{BuildGuard, Builds};
 use crate::schema::changer::SchemaChanger;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::kvclient::commit::Committed;
-use crate::kvclient::costs::Costs;
+use quorate_kvclient::commit::Committed;
+use quorate_kvclient::costs::Costs;
 
 /// The most events kept for a transaction; later ones are only counted.
 const EVENTS_MAX: usize = 1_000;
@@ -83,7 +83,7 @@ impl Timeline {
     pub fn statement(&mut self, now: Duration, text: &Arc<str>, costs: Costs) {
         // Only the start of the text is shown, and a transaction may have many statements.
         let text = match text.len() > TEXT_SHARED_MAX {
-            true => Arc::from(crate::kvclient::errors::shortened(text)),
+            true => Arc::from(quorate_kvclient::errors::shortened(text)),
             false => text.clone(),
         };
         self.push(now, What::Statement(text), costs);
@@ -144,7 +144,7 @@ impl Timeline {
 
     fn row(&self, event: &Event) -> Vec<String> {
         let what = match &event.what {
-            What::Statement(text) => crate::kvclient::errors::shortened(text),
+            What::Statement(text) => quorate_kvclient::errors::shortened(text),
             What::Commit(Committed::Nothing) => String::from("COMMIT (nothing was written)"),
             What::Commit(Committed::InOneRange) => String::from("COMMIT (one range)"),
             What::Commit(Committed::InRanges) => String::from("COMMIT (many ranges)"),
@@ -233,7 +233,7 @@ mod tests {
         timeline.statement(Duration::ZERO, &text, Costs::default());
         let What::Statement(kept) = &timeline.events[0].what else { panic!("a statement") };
         assert!(kept.len() < TEXT_SHARED_MAX);
-        assert_eq!(timeline.rows()[0][2], crate::kvclient::errors::shortened(&text));
+        assert_eq!(timeline.rows()[0][2], quorate_kvclient::errors::shortened(&text));
     }
 
     #[test]

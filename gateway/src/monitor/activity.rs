@@ -6,10 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use quorate_planner::session::activity::{ActivityAccess, ActivityRow, CopyProgress, StatementRow};
+use quorate_planner::session::activity::{ActivityRow, CopyProgress};
 use tokio::sync::watch;
-
-use crate::pg::cancel::CancelRegistry;
 
 /// The activity of one session.
 #[derive(Debug)]
@@ -111,30 +109,5 @@ impl Activity {
     /// The session's row of `pg_stat_activity`.
     pub fn row(&self, pid: i32) -> ActivityRow {
         ActivityRow { pid, ..self.row.lock().clone() }
-    }
-}
-
-impl ActivityAccess for CancelRegistry {
-    fn all(&self) -> Vec<ActivityRow> {
-        let mut rows: Vec<_> =
-            self.activities().iter().map(|(pid, activity)| activity.row(*pid)).collect();
-        rows.sort_by_key(|row| row.pid);
-        rows
-    }
-
-    fn cancel(&self, pid: i32) -> bool {
-        self.interrupt(pid, false)
-    }
-
-    fn terminate(&self, pid: i32) -> bool {
-        self.interrupt(pid, true)
-    }
-
-    fn statements(&self) -> Vec<StatementRow> {
-        self.statements.rows()
-    }
-
-    fn forget_statements(&self) {
-        self.statements.clear();
     }
 }

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 
 use super::metrics::Scrape;
 use crate::Gateway;
-use crate::pg::scram::same;
+use crate::scram::same;
 
 #[derive(Clone)]
 struct Shared {

@@ -175,7 +175,7 @@ mod tests {
 
     use super::*;
     use crate::schema::key_names::CatalogNames;
-    use crate::testing::{FakeNode, OneNode, TestClock};
+    use quorate_kvclient::testing::{FakeNode, OneNode, TestClock};
 
     fn gateway() -> Arc<Gateway> {
         let clock = Arc::new(NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET));

@@ -9,17 +9,18 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use pgwire::messages::startup::Authentication;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
+use quorate_kvclient::runtime;
 use quorate_planner::catalog::hba::{Client, HBA, Method, Rules};
 use quorate_planner::catalog::roles::{Access, FIRST, FIRST_NAME, RoleDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::{Identity, NODE};
 
-use super::scram::{self, Binding, Exchange};
 use super::wire::{Phase, Wire, WireError};
+use crate::Gateway;
 use crate::config::{LOGIN_CATALOG_TIMEOUT, LOGIN_FAILURE_TTL, LOGIN_PAUSE_MAX, LOGIN_PAUSE_MIN};
 use crate::executor::Hello;
+use crate::scram::{self, Binding, Exchange};
 use crate::session::portals::violation;
-use crate::{Gateway, runtime};
 
 /// The most addresses and roles whose failures are counted; beyond it old entries are evicted.
 const COUNTED_MAX: usize = 10_000;

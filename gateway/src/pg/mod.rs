@@ -1,37 +1,36 @@
 //! The Postgres wire protocol: listening, starting and running connections.
 //!
 //! [`wire`] frames messages, [`shape`] validates incoming ones and [`reply`] builds outgoing ones.
-//! [`startup`] handles the first messages, [`login`] and [`scram`] authentication, [`connection`]
-//! the message loop, and [`cancel`] cancel requests.
+//! [`startup`] handles the first messages, [`login`] authentication, and [`connection`] the message
+//! loop.
 
-pub mod cancel;
 pub mod connection;
 mod encoding;
 mod lobby;
 pub mod login;
 pub mod reply;
-pub mod scram;
 pub mod shape;
 pub mod startup;
 pub mod wire;
 
 use std::sync::Arc;
 
+use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls::link::{begins_encrypted, encrypt_for_client};
 use quorate_proto::tls::{self, Link};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
+use crate::Gateway;
 use crate::config::{ACCEPT_RETRY_PAUSE, CLOSE_TIMEOUT, STARTUP_TIMEOUT};
 use crate::executor::{Hello, Notice};
 use crate::monitor::audit::Event;
+use crate::monitor::cancel::Registration;
 use crate::session::Session;
 use crate::session::output::Answer;
 use crate::session::portals::violation;
 use crate::shutdown::{Stage, Stopping};
-use crate::{Gateway, runtime};
-use cancel::Registration;
 use connection::Connection;
 use lobby::{Lobby, Seat};
 use login::Refusal;

@@ -6,14 +6,14 @@ use pgwire::messages::startup::{
     Authentication, BackendKeyData, NegotiateProtocolVersion, ParameterStatus, SecretKey, Startup,
 };
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage, SslNegotiationMetaMessage};
+use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::tls;
 
-use super::cancel::{CancelRegistry, Registration};
 use super::reply;
 use super::wire::{Phase, Wire, WireError};
 use crate::executor::Hello;
-use crate::runtime;
+use crate::monitor::cancel::{CancelRegistry, Registration};
 
 /// Encryption requests a client may try before it must start.
 const ENCRYPTION_REQUESTS_MAX: usize = 2;

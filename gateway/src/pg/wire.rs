@@ -13,6 +13,7 @@ use pgwire::error::PgWireResult;
 use pgwire::messages::{
     DecodeContext, PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion,
 };
+use quorate_kvclient::runtime;
 use quorate_planner::encodings::TextEncoding;
 use quorate_planner::error::SqlError;
 use quorate_planner::keyenc::Datum;
@@ -23,7 +24,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 
 use super::{encoding, reply, shape};
 use crate::config::DISCONNECT_POLL_INTERVAL;
-use crate::runtime;
 use crate::session::output::{Answer, Mark, Output, Piece};
 
 /// Output is written at this size even without a flush, so a slow client causes waiting instead of

@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kvclient::runtime;
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::schemas::SchemaOp;
 use quorate_planner::catalog::{DdlOp, IndexState, ObjectId, TableDef, Work};
 
 use super::changer::SchemaChanger;
 use crate::config::ABANDONED_AFTER;
-use crate::runtime;
 
 /// Since when each unfinished change has been seen without a builder.
 pub type Orphans = BTreeMap<Work, Duration>;

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::statement_info::StatementInfo;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::after::finished;
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{
@@ -19,8 +21,6 @@ use quorate_planner::session::SessionValues;
 use super::catalog::CatalogStore;
 use crate::config::CONFLICT_ATTEMPTS_MAX;
 use crate::jobs;
-use crate::kvclient::statement_info::StatementInfo;
-use crate::kvclient::{KvClient, Txn};
 use crate::sequences::{self, Sequences};
 
 /// The number of rows per backfill transaction.

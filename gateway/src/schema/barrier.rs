@@ -25,6 +25,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_kvclient::KvClient;
+use quorate_kvclient::runtime;
+use quorate_kvclient::sender::Outgoing;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::pb::{self, range_request};
 use quorate_proto::{NodeId, Timestamp};
@@ -37,9 +40,6 @@ use crate::cluster::{Cluster, removed_nodes};
 use crate::config::{
     ADMIN_REQUEST_TIMEOUT, BARRIER_TIMEOUT, CATALOG_LEASE, FENCE_AFTER, FENCE_CHECK_INTERVAL,
 };
-use crate::kvclient::KvClient;
-use crate::kvclient::sender::Outgoing;
-use crate::runtime;
 
 /// The assumed bound on the drift between monotonic clocks, in percent.
 const DRIFT_PERCENT: u32 = 10;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_kvclient::KvClient;
 use quorate_planner::catalog::ObjectId;
 
 use crate::cluster::Cluster;
 use crate::config::{ABANDONED_AFTER, BUILDER_TIMEOUT};
-use crate::kvclient::KvClient;
 
 /// Marks work as in progress until dropped.
 #[derive(Debug)]

@@ -7,6 +7,8 @@
 
 use std::sync::{Arc, Weak};
 
+use quorate_kvclient::internal::delete_all;
+use quorate_kvclient::runtime;
 use quorate_planner::catalog::after::finished;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, ObjectId, Work};
 use quorate_planner::error::{SqlError, SqlState};
@@ -16,8 +18,6 @@ use super::builds::BuildGuard;
 use super::changer::SchemaChanger;
 use super::in_block::Releases;
 use crate::config::ANNOUNCE_TIMEOUT;
-use crate::kvclient::internal::delete_all;
-use crate::runtime;
 
 /// A load into new storage. If it is dropped unfinished, the table stays unchanged.
 pub struct Load {

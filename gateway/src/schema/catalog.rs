@@ -16,7 +16,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
+use quorate_kvclient::errors::check_own_clock;
+use quorate_kvclient::intent::Hold;
+use quorate_kvclient::runtime;
+use quorate_kvclient::snapshot::ReadRight;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, catalog_span, decode_catalog};
 use quorate_planner::error::{SqlError, SqlState};
@@ -29,10 +35,6 @@ use tokio::sync::Notify;
 use crate::config::{
     BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
 };
-use crate::kvclient::errors::check_own_clock;
-use crate::kvclient::intent::Hold;
-use crate::kvclient::{KvClient, Txn};
-use crate::runtime;
 
 /// The most schema changes listed in the error of a transaction that they aborted.
 const CHANGES_REPORTED_MAX: usize = 3;
@@ -118,9 +120,9 @@ impl Pin {
     }
 
     /// The right that a snapshot needs to be read with this catalog.
-    pub fn right(&self) -> ReadRight {
+    pub fn right(&self) -> PinRight {
         let Pinned { store, catalog, state, .. } = &*self.0;
-        ReadRight { store: store.clone(), catalog: catalog.clone(), state: state.clone() }
+        PinRight { store: store.clone(), catalog: catalog.clone(), state: state.clone() }
     }
 
     /// Keeps the version pinned beyond the pin itself.
@@ -161,41 +163,41 @@ impl Pin {
 
 /// The right to take snapshots that are read with a pin's catalog. It does not hold the pin open,
 /// and ends with it.
-pub struct ReadRight {
+pub struct PinRight {
     store: Arc<CatalogStore>,
     catalog: Arc<CatalogSnapshot>,
     state: Arc<PinState>,
 }
 
-impl ReadRight {
-    /// Checks that no newer catalog has been acknowledged.
-    ///
-    /// # Errors
-    /// `40001` if there may be one, or the error of a failed refresh.
-    pub async fn check(&self) -> Result<(), SqlError> {
-        let revoked = || self.state.revoked.load(Ordering::Relaxed);
-        if self.is_good() && !revoked() {
-            return Ok(());
-        }
-        if !revoked() && self.store.current().version() == self.catalog.version() {
-            // The copy has not been refreshed for a while, perhaps only because this node is busy.
-            self.store.refresh().await?;
-        }
-        match self.is_good() && !revoked() {
-            true => Ok(()),
-            false => Err(overtaken_by(&self.store.current(), &self.catalog)),
-        }
-    }
-
-    fn is_good(&self) -> bool {
-        let now = self.store.kv.clock().monotonic();
-        self.store.pins.lock().is_good(self.catalog.version(), now)
+impl PinRight {
+    fn is_revoked(&self) -> bool {
+        self.state.revoked.load(Ordering::Relaxed)
     }
 }
 
-impl fmt::Debug for ReadRight {
+impl ReadRight for PinRight {
+    fn is_valid(&self) -> bool {
+        let now = self.store.kv.clock().monotonic();
+        self.store.pins.lock().is_good(self.catalog.version(), now) && !self.is_revoked()
+    }
+
+    fn renew(&self) -> BoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(async {
+            if !self.is_revoked() && self.store.current().version() == self.catalog.version() {
+                // The copy is stale, perhaps only because this node is busy.
+                self.store.refresh().await?;
+            }
+            match self.is_valid() {
+                true => Ok(()),
+                false => Err(overtaken_by(&self.store.current(), &self.catalog)),
+            }
+        })
+    }
+}
+
+impl fmt::Debug for PinRight {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ReadRight(catalog {})", self.catalog.version())
+        write!(f, "PinRight(catalog {})", self.catalog.version())
     }
 }
 
@@ -230,7 +232,7 @@ fn overtaken_by(newer: &Arc<CatalogSnapshot>, older: &CatalogSnapshot) -> SqlErr
 
 impl Drop for Pinned {
     fn drop(&mut self) {
-        // A barrier does not track a `ReadRight` without its pin, so revoke it here.
+        // A barrier does not track a `PinRight` without its pin, so revoke it here.
         self.state.revoked.store(true, Ordering::Relaxed);
         self.store.pins.lock().open.remove(&self.id);
         self.store.unpinned.notify_waiters();
@@ -444,4 +446,44 @@ async fn remove_own_mark(txn: &Txn) -> Result<bool, SqlError> {
         txn.kv().clone().commit(intent).await?;
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use quorate_kvclient::internal::write_all;
+    use quorate_kvclient::statement_info::StatementInfo;
+    use quorate_kvclient::testing::{TestClock, cluster_of, node_clock};
+
+    use super::*;
+
+    /// A snapshot from before a schema change stays readable, but cannot advance past the change:
+    /// the rows after it may be in another storage.
+    #[tokio::test]
+    async fn a_snapshot_does_not_move_past_a_schema_change() {
+        let physical = TestClock::new();
+        let nodes = node_clock(physical.ahead(Duration::from_millis(100)));
+        let (_, kv) = cluster_of(node_clock(physical), nodes);
+        write_all(&kv, vec![WriteOp::put("a", "1"), WriteOp::put("b", "1")]).await.unwrap();
+        let store = CatalogStore::new(kv.clone(), Duration::from_secs(60));
+        store.refresh().await.unwrap();
+        let pins = [store.pin(), store.pin()];
+        let [beside, before] = pins.each_ref().map(|pin| {
+            let txn = Txn::begin(kv.clone(), true);
+            txn.use_catalog(pin.right());
+            txn.statement(StatementInfo::default())
+        });
+        let get = async |txn: &Txn, key: &'static str| txn.get(vec![Bytes::from(key)]).await;
+        write_all(&kv, vec![WriteOp::put("b", "2")]).await.unwrap();
+        for txn in [&beside, &before] {
+            get(txn, "a").await.unwrap();
+        }
+        get(&beside, "b").await.unwrap();
+        // Simulate the barrier of a schema change without changing anything.
+        store.barrier(1).await.unwrap();
+        get(&before, "a").await.unwrap();
+        let error = get(&before, "b").await.unwrap_err();
+        assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE, "{error}");
+        assert!(error.message.contains("schema change"), "{error}");
+    }
 }

@@ -21,6 +21,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kvclient::internal::delete_all;
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
 use quorate_planner::catalog::grants::settle;
 use quorate_planner::catalog::operations::BOUND_FORMAT;
@@ -40,9 +43,6 @@ use super::catalog::{CatalogStore, read};
 use crate::cluster::Cluster;
 use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
 use crate::jobs::Jobs;
-use crate::kvclient::internal::delete_all;
-use crate::kvclient::{KvClient, Txn};
-use crate::runtime;
 use crate::sequences::Sequences;
 
 /// Rolls a change back if its statement is dropped; otherwise another gateway would complete it.

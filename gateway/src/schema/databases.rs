@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_kvclient::Txn;
 use quorate_planner::catalog::databases::{DatabaseName, MAIN, kept_in, missing};
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, codec};
@@ -12,8 +13,7 @@ use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_txn::keys::prefix_end;
 
 use super::changer::SchemaChanger;
-use crate::backup::definitions::read_definitions;
-use crate::kvclient::Txn;
+use super::definitions::read_definitions;
 
 impl SchemaChanger {
     /// The writes that fill a new database from its template.

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_proto::NodeId;
 
 use super::catalog::mark_key;
-use crate::kvclient::{KvClient, Txn};
-use crate::runtime;
 
 /// The first format whose gateways respect their marks.
 pub const FENCING_FORMAT: u32 = 12;

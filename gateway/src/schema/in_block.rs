@@ -15,6 +15,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use quorate_kvclient::Txn;
+use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, DdlOp, IndexId, ObjectId, Work, catalog_span,
@@ -27,8 +29,6 @@ use super::builds::BuildGuard;
 use super::catalog::{Pin, overtaken, read};
 use super::changer::SchemaChanger;
 use crate::config::ANNOUNCE_TIMEOUT;
-use crate::kvclient::Txn;
-use crate::runtime;
 
 /// Above every version of a stored catalog.
 const PRIVATE_VERSION: u64 = 1 << 62;

@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kvclient::{History, SqlSide};
 use quorate_planner::catalog::{KeyDescription, ObjectId, decode_table, describe_key, table_key};
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::ScanProgram;
 use quorate_planner::program::ProgramEngine;
 
 use super::catalog::{CatalogStore, overtaken};
-use crate::kvclient::{History, SqlSide};
 
 /// Names keys using the newest catalog known here.
 pub struct CatalogNames {

@@ -8,6 +8,7 @@
 //!   transaction can hold.
 //! * [`builds`]: the work in progress on this gateway; [`abandoned`]: resumes or rolls back the
 //!   work of dead gateways.
+//! * [`definitions`]: copies the objects other than tables, for backups and new databases.
 
 pub mod abandoned;
 mod backfill;
@@ -17,6 +18,7 @@ pub mod bulk_load;
 pub mod catalog;
 pub mod changer;
 mod databases;
+pub mod definitions;
 mod fencing;
 pub mod in_block;
 pub(crate) mod key_names;

@@ -8,7 +8,7 @@ use quorate_planner::catalog::roles::{FIRST, FIRST_NAME};
 use quorate_planner::error::{SqlError, SqlState};
 
 use super::changer::SchemaChanger;
-use crate::pg::scram;
+use crate::scram;
 
 /// The value that the catalog stores for a statement's password. An empty one clears the password.
 ///

@@ -8,6 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_kvclient::runtime;
+use quorate_kvclient::sender::{Failure, Outgoing};
+use quorate_kvclient::testing::{Book, FakeNode, FaultKind, TestClock};
+use quorate_kvclient::{History, SqlSide, Txn};
 use quorate_planner::catalog::{DdlOp, KeyDescription, catalog_span};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, ScanProgram, WriteOp};
@@ -22,11 +26,8 @@ use quorate_txn::injected_bugs::Bug;
 use super::abandoned::Orphans;
 use super::catalog::read;
 use super::fencing;
+use crate::Gateway;
 use crate::config::CATALOG_LEASE;
-use crate::kvclient::sender::{Failure, Outgoing};
-use crate::kvclient::{History, SqlSide, Txn};
-use crate::testing::{Book, FakeNode, FaultKind, TestClock};
-use crate::{Gateway, runtime};
 
 struct NoSql;
 

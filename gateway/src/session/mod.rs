@@ -26,20 +26,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::types::{Format, style};
 use tokio::sync::Notify;
 
+use crate::Gateway;
 use crate::executor::interrupt::timed_out;
 use crate::executor::{
     Executor, Hello, Outcome, Params, PreparedStatement, RowSource, Situation, Status,
 };
 use crate::monitor::activity::Activity;
+use crate::monitor::cancel::Registration;
 use crate::notifications::Listener;
-use crate::pg::cancel::Registration;
 use crate::shutdown::{Stage, Stopping};
-use crate::{Gateway, runtime};
 use output::{Answer, Mark, Output};
 use portals::{Binding, Failure, Portals};
 use statement_retry::Replay;

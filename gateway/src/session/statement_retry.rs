@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use quorate_kvclient::runtime;
 use quorate_planner::parse::{Statement, StatementKind};
 
 use super::output::{Mark, Output};
 use super::portals::{Bound, Failure};
 use super::retry::{Next, Retry, Scope};
 use super::{Session, closed};
-use crate::runtime;
 use quorate_txn::injected_bugs::Bug;
 
 /// An extended-protocol statement that may have to be retried at `Sync`.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use quorate_kvclient::runtime;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::SqlError;
 use quorate_planner::plan::Planner;
@@ -16,8 +18,6 @@ use tokio::sync::Mutex;
 
 use self::stored::Editions;
 use crate::config::{ANALYZE_REST_MIN, STATISTICS_LOAD_TIMEOUT, STATISTICS_POLL_INTERVAL};
-use crate::kvclient::{KvClient, Txn};
-use crate::runtime;
 use crate::schema::catalog::CatalogStore;
 
 /// The pause before a table is analyzed again, as a multiple of the time that reading it took. A

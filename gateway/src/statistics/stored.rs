@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_kvclient::internal::write_all;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
@@ -20,8 +22,6 @@ use quorate_planner::rows::statistics::TableStatistics;
 use quorate_txn::keys::{SystemClass, system_key};
 
 use crate::config::CONFLICT_ATTEMPTS_MAX;
-use crate::kvclient::internal::write_all;
-use crate::kvclient::{KvClient, Txn};
 
 const NEWEST: u8 = 0;
 const EDITION: u8 = 1;

@@ -1,5 +1,23 @@
 //! The advisory lock functions, identified by their names.
 
+/// The key of a lock. A key of one number never equals a key of two.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AdvisoryKey {
+    /// A `bigint`.
+    One(i64),
+    /// Two `integer`s.
+    Two(i32, i32),
+}
+
+impl std::fmt::Display for AdvisoryKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::One(key) => write!(f, "{key}"),
+            Self::Two(first, second) => write!(f, "({first}, {second})"),
+        }
+    }
+}
+
 /// The options of a lock request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Asked {

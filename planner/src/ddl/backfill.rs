@@ -123,7 +123,7 @@ impl Backfill {
                 let mut row = self.decoder.row(pair)?;
                 shape.add_parts(&mut row, &mut detached.frame).await?;
                 let entry = entry_of(&self.shape.bound.def, index, &row)?;
-                let unique = entry.pair.as_ref().filter(|_| entry.own);
+                let unique = entry.pair.as_ref().filter(|_| entry.is_unique);
                 if let Some((key, _)) = unique.filter(|(key, _)| !seen.insert(key.clone())) {
                     return Err(violation(catalog, index, key));
                 }

@@ -5,32 +5,14 @@ use std::fmt;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
-pub use quorate_functions::advisory::Asked;
 use quorate_functions::advisory::Function;
+pub use quorate_functions::advisory::{AdvisoryKey, Asked};
 use quorate_rows::Reply;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use std::sync::Arc;
 
 use super::SessionValues;
-
-/// What is locked. One number and two are different locks, whatever they are.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AdvisoryKey {
-    /// A `bigint`.
-    One(i64),
-    /// Two `integer`s.
-    Two(i32, i32),
-}
-
-impl fmt::Display for AdvisoryKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::One(key) => write!(f, "{key}"),
-            Self::Two(first, second) => write!(f, "({first}, {second})"),
-        }
-    }
-}
 
 /// A call that may have to wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

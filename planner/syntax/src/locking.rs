@@ -7,6 +7,17 @@ use sqlparser::ast;
 use crate::names::folded;
 use crate::walk;
 
+/// Isolation levels of the SQL standard. `READ UNCOMMITTED` is `READ COMMITTED`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum IsolationLevel {
+    /// A new snapshot for every statement.
+    ReadCommitted,
+    /// One snapshot.
+    RepeatableRead,
+    /// Transactions behave as if they ran one after another.
+    Serializable,
+}
+
 /// The four row locks of Postgres, weakest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LockStrength {

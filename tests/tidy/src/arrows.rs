@@ -1,5 +1,6 @@
 //! Checks of the crates' dependencies: the arrows of the design go one way.
 
+use crate::source::RustFile;
 use crate::{Finding, Source};
 
 /// What a crate may and may not depend on.
@@ -84,8 +85,13 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
+        crate_folder: "gateway/kvclient",
+        may_use: &["catalog", "syntax", "functions", "types", "txn", "proto"],
+        knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion", "pgwire"],
+    },
+    Arrow {
         crate_folder: "gateway",
-        may_use: &["backup-store", "planner", "txn", "proto"],
+        may_use: &["backup-store", "kvclient", "planner", "txn", "proto"],
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion"],
     },
 ];
@@ -113,6 +119,42 @@ pub fn wrong_arrows(sources: &[Source]) -> Vec<Finding> {
                     findings.push(Finding::at(&path, 0, what));
                 }
             }
+        }
+    }
+    findings
+}
+
+/// The gateway's modules from the bottom up. Each may import only those before it.
+const GATEWAY_LAYERS: &[&str] = &[
+    "config",
+    "scram",
+    "cluster",
+    "jobs",
+    "sequences",
+    "schema",
+    "statistics",
+    "backup",
+    "monitor",
+    "notifications",
+    "shutdown",
+    "executor",
+    "session",
+    "pg",
+];
+
+/// Imports of a higher layer of the gateway, outside tests.
+pub fn wrong_layers(files: &[RustFile]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for file in files.iter().filter(|file| !file.is_test) {
+        let Some(path) = file.path.strip_prefix("gateway/src/") else { continue };
+        let module = path.split(['/', '.']).next();
+        let mut higher = GATEWAY_LAYERS.iter().skip_while(|layer| Some(**layer) != module).skip(1);
+        let production = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let code = || production.lines().filter(|line| !line.trim_start().starts_with("//"));
+        let is_imported =
+            |layer: &&&str| code().any(|line| line.contains(&format!("crate::{layer}")));
+        if let Some(layer) = higher.find(is_imported) {
+            findings.push(Finding::at(&file.path, 0, format!("must not use {layer}")));
         }
     }
     findings
@@ -153,6 +195,14 @@ mod tests {
         assert_eq!(findings("planner", dev), ["planner must not use gateway"]);
         let gateway = "[dependencies]\nquorate-planner.workspace = true\nbytes = \"1\"";
         assert!(findings("gateway", gateway).is_empty());
+    }
+
+    #[test]
+    fn an_import_of_a_higher_layer_is_found() {
+        let count =
+            |path, text| wrong_layers(&[RustFile::parse(&Source::new(path, text)).unwrap()]).len();
+        assert_eq!(count("gateway/src/schema/a.rs", "use crate::backup::Backups;"), 1);
+        assert_eq!(count("gateway/src/backup/a.rs", "use crate::schema::catalog;"), 0);
     }
 
     #[test]

@@ -83,6 +83,7 @@ fn few_files_import_one_another() {
         ("planner/rows", 23),
         ("planner/batch", 12),
         ("gateway", 8),
+        ("gateway/kvclient", 8),
         ("shard", 4),
         ("txn", 4),
     ] {
@@ -101,6 +102,7 @@ fn few_files_import_one_another() {
 #[test]
 fn dependencies_follow_the_design() {
     assert_none(&arrows::wrong_arrows(&SOURCES));
+    assert_none(&arrows::wrong_layers(&RUST));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::Admin;
 use crate::backup::{Summary, Wanted};
 use crate::executor::OutColumn;
 use crate::executor::outcome::Outcome;
-use crate::executor::rows::{RowSource, int8, micros, timestamptz, typed_columns};
+use crate::executor::rows::{RowSource, int8, timestamptz, typed_columns};
 
 const DONE: [(&str, PgType); 4] = [
     ("tables", PgType::Int8),
@@ -92,7 +92,7 @@ impl Admin<'_> {
     /// The end of the given microsecond, because timestamps are displayed truncated to
     /// microseconds.
     fn timestamp_of(&self, as_of: &AsOf) -> Result<Timestamp, SqlError> {
-        let now = micros(self.gateway.kv().clock().physical());
+        let now = self.gateway.kv().clock().physical().to_micros();
         let timestamp = style::with(self.settings.style(), || as_of.moment(now))?;
         let since_1970 = Duration::from_micros(u64::try_from(timestamp).unwrap_or(0));
         Ok(Timestamp::from_duration(since_1970 + Duration::from_nanos(999)))

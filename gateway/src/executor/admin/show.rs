@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::deadlocks::id_of;
 use quorate_planner::error::SqlError;
 use quorate_proto::pb;
 
@@ -10,7 +11,6 @@ use crate::executor::outcome::Outcome;
 use crate::executor::rows::{RowSource, text_columns};
 use crate::executor::settings::spelled;
 use crate::executor::{OutColumn, timeline};
-use crate::kvclient::deadlocks::id_of;
 
 /// The name of `SHOW LOCKS`.
 const LOCKS: &str = "locks";

@@ -7,7 +7,7 @@ use quorate_planner::parse::{Declare, StatementKind, parse};
 use quorate_planner::session::settings::CursorRow;
 
 use crate::executor::outcome::{Outcome, tag};
-use crate::executor::rows::{Params, micros};
+use crate::executor::rows::Params;
 use crate::executor::statement::prepared::PreparedStatement;
 use crate::executor::{Executor, Situation};
 
@@ -62,7 +62,7 @@ impl Executor {
             statement: declared,
             holds: declare.holds,
             scrolls: declare.scrolls == Some(true),
-            declared_us: micros(self.gateway.kv().clock().physical()),
+            declared_us: self.gateway.kv().clock().physical().to_micros(),
         };
         self.cursors.insert(
             shown,

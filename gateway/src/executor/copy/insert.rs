@@ -3,6 +3,9 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::buffer::BUFFER_BYTES_MAX;
+use quorate_kvclient::internal::write_all;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::DdlOp;
 use quorate_planner::copy::Copy;
 use quorate_planner::copy::plan::CopyIn;
@@ -13,9 +16,6 @@ use quorate_planner::rows::{RowBuffer, Run};
 
 use crate::executor::Executor;
 use crate::executor::transaction::State;
-use crate::kvclient::buffer::BUFFER_BYTES_MAX;
-use crate::kvclient::internal::write_all;
-use crate::kvclient::{KvClient, Txn};
 use crate::schema::bulk_load::Load;
 use crate::schema::catalog::overtaken;
 

@@ -9,7 +9,6 @@ use quorate_planner::session::settings::PreparedRow;
 use quorate_txn::clock::NodeClock;
 
 use crate::executor::PreparedStatement;
-use crate::executor::rows::micros;
 
 /// The named statements of a session.
 pub(crate) struct Listed {
@@ -36,7 +35,7 @@ impl Listed {
         let row = PreparedRow {
             name: name.to_owned(),
             statement: by.unwrap_or(prepared).statement.text.clone(),
-            prepared_us: micros(self.clock.physical()),
+            prepared_us: self.clock.physical().to_micros(),
             parameters: prepared.parameters().to_vec(),
             is_from_sql: by.is_some(),
         };

@@ -13,7 +13,7 @@ use quorate_planner::session::settings::SettingsAccess;
 use super::prepared::PreparedStatement;
 use crate::executor::outcome::Outcome;
 use crate::executor::privileges::Privileges;
-use crate::executor::rows::{Params, RowSource, micros};
+use crate::executor::rows::{Params, RowSource};
 use crate::executor::transaction::State;
 use crate::executor::{Executor, Situation};
 use crate::sequences;
@@ -38,7 +38,7 @@ impl Executor {
         let statement = &prepared.statement;
         self.client
             .activity
-            .set_active(&statement.text, micros(self.gateway.kv().clock().physical()));
+            .set_active(&statement.text, self.gateway.kv().clock().physical().to_micros());
         self.txn.refuse_when_failed(statement)?;
         self.update_plan_settings(statement);
         if let StatementKind::TxnStatus(call) = &statement.kind {
@@ -185,7 +185,7 @@ impl Executor {
         let (State::Implicit(open) | State::Block(open)) = &self.txn.state else {
             return Err(SqlError::internal("a plan runs without a transaction"));
         };
-        let begun = micros(open.txn.begun_at());
+        let begun = open.txn.begun_at().to_micros();
         let Privileges { role, newer, .. } = self.privileges();
         // The statement must not see writes made between its portions.
         let txn = if portions { Arc::new(open.txn.snapshot_of_writes()) } else { open.txn.clone() };
@@ -199,8 +199,8 @@ impl Executor {
                 database: self.client.database.clone(),
                 backend_pid: self.client.backend_pid,
                 txn_time_us: begun,
-                statement_time_us: micros(self.gateway.kv().clock().physical()),
-                node_started_us: micros(self.gateway.began),
+                statement_time_us: self.gateway.kv().clock().physical().to_micros(),
+                node_started_us: self.gateway.began.to_micros(),
                 style: self.settings.style(),
 
                 names: Some((open.catalog().clone(), self.planner_settings.path.clone())),

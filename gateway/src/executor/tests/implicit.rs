@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kvclient::testing::{FakeNode, FaultKind, OneNode, TestClock};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_request::Body;
@@ -14,7 +15,6 @@ use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use crate::Gateway;
 use crate::executor::{Executor, Hello, Outcome, Situation};
 use crate::schema::key_names::CatalogNames;
-use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
 
 pub(super) fn cluster() -> (Arc<NodeClock>, Arc<FakeNode>, Executor) {
     let clock = NodeClock::new(TestClock::new(), Timestamp::ZERO, MAX_CLOCK_OFFSET);

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_kvclient::runtime;
+use quorate_kvclient::testing::{FakeNode, FaultKind, OneNode, TestClock};
 use quorate_planner::catalog::catalog_span;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::Timestamp;
@@ -17,10 +19,9 @@ use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 
 use super::{Executor, Hello, Outcome, Situation};
+use crate::Gateway;
 use crate::config::CATALOG_LEASE;
 use crate::schema::key_names::CatalogNames;
-use crate::testing::{FakeNode, FaultKind, OneNode, TestClock};
-use crate::{Gateway, runtime};
 
 pub(super) fn gateway(node: &Arc<FakeNode>, clock: &Arc<NodeClock>) -> Arc<Gateway> {
     Gateway::new(Arc::new(OneNode(node.clone())), clock.clone(), Bytes::new(), SAFE_POINT_LAG)

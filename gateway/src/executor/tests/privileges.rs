@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use quorate_kvclient::testing::{FakeNode, TestClock};
 use quorate_planner::catalog::DdlOp;
 use quorate_planner::error::SqlState;
 use quorate_planner::parse::{StatementKind, parse};
@@ -13,7 +14,6 @@ use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use super::{gateway, run, session};
 use crate::executor::{Executor, Hello};
 use crate::schema::key_names::CatalogNames;
-use crate::testing::{FakeNode, TestClock};
 
 const SET_UP: &str =
     "CREATE ROLE nobody; CREATE TABLE t (a int PRIMARY KEY, b text, c int NOT NULL);

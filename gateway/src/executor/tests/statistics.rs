@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::testing::{FakeNode, TestClock};
 use quorate_proto::Timestamp;
 use quorate_txn::clock::NodeClock;
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
@@ -11,7 +12,6 @@ use crate::Gateway;
 use crate::config::ANALYZE_REST_MIN;
 use crate::schema::key_names::CatalogNames;
 use crate::statistics::Watch;
-use crate::testing::{FakeNode, TestClock};
 
 fn rows(gateway: &Gateway, table: &str) -> Option<f64> {
     let catalog = gateway.catalog().current();

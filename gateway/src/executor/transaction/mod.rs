@@ -8,6 +8,8 @@ pub(super) mod tokens;
 
 use std::sync::Arc;
 
+use quorate_kvclient::statement_info::StatementInfo;
+use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::{CatalogSnapshot, IndexState, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
@@ -16,8 +18,6 @@ use quorate_planner::parse::{Statement, StatementKind};
 use super::advisory::Advisory;
 use super::settings::SessionSettings;
 use crate::Gateway;
-use crate::kvclient::statement_info::StatementInfo;
-use crate::kvclient::{KvClient, Txn};
 use crate::schema::catalog::CatalogStore;
 
 pub(super) use modes::{Modes, on_or_off, spelled};

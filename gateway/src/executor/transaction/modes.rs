@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_kvclient::errors::check_own_clock;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{AsOf, IsolationLevel, Statement};
 use quorate_planner::types::style;
@@ -9,9 +10,7 @@ use quorate_proto::Timestamp;
 
 use super::open::Open;
 use super::{State, Transaction};
-use crate::executor::rows::micros;
 use crate::executor::settings::SessionSettings;
-use crate::kvclient::errors::check_own_clock;
 
 /// The modes of a transaction, which `AND CHAIN` passes on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -173,7 +172,7 @@ impl Transaction {
         if !open.savepoints.is_empty() {
             return Err(too_late("AS OF SYSTEM TIME must be set before the first savepoint"));
         }
-        let now = micros(self.kv.clock().physical());
+        let now = self.kv.clock().physical().to_micros();
         let timestamp = style::with(settings.style(), || as_of.moment(now))?;
         let since_1970 = u64::try_from(timestamp).unwrap_or(0);
         open.txn.set_as_of(Timestamp::from_duration(Duration::from_micros(since_1970)))

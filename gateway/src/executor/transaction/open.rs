@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::Txn;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::rows::write::queue::Deferred;
 
 use super::savepoints::Savepoint;
 use crate::executor::advisory::{Advisory, OfTransaction};
-use crate::kvclient::Txn;
 use crate::notifications::PendingNotifications;
 use crate::schema::bulk_load::Filled;
 use crate::schema::catalog::Pin;

@@ -1,12 +1,12 @@
 //! Savepoints of a block: `SAVEPOINT`, `ROLLBACK TO`, `RELEASE`.
 
+use quorate_kvclient::Txn;
+use quorate_kvclient::txn::TxnMark;
 use quorate_planner::error::{SqlError, SqlState};
 
 use super::open::Open;
 use super::{State, Transaction};
 use crate::executor::settings::{Saved, SessionSettings};
-use crate::kvclient::Txn;
-use crate::kvclient::txn::TxnMark;
 use crate::schema::in_block::PendingSchema;
 
 /// The state that `ROLLBACK TO` restores.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use quorate_kvclient::Txn;
+use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::keyenc::Datum;
 use quorate_planner::parse::{SetValue, TokenSource, TxnStatusCall, TxnStatusQuery};
@@ -12,8 +14,6 @@ use super::open::Open;
 use super::{State, Transaction};
 use crate::executor::rows::{RowSource, columns_of};
 use crate::executor::settings::SessionSettings;
-use crate::kvclient::Txn;
-use crate::runtime;
 
 /// The prefix of the tokens that represent transaction ids.
 const XACT_PREFIX: &str = "xid:";

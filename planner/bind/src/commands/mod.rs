@@ -40,22 +40,12 @@ pub use channels::ChannelCommand;
 pub use cluster::{ClusterCommand, JobAction};
 pub use cursors::{Declare, Direction, Fetch};
 pub use maintenance::Maintenance;
+pub use quorate_syntax::locking::IsolationLevel;
 pub use reindex::Reindex;
 pub use schedules::ScheduleCommand;
 pub use sets::SetValue;
 pub use split::{SplitTarget, key_prefix, split_keys};
 pub use txn_status::{TokenSource, TxnStatusCall, TxnStatusQuery};
-
-/// Isolation levels of the SQL standard. `READ UNCOMMITTED` is `READ COMMITTED`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum IsolationLevel {
-    /// A new snapshot for every statement.
-    ReadCommitted,
-    /// One snapshot.
-    RepeatableRead,
-    /// Transactions behave as if they ran one after another.
-    Serializable,
-}
 
 /// Modes of a transaction; `None` where a mode is not specified.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]

@@ -1,8 +1,8 @@
 //! `INSERT … ON CONFLICT`.
 //!
 //! The rows of a statement are looked up in the arbiter indexes as the transaction sees them. The
-//! commit checks the keys again, so that a row which another transaction has put there meanwhile is
-//! a conflict of transactions (`40001`, `23505`) and never a lost update.
+//! commit checks the keys again, so a row that another transaction has inserted meanwhile causes
+//! `40001` or `23505`, and never a lost update.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -47,24 +47,23 @@ fn second_time() -> SqlError {
 
 impl Writer {
     /// The keys of a row in the arbiter indexes. A NULL makes a key unlike any other.
-    fn arbiter_keys<'p>(&self, own: &'p Proposed) -> Vec<(IndexId, &'p Bytes)> {
-        let entries = own
-            .entries
-            .iter()
-            .filter(|entry| entry.own && self.leaves[own.leaf].arbiters.contains(&entry.index));
+    fn arbiter_keys<'p>(&self, proposed: &'p Proposed) -> Vec<(IndexId, &'p Bytes)> {
+        let entries = proposed.entries.iter().filter(|entry| {
+            entry.is_unique && self.leaves[proposed.leaf].arbiters.contains(&entry.index)
+        });
         entries.filter_map(|entry| Some((entry.index, &entry.pair.as_ref()?.0))).collect()
     }
 
-    /// For each row, the key of the stored row that is in its way, by each key that it is under.
+    /// Maps each arbiter key that is taken to the primary key of the conflicting row.
     fn obstacles(
         &self,
         all: &[Proposed],
         entries: &HashMap<Bytes, Bytes>,
     ) -> SqlResult<HashMap<Bytes, Bytes>> {
         let mut found = HashMap::new();
-        for own in all {
-            let def = &self.leaves[own.leaf].target.def;
-            for (index, key) in self.arbiter_keys(own) {
+        for proposed in all {
+            let def = &self.leaves[proposed.leaf].target.def;
+            for (index, key) in self.arbiter_keys(proposed) {
                 let Some(value) = entries.get(key) else { continue };
                 let index = def.index(index).filter(|_| index != IndexId::PRIMARY);
                 found.insert(
@@ -89,10 +88,13 @@ impl Writer {
         let strength = self
             .conflict
             .as_ref()
-            .filter(|own| own.action.effect == Effect::Update)
-            .map(|own| own.strength);
-        let keys =
-            all.iter().flat_map(|own| self.arbiter_keys(own)).map(|(_, key)| key.clone()).collect();
+            .filter(|conflict| conflict.action.effect == Effect::Update)
+            .map(|conflict| conflict.strength);
+        let keys = all
+            .iter()
+            .flat_map(|proposed| self.arbiter_keys(proposed))
+            .map(|(_, key)| key.clone())
+            .collect();
         let mut values = stored(&*txn, keys).await?;
         let obstacles = self.obstacles(&all, &values)?;
         if let Some(strength) = strength.filter(|_| !obstacles.is_empty()) {
@@ -109,21 +111,21 @@ impl Writer {
                 txn.lock(rows, RowLock::of_write(strength)).await?;
             }
         }
-        for own in all {
-            let keys = self.arbiter_keys(&own);
-            let is_given = keys.iter().any(|(_, key)| pending.given.contains(*key));
+        for proposed in all {
+            let keys = self.arbiter_keys(&proposed);
+            let is_claimed = keys.iter().any(|(_, key)| pending.claimed.contains(*key));
             let obstacle = keys
                 .iter()
                 .filter(|(_, key)| !pending.writes.deletes(key))
                 .find_map(|(_, key)| obstacles.get(*key));
             match obstacle {
-                None if !is_given => self.insert(own, frame, pending).await?,
+                None if !is_claimed => self.insert(proposed, frame, pending).await?,
                 _ if strength.is_none() => {}
-                Some(key) if !is_given && !pending.changed.contains(key) => {
+                Some(key) if !is_claimed && !pending.changed.contains(key) => {
                     let value = values
                         .get(key)
                         .ok_or_else(|| SqlError::corrupt("an index entry without its row"))?;
-                    self.update_obstacle(&own, (key, value), frame, pending).await?;
+                    self.update_obstacle(&proposed, (key, value), frame, pending).await?;
                 }
                 _ => return Err(second_time()),
             }
@@ -133,12 +135,12 @@ impl Writer {
 
     async fn update_obstacle(
         &mut self,
-        own: &Proposed,
+        proposed: &Proposed,
         (key, value): (&Bytes, &Bytes),
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<()> {
-        let (Some(conflict), leaf) = (&mut self.conflict, &mut self.leaves[own.leaf]) else {
+        let (Some(conflict), leaf) = (&mut self.conflict, &mut self.leaves[proposed.leaf]) else {
             return Ok(());
         };
         let def = &leaf.target.def;
@@ -147,7 +149,7 @@ impl Writer {
             Some(known) => known,
             None => leaf.decoding.insert(Decoding::new(RowLayout::new(
                 def,
-                &def.columns.iter().map(|own| own.id).collect::<Vec<_>>(),
+                &def.columns.iter().map(|column| column.id).collect::<Vec<_>>(),
             )?)),
         };
         decoding.decode(key, value, |place, value| {
@@ -155,7 +157,7 @@ impl Writer {
             Ok(())
         })?;
         leaf.show(&old, frame, &self.old);
-        leaf.show(&own.row, frame, &conflict.excluded);
+        leaf.show(&proposed.row, frame, &conflict.excluded);
         if !conflict.action.condition.run(frame).await? {
             return Ok(());
         }
@@ -164,6 +166,6 @@ impl Writer {
             .action
             .applied(self.old.iter().map(|slot| frame[*slot].clone()).collect(), frame)
             .await?;
-        self.change((own.leaf, key, old), Some(new), frame, pending).await
+        self.change((proposed.leaf, key, old), Some(new), frame, pending).await
     }
 }

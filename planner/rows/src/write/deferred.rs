@@ -1,7 +1,7 @@
-//! Foreign keys that are looked at when the transaction commits (`DEFERRABLE`).
+//! Foreign keys that are checked when the transaction commits (`DEFERRABLE`).
 //!
-//! A statement that breaks one leaves a note. At the commit it counts only what is there then: if
-//! the row that is referred to is still missing, no row may refer to it.
+//! A statement that violates one queues a check. Only the state at the commit counts: if the
+//! parent row is still missing, no row may reference it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::queue::Deferred;
 use crate::Run;
 use crate::ops::reads::GETS_PER_REQUEST;
 
-/// Looks at what waits, unless it may go on waiting.
+/// Runs the queued checks, except those that are still deferred.
 ///
 /// # Errors
 /// `23503`

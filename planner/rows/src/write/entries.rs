@@ -1,4 +1,4 @@
-//! What is written for a row: its own key and the entries of its indexes.
+//! The keys and values that store a row: the row itself and its index entries.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,20 +15,19 @@ use super::Target;
 ///
 /// # Invariants
 ///
-/// * A key is deleted before it is put: a row may take the key another row of the statement gives
-///   up.
-/// * No two rows of the statement want the same unique key.
+/// * A key is deleted before it is put: a row may take a key that the statement frees.
+/// * No two rows of the statement insert the same unique key.
 #[derive(Debug, Default)]
 pub struct Writes {
     deletes: HashSet<Bytes>,
     puts: BTreeMap<Bytes, Bytes>,
-    /// Keys that must hold nothing.
+    /// The unique keys that must be absent.
     wanted: Vec<Bytes>,
-    /// Of the keys and values that are put.
+    /// The size of the keys and values in `puts`.
     bytes: usize,
 }
 
-/// What a row has in one index.
+/// The entry of a row in one index.
 #[derive(Debug, Clone)]
 pub struct Entry {
     /// The index.
@@ -38,16 +37,15 @@ pub struct Entry {
     /// The keys in an inverted index, ascending.
     pub terms: Vec<Bytes>,
     /// Whether no other row may have the key.
-    pub own: bool,
-    /// Whether a new row gets it: writers take away what an index has that is not filled yet, and
-    /// add nothing (rule D1).
+    pub is_unique: bool,
+    /// Whether writers insert the entry. In a delete-only index they only delete (rule D1).
     pub added: bool,
 }
 
 impl Entry {
     /// The writes that put the entry into an index that lacks it.
     pub fn into_ops(self) -> impl Iterator<Item = WriteOp> {
-        let (pair, must_be_absent) = (self.pair.into_iter(), self.own);
+        let (pair, must_be_absent) = (self.pair.into_iter(), self.is_unique);
         let pair =
             pair.map(move |(key, value)| WriteOp { key, value: Some(value), must_be_absent });
         pair.chain(self.terms.into_iter().map(|key| WriteOp::put(key, inverted::VALUE)))
@@ -57,13 +55,13 @@ impl Entry {
 /// The entries of one row, one for each index of its table.
 pub type Entries = Vec<Entry>;
 
-/// All entries of a row, the row itself first. Computed parts of indexes stand behind its columns.
+/// All entries of a row, the row itself first. The values of index expressions follow its columns.
 pub fn entries_of(table: &Target, row: &[Datum<'_>]) -> SqlResult<Entries> {
     let value = table.encoding.value(row)?;
     entries_with(table, row, value)
 }
 
-/// The entries of a row that changes or goes: its own value does not matter any more.
+/// The entries of a row that is updated or deleted, without the value of the row itself.
 pub fn entries_before(table: &Target, row: &[Datum<'_>]) -> SqlResult<Entries> {
     entries_with(table, row, Bytes::new())
 }
@@ -72,7 +70,7 @@ fn entries_with(table: &Target, row: &[Datum<'_>], value: Bytes) -> SqlResult<En
     let pair = (table.encoding.key(row)?, value);
     let mut entries = Vec::with_capacity(table.def.indexes.len());
     let (index, terms) = (IndexId::PRIMARY, Vec::new());
-    entries.push(Entry { index, pair: Some(pair), terms, own: true, added: true });
+    entries.push(Entry { index, pair: Some(pair), terms, is_unique: true, added: true });
     for index in table.def.indexes.iter().filter(|index| index.id != IndexId::PRIMARY) {
         entries.push(entry_of(&table.def, index, row)?);
     }
@@ -89,14 +87,15 @@ pub(super) fn value_in<'r>(
     value.map(Datum::borrowed).ok_or_else(|| SqlError::internal("a row without a part of its key"))
 }
 
-/// What a row has in an index other than the primary key.
+/// The entry of a row in a secondary index.
 pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlResult<Entry> {
     let value_of = |id| value_in(table, row, id);
     let left_out = match index.predicate {
         Some(predicate) => value_of(predicate)? != Datum::Bool(true),
         None => !index.has_entries(),
     };
-    let empty = Entry { index: index.id, pair: None, terms: Vec::new(), own: false, added: true };
+    let empty =
+        Entry { index: index.id, pair: None, terms: Vec::new(), is_unique: false, added: true };
     if left_out {
         return Ok(empty);
     }
@@ -104,28 +103,29 @@ pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlRes
     if index.inverted.is_some() {
         return Ok(Entry { terms: inverted::keys(table, index, &value_of)?, added, ..empty });
     }
-    let mut own = index.unique && added;
+    let mut is_unique = index.unique && added;
     for part in &index.columns {
-        own &= index.nulls_equal || !matches!(value_of(part.column)?, Datum::Null);
+        is_unique &= index.nulls_equal || !matches!(value_of(part.column)?, Datum::Null);
     }
     let pair = Some(row::index_entry(table, index, &value_of)?);
-    Ok(Entry { pair, own, added, ..empty })
+    Ok(Entry { pair, is_unique, added, ..empty })
 }
 
 impl Writes {
-    /// A new row.
+    /// Inserts a row.
     pub fn insert(&mut self, entries: Entries) -> SqlResult<()> {
-        for Entry { pair, terms, own, .. } in entries.into_iter().filter(|entry| entry.added) {
+        for Entry { pair, terms, is_unique, .. } in entries.into_iter().filter(|entry| entry.added)
+        {
             terms.into_iter().try_for_each(|key| self.put(key, inverted::VALUE, false))?;
             if let Some((key, value)) = pair {
-                self.put(key, value, own)?;
+                self.put(key, value, is_unique)?;
             }
         }
         Ok(())
     }
 
-    fn put(&mut self, key: Bytes, value: Bytes, own: bool) -> SqlResult<()> {
-        if own {
+    fn put(&mut self, key: Bytes, value: Bytes, is_unique: bool) -> SqlResult<()> {
+        if is_unique {
             if self.puts.contains_key(&key) {
                 return Err(SqlError::internal("two rows want the same key"));
             }
@@ -136,7 +136,7 @@ impl Writes {
         Ok(())
     }
 
-    /// What they will cost a transaction at least.
+    /// A lower bound of the memory that the writes take in a transaction.
     pub fn bytes(&self) -> usize {
         self.bytes + self.puts.len().max(self.deletes.len()) * size_of::<(Bytes, Bytes)>()
     }
@@ -146,14 +146,14 @@ impl Writes {
         self.deletes.contains(key)
     }
 
-    /// A row that goes.
+    /// Deletes a row.
     pub fn delete(&mut self, before: Entries) {
         self.deletes.extend(before.into_iter().flat_map(Entry::into_ops).map(|op| op.key));
     }
 
-    /// A row that changes: only entries that differ are written.
+    /// Updates a row. Only the entries that differ are written.
     pub fn update(&mut self, before: Entries, after: Entries) -> SqlResult<()> {
-        for (old, Entry { index, pair, terms, own, added }) in before.into_iter().zip(after) {
+        for (old, Entry { index, pair, terms, is_unique, added }) in before.into_iter().zip(after) {
             let gone = old.terms.iter().filter(|key| terms.binary_search(key).is_err());
             self.deletes.extend(gone.cloned());
             for key in
@@ -176,7 +176,7 @@ impl Writes {
                 (old, new) => {
                     self.deletes.extend(old.map(|(key, _)| key));
                     if let Some((key, value)) = new {
-                        self.put(key, value, own)?;
+                        self.put(key, value, is_unique)?;
                     }
                 }
             }
@@ -184,7 +184,7 @@ impl Writes {
         Ok(())
     }
 
-    /// Keys that must hold nothing, apart from those the statement empties itself.
+    /// The unique keys that must be absent, except those that the statement deletes itself.
     pub fn wanted(&self) -> Vec<Bytes> {
         let emptied = |key: &&Bytes| !self.deletes.contains(*key);
         self.wanted.iter().filter(emptied).cloned().collect()
@@ -192,12 +192,12 @@ impl Writes {
 
     /// The writes, deletes first.
     pub fn into_ops(self) -> Vec<WriteOp> {
-        let own: HashSet<Bytes> = self.wanted.into_iter().collect();
+        let unique: HashSet<Bytes> = self.wanted.into_iter().collect();
         let mut ops = Vec::with_capacity(self.deletes.len() + self.puts.len());
         let gone = self.deletes.iter().filter(|key| !self.puts.contains_key(*key));
         ops.extend(gone.map(|key| WriteOp::delete(key.clone())));
         for (key, value) in self.puts {
-            let must_be_absent = own.contains(&key) && !self.deletes.contains(&key);
+            let must_be_absent = unique.contains(&key) && !self.deletes.contains(&key);
             ops.push(WriteOp { key, value: Some(value), must_be_absent });
         }
         ops

@@ -1,7 +1,6 @@
-//! Foreign keys (rules K1, K2). When a statement has buffered its writes, the rows it refers to
-//! must be there, and nothing may refer to what it took away. Both are looked at again at the
-//! commit: of a child that is inserted and a parent that is deleted at the same time, one
-//! transaction fails.
+//! Foreign keys (rules K1, K2). When a statement has buffered its writes, the parent rows
+//! must exist, and no row may reference a key that it removed. The commit validates both again, so
+//! if one transaction inserts a child while another deletes its parent, one of them fails.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -27,14 +26,14 @@ use crate::ops::reads::GETS_PER_REQUEST;
 use crate::plan::Planning;
 use crate::{Engine, Executable, Execution, Placement, Run};
 
-/// The foreign keys that a statement has to keep.
+/// The foreign keys that a statement must enforce.
 #[derive(Debug, Default)]
 pub struct References {
     /// The table's own foreign keys, with the tables that they reference.
     parents: Vec<(ForeignKeyDef, Arc<TableDef>)>,
     /// The foreign keys that reference the table, with the tables that have them.
     children: Vec<(ForeignKeyDef, Arc<TableDef>)>,
-    /// The statements for the rows of each of those, after a delete and after an update.
+    /// The referential actions, by index in `children` and by whether the parent is updated.
     actions: Mutex<HashMap<(usize, bool), Arc<Executable>>>,
     engine: Option<Arc<dyn Engine>>,
 }
@@ -84,10 +83,10 @@ impl References {
     }
 }
 
-/// A row that refers to another: the key of that, and the values.
+/// The referenced values, by foreign key and by the key of the parent row.
 type Wanted = BTreeMap<(usize, Bytes), Vec<Datum<'static>>>;
 
-/// What the rows of a statement refer to, and what others may refer to that it took away.
+/// The keys that a statement's rows reference, and the referenced keys that it removed.
 #[derive(Debug, Default)]
 pub struct Touched {
     wanted: Wanted,
@@ -96,10 +95,10 @@ pub struct Touched {
     gone: Vec<Gone>,
 }
 
-/// The foreign key, the values that are gone, and those in their place.
+/// The foreign key, the removed values, and the values that replace them.
 type Gone = (usize, Vec<Datum<'static>>, Option<Vec<Datum<'static>>>);
 
-/// Puts changes of keys so that no row follows two of them: 2 to 3 comes before 1 to 2.
+/// Orders changes of keys so that no row follows two of them: 2 to 3 comes before 1 to 2.
 fn in_order(gone: Vec<Gone>, references: &References, table: &TableDef) -> SqlResult<Vec<Gone>> {
     let (mut from, mut to) = (HashMap::new(), vec![None; gone.len()]);
     for (at, (i, before, after)) in gone.iter().enumerate() {
@@ -157,7 +156,7 @@ pub(super) fn key_of(
 }
 
 impl Touched {
-    /// The same of more rows.
+    /// Merges another batch's checks.
     pub fn add(&mut self, more: Self) {
         self.wanted.extend(more.wanted);
         self.gone.extend(more.gone);
@@ -166,7 +165,7 @@ impl Touched {
 }
 
 impl Unsettled {
-    /// A row is written, perhaps in the place of an old one.
+    /// Records the checks for an inserted or updated row.
     pub(super) fn written(
         &mut self,
         target: &Arc<Target>,
@@ -201,7 +200,7 @@ impl Unsettled {
         Ok(())
     }
 
-    /// A row goes, or is another one now.
+    /// Records a deleted or updated parent key.
     pub(super) fn replaced(
         &mut self,
         target: &Arc<Target>,
@@ -221,8 +220,7 @@ impl Unsettled {
 }
 
 impl Touched {
-    /// Looks at all of that, through what the transaction has written. What others refer to by
-    /// `CASCADE` and its kind changes with it.
+    /// Checks the keys against the transaction's writes, and takes the referential actions.
     pub async fn settle(self, target: &Target, run: &Run) -> SqlResult<()> {
         let (references, table, txn) = (&target.references, &target.def, &run.txn);
         for note in self.unique {
@@ -252,7 +250,7 @@ impl Touched {
         for (i, before, after) in in_order(self.gone, references, table)? {
             let (key, child) = &references.children[i];
             let action = if after.is_some() { key.on_update } else { key.on_delete };
-            // Only `NO ACTION` lets another row take the place of the one that went.
+            // Only `NO ACTION` accepts that another row now has the removed key.
             if action == Action::NoAction
                 && let Some(same) = key_of(table, &key.parent_columns, &before)?
                 && txn.get(vec![same]).await?.iter().any(Option::is_some)
@@ -321,7 +319,7 @@ impl SystemTables for NoSystemTables {
     }
 }
 
-/// The statement for the rows that refer to one that goes.
+/// Plans the statement for the rows that reference a removed key.
 pub(super) fn planned(
     rows: Referring<'_>,
     run: &Run,
@@ -337,7 +335,7 @@ pub(super) fn planned(
     Executable::new(planning.plan(binder.referring(rows)?)?)
 }
 
-/// Runs such a statement, and returns whether a row is in the way.
+/// Runs a referential action. Returns whether it found a row that violates the key.
 pub(super) fn finds_row<'a>(
     statement: &'a Arc<Executable>,
     run: &'a Run,

@@ -31,18 +31,18 @@ use entries::{Entries, Writes};
 use foreign::{References, Touched};
 pub(crate) use writer::Writer;
 
-/// A table that a statement writes to, with what that takes for each row.
+/// A table that a statement writes to, with its row encoding and its foreign keys.
 #[derive(Debug)]
 pub struct Target {
     /// The definition.
     pub def: Arc<TableDef>,
-    /// From a row to its key and value.
+    /// Encodes a row as a key and a value.
     pub encoding: Encoding,
     references: References,
 }
 
 impl Target {
-    /// A table whose rows are written without regard to foreign keys.
+    /// A target whose foreign keys are not checked.
     pub fn detached(def: &Arc<TableDef>) -> SqlResult<Self> {
         Ok(Self {
             def: Arc::clone(def),
@@ -63,7 +63,7 @@ impl Target {
     }
 }
 
-/// The lock for an action: the strongest if it may change what other tables refer to the row by.
+/// The lock for an action. It is the strongest if the action may change a referenced key.
 pub(crate) fn strength_of(table: &TableDef, action: &Action) -> LockStrength {
     let mut keys =
         table.indexes.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
@@ -82,8 +82,8 @@ pub(crate) struct Pending {
     writes: Writes,
     /// The keys of the stored rows that have been changed. A row is changed at most once.
     changed: HashSet<Bytes>,
-    /// The unique keys that rows of the statement have.
-    given: HashSet<Bytes>,
+    /// The unique keys that the statement's rows have claimed.
+    claimed: HashSet<Bytes>,
     unsettled: Unsettled,
 }
 
@@ -97,9 +97,10 @@ fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
 impl Pending {
     /// Claims the unique keys of a row. A second row of the statement with one of them is refused.
     fn claim(&mut self, entries: &Entries, catalog: &CatalogSnapshot) -> SqlResult<()> {
-        let keys = entries.iter().filter(|entry| entry.own).filter_map(|entry| entry.pair.as_ref());
+        let keys =
+            entries.iter().filter(|entry| entry.is_unique).filter_map(|entry| entry.pair.as_ref());
         keys.into_iter().try_for_each(|(key, _)| {
-            if self.given.insert(key.clone()) { Ok(()) } else { Err(duplicate(catalog, key)) }
+            if self.claimed.insert(key.clone()) { Ok(()) } else { Err(duplicate(catalog, key)) }
         })
     }
 
@@ -118,21 +119,21 @@ impl Pending {
     }
 }
 
-/// The keys that written rows refer to or have given up, by table.
+/// The keys that written rows reference, and the referenced keys that were removed, by table.
 #[derive(Debug, Default)]
 pub struct Unsettled(Vec<(Arc<Target>, Touched)>);
 
 impl Unsettled {
     fn of(&mut self, target: &Arc<Target>) -> &mut Touched {
         let place =
-            self.0.iter().rposition(|(own, _)| Arc::ptr_eq(own, target)).unwrap_or_else(|| {
+            self.0.iter().rposition(|(known, _)| Arc::ptr_eq(known, target)).unwrap_or_else(|| {
                 self.0.push((Arc::clone(target), Touched::default()));
                 self.0.len() - 1
             });
         &mut self.0[place].1
     }
 
-    /// Adds those of more rows.
+    /// Merges the checks of another batch of rows.
     pub fn add(&mut self, more: Self) {
         more.0.into_iter().for_each(|(target, touched)| self.of(&target).add(touched));
     }

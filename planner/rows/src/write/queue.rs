@@ -12,7 +12,7 @@ pub struct Later {
     pub child: ObjectId,
     /// The name of the foreign key or unique constraint.
     pub key: String,
-    /// The values that are referred to.
+    /// The referenced values.
     pub values: Vec<Datum<'static>>,
     /// Whether the referenced row was removed; otherwise a referencing row was added.
     pub gone: bool,
@@ -23,16 +23,16 @@ pub struct Later {
 pub struct Deferred {
     later: Mutex<Vec<Later>>,
     /// The modes from `SET CONSTRAINTS`, for one constraint or for all.
-    said: Mutex<Vec<(Option<String>, bool)>>,
+    modes: Mutex<Vec<(Option<String>, bool)>>,
 }
 
 impl Deferred {
-    /// `SET CONSTRAINTS`; no names: all.
+    /// `SET CONSTRAINTS`; without names it applies to all constraints.
     pub fn set(&self, names: &[String], deferred: bool) {
-        let mut said = self.said.lock();
+        let mut modes = self.modes.lock();
         match names {
-            [] => *said = vec![(None, deferred)],
-            names => said.extend(names.iter().map(|name| (Some(name.clone()), deferred))),
+            [] => *modes = vec![(None, deferred)],
+            names => modes.extend(names.iter().map(|name| (Some(name.clone()), deferred))),
         }
     }
 
@@ -43,9 +43,10 @@ impl Deferred {
 
     /// Whether a deferrable constraint of any kind is deferred.
     pub fn defers(&self, constraint: &str, initially: bool) -> bool {
-        let said = self.said.lock();
-        let own = said.iter().rev().find(|(name, _)| name.as_ref().is_none_or(|n| n == constraint));
-        own.map_or(initially, |(_, deferred)| *deferred)
+        let modes = self.modes.lock();
+        let mode =
+            modes.iter().rev().find(|(name, _)| name.as_ref().is_none_or(|n| n == constraint));
+        mode.map_or(initially, |(_, deferred)| *deferred)
     }
 
     /// Queues a check.

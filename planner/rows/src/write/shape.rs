@@ -1,4 +1,4 @@
-//! What a table's definition computes and checks for each row.
+//! The expressions that a table computes and checks for each row.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,9 +30,9 @@ impl Shape {
     /// Compiles the expressions.
     pub fn new(builder: &mut Builder<'_>, shape: &RowShape) -> SqlResult<Self> {
         let mut single = |expr| builder.program([expr]).map(|(program, slots)| (program, slots[0]));
-        let checks = shape.checks.iter().map(|own| {
-            single(&own.condition)
-                .map(|(program, slot)| (program, slot, own.name.clone(), own.kind.clone()))
+        let checks = shape.checks.iter().map(|check| {
+            single(&check.condition)
+                .map(|(program, slot)| (program, slot, check.name.clone(), check.kind.clone()))
         });
         let (checks, bound) =
             (checks.collect::<SqlResult<_>>()?, shape.bound.as_ref().map(single).transpose()?);
@@ -127,8 +127,8 @@ impl Shape {
         let checks = self
             .checks
             .iter_mut()
-            .map(|own| &mut own.0)
-            .chain(self.bound.iter_mut().map(|own| &mut own.0));
+            .map(|(program, ..)| program)
+            .chain(self.bound.iter_mut().map(|(program, _)| program));
         checks
             .chain([&mut self.generated.0, &mut self.parts.0])
             .for_each(|program| program.reset(Reset::Release));
@@ -165,9 +165,8 @@ pub fn check_not_null(table: &TableDef, row: &Row) -> SqlResult<()> {
     Ok(())
 }
 
-/// A row id that no other row has. It begins with the time and goes on counting, so that rows are
-/// read in the order in which they came, as people expect of a table without a key. The other half
-/// is random.
+/// A row id that no other row has. The first half is a counter that follows the clock, so that a
+/// table without a key returns rows in insertion order. The second half is random.
 pub fn row_id(now_us: i64) -> Datum<'static> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     const PER_MICROSECOND: u64 = 256;

@@ -1,5 +1,5 @@
-//! `UNIQUE … DEFERRABLE` (rule K3). The index takes equal values; when the statement or the
-//! transaction ends, the span of each new value has one entry at most, and is checked at commit.
+//! `UNIQUE … DEFERRABLE` (rule K3). The index accepts equal values. When the statement or the
+//! transaction ends, each new value must have at most one entry. The commit validates its span.
 
 use bytes::Bytes;
 use quorate_catalog::expressions::quoted;
@@ -18,7 +18,7 @@ fn columns(index: &IndexDef) -> Vec<ColumnId> {
     index.columns.iter().map(|part| part.column).collect()
 }
 
-/// Notes the values that a row has in such constraints.
+/// Records a check for each deferrable unique key of a row.
 pub(super) fn note(table: &TableDef, row: &Row, noted: &mut Vec<Later>) -> SqlResult<()> {
     for index in table.indexes.iter().filter(|index| index.deferred.is_some()) {
         let values = values(table, row, &columns(index))?;
@@ -29,7 +29,7 @@ pub(super) fn note(table: &TableDef, row: &Row, noted: &mut Vec<Later>) -> SqlRe
     Ok(())
 }
 
-/// Looks at such a note, unless it may wait; whether it does.
+/// Checks a unique key. Returns true if the check is deferred.
 ///
 /// # Errors
 /// `23505`
@@ -62,8 +62,8 @@ pub(super) async fn check(table: &TableDef, note: &Later, run: &Run) -> SqlResul
     run.txn.keep(whole_prefix(&prefix)).map(|()| false)
 }
 
-/// For each such constraint that is being made, a query for the rows that are against it, and what
-/// is said if there are any.
+/// For each deferrable unique key that is being added, a query that finds duplicates, and the error
+/// to return if it does.
 pub fn duplicates(table: &TableDef) -> impl Iterator<Item = (String, SqlError)> {
     let is_new = |index: &&IndexDef| {
         index.deferred.is_some() && (index.is_being_built() || table.is_copied())

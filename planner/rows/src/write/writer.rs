@@ -60,7 +60,7 @@ pub(super) struct Leaf {
     /// For each of its columns, the place in the statement's table; `None` if it is that table.
     places: Option<Vec<Option<usize>>>,
     pub arbiters: Vec<IndexId>,
-    /// For the rows that are in the way of new ones, once there has been one.
+    /// Decodes conflicting rows; built at the first conflict.
     pub decoding: Option<quorate_catalog::row::Decoding>,
 }
 
@@ -83,13 +83,13 @@ pub(crate) struct Writer {
     /// The leaf of the last row, which the next one most likely has too.
     last_leaf: usize,
     returning: Option<(Program, Vec<Slot>)>,
-    /// The number of rows written, and what `RETURNING` has given for them.
+    /// The number of rows written, and the rows of `RETURNING`.
     result: (u64, RowBuffer),
 }
 
 impl Leaf {
     /// A row of the statement's table in this table's columns.
-    pub fn own_row(&self, row: Row) -> Row {
+    pub fn leaf_row(&self, row: Row) -> Row {
         let Some(places) = &self.places else { return row };
         places.iter().map(|place| place.map_or(Datum::Null, |place| row[place].clone())).collect()
     }
@@ -105,7 +105,9 @@ impl Leaf {
     /// Fills in the hidden row id: that of a stored row's key, or a new one.
     fn identify(&self, row: &mut Row, key: Option<&[u8]>, frame: &Frame) -> SqlResult<()> {
         let def = &self.target.def;
-        let Some(place) = def.columns.iter().position(|own| own.hidden) else { return Ok(()) };
+        let Some(place) = def.columns.iter().position(|column| column.hidden) else {
+            return Ok(());
+        };
         row[place] = match key {
             Some(_) if !row[place].is_null() => return Ok(()),
             Some(key) => {
@@ -128,8 +130,8 @@ impl Writer {
     ) -> SqlResult<Self> {
         let (table, mut leaves) = (&modify.table, Vec::new());
         for (number, (shape, target)) in modify.leaves.iter().zip(targets).enumerate() {
-            let place = |own: &quorate_catalog::ColumnDef| {
-                table.columns.iter().position(|other| other.name == own.name)
+            let place = |column: &quorate_catalog::ColumnDef| {
+                table.columns.iter().position(|other| other.name == column.name)
             };
             leaves.push(Leaf {
                 target: Arc::clone(target),
@@ -140,16 +142,16 @@ impl Writer {
                 arbiters: modify
                     .conflict
                     .as_ref()
-                    .map(|own| own.arbiters[number].clone())
+                    .map(|conflict| conflict.arbiters[number].clone())
                     .unwrap_or_default(),
             });
         }
-        let conflict = modify.conflict.as_ref().map(|own| {
-            let action = Action::new(builder, &own.action)?;
+        let conflict = modify.conflict.as_ref().map(|conflict| {
+            let action = Action::new(builder, &conflict.action)?;
             Ok::<_, SqlError>(Conflict {
-                excluded: slots(&own.excluded),
+                excluded: slots(&conflict.excluded),
                 action,
-                strength: strength_of(table, &own.action),
+                strength: strength_of(table, &conflict.action),
             })
         });
         Ok(Self {
@@ -163,7 +165,7 @@ impl Writer {
             actions: modify
                 .actions
                 .iter()
-                .map(|own| Action::new(builder, own))
+                .map(|action| Action::new(builder, action))
                 .collect::<SqlResult<_>>()?,
             leaves,
             last_leaf: 0,
@@ -178,8 +180,10 @@ impl Writer {
 
     pub fn release(&mut self) {
         self.source.reset(Reset::Release);
-        for action in
-            self.actions.iter_mut().chain(self.conflict.iter_mut().map(|own| &mut own.action))
+        for action in self
+            .actions
+            .iter_mut()
+            .chain(self.conflict.iter_mut().map(|conflict| &mut conflict.action))
         {
             action.condition.reset(Reset::Release);
             action.program.reset(Reset::Release);
@@ -188,7 +192,7 @@ impl Writer {
         self.returning.iter_mut().for_each(|(program, _)| program.reset(Reset::Release));
     }
 
-    /// Adds the command's writes to `pending`. Returns their number of rows, and `RETURNING`'s.
+    /// Adds the command's writes to `pending`. Returns the row count and the `RETURNING` rows.
     pub async fn run(
         &mut self,
         frame: &mut Frame,
@@ -238,7 +242,7 @@ impl Writer {
             }
             effect => {
                 let key = Bytes::copy_from_slice(frame[self.key].bytes()?);
-                // A join may bring a row twice, and another part of the statement may have had it.
+                // A join may return a row twice, or another part of the statement changed it.
                 if !pending.changed.insert(key.clone()) {
                     return match self.command {
                         Command::Merge => Err(SqlError::new(
@@ -265,7 +269,7 @@ impl Writer {
                     .iter()
                     .position(is_there)
                     .ok_or_else(|| SqlError::internal("a row of no partition"))?;
-                let old = self.leaves[leaf].own_row(old);
+                let old = self.leaves[leaf].leaf_row(old);
                 self.change((leaf, &key, old), new, frame, pending).await
             }
         }
@@ -283,15 +287,15 @@ impl Writer {
         let mut row = Some(row);
         for number in (0..count).map(|step| (first + step) % count) {
             let leaf = &mut self.leaves[number];
-            let mut own = leaf.own_row(
+            let mut stored = leaf.leaf_row(
                 if leaf.places.is_some() { row.clone() } else { row.take() }.unwrap_or_default(),
             );
-            leaf.shape.generate(&mut own, frame).await?;
-            let holds = leaf.shape.holds(&mut own, frame).await?;
+            leaf.shape.generate(&mut stored, frame).await?;
+            let holds = leaf.shape.holds(&mut stored, frame).await?;
             if !holds && leaf.places.is_some() {
                 continue;
             }
-            leaf.shape.check(&mut own, frame).await?;
+            leaf.shape.check(&mut stored, frame).await?;
             if !holds {
                 let message = format!(
                     "new row for relation \"{}\" violates partition constraint",
@@ -300,17 +304,17 @@ impl Writer {
                 return Err(failing(
                     SqlError::new(SqlState::CHECK_VIOLATION, message),
                     &self.table,
-                    &own,
+                    &stored,
                 )?);
             }
             leaf.identify(
-                &mut own,
+                &mut stored,
                 was.filter(|(leaf, _)| *leaf == number).map(|(_, key)| key),
                 frame,
             )?;
-            leaf.shape.add_parts(&mut own, frame).await?;
+            leaf.shape.add_parts(&mut stored, frame).await?;
             self.last_leaf = number;
-            return Ok((number, own));
+            return Ok((number, stored));
         }
         let message = format!("no partition of relation \"{}\" found for row", self.table.name);
         Err(SqlError::new(SqlState::CHECK_VIOLATION, message).on_table(&self.table.name))
@@ -345,7 +349,7 @@ impl Writer {
         self.leaves[leaf].shape.add_parts(&mut old, frame).await?;
         let (target, stays) = (
             &self.leaves[leaf].target,
-            new.as_ref().filter(|(own, _)| *own == leaf).map(|(_, row)| row),
+            new.as_ref().filter(|(new_leaf, _)| *new_leaf == leaf).map(|(_, row)| row),
         );
         let before = entries_before(target, &old)?;
         pending.unsettled.replaced(target, &old, stays)?;

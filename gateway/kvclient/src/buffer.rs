@@ -1,0 +1,436 @@
+//! A transaction's own writes, held at the gateway until commit and visible to its own reads.
+//!
+//! Each write carries the id of its command. A savepoint or an open cursor starts a new command,
+//! and a key keeps an earlier value only while one of them needs it.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Range;
+use std::ops::Bound;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use quorate_catalog::kv::{Span, WriteOp};
+use quorate_proto::{Timestamp, pb};
+use quorate_types::error::{SqlError, SqlState};
+
+/// The most bytes that a transaction may buffer before `54000`. All writes may belong to one range,
+/// and the commit is then a single message and a single log entry.
+pub const BUFFER_BYTES_MAX: usize = 48 << 20;
+const _: () = assert!(
+    BUFFER_BYTES_MAX <= quorate_proto::client::MESSAGE_BYTES_MAX / 4 * 3,
+    "what can be buffered can be committed"
+);
+
+/// The memory that an entry takes besides its key and value.
+pub(super) const ENTRY_OVERHEAD: usize = 64;
+
+/// Checks that a transaction of this size can be committed.
+///
+/// # Errors
+/// `54000` if it is too large.
+pub fn check_size(bytes: usize) -> Result<(), SqlError> {
+    if bytes <= BUFFER_BYTES_MAX {
+        return Ok(());
+    }
+    let limit = BUFFER_BYTES_MAX >> 20;
+    let message = format!("the transaction writes and locks more than {limit} MiB");
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+        .with_hint("Split it into several transactions."))
+}
+
+/// Counts the points in a transaction at which its writes can be told apart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct CommandId(u64);
+
+/// The value that a command has given a key; `None` if it has deleted the key.
+#[derive(Debug)]
+struct Version {
+    command: CommandId,
+    value: Option<Bytes>,
+}
+
+/// The writes to one key, with the precondition of the first.
+#[derive(Debug)]
+struct Buffered {
+    last: Version,
+    /// The versions that a mark or a view may need, the oldest first.
+    earlier: Vec<Version>,
+    /// The first write of this key was an insert that expects no row.
+    must_be_absent: bool,
+    /// The read timestamp when the key was first written (rule P14).
+    read_at: Timestamp,
+}
+
+/// The writes of a transaction.
+///
+/// # Invariants
+/// * The anchor is the first key that was written and not rolled back. (Nothing has been sent yet;
+///   P12 concerns what a commit sends.)
+/// * A key's precondition on the committed state is fixed by its first write.
+/// * For each live view, and for each command while there is a mark, a key keeps the last version
+///   from before it.
+/// * While there is a mark, `log` has an entry for each version that was added since the first one.
+#[derive(Debug, Default)]
+pub struct WriteBuffer {
+    writes: BTreeMap<Bytes, Buffered>,
+    command: CommandId,
+    views: Vec<Weak<CommandId>>,
+    /// The keys of new versions in their order; `None` without a mark.
+    log: Option<Vec<Bytes>>,
+    anchor: Option<Bytes>,
+    bytes: usize,
+}
+
+/// A state of the buffer to roll back to.
+#[derive(Debug, Clone)]
+pub struct Mark {
+    logged: usize,
+    anchor: Option<Bytes>,
+}
+
+/// A reader that sees the writes of the commands before this one.
+#[derive(Debug)]
+pub struct View(Arc<CommandId>);
+
+/// The writes that a reader sees.
+#[derive(Debug, Clone, Copy)]
+pub struct Written<'a> {
+    writes: &'a BTreeMap<Bytes, Buffered>,
+    before: CommandId,
+}
+
+impl Version {
+    fn cost(&self) -> usize {
+        self.value.as_ref().map_or(0, Bytes::len) + ENTRY_OVERHEAD
+    }
+}
+
+impl Buffered {
+    fn cost(&self, key: &Bytes) -> usize {
+        // The record of a commit in several ranges names each key once more.
+        2 * key.len() + self.earlier.iter().chain([&self.last]).map(Version::cost).sum::<usize>()
+    }
+
+    /// The last version from before a command.
+    fn before(&self, command: CommandId) -> Option<&Version> {
+        self.earlier.iter().chain([&self.last]).rfind(|version| version.command < command)
+    }
+
+    /// Drops the earlier versions that no view sees, and returns their cost.
+    fn prune(&mut self, views: &[Weak<CommandId>]) -> usize {
+        let seen =
+            views.iter().filter_map(|view| self.before(*view.upgrade()?)).map(|own| own.command);
+        let seen: Vec<CommandId> = seen.filter(|command| *command != self.last.command).collect();
+        self.earlier
+            .extract_if(.., |version| !seen.contains(&version.command))
+            .map(|own| own.cost())
+            .sum()
+    }
+}
+
+impl WriteBuffer {
+    /// Adds a write at the transaction's current read timestamp.
+    pub fn add(&mut self, WriteOp { key, value, must_be_absent }: WriteOp, read_at: Timestamp) {
+        self.anchor.get_or_insert_with(|| key.clone());
+        let version = Version { command: self.command, value };
+        self.bytes += version.cost();
+        let Some(buffered) = self.writes.get_mut(&key) else {
+            self.bytes += 2 * key.len();
+            self.log.iter_mut().for_each(|log| log.push(key.clone()));
+            self.writes.insert(
+                key,
+                Buffered { last: version, earlier: Vec::new(), must_be_absent, read_at },
+            );
+            return;
+        };
+        let replaced = std::mem::replace(&mut buffered.last, version);
+        if replaced.command == self.command {
+            self.bytes -= replaced.cost();
+            return;
+        }
+        buffered.earlier.push(replaced);
+        match &mut self.log {
+            Some(log) => log.push(key),
+            None => self.bytes -= buffered.prune(&self.views),
+        }
+    }
+
+    /// Removes and returns the writes in a span. The buffer must have no marks.
+    pub fn take(&mut self, span: &Span) -> Vec<WriteOp> {
+        let mut taken = self.writes.split_off(&span.start);
+        self.writes.append(&mut taken.split_off(&span.end));
+        if self.anchor.as_ref().is_some_and(|anchor| span.contains(anchor)) {
+            self.anchor = self.writes.keys().next().cloned();
+        }
+        let op = |(key, own): (Bytes, Buffered)| {
+            self.bytes -= own.cost(&key);
+            WriteOp { key, value: own.last.value, must_be_absent: own.must_be_absent }
+        };
+        taken.into_iter().map(op).collect()
+    }
+
+    /// Sets the timestamp after which commits conflict with the writes in a span.
+    pub fn renew(&mut self, span: &Span, read_at: Timestamp) {
+        let own = self.writes.range_mut(span.start.clone()..span.end.clone());
+        own.for_each(|(_, buffered)| buffered.read_at = read_at);
+    }
+
+    /// Sets a mark to roll back to.
+    pub fn mark(&mut self) -> Mark {
+        self.command.0 += 1;
+        Mark { logged: self.log.get_or_insert_default().len(), anchor: self.anchor.clone() }
+    }
+
+    /// Undoes every write since a mark, also for the views that were made since. The mark stays
+    /// valid.
+    pub fn back_to(&mut self, mark: &Mark) {
+        let undone = self.log.iter_mut().flat_map(|log| log.drain(mark.logged.min(log.len())..));
+        for key in undone {
+            let Some(buffered) = self.writes.get_mut(&key) else { continue };
+            self.bytes -= buffered.last.cost();
+            if let Some(before) = buffered.earlier.pop() {
+                buffered.last = before;
+            } else {
+                self.bytes -= 2 * key.len();
+                self.writes.remove(&key);
+            }
+        }
+        self.anchor.clone_from(&mark.anchor);
+    }
+
+    /// Discards all marks.
+    pub fn forget_marks(&mut self) {
+        for key in self.log.take().into_iter().flatten() {
+            self.bytes -=
+                self.writes.get_mut(&key).map_or(0, |buffered| buffered.prune(&self.views));
+        }
+    }
+
+    /// A reader that does not see what is written from now on.
+    pub fn view(&mut self) -> View {
+        self.command.0 += 1;
+        let view = Arc::new(self.command);
+        self.views.retain(|own| own.strong_count() > 0);
+        self.views.push(Arc::downgrade(&view));
+        View(view)
+    }
+
+    /// The writes that a view sees; without one, all of them.
+    pub fn seen_by(&self, view: Option<&View>) -> Written<'_> {
+        Written { writes: &self.writes, before: view.map_or(CommandId(u64::MAX), |own| *own.0) }
+    }
+
+    /// All writes so far.
+    pub fn written(&self) -> Written<'_> {
+        self.seen_by(None)
+    }
+
+    /// Whether the transaction changes an existing row in a span.
+    pub fn has_changed(&self, span: &Span) -> bool {
+        within(&self.writes, span).any(|(_, buffered)| !buffered.must_be_absent)
+    }
+
+    /// Whether the transaction has inserted the row.
+    pub fn is_new(&self, key: &[u8]) -> bool {
+        self.writes.get(key).is_some_and(|buffered| buffered.must_be_absent)
+    }
+
+    /// The keys of existing rows that the transaction changes.
+    pub fn changed_keys(&self) -> Vec<Bytes> {
+        let changed = self.writes.iter().filter(|(_, buffered)| !buffered.must_be_absent);
+        changed.map(|(key, _)| key.clone()).collect()
+    }
+
+    /// The first written key.
+    pub fn anchor(&self) -> Option<&Bytes> {
+        self.anchor.as_ref()
+    }
+
+    /// The approximate memory of the writes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The number of written keys.
+    pub fn len(&self) -> usize {
+        self.writes.len()
+    }
+
+    /// Whether nothing was written.
+    pub fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
+    /// All writes in the form that the commit sends.
+    pub fn to_writes(&self) -> Vec<pb::Write> {
+        let write = |(key, buffered): (&Bytes, &Buffered)| pb::Write {
+            key: key.clone(),
+            delete: buffered.last.value.is_none(),
+            value: buffered.last.value.clone().unwrap_or_default(),
+            read_at: buffered.read_at.0,
+            must_be_absent: buffered.must_be_absent,
+        };
+        self.writes.iter().map(write).collect()
+    }
+}
+
+fn within<'a>(writes: &'a BTreeMap<Bytes, Buffered>, span: &Span) -> Range<'a, Bytes, Buffered> {
+    let end = if span.is_empty() { &span.start } else { &span.end };
+    writes.range::<[u8], _>((Bound::Included(span.start.as_ref()), Bound::Excluded(end.as_ref())))
+}
+
+impl Written<'_> {
+    /// The transaction's write to this key; `Some(None)` is a delete.
+    pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        Some(self.writes.get(key)?.before(self.before)?.value.clone())
+    }
+
+    /// Whether any key of the span was written.
+    pub fn touches(&self, span: &Span) -> bool {
+        self.in_span(span).next().is_some()
+    }
+
+    fn in_span(&self, span: &Span) -> impl Iterator<Item = (&Bytes, &Version)> {
+        within(self.writes, span).filter_map(|(key, own)| Some((key, own.before(self.before)?)))
+    }
+
+    /// Overlays the transaction's writes on rows read from storage. `covered` is the span that
+    /// `rows` cover, and `rows` are in scan order.
+    pub fn overlay(
+        &self,
+        rows: Vec<(Bytes, Bytes)>,
+        covered: &Span,
+        reverse: bool,
+    ) -> Vec<(Bytes, Bytes)> {
+        let mut merged: BTreeMap<Bytes, Bytes> = rows.into_iter().collect();
+        for (key, buffered) in self.in_span(covered) {
+            match &buffered.value {
+                Some(value) => merged.insert(key.clone(), value.clone()),
+                None => merged.remove(key),
+            };
+        }
+        if reverse { merged.into_iter().rev().collect() } else { merged.into_iter().collect() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ts(n: u64) -> Timestamp {
+        Timestamp(n)
+    }
+
+    #[test]
+    fn an_insert_after_an_own_delete_expects_what_the_delete_expected() {
+        let mut buffer = WriteBuffer::default();
+        buffer.add(WriteOp::delete("k"), ts(1));
+        buffer.add(WriteOp::insert("k", "v"), ts(2));
+        let writes = buffer.to_writes();
+        assert_eq!(writes.len(), 1);
+        assert!(!writes[0].must_be_absent && !writes[0].delete);
+        assert_eq!(writes[0].read_at, 1);
+    }
+
+    #[test]
+    fn a_delete_after_an_own_insert_still_expects_absence() {
+        let mut buffer = WriteBuffer::default();
+        buffer.add(WriteOp::insert("k", "v"), ts(1));
+        buffer.add(WriteOp::delete("k"), ts(1));
+        let writes = buffer.to_writes();
+        assert!(writes[0].must_be_absent && writes[0].delete);
+        assert_eq!(buffer.written().get(b"k"), Some(None));
+    }
+
+    #[test]
+    fn own_writes_lie_over_stored_rows_in_both_directions() {
+        let mut buffer = WriteBuffer::default();
+        buffer.add(WriteOp::put("b", "new"), ts(1));
+        buffer.add(WriteOp::delete("c"), ts(1));
+        buffer.add(WriteOp::put("z", "outside"), ts(1));
+        let stored =
+            || ["a", "c", "d"].map(|k| (Bytes::from(k), Bytes::from("old"))).into_iter().collect();
+        let span = Span::new("a", "m");
+        let keys = |rows: Vec<(Bytes, Bytes)>| {
+            rows.into_iter()
+                .map(|(k, _)| String::from_utf8(k.to_vec()).unwrap())
+                .collect::<String>()
+        };
+        assert_eq!(keys(buffer.written().overlay(stored(), &span, false)), "abd");
+        assert_eq!(keys(buffer.written().overlay(stored(), &span, true)), "dba");
+    }
+
+    #[test]
+    fn a_view_does_not_see_later_commands() {
+        let mut buffer = WriteBuffer::default();
+        buffer.add(WriteOp::put("k", "1"), ts(1));
+        let first = buffer.view();
+        let mark = buffer.mark();
+        buffer.add(WriteOp::put("k", "2"), ts(1));
+        let second = buffer.view();
+        buffer.add(WriteOp::delete("k"), ts(1));
+        buffer.add(WriteOp::put("l", "3"), ts(1));
+        let seen =
+            |buffer: &WriteBuffer, view| [b"k", b"l"].map(|key| buffer.seen_by(view).get(key));
+        assert_eq!(seen(&buffer, Some(&first)), [Some(Some("1".into())), None]);
+        assert_eq!(seen(&buffer, Some(&second)), [Some(Some("2".into())), None]);
+        assert_eq!(seen(&buffer, None), [Some(None), Some(Some("3".into()))]);
+        buffer.back_to(&mark);
+        buffer.add(WriteOp::put("k", "4"), ts(1));
+        buffer.forget_marks();
+        assert_eq!(seen(&buffer, Some(&first)), [Some(Some("1".into())), None]);
+    }
+
+    #[test]
+    fn a_view_costs_only_the_values_that_are_replaced_while_it_lives() {
+        let mut buffer = WriteBuffer::default();
+        for i in 0..1_000_u32 {
+            buffer.add(WriteOp::put(i.to_be_bytes().to_vec(), ""), ts(1));
+        }
+        buffer.add(WriteOp::put("k", ""), ts(1));
+        let (before, _lasting) = (buffer.bytes(), buffer.view());
+        for _ in 0..1_000 {
+            let _passing = buffer.view();
+            buffer.add(WriteOp::put("k", ""), ts(1));
+        }
+        assert_eq!(buffer.bytes(), before + 2 * ENTRY_OVERHEAD);
+    }
+
+    #[test]
+    fn the_anchor_is_the_first_written_key() {
+        let mut buffer = WriteBuffer::default();
+        buffer.add(WriteOp::put("m", "1"), ts(1));
+        buffer.add(WriteOp::put("a", "1"), ts(1));
+        assert_eq!(buffer.anchor(), Some(&Bytes::from("m")));
+    }
+
+    #[test]
+    fn what_was_written_since_a_mark_is_taken_back() {
+        let mut buffer = WriteBuffer::default();
+        let first = buffer.mark();
+        buffer.add(WriteOp::put("m", "1"), ts(1));
+        let (writes, bytes) = (buffer.to_writes(), buffer.bytes());
+        let second = buffer.mark();
+        for _ in 0..2 {
+            buffer.add(WriteOp::put("m", "22"), ts(2));
+            buffer.add(WriteOp::insert("a", "1"), ts(2));
+            buffer.add(WriteOp::delete("m"), ts(2));
+            buffer.back_to(&second);
+            assert_eq!((buffer.to_writes(), buffer.bytes()), (writes.clone(), bytes));
+            assert_eq!(buffer.anchor(), Some(&Bytes::from("m")));
+        }
+        buffer.back_to(&first);
+        assert_eq!((buffer.len(), buffer.bytes(), buffer.anchor()), (0, 0, None));
+        buffer.add(WriteOp::put("z", "1"), ts(3));
+        buffer.forget_marks();
+        assert_eq!((buffer.bytes(), buffer.anchor()), (3 + ENTRY_OVERHEAD, Some(&"z".into())));
+    }
+
+    #[test]
+    fn bytes_are_accounted_when_a_value_is_replaced() {
+        let mut buffer = WriteBuffer::default();
+        buffer.add(WriteOp::put("k", vec![0; 100]), ts(1));
+        buffer.add(WriteOp::put("k", vec![0; 10]), ts(1));
+        assert_eq!(buffer.bytes(), 2 + 10 + ENTRY_OVERHEAD);
+    }
+}

@@ -1,0 +1,544 @@
+//! Commits and recoveries: the driver of `quorate-txn`'s step machines.
+//!
+//! The machines decide; this module executes their [`Action`]s and reports the results as
+//! [`Input`]s. The caller drives a machine until it has an outcome. The remaining steps (the
+//! verdict and the resolving of locks) continue in a background task, because no client waits for
+//! them.
+//!
+//! # Invariants
+//! * Actions are executed in order, and the requests of one step to one node share a call.
+//! * A started commit is driven to its end even if the client disconnects; a node that shuts down
+//!   waits for it (`Gateway::end_sessions`).
+//! * A commit keeps its hold until no copy of the commit can be admitted any more (rule P6).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::{Timestamp, TxnId, pb};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
+use quorate_txn::coordinator::{AbortReason, Coordinator, Outcome, Plan};
+use quorate_txn::injected_bugs::Bug;
+use quorate_txn::recovery::{AbandonedTxn, Recovery};
+use quorate_txn::state::{TxnMeta, Verdict};
+use quorate_txn::step::{Action, CallId, Group, Input, TimerId};
+use quorate_types::error::{SqlError, SqlState};
+
+use super::costs::add_micros;
+use super::intent::{Hold, Intent};
+use super::sender::{Failure, Outgoing};
+use super::{KvClient, errors};
+use crate::config::{DECIDING_GRACE, DECIDING_POLL_INTERVAL, READ_TIMEOUT};
+use crate::runtime;
+
+/// The most transactions of dead coordinators that are recovered concurrently.
+const CLEAN_UPS_MAX: usize = 16;
+
+/// Counters of commits.
+#[derive(Debug, Default)]
+pub struct CommitMetrics {
+    /// Transactions reported as committed.
+    pub committed: AtomicU64,
+    /// Transactions reported as aborted.
+    pub aborted: AtomicU64,
+    /// Transactions reported with an unknown outcome.
+    pub unknown: AtomicU64,
+    /// Commits that waited for the physical clock (rule T4).
+    pub clock_waits: AtomicU64,
+    /// Consensus rounds that clients waited for: rounds of proposing requests before the answer.
+    pub consensus_rounds: AtomicU64,
+    /// Autocommit statements retried after `40001`.
+    pub repeated: AtomicU64,
+    /// Retries of blocks after `40001`.
+    pub replayed: AtomicU64,
+    /// Transactions of other coordinators that this gateway recovered.
+    pub recoveries: AtomicU64,
+}
+
+/// How a transaction was committed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Committed {
+    /// Nothing was written.
+    Nothing,
+    /// A single command at one range committed everything.
+    InOneRange,
+    /// The commit took several commands.
+    InRanges,
+}
+
+/// A step machine of `quorate-txn`.
+trait Machine: Send + 'static {
+    fn step(&mut self, now: Duration, input: Input) -> Vec<Action>;
+}
+
+impl Machine for Coordinator {
+    fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
+        Coordinator::step(self, now, input)
+    }
+}
+
+impl Machine for Recovery {
+    fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
+        Recovery::step(self, now, input)
+    }
+}
+
+/// The point at which driving a machine stopped.
+enum Reached {
+    Answer(Outcome),
+    Recovered(Option<Verdict>),
+    Done,
+}
+
+/// A machine with its pending calls and timers.
+struct Driver<M> {
+    kv: Arc<KvClient>,
+    machine: M,
+    pending: FuturesUnordered<BoxFuture<'static, Vec<Input>>>,
+    timers: BTreeMap<TimerId, Duration>,
+    todo: Vec<Action>,
+    /// The rounds of requests that the caller has waited for.
+    calls: u64,
+    /// The ranges contacted, each counted once per round.
+    ranges: u64,
+    /// The rounds with requests that must be replicated.
+    rounds: u64,
+    /// How often the node's clock had been off when the transaction began.
+    times_off: Option<u64>,
+    /// The time at which the driver started.
+    began: Duration,
+}
+
+impl<M: Machine> Driver<M> {
+    fn new(kv: Arc<KvClient>, mut machine: M) -> Self {
+        let began = kv.clock().monotonic();
+        let todo = machine.step(began, Input::Start);
+        let (pending, timers) = (FuturesUnordered::new(), BTreeMap::new());
+        let (calls, ranges, rounds, times_off) = (0, 0, 0, None);
+        Self { kv, machine, pending, timers, todo, calls, ranges, rounds, times_off, began }
+    }
+
+    /// Drives the machine until it has a result to report.
+    async fn run(&mut self) -> Reached {
+        loop {
+            if let Some(reached) = self.carry_out() {
+                return reached;
+            }
+            let inputs = self.next_inputs().await;
+            for input in inputs {
+                let now = self.kv.clock().monotonic();
+                self.todo.extend(self.machine.step(now, input));
+            }
+        }
+    }
+
+    /// Executes pending actions, up to the first one that reports a result.
+    fn carry_out(&mut self) -> Option<Reached> {
+        let mut sends = Vec::new();
+        let mut reached = None;
+        let mut actions = std::mem::take(&mut self.todo).into_iter();
+        for action in actions.by_ref() {
+            match action {
+                Action::Send { call, key, body } => sends.push((call, Outgoing { key, body })),
+                Action::SetTimer { timer, at } => {
+                    self.timers.insert(timer, at);
+                }
+                Action::Route { call, keys, checks } => {
+                    let kv = self.kv.clone();
+                    self.pending.push(Box::pin(async move {
+                        vec![Input::Routed(call, kv.groups(keys, checks).await)]
+                    }));
+                }
+                Action::Clear { call, lock, wait } => {
+                    let kv = self.kv.clone();
+                    self.pending.push(Box::pin(async move {
+                        vec![Input::Cleared(call, kv.clear_for_commit(&lock, wait).await)]
+                    }));
+                }
+                Action::DropLater(record) => self.kv.drop_later(record),
+                Action::Answer(outcome) => reached = Some(Reached::Answer(outcome)),
+                Action::Recovered(verdict) => reached = Some(Reached::Recovered(verdict)),
+                Action::Done => reached = Some(Reached::Done),
+            }
+            if reached.is_some() {
+                break;
+            }
+        }
+        self.todo = actions.collect();
+        self.send(sends);
+        reached
+    }
+
+    /// Sends the requests of one step, in one call per node. Each node's answer is handled
+    /// separately.
+    fn send(&mut self, sends: Vec<(CallId, Outgoing)>) {
+        if sends.is_empty() {
+            return;
+        }
+        let sends = self.refuse_if_outlived(sends);
+        if sends.is_empty() {
+            return;
+        }
+        let asked = sends.iter().filter(|(call, _)| *call != CallId::NOBODYS).count();
+        self.calls += u64::from(asked > 0);
+        self.ranges += asked as u64;
+        self.rounds += u64::from(sends.iter().any(|(_, request)| replicates(&request.body)));
+        let sends = self.attach_hints(sends);
+        let (kv, began) = (self.kv.clone(), self.began);
+        let (calls, requests): (Vec<CallId>, Vec<Outgoing>) = sends.into_iter().unzip();
+        self.pending.push(Box::pin(async move {
+            let mut inputs = Vec::with_capacity(calls.len());
+            let answers = kv.sender().round(requests, ATTEMPT_TIMEOUT).await;
+            let waited = kv.clock().monotonic().saturating_sub(began);
+            let failed = answers.iter().any(Result::is_err);
+            let is_hopeless = failed && kv.sender().health.missing_majority(waited).is_some();
+            for (call, answer) in calls.into_iter().zip(answers) {
+                inputs.push(match answer {
+                    Ok(body) => Input::Reply(call, body),
+                    Err(Failure::Range(error)) => {
+                        Input::Reply(call, pb::range_response::Body::Error(error))
+                    }
+                    Err(Failure::Lost { .. }) => Input::Failed { call },
+                });
+            }
+            if is_hopeless {
+                // Answer the client early; the rest continues in the background.
+                inputs.push(Input::Timer(TimerId::Deadline));
+            }
+            inputs
+        }));
+    }
+
+    /// Rule P10: hints for nodes that are called anyway join those calls. The others are sent
+    /// separately without waiting, and only if the route is cached.
+    fn attach_hints(&mut self, sends: Vec<(CallId, Outgoing)>) -> Vec<(CallId, Outgoing)> {
+        if sends.iter().all(|(call, _)| *call != CallId::NOBODYS) {
+            return sends;
+        }
+        let node_of = |request: &Outgoing| self.kv.sender().known_leader(&request.key);
+        let (hints, sends): (Vec<_>, Vec<_>) =
+            sends.into_iter().partition(|(call, _)| *call == CallId::NOBODYS);
+        let called: Vec<_> = sends.iter().map(|(_, request)| node_of(request)).collect();
+        let (mut together, mut alone) = (Vec::new(), Vec::new());
+        for (call, hint) in hints {
+            match node_of(&hint) {
+                Some(node) if called.contains(&Some(node)) => together.push((call, hint)),
+                Some(_) => alone.push(hint),
+                None => {}
+            }
+        }
+        if !alone.is_empty() {
+            let kv = self.kv.clone();
+            self.pending.push(Box::pin(async move {
+                // Hints are best effort.
+                let _ = kv.sender().round(alone, ATTEMPT_TIMEOUT).await;
+                Vec::new()
+            }));
+        }
+        // Hints go before the requests that need a round of consensus.
+        together.extend(sends);
+        together
+    }
+
+    /// Rule T3: requests with a timestamp from a period when the node's clock was off are no longer
+    /// sent. The coordinator gets a refusal and determines the outcome of the earlier requests
+    /// (rule P8).
+    fn refuse_if_outlived(&mut self, sends: Vec<(CallId, Outgoing)>) -> Vec<(CallId, Outgoing)> {
+        use pb::range_request::Body;
+        let Some(begun) = self.times_off else { return sends };
+        if self.kv.clock().times_off() == begun {
+            return sends;
+        }
+        let goes_by_time = |(_, request): &(CallId, Outgoing)| {
+            matches!(request.body, Body::Prepare(_) | Body::Commit(_) | Body::Check(_))
+        };
+        let (refused, sends): (Vec<_>, Vec<_>) = sends.into_iter().partition(goes_by_time);
+        let answer = |(call, _)| {
+            let kind = Kind::ClockSkew(pb::ClockSkew::default());
+            let error = pb::RangeError::new(kind, "this node's clock was off meanwhile");
+            Input::Reply(call, pb::range_response::Body::Error(error))
+        };
+        let refused: Vec<Input> = refused.into_iter().map(answer).collect();
+        if !refused.is_empty() {
+            self.pending.push(Box::pin(async move { refused }));
+        }
+        sends
+    }
+
+    async fn next_inputs(&mut self) -> Vec<Input> {
+        let due = self.timers.iter().map(|(timer, at)| (*at, *timer)).min();
+        let now = self.kv.clock().monotonic();
+        let Some((at, timer)) = due else {
+            return self.pending.next().await.unwrap_or_default();
+        };
+        let answered = async {
+            match self.pending.next().await {
+                Some(inputs) => inputs,
+                None => std::future::pending().await,
+            }
+        };
+        match runtime::within(at.saturating_sub(now), answered).await {
+            Some(inputs) => inputs,
+            None => {
+                self.timers.remove(&timer);
+                vec![Input::Timer(timer)]
+            }
+        }
+    }
+
+    /// Continues the remaining steps in a background task. Usually there are none, and a task would
+    /// only wake another thread.
+    fn leave(self) {
+        if !self.has_ended() {
+            let left_over = self.kv.left_over.clone();
+            runtime::spawn(left_over.track_future(self.finish()));
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        matches!(self.todo.first(), Some(Action::Done))
+    }
+
+    /// Drives the remaining steps. Returns whether the transaction turned out to be alive.
+    async fn finish(mut self) -> bool {
+        let mut is_alive = false;
+        loop {
+            match self.run().await {
+                Reached::Done => return is_alive,
+                Reached::Recovered(None) => is_alive = true,
+                Reached::Recovered(Some(_)) | Reached::Answer(_) => {}
+            }
+        }
+    }
+}
+
+/// A running commit. If dropped, it continues in the background without a waiting client.
+struct Begun {
+    driver: Option<Driver<Coordinator>>,
+    hold: Option<Hold>,
+}
+
+impl Drop for Begun {
+    fn drop(&mut self) {
+        let hold = self.hold.take();
+        if let Some(driver) = self.driver.take().filter(|driver| !driver.has_ended()) {
+            let left_over = driver.kv.left_over.clone();
+            runtime::spawn_if_running(left_over.track_future(async move {
+                driver.finish().await;
+                drop(hold);
+            }));
+        }
+    }
+}
+
+/// Whether a range answers this only after a round of consensus.
+fn replicates(body: &pb::range_request::Body) -> bool {
+    use pb::range_request::Body;
+    matches!(
+        body,
+        Body::Prepare(_)
+            | Body::Commit(_)
+            | Body::Verdict(_)
+            | Body::Close(_)
+            | Body::Resolve(_)
+            | Body::DropRecord(_)
+    )
+}
+
+impl KvClient {
+    /// Commits, and returns when the outcome may be reported to the client.
+    ///
+    /// # Errors
+    /// `40001`, `23505`, `53100`, … when nothing was committed; `40003` when that is not known.
+    pub async fn commit(self: Arc<Self>, intent: Intent) -> Result<Committed, SqlError> {
+        let _waited_for = self.commits_waited_for.token();
+        let Intent { id, anchor, mut writes, checks, start, lock_owner, who, .. } = intent;
+        let (counters, hold, rows) =
+            (intent.counters, intent.hold, super::written::rows_in(&writes));
+        if let Some(at) = writes.iter().position(|w| w.key == anchor) {
+            writes.swap(0, at);
+        }
+        let commit_start = start.unwrap_or_else(|| self.clock().now());
+        let txn = TxnMeta { id, anchor, commit_start };
+        let machine =
+            Coordinator::new(Plan { txn, writes, checks, lock_owner, who: who.map(Box::new) });
+        let mut driver = Driver::new(self.clone(), machine);
+        driver.times_off = Some(intent.times_off);
+        let mut begun = Begun { driver: Some(driver), hold };
+        let driver = begun.driver.as_mut().expect("it was just begun");
+        let outcome = match driver.run().await {
+            Reached::Answer(outcome) => outcome,
+            // A coordinator reports an outcome before it is done; without one, the outcome is
+            // unknown.
+            Reached::Recovered(_) | Reached::Done => Outcome::Unknown,
+        };
+        self.commits.consensus_rounds.fetch_add(driver.rounds, Ordering::Relaxed);
+        counters.consensus_rounds.fetch_add(driver.rounds, Ordering::Relaxed);
+        counters.rpc_rounds.fetch_add(driver.calls, Ordering::Relaxed);
+        counters.ranges.fetch_add(driver.ranges, Ordering::Relaxed);
+        let one_range = driver.machine.in_one_range();
+        if outcome != Outcome::Unknown {
+            // The verdict is final, and any later copy of the commit runs into it.
+            begun.hold = None;
+        }
+        drop(begun);
+        add_micros(&counters.clock_wait_us, self.report(outcome).await?);
+        self.written.add(rows);
+        Ok(if one_range { Committed::InOneRange } else { Committed::InRanges })
+    }
+
+    /// Converts an outcome for the client. Returns the time spent in commit wait.
+    async fn report(&self, outcome: Outcome) -> Result<Duration, SqlError> {
+        match outcome {
+            Outcome::Committed(ts) => {
+                self.commits.committed.fetch_add(1, Ordering::Relaxed);
+                Ok(self.commit_wait(ts).await)
+            }
+            Outcome::Aborted(reason) => {
+                self.commits.aborted.fetch_add(1, Ordering::Relaxed);
+                Err(self.aborted(&reason))
+            }
+            Outcome::Unknown => {
+                self.commits.unknown.fetch_add(1, Ordering::Relaxed);
+                Err(errors::unknown("no answer came in time from the ranges it wrote"))
+            }
+        }
+    }
+
+    /// Rule T4: a commit, or a read whose timestamp moved, is not reported before that timestamp
+    /// has passed on this node. Returns the time waited.
+    pub(super) async fn commit_wait(&self, ts: Timestamp) -> Duration {
+        let wait = self.clock().wait_until_passed(ts);
+        if !wait.is_zero() && !Bug::CommitWaitSkipped.is_injected() {
+            self.commits.clock_waits.fetch_add(1, Ordering::Relaxed);
+            runtime::pause(wait).await;
+        }
+        wait
+    }
+
+    fn aborted(&self, reason: &AbortReason) -> SqlError {
+        match reason {
+            AbortReason::Error(error) if matches!(error.kind, Some(Kind::ClockSkew(_))) => {
+                match errors::check_own_clock(self.clock()) {
+                    Ok(()) => errors::clock_was_off(),
+                    Err(off) => off,
+                }
+            }
+            AbortReason::Error(error) if matches!(error.kind, Some(Kind::TooOld(_))) => {
+                // Nothing was committed, and a retry gets a newer start.
+                SqlError::new(
+                    SqlState::SERIALIZATION_FAILURE,
+                    "the transaction is too old to commit",
+                )
+                .with_detail(error.message.clone())
+                .with_hint("The transaction might succeed if retried.")
+            }
+            AbortReason::Error(error) => errors::of_range(self, error),
+            AbortReason::Recovered => SqlError::new(
+                SqlState::SERIALIZATION_FAILURE,
+                "the transaction was aborted by another that waited for it too long",
+            )
+            .with_hint("The transaction might succeed if retried."),
+            AbortReason::Deadline => SqlError::new(
+                SqlState::SERIALIZATION_FAILURE,
+                "the transaction could not be committed in time and was aborted",
+            )
+            .with_hint("The transaction might succeed if retried."),
+        }
+    }
+
+    /// Groups keys and checks by range for a machine; empty if the routes cannot be found now.
+    async fn groups(&self, keys: Vec<bytes::Bytes>, checks: Vec<pb::ReadCheck>) -> Vec<Group> {
+        let mut groups: BTreeMap<bytes::Bytes, Group> = BTreeMap::new();
+        for key in keys {
+            let Ok(route) = self.sender().route(&key).await else {
+                return Vec::new();
+            };
+            let start = route.range.start.clone();
+            groups.entry(start).or_default().keys.push(key);
+        }
+        let Ok(by_range) = self.group_checks(checks).await else {
+            return Vec::new();
+        };
+        for (key, checks) in by_range {
+            let Ok(route) = self.sender().route(&key).await else {
+                return Vec::new();
+            };
+            let start = route.range.start.clone();
+            groups.entry(start).or_default().checks.extend(checks);
+        }
+        groups.into_values().collect()
+    }
+
+    /// Resolves a blocking lock and returns its verdict; `None` while it is undecided.
+    async fn verdict_of(self: &Arc<Self>, lock: &pb::Locked, wait: bool) -> Option<Verdict> {
+        let txn = TxnMeta::from_pb(lock.txn.as_ref()?)?;
+        let machine = Recovery::new(txn, lock.key.clone(), wait);
+        let mut driver = Driver::new(self.clone(), machine);
+        let verdict = match driver.run().await {
+            Reached::Recovered(verdict) => verdict,
+            Reached::Answer(_) | Reached::Done => None,
+        };
+        if verdict.is_some() {
+            self.commits.recoveries.fetch_add(1, Ordering::Relaxed);
+        }
+        driver.leave();
+        verdict
+    }
+
+    /// Recovers the transactions that dead coordinators left in a range led here, several at a
+    /// time.
+    pub async fn clean_up(self: &Arc<Self>, leftovers: Vec<AbandonedTxn>) {
+        let finish = |leftover: AbandonedTxn| async {
+            let id = leftover.id();
+            let is_alive = Driver::new(self.clone(), leftover.recovery()).finish().await;
+            is_alive.then_some(id)
+        };
+        // Check whether a transaction is alive through only one of its locks. A large live
+        // transaction has thousands of old locks, and each check costs its leader time proportional
+        // to the record.
+        let mut asked = BTreeSet::new();
+        let (first, others): (Vec<_>, Vec<_>) =
+            leftovers.into_iter().partition(|leftover| asked.insert(leftover.id()));
+        let first = futures::stream::iter(first).map(finish).buffer_unordered(CLEAN_UPS_MAX);
+        let alive: BTreeSet<TxnId> = first.filter_map(async |alive| alive).collect().await;
+        let others = others.into_iter().filter(|leftover| !alive.contains(&leftover.id()));
+        let others = futures::stream::iter(others).map(finish).buffer_unordered(CLEAN_UPS_MAX);
+        others.for_each(async |_| ()).await;
+    }
+
+    /// Clears a lock for a committer. A committer that may not wait (rule P13) still polls briefly,
+    /// because most such locks belong to an acknowledged transaction whose verdict is in flight.
+    /// The wait is bounded, so a cycle still ends in a refusal.
+    async fn clear_for_commit(self: &Arc<Self>, lock: &pb::Locked, wait: bool) -> Option<Verdict> {
+        let started = self.clock().monotonic();
+        loop {
+            let verdict = self.verdict_of(lock, wait).await;
+            let waited = self.clock().monotonic() - started;
+            if wait || verdict.is_some() || waited > DECIDING_GRACE {
+                return verdict;
+            }
+            runtime::pause(DECIDING_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until a lock that a read met is decided and gone.
+    pub(super) async fn clear_lock(self: &Arc<Self>, lock: &pb::Locked) -> Result<(), SqlError> {
+        let started = self.clock().monotonic();
+        while Box::pin(self.verdict_of(lock, true)).await.is_none() {
+            // With a bad clock no request is sent, so the caller would retry without a pause.
+            errors::check_own_clock(self.clock())?;
+            runtime::pause(DECIDING_POLL_INTERVAL).await;
+            if self.clock().monotonic() - started > READ_TIMEOUT {
+                return Err(errors::conflict(self, &lock.key)
+                    .with_detail("A transaction on this row stays undecided."));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,332 @@
+//! Converts errors between the gateway and ranges into errors for clients. One table maps every
+//! kind of [`pb::RangeError`] to its SQLSTATE.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::{Timestamp, pb};
+use quorate_txn::clock::{ClockError, NodeClock, Standing};
+use quorate_types::error::{SqlError, SqlState};
+
+use super::KvClient;
+use super::locks::CutOff;
+use super::sender::Failure;
+
+/// A changed row, and its writer if known.
+#[derive(Debug, Clone)]
+pub struct Change {
+    /// The row.
+    pub key: Bytes,
+    /// The transaction that changed it.
+    pub writer: Option<pb::LockOwner>,
+}
+
+/// The reason why a transaction cannot advance its read timestamp.
+#[derive(Debug, Clone)]
+pub enum Stuck {
+    /// A row that the transaction has read has changed.
+    Changed(Change),
+    /// The timestamp has been advanced too often.
+    TooOften,
+}
+
+/// Describes the reason for an error's detail.
+fn describe_change(kv: &KvClient, change: &Change) -> String {
+    let row = kv.name(&change.key);
+    match &change.writer {
+        Some(writer) => {
+            let (session, wrote) = (session(writer), &writer.statement);
+            format!("{row} was changed by {session}, whose last write was: {wrote}")
+        }
+        None => format!("{row} was changed"),
+    }
+}
+
+fn stuck_because(kv: &KvClient, stuck: &Stuck) -> String {
+    match stuck {
+        Stuck::Changed(change) => {
+            format!(
+                "what it had read before is not the same any more, {}",
+                describe_change(kv, change)
+            )
+        }
+        Stuck::TooOften => String::from("its read timestamp was moved too often"),
+    }
+}
+
+/// `40001` for an event that may precede the transaction, when the read timestamp cannot advance.
+pub fn uncertain(kv: &KvClient, event: &Change, stuck: &Stuck) -> SqlError {
+    let message = "could not serialize access: a row changed within the clock uncertainty window";
+    let (event, why) = (describe_change(kv, event), stuck_because(kv, stuck));
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+        .with_detail(format!("{event}. The transaction cannot read at a later time: {why}."))
+        .with_hint("The transaction might succeed if retried.")
+}
+
+/// The error for a clock that is out of bounds (rule T3).
+pub fn clock(error: &ClockError) -> SqlError {
+    SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the clocks of the cluster disagree")
+        .with_detail(error.to_string())
+        .with_hint("Check time synchronisation on every node.")
+}
+
+/// Checks that the node's own clock is not off (rule T3).
+///
+/// # Errors
+/// `57P03` if the clock is off.
+pub fn check_own_clock(clock: &NodeClock) -> Result<(), SqlError> {
+    let standing = clock.standing();
+    if !matches!(standing, Standing::Off { .. }) {
+        return Ok(());
+    }
+    let limit = clock.max_offset();
+    let detail = format!(
+        "Clocks may be {limit:?} apart (max_clock_offset); this node runs no statements until its \
+         clock agrees with most others'."
+    );
+    Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, format!("this node's clock is {standing}"))
+        .with_detail(detail)
+        .with_hint("Connect to another node, and check time synchronisation on this one."))
+}
+
+/// `40001` for a transaction with a timestamp from a period when its node's clock was off.
+pub fn clock_was_off() -> SqlError {
+    let message = "could not serialize access: this node's clock was off meanwhile";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+        .with_detail("What the transaction has read may be of another time than its snapshot.")
+        .with_hint("The transaction might succeed if retried.")
+}
+
+/// `40001` for a write that met a newer event.
+pub fn conflict(kv: &KvClient, key: &[u8]) -> SqlError {
+    match kv.describe(key) {
+        Some(names) => names.conflict(),
+        None => SqlError::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "could not serialize access due to concurrent update",
+        )
+        .with_detail(format!("{}.", kv.name(key))),
+    }
+}
+
+/// The most characters of a statement that other sessions see.
+const STATEMENT_SHOWN: usize = 160;
+
+/// Shortens a text for display.
+pub fn shortened(text: &str) -> String {
+    let some = &text[..text.floor_char_boundary(4 * STATEMENT_SHOWN)];
+    let mut line = String::with_capacity(some.len());
+    for word in some.split_ascii_whitespace() {
+        if !line.is_empty() {
+            line.push(' ');
+        }
+        line.push_str(word);
+    }
+    let longer = line.len() > STATEMENT_SHOWN;
+    if let Some((end, _)) = longer.then(|| line.char_indices().nth(STATEMENT_SHOWN)).flatten() {
+        line.truncate(end);
+        line.push('…');
+    }
+    line
+}
+
+fn session(who: &pb::LockOwner) -> String {
+    match who.application.as_str() {
+        "" => format!("a session of node {}", who.node_id),
+        name => format!("\"{name}\" of node {}", who.node_id),
+    }
+}
+
+/// Describes the holder of a lock, or a waiter.
+fn describe_owner(who: &pb::LockOwner) -> String {
+    // Where roles are enforced, the values in another session's statement must stay hidden.
+    let statement = match quorate_proto::tls::own() {
+        Some(_) => quorate_syntax::fingerprint::without_values(&who.statement),
+        None => who.statement.clone(),
+    };
+    format!("{} with: {statement}", session(who))
+}
+
+fn people(who: &[pb::LockOwner]) -> String {
+    let shown: Vec<String> = who.iter().take(3).map(describe_owner).collect();
+    match who.len().saturating_sub(shown.len()) {
+        0 => shown.join("; "),
+        more => format!("{}; and {more} more", shown.join("; ")),
+    }
+}
+
+/// `55P03` for a row locked by others, with the time waited if the statement may wait.
+pub fn not_available(kv: &KvClient, busy: &pb::Busy, waited: Option<Duration>) -> SqlError {
+    let names = kv.describe(&busy.key);
+    let message = match (waited, &names) {
+        (Some(_), _) => String::from("canceling statement due to lock timeout"),
+        (None, Some(names)) => {
+            format!("could not obtain lock on row in relation \"{}\"", names.table)
+        }
+        (None, None) => String::from("could not obtain lock on row"),
+    };
+    let waited = waited.map_or(String::new(), |waited| format!(" after {} ms", waited.as_millis()));
+    let blockers = match busy.blockers.is_empty() {
+        true => String::from("a transaction that commits"),
+        false => people(&busy.blockers),
+    };
+    let detail = format!("{} is held or queued for{waited} by {blockers}.", kv.name(&busy.key));
+    let error = SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message).with_detail(detail);
+    match names {
+        Some(names) => error.on_table(names.table),
+        None => error,
+    }
+}
+
+/// Adds to the error of an interrupted statement the lock it was waiting for.
+pub fn waited_for(kv: &KvClient, error: SqlError, wait: &CutOff) -> SqlError {
+    let (row, ms) = (kv.name(&wait.key), wait.waited.as_millis());
+    let error = match wait.blockers.as_slice() {
+        [] => error.with_detail(format!("It waited for {ms} ms. {row} was to be locked.")),
+        who => {
+            let who = people(who);
+            error.with_detail(format!("{row} is held or queued for after {ms} ms by {who}."))
+        }
+    };
+    match kv.describe(&wait.key) {
+        Some(names) => error.on_table(names.table),
+        None => error,
+    }
+}
+
+/// `54000` for more row locks than a transaction may have.
+pub fn too_many_locks() -> SqlError {
+    let most = super::locks::ROWS_LOCKED_MAX;
+    let message = format!("a transaction locks at most {most} rows with NOWAIT or SKIP LOCKED");
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+}
+
+/// `40P01`; the first wait of the cycle is the victim's.
+pub fn deadlock(kv: &KvClient, cycle: &[pb::RowLock]) -> SqlError {
+    let line = |lock: &pb::RowLock| {
+        let waiter = lock.owner.as_ref().map(describe_owner).unwrap_or_default();
+        let row = kv.name(&lock.key);
+        format!("{waiter} waits since {} ms for {row}.", lock.age_ms)
+    };
+    let lines: Vec<String> = cycle.iter().map(line).collect();
+    SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
+        .with_detail(lines.join("\n"))
+        .with_hint("Each waits for the next, the last for the first. Run the transaction again.")
+}
+
+/// `40001` for a row that changed while the transaction waited for its lock.
+pub fn overtaken(kv: &KvClient, row: &Change, waited: Duration, stuck: Option<&Stuck>) -> SqlError {
+    let why = stuck.map_or(String::new(), |stuck| {
+        let why = stuck_because(kv, stuck);
+        format!(" The transaction cannot go on at a later time: {why}.")
+    });
+    let (changed, ms) = (describe_change(kv, row), waited.as_millis());
+    conflict(kv, &row.key).with_detail(format!("{changed}. Its lock was got after {ms} ms.{why}"))
+}
+
+/// `23505` found at commit.
+pub fn already_exists(kv: &KvClient, key: &[u8]) -> SqlError {
+    if let Some(token) = super::tokens::token_of(key) {
+        return super::tokens::used(&token);
+    }
+    match kv.describe(key) {
+        Some(names) => names.unique_violation(),
+        None => SqlError::new(SqlState::UNIQUE_VIOLATION, "duplicate key value"),
+    }
+}
+
+/// `40003`: the outcome of the commit is unknown.
+pub fn unknown(why: &str) -> SqlError {
+    SqlError::new(
+        SqlState::STATEMENT_COMPLETION_UNKNOWN,
+        "the outcome of the transaction is not known",
+    )
+    .with_detail(format!("It may or may not have been committed: {why}."))
+    .with_hint("Check for its effects before running it again.")
+}
+
+/// Converts a range's error for a statement that has not begun to commit.
+pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
+    let text = error.message.clone();
+    match &error.kind {
+        Some(Kind::Conflict(c)) if c.writer.is_some() => {
+            let change = Change { key: c.key.clone(), writer: c.writer.clone() };
+            conflict(kv, &c.key).with_detail(format!("{}.", describe_change(kv, &change)))
+        }
+        Some(Kind::Conflict(c)) => conflict(kv, &c.key),
+        Some(Kind::AlreadyExists(e)) => already_exists(kv, &e.key),
+        Some(Kind::Uncertain(u)) => {
+            let change = Change { key: u.key.clone(), writer: u.writer.clone() };
+            uncertain(kv, &change, &Stuck::TooOften)
+        }
+        Some(Kind::Locked(l)) => conflict(kv, &l.key),
+        Some(Kind::Busy(busy)) => {
+            let (row, who) = (kv.name(&busy.key), people(&busy.blockers));
+            let detail = format!("{row} is held or queued for by {who}.");
+            conflict(kv, &busy.key).with_detail(detail)
+        }
+        Some(Kind::Refused(_)) => SqlError::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "the transaction was aborted by another that waited for it too long",
+        )
+        .with_hint("The transaction might succeed if retried."),
+        Some(Kind::TooOld(old)) => {
+            let (now, oldest) = (kv.clock().physical(), Timestamp(old.floor));
+            let ago = now.to_duration().saturating_sub(oldest.to_duration()).as_secs();
+            too_old().with_detail(format!(
+                "Versions of more than {ago} seconds ago are not kept here any more."
+            ))
+        }
+        Some(Kind::DiskFull(full)) => SqlError::new(SqlState::DISK_FULL, "the disk is full")
+            .with_detail(format!(
+                "{} bytes are free and {} are kept in reserve{}.",
+                full.free,
+                full.reserve,
+                if full.node_id == 0 {
+                    String::new()
+                } else {
+                    format!(" on node {}", full.node_id)
+                }
+            ))
+            .with_hint("Delete or truncate data, or add space; reads go on."),
+        Some(Kind::ClockSkew(_)) => {
+            SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the clocks of the cluster disagree")
+                .with_detail(format!("{text}."))
+                .with_hint("Check time synchronisation on every node.")
+        }
+        Some(
+            Kind::NotLeader(_)
+            | Kind::StaleRoute(_)
+            | Kind::Unavailable(_)
+            | Kind::Unknown(_)
+            | Kind::WrongCluster(_),
+        ) => SqlError::new(SqlState::CANNOT_CONNECT_NOW, "a range is not available")
+            .with_detail(text),
+        Some(Kind::Invalid(_)) | None => SqlError::internal(text),
+    }
+}
+
+/// `72000` for a timestamp whose versions have been garbage-collected.
+pub fn too_old() -> SqlError {
+    let state = SqlState::parse("72000").expect("five digits are a SQLSTATE");
+    SqlError::new(state, "snapshot too old")
+}
+
+/// `57P03` while most replicas of a range do not answer.
+pub fn no_majority(silent: &str, doing: &str) -> SqlError {
+    let message = format!("a range has lost its majority while {doing}: {silent} did not answer");
+    SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
+        .with_hint("It serves again when most of its replicas are back.")
+}
+
+/// Converts the final failure of a read.
+pub fn of_read(kv: &KvClient, failure: &Failure) -> SqlError {
+    match failure {
+        Failure::Range(error) => of_range(kv, error),
+        Failure::Lost { why, .. } => {
+            SqlError::new(SqlState::CANNOT_CONNECT_NOW, "a range is not available")
+                .with_detail(why.clone())
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Writes that the gateway makes on its own behalf, outside of any session's transaction.
+
+use std::sync::Arc;
+
+use quorate_catalog::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
+use quorate_types::error::SqlError;
+
+use super::{KvClient, Txn};
+
+/// The most keys that one clean-up transaction deletes.
+const GARBAGE_KEYS: u64 = 2_000;
+
+/// The most writes in one transaction of [`write_all`].
+const WRITES: usize = 8_192;
+
+impl Txn {
+    /// Commits the buffered writes, if there are any, without a pin on the catalog.
+    ///
+    /// # Errors
+    /// Any error of a commit.
+    pub async fn commit_writes(&self) -> Result<(), SqlError> {
+        match self.intent() {
+            Some(intent) => self.kv().clone().commit(intent).await.map(drop),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Commits writes, in several transactions, to keys that no other transaction knows.
+///
+/// # Errors
+/// Any error of a commit, such as `23505`.
+pub async fn write_all(kv: &Arc<KvClient>, writes: Vec<WriteOp>) -> Result<(), SqlError> {
+    let mut left = writes.into_iter().peekable();
+    while left.peek().is_some() {
+        let txn = Txn::begin(kv.clone(), true);
+        for write in left.by_ref().take(WRITES) {
+            txn.write(write)?;
+        }
+        txn.commit_writes().await?;
+    }
+    Ok(())
+}
+
+/// Deletes the keys of a span, in small transactions.
+///
+/// # Errors
+/// Any error of a read or commit; some keys may have been deleted.
+pub async fn delete_all(kv: &Arc<KvClient>, span: Span) -> Result<(), SqlError> {
+    let mut left = Some(span);
+    while let Some(span) = left {
+        let txn = Txn::begin(kv.clone(), true);
+        let request = ScanRequest { rows_max: Some(GARBAGE_KEYS), ..ScanRequest::all(span) };
+        let page = txn.scan(request).await?;
+        left = page.resume;
+        for (key, _) in page.rows {
+            txn.write(WriteOp::delete(key))?;
+        }
+        if let Some(intent) = txn.intent() {
+            kv.clone().commit(intent).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,284 @@
+//! Distributed execution: from a transaction's keys to the ranges that hold them, and its commit.
+//!
+//! * [`sender`]: sends rounds of requests to leaders, and repairs routes from errors; `health`:
+//!   tracks unresponsive nodes.
+//! * [`ranges`]: the cache of descriptors.
+//! * [`txn`]: an open transaction, as the planner sees it; `read_refresh`: advances its read
+//!   timestamp.
+//! * [`buffer`], [`reads`]: its writes and its reads.
+//! * [`intent`]: the input of its commit.
+//! * [`commit`]: drives commits and recoveries; `record_gc`: deletes their records.
+//! * [`locks`], [`deadlocks`]: row locks and deadlock detection; `releases`: releases in flight.
+//! * [`observed`]: the clock readings that a transaction has received from nodes.
+//! * [`snapshot`]: its read timestamp; `pages`: scans over several ranges.
+//! * [`followers`]: historical reads from replicas other than the leader.
+//! * [`active_readers`]: the read timestamps in use.
+//! * [`statement_info`]: the session's description of a statement; [`costs`]: its costs.
+//! * [`tokens`]: commit tokens, by which clients look up outcomes.
+//! * [`errors`]: the errors that clients receive.
+//! * [`runtime`]: tasks, timers and randomness; [`config`]: timeouts; [`testing`]: a cluster in
+//!   memory.
+
+#![allow(
+    clippy::result_large_err,
+    reason = "errors carry their cure: descriptors, the lock in the way"
+)]
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
+
+pub mod active_readers;
+pub mod advisory_keys;
+pub mod buffer;
+pub mod changes;
+pub mod commit;
+pub mod config;
+pub mod costs;
+pub mod deadlocks;
+pub mod errors;
+pub mod followers;
+mod health;
+pub mod intent;
+pub mod internal;
+pub mod listing;
+pub mod locks;
+pub mod observed;
+mod pages;
+mod past;
+pub mod ranges;
+mod read_refresh;
+pub mod reads;
+mod record_gc;
+mod releases;
+pub mod runtime;
+pub mod sender;
+pub mod snapshot;
+pub mod statement_info;
+pub mod testing;
+pub mod tokens;
+pub mod txn;
+mod unseen;
+mod write_snapshot;
+mod written;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_catalog::kv::ScanProgram;
+use quorate_catalog::{KeyDescription, ObjectId};
+use quorate_proto::{Timestamp, pb};
+use quorate_txn::clock::NodeClock;
+use quorate_txn::keys;
+use quorate_types::error::SqlError;
+use tokio_util::task::TaskTracker;
+
+use sender::{Failure, Sender};
+
+pub use txn::Txn;
+
+/// The services that this layer needs from SQL: naming keys and running scan programs.
+pub trait SqlSide: Send + Sync + 'static {
+    /// Describes a key in terms of the catalog; `None` if it is not a row's key.
+    fn describe(&self, key: &[u8]) -> Option<KeyDescription>;
+
+    /// The history retention of a key's table; `None` if it is not a row's key.
+    fn history(&self, key: &[u8]) -> Option<History>;
+
+    /// Whether a row's table had its current storage when `definition` was its definition.
+    ///
+    /// # Errors
+    /// `40001` if this gateway's catalog is older than the definition, or an error for a corrupt
+    /// definition.
+    fn had_storage(&self, key: &[u8], definition: Option<&[u8]>) -> Result<bool, SqlError>;
+
+    /// Runs a program over rows in scan order. Also returns whether it needs more rows.
+    fn run_program(
+        &self,
+        program: &ScanProgram,
+        rows: &[(Bytes, Bytes)],
+    ) -> Result<(Bytes, bool), SqlError>;
+}
+
+/// The history that a table retains.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct History {
+    /// The name of the table.
+    pub table: String,
+    /// How long old versions stay readable.
+    pub window: Duration,
+    /// The storage id, with which the table's keys begin.
+    pub storage: ObjectId,
+    /// The table has had this storage since this timestamp, or since the commit shortly after it.
+    pub since: Timestamp,
+    /// The catalog key of the table's definition.
+    pub definition: Bytes,
+}
+
+/// A gateway's client for the key-value layer.
+pub struct KvClient {
+    sender: Sender,
+    sql: Arc<dyn SqlSide>,
+    /// Counters of commits.
+    pub commits: commit::CommitMetrics,
+    /// The owners of row locks.
+    pub lock_owners: deadlocks::LockOwners,
+    /// The key at which the next sweep of old tokens starts.
+    tokens_swept: parking_lot::Mutex<Option<Bytes>>,
+    drops: record_gc::Drops,
+    /// Reads at followers.
+    pub followers: followers::Followers,
+    storages: past::Storages,
+    /// The releases of row locks that are in flight.
+    pub releases: Arc<releases::Releases>,
+    /// Commits that a client waits for.
+    commits_waited_for: TaskTracker,
+    /// The background clean-up of ended transactions.
+    left_over: TaskTracker,
+    /// The read timestamps of running transactions.
+    pub running: Arc<active_readers::Running>,
+    /// The rows that commits have written.
+    pub written: written::Written,
+}
+
+impl fmt::Debug for KvClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KvClient")
+    }
+}
+
+impl KvClient {
+    /// Creates a client that sends through `sender`.
+    pub fn new(sender: Sender, sql: Arc<dyn SqlSide>) -> Self {
+        Self {
+            sender,
+            sql,
+            commits: commit::CommitMetrics::default(),
+            lock_owners: deadlocks::LockOwners::default(),
+            tokens_swept: parking_lot::Mutex::default(),
+            drops: record_gc::Drops::default(),
+            followers: followers::Followers::default(),
+            storages: past::Storages::default(),
+            releases: Arc::default(),
+            commits_waited_for: TaskTracker::new(),
+            left_over: TaskTracker::new(),
+            running: Arc::default(),
+            written: written::Written::default(),
+        }
+    }
+
+    /// Waits until no client waits for a commit.
+    pub async fn committed(&self) {
+        self.commits_waited_for.close();
+        self.commits_waited_for.wait().await;
+    }
+
+    /// Waits for the clean-up of ended transactions: verdicts written, locks resolved and released.
+    pub async fn settled(&self) {
+        self.left_over.close();
+        self.left_over.wait().await;
+    }
+
+    /// The sender.
+    pub fn sender(&self) -> &Sender {
+        &self.sender
+    }
+
+    /// The node's clock.
+    pub fn clock(&self) -> &Arc<NodeClock> {
+        self.sender.clock()
+    }
+
+    /// Describes a key in terms of the catalog.
+    pub fn describe(&self, key: &[u8]) -> Option<KeyDescription> {
+        self.sql.describe(key)
+    }
+
+    /// Formats a key for a DETAIL line.
+    pub fn name(&self, key: &[u8]) -> String {
+        if let Some(token) = tokens::token_of(key) {
+            return format!("Commit token \"{token}\"");
+        }
+        if let Some(lock) = keys::advisory_lock(key) {
+            return format!("Advisory lock {}", advisory_keys::described(lock));
+        }
+        match self.sql.describe(key) {
+            Some(names) => {
+                format!("Key {} of table \"{}\"", names.key(), names.table)
+            }
+            None => format!("Key \\x{}", hex::encode(key)),
+        }
+    }
+
+    fn run_program(
+        &self,
+        program: &ScanProgram,
+        rows: &[(Bytes, Bytes)],
+    ) -> Result<(Bytes, bool), SqlError> {
+        self.sql.run_program(program, rows)
+    }
+
+    fn read_error(&self, failure: Failure) -> SqlError {
+        errors::of_read(self, &failure)
+    }
+
+    /// Groups the keys at these indexes by their current range, each group with one of its keys.
+    /// Ranges are distinguished by start key: after a split the cache may hold the old descriptor
+    /// next to a new one with the same id, and only a request to the range resolves that.
+    async fn group_keys(
+        &self,
+        keys: &[Bytes],
+        places: Vec<usize>,
+    ) -> Result<Vec<(Bytes, Vec<usize>)>, SqlError> {
+        if let [only] = places[..] {
+            self.sender.route(&keys[only]).await.map_err(|e| self.read_error(e))?;
+            return Ok(vec![(keys[only].clone(), places)]);
+        }
+        let mut groups: BTreeMap<Bytes, (Bytes, Vec<usize>)> = BTreeMap::new();
+        for place in places {
+            let route = self.sender.route(&keys[place]).await.map_err(|e| self.read_error(e))?;
+            let start = route.range.start.clone();
+            let group = groups.entry(start).or_insert_with(|| (keys[place].clone(), Vec::new()));
+            group.1.push(place);
+        }
+        Ok(groups.into_values().collect())
+    }
+
+    /// Groups checks by range; a span over several ranges is cut at their bounds.
+    async fn group_checks(
+        &self,
+        checks: Vec<pb::ReadCheck>,
+    ) -> Result<Vec<(Bytes, Vec<pb::ReadCheck>)>, SqlError> {
+        let mut groups: BTreeMap<Bytes, (Bytes, Vec<pb::ReadCheck>)> = BTreeMap::new();
+        for check in checks {
+            let mut rest = Some(check);
+            while let Some(mut check) = rest.take() {
+                let route =
+                    self.sender.route(&check.start).await.map_err(|e| self.read_error(e))?;
+                let range = route.range;
+                let crosses =
+                    !check.end.is_empty() && !range.end.is_empty() && range.end < check.end;
+                if crosses {
+                    rest = Some(pb::ReadCheck { start: range.end.clone(), ..check.clone() });
+                    check.end = range.end.clone();
+                }
+                let group = groups
+                    .entry(range.start.clone())
+                    .or_insert_with(|| (check.start.clone(), Vec::new()));
+                group.1.push(check);
+            }
+        }
+        Ok(groups.into_values().collect())
+    }
+}
+
+#[cfg(test)]
+mod hint_tests;
+#[cfg(test)]
+mod lock_tests;
+#[cfg(test)]
+mod split_tests;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod token_tests;

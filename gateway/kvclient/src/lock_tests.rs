@@ -1,0 +1,81 @@
+//! Row locks over a cluster of fakes.
+
+use bytes::Bytes;
+use quorate_catalog::kv::{KvTxn as _, LockStrength, LockWait, RowLock};
+use quorate_proto::pb::range_request::Body;
+use quorate_proto::{Timestamp, pb};
+use quorate_txn::config::ATTEMPT_TIMEOUT;
+
+use super::Txn;
+use super::locks::{Locks, Wanted};
+use super::sender::Outgoing;
+use super::statement_info::StatementInfo;
+use super::tests::{cluster, write};
+use crate::testing::FaultKind;
+
+fn nowait() -> RowLock {
+    RowLock::of_query(LockStrength::Update, LockWait::NoWait)
+}
+
+#[tokio::test]
+async fn nowait_meets_no_lock_of_a_transaction_that_has_ended_here() {
+    let (_, kv) = cluster();
+    write(&kv, &["a"], "0").await.unwrap();
+    for _ in 0..20 {
+        let txn = Txn::begin(kv.clone(), true).statement(StatementInfo::default());
+        txn.lock(vec![Bytes::from("a")], nowait()).await.unwrap();
+        txn.end();
+    }
+}
+
+/// The leader may be handing the lock over, so the next leader must also receive the release.
+#[tokio::test]
+async fn a_lock_is_given_up_until_a_leader_has_heard_it() {
+    let (node, kv) = cluster();
+    write(&kv, &["a"], "0").await.unwrap();
+    let txn = Txn::begin(kv.clone(), true).statement(StatementInfo::default());
+    txn.lock(vec![Bytes::from("a")], nowait()).await.unwrap();
+    let mut lost = 0;
+    node.set_fault(Some(Box::new(move |body| match body {
+        Body::Unlock(_) if lost < 3 => {
+            lost += 1;
+            FaultKind::LoseRequest
+        }
+        _ => FaultKind::Pass,
+    })));
+    txn.end();
+    kv.releases.done().await;
+    let next = Txn::begin(kv.clone(), true).statement(StatementInfo::default());
+    next.lock(vec![Bytes::from("a")], nowait()).await.unwrap();
+}
+
+/// A lock that a leader has forgotten is reacquired; an owner that is too late learns of the loss.
+#[tokio::test]
+async fn a_lock_that_somebody_else_has_got_is_missed() {
+    let (_, kv) = cluster();
+    write(&kv, &["a"], "0").await.unwrap();
+    let (own, other, keys) = (Locks::new(&kv), Locks::new(&kv), [Bytes::from("a")]);
+    let wanted = Wanted {
+        strength: LockStrength::Update,
+        wait: LockWait::NoWait,
+        timeout: None,
+        read_at: Timestamp::MAX,
+        who: pb::LockOwner::default(),
+        held_before: false,
+    };
+    own.lock(&keys, &wanted).await.unwrap();
+    let forget = async || {
+        let owner_id = own.owner().unwrap().to_bytes();
+        let unlock = pb::UnlockRequest { owner_id, keys: keys.to_vec(), sequence: u64::MAX };
+        let request = Outgoing { key: keys[0].clone(), body: Body::Unlock(unlock) };
+        assert!(kv.sender().round(vec![request], ATTEMPT_TIMEOUT).await[0].is_ok());
+    };
+    forget().await;
+    assert_eq!(own.confirm(&wanted.who).await, None);
+    other.lock(&keys, &wanted).await.unwrap_err();
+    forget().await;
+    other.lock(&keys, &wanted).await.unwrap();
+    assert_eq!(own.confirm(&wanted.who).await, Some(keys[0].clone()));
+    own.release_keys(&keys);
+    assert_eq!(own.confirm(&wanted.who).await, None, "it has nothing to miss");
+}

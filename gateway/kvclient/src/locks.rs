@@ -1,0 +1,604 @@
+//! The row locks of a transaction: acquired before rows are changed, kept across its attempts, and
+//! released after the last one. Locks only make contenders queue; correctness comes from the check
+//! at commit, so a lock that is lost with its leader costs at most another attempt.
+//!
+//! # Invariants
+//! * Every key that may be locked or queued for at a leader is in `held`, `doubted` or `asked`, so
+//!   everything is released wherever the transaction is interrupted.
+//! * A release has a sequence number above that of the request that acquired the lock, and below
+//!   those of later requests: it cancels the former and never the latter.
+//! * An owner is in the registry while it holds or requests rows, and its gateway sends keep-alives
+//!   for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_catalog::kv::{LockStrength, LockWait};
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::pb::{self, range_request, range_response};
+use quorate_proto::{Timestamp, TxnId};
+use quorate_txn::config::{ATTEMPT_TIMEOUT, LOCK_WAIT};
+use quorate_types::error::SqlError;
+use tokio::sync::Notify;
+
+use super::KvClient;
+use super::errors::{self, Change};
+use super::sender::{Failure, Outgoing};
+use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT, UNLOCK_RETRY_PAUSE, UNLOCK_TIMEOUT};
+use crate::runtime;
+
+/// The most rows that a transaction locks; further rows are only checked at commit.
+pub const ROWS_LOCKED_MAX: usize = 20_000;
+/// The most rows that one request locks.
+const ROWS_PER_REQUEST: usize = 512;
+
+/// A statement's lock request.
+#[derive(Debug, Clone)]
+pub struct Wanted {
+    /// The lock strength.
+    pub strength: LockStrength,
+    /// The policy for rows that others hold.
+    pub wait: LockWait,
+    /// `lock_timeout`
+    pub timeout: Option<Duration>,
+    /// The timestamp at which the rows were read.
+    pub read_at: Timestamp,
+    /// The owner, as shown to other sessions.
+    pub who: pb::LockOwner,
+    /// The owner held these locks before.
+    pub held_before: bool,
+}
+
+/// The result of a lock request.
+#[derive(Debug, Default)]
+pub struct Locked {
+    /// Rows that another owner holds (`SKIP LOCKED`).
+    pub skipped: BTreeSet<Bytes>,
+    /// A row that was changed after it was read.
+    pub changed: Option<Change>,
+    /// The newest such change.
+    pub newest: Timestamp,
+    /// The number of request rounds.
+    pub rounds: u64,
+}
+
+/// The signal that ends a wait which is part of a deadlock.
+#[derive(Debug, Default)]
+struct VictimSignal {
+    cycle: Mutex<Option<Vec<pb::RowLock>>>,
+    notify: Notify,
+}
+
+/// The gateway's state of a lock owner.
+#[derive(Debug)]
+pub struct Owner {
+    /// The owner id, which is the same for all attempts of the transaction.
+    pub id: TxnId,
+    state: Mutex<State>,
+    doom: VictimSignal,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    held: BTreeMap<Bytes, LockStrength>,
+    /// Locks of an earlier attempt, which must be reacquired before they count.
+    doubted: BTreeMap<Bytes, LockStrength>,
+    /// The sequence number of the last request.
+    sequence: u64,
+    /// Newly locked keys in order of acquisition, for rolling back to a savepoint.
+    order: Vec<Bytes>,
+    asked: Vec<Bytes>,
+    /// The start of the pending request, if it may wait.
+    waits_since: Option<Duration>,
+    /// The lock that the pending request was last seen waiting for.
+    waits_for: Option<pb::RowLock>,
+    /// The last interrupted wait.
+    cut_off: Option<CutOff>,
+}
+
+/// An interrupted wait.
+#[derive(Debug, Clone)]
+pub struct CutOff {
+    /// The row that was waited for, or the first of several.
+    pub key: Bytes,
+    /// The duration of the wait.
+    pub waited: Duration,
+    /// The blocking owners, if a deadlock check has listed them.
+    pub blockers: Vec<pb::LockOwner>,
+}
+
+impl Owner {
+    /// The start of the owner's current wait, if any.
+    pub fn waits_since(&self) -> Option<Duration> {
+        self.state.lock().waits_since
+    }
+
+    /// Records the lock that the wait starting at `since` was seen waiting for.
+    pub fn seen_waiting(&self, since: Duration, mut lock: pb::RowLock) {
+        lock.blockers.truncate(1);
+        let mut state = self.state.lock();
+        if state.waits_since == Some(since) {
+            state.waits_for = Some(lock);
+        }
+    }
+
+    /// Returns when the owner's wait is chosen as a deadlock victim. A late signal for an earlier
+    /// wait is ignored.
+    async fn doomed(&self) -> Vec<pb::RowLock> {
+        loop {
+            self.doom.notify.notified().await;
+            if let Some(cycle) = self.doom.cycle.lock().take() {
+                return cycle;
+            }
+        }
+    }
+
+    /// Ends the wait that began at `since`, if it is still pending.
+    pub fn doom(&self, since: Duration, cycle: Vec<pb::RowLock>) -> bool {
+        let waits = self.waits_since() == Some(since);
+        if waits {
+            *self.doom.cycle.lock() = Some(cycle);
+            self.doom.notify.notify_one();
+        }
+        waits
+    }
+}
+
+/// Keys of a lock request in flight, which are released if the caller is interrupted.
+struct Asking<'a> {
+    locks: &'a Locks,
+    since: Duration,
+    /// The request was answered.
+    done: bool,
+}
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        let now = self.locks.kv.clock().monotonic();
+        let mut state = self.locks.owner.state.lock();
+        let asked = std::mem::take(&mut state.asked);
+        let seen = state.waits_for.take();
+        if let (Some(since), false, Some(first)) =
+            (state.waits_since.take(), self.done, asked.first())
+        {
+            let waited = now.saturating_sub(since);
+            state.cut_off = Some(match seen {
+                Some(lock) => CutOff { key: lock.key, waited, blockers: lock.blockers },
+                None => CutOff { key: first.clone(), waited, blockers: Vec::new() },
+            });
+        }
+        // A lock that is already held stays: the request was only an upgrade.
+        let known = |key: &Bytes| state.held.contains_key(key) || state.doubted.contains_key(key);
+        let left: Vec<Bytes> = asked.into_iter().filter(|key| !known(key)).collect();
+        drop(state);
+        self.locks.give_up(left);
+    }
+}
+
+/// The row locks of a transaction.
+#[derive(Debug)]
+pub struct Locks {
+    kv: Arc<KvClient>,
+    owner: Arc<Owner>,
+}
+
+impl Drop for Locks {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+impl Locks {
+    /// Creates an empty set of locks.
+    pub fn new(kv: &Arc<KvClient>) -> Self {
+        let id = TxnId(runtime::random_u128());
+        let owner = Owner { id, state: Mutex::default(), doom: VictimSignal::default() };
+        Self { kv: kv.clone(), owner: Arc::new(owner) }
+    }
+
+    /// Takes the last interrupted wait.
+    pub fn cut_off(&self) -> Option<CutOff> {
+        self.owner.state.lock().cut_off.take()
+    }
+
+    /// The owner id, if any locks may be held.
+    pub fn owner(&self) -> Option<TxnId> {
+        let state = self.owner.state.lock();
+        (!state.held.is_empty() || !state.doubted.is_empty()).then_some(self.owner.id)
+    }
+
+    /// Releases all locks at the end of the transaction.
+    pub fn release(&self) {
+        let mut state = self.owner.state.lock();
+        let (held, doubted) = (std::mem::take(&mut state.held), std::mem::take(&mut state.doubted));
+        state.order.clear();
+        drop(state);
+        self.kv.lock_owners.remove(self.owner.id);
+        if !held.is_empty() || !doubted.is_empty() {
+            self.give_up(held.into_keys().chain(doubted.into_keys()).collect());
+        }
+    }
+
+    /// Prepares a retry of the transaction. The locks are kept so that the retry makes progress,
+    /// but each may have been lost and is reacquired.
+    pub fn doubt(&self) {
+        let mut state = self.owner.state.lock();
+        let held = std::mem::take(&mut state.held);
+        state.doubted.extend(held);
+        state.order.clear();
+    }
+
+    /// A mark to roll back to.
+    pub fn mark(&self) -> usize {
+        self.owner.state.lock().order.len()
+    }
+
+    /// Releases the locks acquired since a mark.
+    pub fn back_to(&self, mark: usize) {
+        self.keep_since(mark, &BTreeSet::new());
+    }
+
+    /// Releases the locks acquired since a mark, except `kept`.
+    pub fn keep_since(&self, mark: usize, kept: &BTreeSet<Bytes>) {
+        let mut state = self.owner.state.lock();
+        if mark >= state.order.len() {
+            return;
+        }
+        let since = state.order.split_off(mark);
+        let (kept, gone): (Vec<Bytes>, Vec<Bytes>) =
+            since.into_iter().partition(|key| kept.contains(key));
+        state.order.extend(kept);
+        for key in &gone {
+            state.held.remove(key);
+        }
+        drop(state);
+        self.give_up(gone);
+    }
+
+    /// The locked keys.
+    pub fn keys(&self) -> Vec<Bytes> {
+        self.owner.state.lock().held.keys().cloned().collect()
+    }
+
+    /// Releases these locks.
+    pub fn release_keys(&self, keys: &[Bytes]) {
+        let mut state = self.owner.state.lock();
+        state.held.retain(|key, _| !keys.contains(key));
+        state.order.retain(|key| !keys.contains(key));
+        let nothing = state.held.is_empty() && state.doubted.is_empty();
+        drop(state);
+        if nothing {
+            self.kv.lock_owners.remove(self.owner.id);
+        }
+        self.give_up(keys.to_vec());
+    }
+
+    /// Reacquires the held locks, which a leader may have forgotten. Returns a key that another
+    /// owner has taken in the meantime, if any.
+    pub async fn confirm(&self, who: &pb::LockOwner) -> Option<Bytes> {
+        let held = self.owner.state.lock().held.clone();
+        for strength in [LockStrength::Share, LockStrength::Update] {
+            let of_it = held.iter().filter(|(_, held)| **held == strength);
+            let keys: Vec<Bytes> = of_it.map(|(key, _)| key.clone()).collect();
+            let (who, read_at) = (who.clone(), Timestamp::MAX);
+            let (wait, timeout) = (LockWait::NoWait, None);
+            let wanted = Wanted { strength, wait, timeout, read_at, who, held_before: true };
+            // A leader that does not answer now is asked again soon.
+            let now = self.kv.clock().monotonic();
+            let answers = self.ask(&keys, &wanted, now).await.unwrap_or_default();
+            // A lock released in the meantime may have been reacquired by this request.
+            let (gone, sequence) = {
+                let mut state = self.owner.state.lock();
+                state.sequence += 1;
+                let known = |key: &Bytes| state.held.contains_key(key) || state.asked.contains(key);
+                let gone: Vec<Bytes> = keys.into_iter().filter(|key| !known(key)).collect();
+                (gone, state.sequence)
+            };
+            self.give_up_before(sequence, gone.clone());
+            for (_, answer) in answers {
+                if let Err(Failure::Range(pb::RangeError { kind: Some(Kind::Busy(busy)), .. })) =
+                    answer
+                    && !gone.contains(&busy.key)
+                {
+                    return Some(busy.key);
+                }
+            }
+        }
+        None
+    }
+
+    /// Records that a one-range commit has released the locks in the range of this key.
+    pub async fn ended_at(&self, key: &Bytes) {
+        if self.owner().is_none() {
+            return;
+        }
+        let Ok(route) = self.kv.sender().route(key).await else { return };
+        let range = route.range;
+        let mut state = self.owner.state.lock();
+        let stays = |key: &Bytes| !super::ranges::covers(&range, key);
+        state.held.retain(|key, _| stays(key));
+        state.doubted.retain(|key, _| stays(key));
+    }
+
+    fn give_up(&self, keys: Vec<Bytes>) {
+        if !keys.is_empty() {
+            self.give_up_before(self.next_sequence(), keys);
+        }
+    }
+
+    /// Releases locks acquired by requests before this sequence number.
+    fn give_up_before(&self, sequence: u64, keys: Vec<Bytes>) {
+        if keys.is_empty() {
+            return;
+        }
+        let (kv, owner_id) = (self.kv.clone(), self.owner.id.to_bytes());
+        let going_on = self.kv.releases.begin();
+        runtime::spawn_if_running(self.kv.left_over.track_future(async move {
+            let mut unlock = std::pin::pin!(kv.unlock(owner_id, keys, sequence));
+            if runtime::within(LOCK_RELEASE_TIMEOUT, &mut unlock).await.is_none() {
+                // Stop making other statements wait for this release.
+                drop(going_on);
+                unlock.await;
+            }
+        }));
+    }
+
+    fn next_sequence(&self) -> u64 {
+        let mut state = self.owner.state.lock();
+        state.sequence += 1;
+        state.sequence
+    }
+
+    /// Locks rows. Rows that are already locked need no request.
+    ///
+    /// # Errors
+    /// `55P03` for rows that others hold, `40P01` for a deadlock, and any error of a read.
+    pub async fn lock(&self, keys: &[Bytes], wanted: &Wanted) -> Result<Locked, SqlError> {
+        let mut found = Locked::default();
+        if wanted.wait != LockWait::Block {
+            // A transaction that has ended here holds no locks, but its release may not have
+            // reached the leader yet.
+            runtime::within(LOCK_RELEASE_TIMEOUT, self.kv.releases.done()).await;
+        }
+        let mut keys: Vec<Bytes> = {
+            let state = self.owner.state.lock();
+            let room = ROWS_LOCKED_MAX.saturating_sub(state.held.len());
+            if room < keys.len() && wanted.wait != LockWait::Block {
+                // Skipping or refusing locked rows requires actually locking them.
+                return Err(errors::too_many_locks());
+            }
+            let held = |key: &Bytes| state.held.get(key).is_some_and(|h| *h >= wanted.strength);
+            keys.iter().filter(|key| !held(key)).take(room).cloned().collect()
+        };
+        // All transactions lock in key order, so that two with the same rows do not deadlock.
+        keys.sort_unstable();
+        keys.dedup();
+        if !keys.is_empty() {
+            self.kv.watch_locks(&self.owner);
+        }
+        for some in keys.chunks(ROWS_PER_REQUEST) {
+            self.lock_some(some.to_vec(), wanted, &mut found).await?;
+        }
+        Ok(found)
+    }
+
+    async fn lock_some(
+        &self,
+        keys: Vec<Bytes>,
+        wanted: &Wanted,
+        found: &mut Locked,
+    ) -> Result<(), SqlError> {
+        let since = self.kv.clock().monotonic();
+        let mut asking = Asking { locks: self, since, done: false };
+        {
+            let mut state = self.owner.state.lock();
+            state.asked.clone_from(&keys);
+            state.waits_since = (wanted.wait == LockWait::Block).then_some(since);
+            (state.waits_for, state.cut_off) = (None, None);
+            *self.owner.doom.cycle.lock() = None;
+        }
+        let mut left = keys;
+        let mut failing_since = None;
+        while !left.is_empty() {
+            found.rounds += 1;
+            // A request that may wait goes to one range after another, in key order. Otherwise two
+            // transactions could each get the rows of one range and queue for the other's.
+            let rest = match wanted.wait {
+                LockWait::Block => self.beyond_first_range(&mut left).await?,
+                LockWait::NoWait | LockWait::SkipLocked => Vec::new(),
+            };
+            let answers = self.ask(&left, wanted, asking.since).await?;
+            left = Vec::new();
+            for (keys, answer) in answers {
+                match answer {
+                    Ok(range_response::Body::Lock(locked)) => {
+                        self.got(keys, wanted.strength, locked, found);
+                    }
+                    Ok(_) => return Err(SqlError::internal("a lock was answered wrongly")),
+                    Err(failure) => {
+                        self.handle_failure(failure, wanted, &asking, &mut failing_since).await?;
+                        left.extend(keys);
+                    }
+                }
+            }
+            left.extend(rest);
+        }
+        asking.done = true;
+        Ok(())
+    }
+
+    /// Splits the sorted keys at the end of the range that holds the first.
+    async fn beyond_first_range(&self, keys: &mut Vec<Bytes>) -> Result<Vec<Bytes>, SqlError> {
+        let Some(first) = keys.first() else { return Ok(Vec::new()) };
+        let route = self.kv.sender().route(first).await;
+        let range = route.map_err(|e| self.kv.read_error(e))?.range;
+        let inside = keys.iter().take_while(|key| super::ranges::covers(&range, key)).count();
+        Ok(keys.split_off(inside.max(1)))
+    }
+
+    /// Requests the rows from each range; a deadlock ends the wait.
+    async fn ask(
+        &self,
+        keys: &[Bytes],
+        wanted: &Wanted,
+        since: Duration,
+    ) -> Result<Vec<(Vec<Bytes>, Result<range_response::Body, Failure>)>, SqlError> {
+        let places = (0..keys.len()).collect();
+        let groups = self.kv.group_keys(keys, places).await?;
+        let waited = self.kv.clock().monotonic().saturating_sub(since);
+        let wait = wanted.timeout.map_or(LOCK_WAIT, |limit| {
+            LOCK_WAIT.min(limit.saturating_sub(waited)).max(Duration::from_millis(1))
+        });
+        let sequence = self.next_sequence();
+        let mut rows = Vec::with_capacity(groups.len());
+        let mut requests = Vec::with_capacity(groups.len());
+        for (key, members) in groups {
+            let some: Vec<Bytes> = members.into_iter().map(|i| keys[i].clone()).collect();
+            let body = range_request::Body::Lock(pb::LockRequest {
+                owner: Some(pb::LockOwner { id: self.owner.id.to_bytes(), ..wanted.who.clone() }),
+                keys: some.clone(),
+                mode: i32::from(mode(wanted.strength)),
+                wait: i32::from(wait_of(wanted.wait)),
+                wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+                read_at: wanted.read_at.0,
+                sequence,
+                held_before: wanted.held_before,
+            });
+            rows.push(some);
+            requests.push(Outgoing { key, body });
+        }
+        let answers = tokio::select! {
+            answers = self.kv.sender().round(requests, ATTEMPT_TIMEOUT) => answers,
+            cycle = self.owner.doomed() => return Err(errors::deadlock(&self.kv, &cycle)),
+        };
+        Ok(rows.into_iter().zip(answers).collect())
+    }
+
+    fn got(
+        &self,
+        keys: Vec<Bytes>,
+        strength: LockStrength,
+        locked: pb::LockResponse,
+        found: &mut Locked,
+    ) {
+        let skipped: BTreeSet<Bytes> = locked.skipped.into_iter().collect();
+        let mut state = self.owner.state.lock();
+        for key in keys.into_iter().filter(|key| !skipped.contains(key)) {
+            state.doubted.remove(&key);
+            match state.held.get_mut(&key) {
+                Some(held) => *held = (*held).max(strength),
+                None => {
+                    state.order.push(key.clone());
+                    state.held.insert(key, strength);
+                }
+            }
+        }
+        drop(state);
+        found.skipped.extend(skipped);
+        found.newest = found.newest.max(Timestamp(locked.newest));
+        let writer = locked.writer;
+        let change = locked.changed.into_iter().next().map(|key| Change { key, writer });
+        found.changed = found.changed.take().or(change);
+    }
+
+    /// Handles a failed lock request. Returns `Ok` if it should be retried.
+    async fn handle_failure(
+        &self,
+        failure: Failure,
+        wanted: &Wanted,
+        asking: &Asking<'_>,
+        failing_since: &mut Option<Duration>,
+    ) -> Result<(), SqlError> {
+        let now = self.kv.clock().monotonic();
+        let waited = now.saturating_sub(asking.since);
+        match failure {
+            Failure::Range(pb::RangeError { kind: Some(Kind::Busy(busy)), .. }) => {
+                if wanted.wait == LockWait::NoWait {
+                    return Err(errors::not_available(&self.kv, &busy, None));
+                }
+                if wanted.timeout.is_some_and(|limit| waited >= limit) {
+                    return Err(errors::not_available(&self.kv, &busy, Some(waited)));
+                }
+                *failing_since = None;
+                Ok(())
+            }
+            Failure::Range(pb::RangeError { kind: Some(Kind::Locked(locked)), .. }) => {
+                tokio::select! {
+                    cleared = self.kv.clear_lock(&locked) => cleared,
+                    cycle = self.owner.doomed() => Err(errors::deadlock(&self.kv, &cycle)),
+                    () = until(wanted.timeout, waited) => {
+                        let busy = pb::Busy { key: locked.key.clone(), blockers: Vec::new() };
+                        Err(errors::not_available(&self.kv, &busy, wanted.timeout))
+                    }
+                }
+            }
+            failure if failure.curable() => {
+                let since = *failing_since.get_or_insert(now);
+                if let Some(silent) =
+                    self.kv.sender().health.missing_majority(now.saturating_sub(since))
+                {
+                    return Err(errors::no_majority(&silent, "locking rows"));
+                }
+                if now.saturating_sub(since) > READ_TIMEOUT {
+                    return Err(self.kv.read_error(failure));
+                }
+                runtime::pause(Duration::from_millis(10)).await;
+                Ok(())
+            }
+            failure => Err(self.kv.read_error(failure)),
+        }
+    }
+}
+
+impl KvClient {
+    /// Releases row locks, retrying until the current leader confirms, because they may be in a
+    /// handover. Locks that remain after the timeout expire on their own.
+    async fn unlock(self: Arc<Self>, owner_id: Bytes, keys: Vec<Bytes>, sequence: u64) {
+        let places = (0..keys.len()).collect();
+        let Ok(groups) = self.group_keys(&keys, places).await else { return };
+        let request = |(key, members): (Bytes, Vec<usize>)| {
+            let keys = members.into_iter().map(|i| keys[i].clone()).collect();
+            let unlock = pb::UnlockRequest { owner_id: owner_id.clone(), keys, sequence };
+            Outgoing { key, body: range_request::Body::Unlock(unlock) }
+        };
+        let ends = self.clock().monotonic() + UNLOCK_TIMEOUT;
+        let mut left: Vec<Outgoing> = groups.into_iter().map(request).collect();
+        loop {
+            let answers = self.sender().round(left.clone(), ATTEMPT_TIMEOUT).await;
+            let lost = left.into_iter().zip(answers).filter(|(_, answer)| answer.is_err());
+            left = lost.map(|(request, _)| request).collect();
+            if left.is_empty() || self.clock().monotonic() > ends {
+                return;
+            }
+            runtime::pause(UNLOCK_RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// Waits for the rest of a timeout, or forever if there is none.
+async fn until(limit: Option<Duration>, waited: Duration) {
+    match limit {
+        Some(limit) => runtime::pause(limit.saturating_sub(waited)).await,
+        None => std::future::pending().await,
+    }
+}
+
+fn mode(strength: LockStrength) -> pb::LockMode {
+    match strength {
+        LockStrength::KeyShare => pb::LockMode::KeyShare,
+        LockStrength::Share => pb::LockMode::Share,
+        LockStrength::NoKeyUpdate => pb::LockMode::NoKeyUpdate,
+        LockStrength::Update => pb::LockMode::Update,
+    }
+}
+
+fn wait_of(wait: LockWait) -> pb::LockWait {
+    match wait {
+        LockWait::Block => pb::LockWait::Block,
+        LockWait::NoWait => pb::LockWait::Nowait,
+        LockWait::SkipLocked => pb::LockWait::SkipLocked,
+    }
+}

@@ -1,0 +1,208 @@
+//! Pages of scans: which part of a span a range can answer, and what is left after a page.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use quorate_catalog::kv::{KvTxn as _, ScanPage, ScanRequest, Span};
+use quorate_proto::pb::{range_request, range_response};
+use quorate_proto::{Timestamp, pb};
+use quorate_types::error::SqlError;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::sender::Outgoing;
+use super::txn::Txn;
+use crate::runtime;
+
+/// The approximate size limit of a page.
+const PAGE_BYTES: u64 = 1 << 20;
+/// The same for all pages that are read in one round.
+const ROUND_BYTES: u64 = 4 << 20;
+
+/// The history that a page includes, for backups; none if both timestamps are zero.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Past {
+    /// Rows unchanged since this timestamp may be omitted, and deleted keys are listed.
+    pub changes_after: Timestamp,
+    /// All versions since this timestamp are included.
+    pub history_after: Timestamp,
+}
+
+/// The part of the span that lies in the range.
+pub fn clip(span: &Span, range: &pb::RangeDescriptor) -> Span {
+    let start = span.start.clone().max(range.start.clone());
+    let ends_later = !range.end.is_empty() && range.end < span.end;
+    let end = if ends_later { range.end.clone() } else { span.end.clone() };
+    Span { start, end }
+}
+
+/// The span that a page covers, and the rest of the whole span.
+pub fn progress(
+    req: &ScanRequest,
+    clipped: &Span,
+    page: &pb::ScanResponse,
+) -> (Span, Option<Span>) {
+    let whole = &req.span;
+    let (covered, left) = match (req.reverse, page.done) {
+        (false, true) => (clipped.clone(), Span::new(clipped.end.clone(), whole.end.clone())),
+        (false, false) => (
+            Span::new(clipped.start.clone(), page.resume.clone()),
+            Span::new(page.resume.clone(), whole.end.clone()),
+        ),
+        (true, true) => (clipped.clone(), Span::new(whole.start.clone(), clipped.start.clone())),
+        (true, false) => (
+            Span::new(page.resume.clone(), clipped.end.clone()),
+            Span::new(whole.start.clone(), page.resume.clone()),
+        ),
+    };
+    let left = (!left.is_empty()).then_some(left);
+    (covered, left)
+}
+
+impl Txn {
+    /// Reads a page of each scan, each in its own task. No task outlives the call.
+    pub(super) async fn scan_in_parallel(
+        self: Arc<Self>,
+        scans: Vec<ScanRequest>,
+    ) -> Vec<Result<ScanPage, SqlError>> {
+        let tasks = scans.into_iter().map(|scan| {
+            let txn = Arc::clone(&self);
+            AbortOnDropHandle::new(runtime::spawn(async move {
+                // Let the runtime poll sockets before all threads are busy.
+                tokio::task::yield_now().await;
+                txn.scan(scan).await
+            }))
+        });
+        let broke = |error| Err(SqlError::internal(format!("a scan broke down: {error}")));
+        join_all(tasks).await.into_iter().map(|page| page.unwrap_or_else(broke)).collect()
+    }
+
+    /// Reads a short page of each scan in one round, which makes one call to each node. A scan that
+    /// meets an obstacle is repeated alone.
+    pub(super) async fn scan_in_one_round(
+        &self,
+        scans: Vec<ScanRequest>,
+    ) -> Result<Vec<ScanPage>, SqlError> {
+        let bytes_max = (ROUND_BYTES / scans.len().max(1) as u64).min(PAGE_BYTES);
+        let (mut requests, mut asked) = (Vec::new(), Vec::new());
+        for scan in &scans {
+            if scan.span.is_empty() || self.for_private(&scan.span.start).is_some() {
+                asked.push(None);
+                continue;
+            }
+            let program = self.travelling_program(scan);
+            let (request, clipped, read_ts) =
+                self.page_request(scan, program, Past::default(), bytes_max).await?;
+            requests.push(request);
+            asked.push(Some((clipped, read_ts)));
+        }
+        let answers =
+            if requests.is_empty() { Vec::new() } else { self.read_round(requests).await? };
+        let (mut answers, mut pages) = (answers.into_iter(), Vec::with_capacity(scans.len()));
+        for (scan, asked) in scans.into_iter().zip(asked) {
+            let page = match asked.and_then(|own| Some((own, answers.next()?))) {
+                Some(((clipped, read_ts), Ok(range_response::Body::Scan(page)))) => {
+                    self.accept_page(&scan, (page, clipped, read_ts))?
+                }
+                _ => None,
+            };
+            pages.push(match page {
+                Some(page) => page,
+                None => self.scan(scan).await?,
+            });
+        }
+        Ok(pages)
+    }
+
+    /// Reads one page of raw rows or program output from storage, and returns it with its read
+    /// timestamp. `Ok(None)` asks the caller to restart the page.
+    pub(super) async fn stored_page(
+        &self,
+        req: &ScanRequest,
+        program: Bytes,
+        past: Past,
+    ) -> Result<Option<(pb::ScanResponse, Span, Timestamp)>, SqlError> {
+        let (request, clipped, read_ts) = self.page_request(req, program, past, PAGE_BYTES).await?;
+        match self.read_round(vec![request]).await?.pop() {
+            Some(Ok(range_response::Body::Scan(page))) => Ok(Some((page, clipped, read_ts))),
+            Some(Ok(_)) | None => {
+                Err(SqlError::internal("a scan was answered with something else"))
+            }
+            Some(Err(failure)) => {
+                Box::pin(self.handle_failure(failure)).await?;
+                Ok(None)
+            }
+        }
+    }
+
+    /// The request for the next page of a scan, the span that it asks for, and its read timestamp.
+    async fn page_request(
+        &self,
+        req: &ScanRequest,
+        program: Bytes,
+        past: Past,
+        bytes_max: u64,
+    ) -> Result<(Outgoing, Span, Timestamp), SqlError> {
+        self.snapshot.may_be_read().await?;
+        let (read_ts, uncertain_upto) = self.timestamps();
+        let sender = self.kv().sender();
+        let route = if req.reverse {
+            sender.route_before(&req.span.end).await
+        } else {
+            sender.route(&req.span.start).await
+        };
+        let route = route.map_err(|e| self.kv().read_error(e))?;
+        let range = route.range;
+        let clipped = clip(&req.span, &range);
+        let scan = pb::ScanRequest {
+            txn_id: self.id.to_bytes(),
+            read_ts: read_ts.0,
+            uncertain_upto: uncertain_upto.0,
+            start: clipped.start.clone(),
+            end: clipped.end.clone(),
+            reverse: req.reverse,
+            rows_max: req.rows_max.unwrap_or(0),
+            bytes_max,
+            program,
+            changed_after: past.changes_after.0,
+            history_after: past.history_after.0,
+            ..pb::ScanRequest::default()
+        };
+        let key = if req.reverse { range.start.clone() } else { clipped.start.clone() };
+        Ok((Outgoing { key, body: range_request::Body::Scan(scan) }, clipped, read_ts))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    fn request(reverse: bool) -> ScanRequest {
+        ScanRequest { reverse, ..ScanRequest::all(Span::new("b", "y")) }
+    }
+
+    fn page(done: bool, resume: &'static str) -> pb::ScanResponse {
+        pb::ScanResponse { done, resume: Bytes::from(resume), ..Default::default() }
+    }
+
+    #[test]
+    fn a_page_covers_what_it_read_and_leaves_the_rest() {
+        let range = pb::RangeDescriptor {
+            start: Bytes::from("a"),
+            end: Bytes::from("m"),
+            ..Default::default()
+        };
+        let clipped = clip(&request(false).span, &range);
+        assert_eq!(clipped, Span::new("b", "m"));
+        let (covered, left) = progress(&request(false), &clipped, &page(true, ""));
+        assert_eq!((covered, left), (Span::new("b", "m"), Some(Span::new("m", "y"))));
+        let (covered, left) = progress(&request(false), &clipped, &page(false, "f"));
+        assert_eq!((covered, left), (Span::new("b", "f"), Some(Span::new("f", "y"))));
+        let (covered, left) = progress(&request(true), &clipped, &page(true, ""));
+        assert_eq!((covered, left), (Span::new("b", "m"), None));
+        let (covered, left) = progress(&request(true), &clipped, &page(false, "f"));
+        assert_eq!((covered, left), (Span::new("f", "m"), Some(Span::new("b", "f"))));
+    }
+}

@@ -1,0 +1,46 @@
+//! The description of a statement that a session passes to its transaction.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_proto::{Timestamp, pb};
+
+use super::{KvClient, errors};
+
+/// The session's description of a statement.
+#[derive(Debug, Clone)]
+pub struct StatementInfo {
+    /// The session's application.
+    pub application: String,
+    /// The statement's text.
+    pub statement: Arc<str>,
+    /// `lock_timeout`
+    pub lock_timeout: Option<Duration>,
+    /// The session's id in deadlock detection.
+    pub session: u64,
+}
+
+impl KvClient {
+    /// Describes the owner of a statement's locks for other sessions.
+    pub fn who(&self, began: Timestamp, info: &StatementInfo) -> pb::LockOwner {
+        pb::LockOwner {
+            node_id: self.sender().connector().own().map_or(0, |node| node.0),
+            began: began.0,
+            application: errors::shortened(&info.application),
+            statement: errors::shortened(&info.statement),
+            session: info.session,
+            ..pb::LockOwner::default()
+        }
+    }
+}
+
+impl Default for StatementInfo {
+    fn default() -> Self {
+        Self {
+            application: String::new(),
+            statement: Arc::from(""),
+            lock_timeout: None,
+            session: 0,
+        }
+    }
+}

@@ -1,0 +1,504 @@
+//! An open transaction as SQL sees it: it reads at one timestamp through the [`Sender`], writes
+//! into the [`WriteBuffer`], and advances its read timestamp past uncertain events when that is
+//! safe (rule R2 in docs/protocol.md).
+//!
+//! [`Sender`]: super::sender::Sender
+
+mod access;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_catalog::kv::{KvTxn, LockStrength, RowLock, Span};
+use quorate_proto::{Timestamp, TxnId};
+use quorate_syntax::locking::IsolationLevel;
+use quorate_types::error::{SqlError, SqlState};
+use quorate_types::memory::{Charge, Ledger};
+
+use super::active_readers::Reader;
+use super::buffer::{Mark, View, WriteBuffer, check_size};
+use super::costs::{Costs, Counters};
+use super::intent::{Intent, since_first_read};
+use super::locks::{Locks, Wanted};
+use super::reads::LockedRows;
+use super::snapshot::{ReadRight, Snapshot};
+use super::statement_info::StatementInfo;
+use super::{KvClient, errors};
+use crate::runtime;
+
+/// An open transaction. Reads of one statement may run in parallel.
+///
+/// Each statement has its own handle ([`Txn::statement`]). Handles share all state, except that
+/// under READ COMMITTED each has its own [`Snapshot`].
+///
+/// # Invariants
+/// * Before the commit, shards hold nothing of the transaction except row locks.
+pub struct Txn {
+    pub(super) kv: Arc<KvClient>,
+    pub(super) id: TxnId,
+    pub(super) begun: Timestamp,
+    /// How often the node's clock had been off when the transaction began.
+    pub(super) times_off: u64,
+    pub(super) own: Arc<Mutex<Own>>,
+    pub(super) locks: Arc<Locks>,
+    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) current: Arc<Current>,
+    pub(super) counters: Arc<Counters>,
+    /// The snapshot of the transaction's writes that this handle sees, if not the current ones.
+    pub(super) frozen: Option<View>,
+    /// This handle reads the latest committed data.
+    pub(super) sees_now: bool,
+}
+
+/// The current statement.
+#[derive(Debug, Default)]
+pub(super) struct Current {
+    pub(super) info: StatementInfo,
+    /// The statement must be restarted at a later timestamp, because a row changed before it was
+    /// locked.
+    pub(super) overtaken: AtomicBool,
+    /// The statement has returned results, so it cannot be restarted.
+    pub(super) given: AtomicBool,
+    /// The number of row locks before the statement's first attempt.
+    row_locks_before: usize,
+    /// The rows this attempt has locked.
+    locked_rows: Mutex<BTreeSet<Bytes>>,
+    /// How often the statement has advanced the read timestamp.
+    pub(super) moves: AtomicU64,
+}
+
+/// The state of the transaction that does not depend on its snapshot.
+pub(super) struct Own {
+    pub(super) isolation: IsolationLevel,
+    /// Statements lock the rows they change.
+    locking: bool,
+    /// The transaction is, or has become, a block: a statement's violations against stored rows are
+    /// reported at once.
+    in_block: bool,
+    /// How many keys were locked before the current statement.
+    pub(super) locked_before: usize,
+    /// A statement has begun, so the isolation level is fixed.
+    pub(super) begun: bool,
+    /// The historical timestamp that the transaction reads.
+    pub(super) as_of: Option<Timestamp>,
+    /// The transaction has waited until all earlier commits are below this timestamp.
+    pub(super) deferred: Option<Timestamp>,
+    pub(super) buffer: WriteBuffer,
+    /// The last statement that has written.
+    writer: Option<Arc<Current>>,
+    pub(super) locked: LockedRows,
+    /// The right for the catalog with which future snapshots are read.
+    pub(super) right: Option<Arc<dyn ReadRight>>,
+    /// Holds back garbage collection from the first statement's timestamp on.
+    reader: Option<Reader>,
+    /// Spans that only this transaction knows and whose rows are already committed. They are read
+    /// at the current time.
+    pub(super) private: Vec<Span>,
+    charge: Charge,
+}
+
+impl Own {
+    /// Checks the size limits for the current state plus `more` bytes, which may replace part of
+    /// it.
+    fn check_size(&mut self, more: usize) -> Result<(), SqlError> {
+        let bytes = self.buffer.bytes() + self.locked.bytes();
+        check_size(bytes.max(more))?;
+        self.charge.set(bytes + more)
+    }
+}
+
+/// A point to which a transaction's writes and locks can be rolled back.
+#[derive(Debug, Clone)]
+pub struct TxnMark {
+    buffer: Mark,
+    locked: usize,
+    row_locks: usize,
+}
+
+impl fmt::Debug for Txn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Txn({} read {})", self.id, self.read_ts())
+    }
+}
+
+impl Txn {
+    /// Begins a REPEATABLE READ transaction at the node's current time.
+    pub fn begin(kv: Arc<KvClient>, explicit: bool) -> Self {
+        Self::begin_at(kv, explicit, IsolationLevel::RepeatableRead)
+    }
+
+    /// Begins a transaction at the node's current time.
+    pub fn begin_at(kv: Arc<KvClient>, explicit: bool, isolation: IsolationLevel) -> Self {
+        // Read before the clock, so that a fault detected in between also covers this reading.
+        let times_off = kv.clock().times_off();
+        let snapshot = Snapshot::now(kv.clock(), kv.sender().connector().own());
+        let begun = kv.clock().physical();
+        let own = Own {
+            isolation,
+            locking: explicit,
+            in_block: explicit,
+            locked_before: 0,
+            begun: false,
+            as_of: None,
+            deferred: None,
+            buffer: WriteBuffer::default(),
+            writer: None,
+            locked: LockedRows::default(),
+            right: None,
+            reader: None,
+            private: Vec::new(),
+            charge: Ledger::shared().charge(),
+        };
+        Self {
+            id: TxnId(runtime::random_u128()),
+            begun,
+            times_off,
+            own: Arc::new(Mutex::new(own)),
+            locks: Arc::new(Locks::new(&kv)),
+            snapshot: Arc::new(snapshot),
+            current: Arc::default(),
+            counters: Arc::default(),
+            frozen: None,
+            sees_now: false,
+            kv,
+        }
+    }
+
+    /// Makes statements lock the rows they change from now on, even in autocommit.
+    pub fn lock_before_writing(&self) {
+        self.own.lock().locking = true;
+    }
+
+    /// Turns the transaction into a block that includes its earlier work.
+    pub fn becomes_block(&self) {
+        let mut own = self.own.lock();
+        (own.locking, own.in_block) = (true, true);
+    }
+
+    /// The handle for the next statement. The first statement takes a new snapshot, and under READ
+    /// COMMITTED every statement does.
+    #[must_use]
+    pub fn statement(&self, info: StatementInfo) -> Self {
+        // Read before the clock, as when the transaction begins.
+        let times_off = self.kv.clock().times_off();
+        let mut own = self.own.lock();
+        own.locked_before = own.locked.count();
+        let first = !std::mem::replace(&mut own.begun, true);
+        let each = own.isolation == IsolationLevel::ReadCommitted && own.as_of.is_none();
+        let snapshot = if first || each {
+            let snapshot = match own.as_of {
+                Some(timestamp) => Snapshot::historical(timestamp, self.kv.clock()),
+                None => Snapshot::now(self.kv.clock(), self.kv.sender().connector().own()),
+            };
+            Arc::new(snapshot.read_by(own.right.clone()))
+        } else {
+            self.snapshot.times.lock().next_statement();
+            self.snapshot.clone()
+        };
+        if let Some(all_before) = own.deferred.filter(|_| first) {
+            snapshot.has_seen(all_before);
+        }
+        // Historical versions are held only when they are read, since many statements read nothing.
+        if first && own.as_of.is_none() {
+            own.reader = Some(self.kv.running.enter(snapshot.times.lock().read_ts));
+        }
+        Self {
+            kv: self.kv.clone(),
+            own: self.own.clone(),
+            locks: self.locks.clone(),
+            snapshot,
+            current: Arc::new(Current {
+                info,
+                row_locks_before: self.locks.mark(),
+                ..Current::default()
+            }),
+            counters: self.counters.clone(),
+            frozen: None,
+            times_off: if first { times_off } else { self.times_off },
+            ..*self
+        }
+    }
+
+    /// A copy of this handle with another description, for work that is not a statement.
+    #[must_use]
+    pub fn with_info(&self, info: StatementInfo) -> Self {
+        Self {
+            kv: self.kv.clone(),
+            own: self.own.clone(),
+            locks: self.locks.clone(),
+            snapshot: self.snapshot.clone(),
+            current: Arc::new(Current { info, ..Current::default() }),
+            counters: self.counters.clone(),
+            frozen: None,
+            ..*self
+        }
+    }
+
+    /// Whether the next statement takes a new snapshot.
+    pub fn takes_snapshot(&self) -> bool {
+        let own = self.own.lock();
+        !own.begun || own.isolation == IsolationLevel::ReadCommitted && own.as_of.is_none()
+    }
+
+    /// Makes future snapshots use the catalog of this right.
+    pub fn use_catalog(&self, right: impl ReadRight + 'static) {
+        self.own.lock().right = Some(Arc::new(right));
+    }
+
+    /// The handle for restarting the statement, if a row changed between its read and its lock. The
+    /// acquired locks are kept, so each attempt makes progress.
+    pub fn again(&self) -> Option<Self> {
+        let overtaken = self.current.overtaken.load(Ordering::Relaxed);
+        overtaken.then(|| {
+            self.counters.begun_again.fetch_add(1, Ordering::Relaxed);
+            let mut again = self.statement(self.current.info.clone());
+            if let Some(current) = Arc::get_mut(&mut again.current) {
+                current.row_locks_before = self.current.row_locks_before;
+            }
+            again
+        })
+    }
+
+    /// Marks the statement as having returned results, so it cannot be restarted. Releases the
+    /// locks that only earlier attempts needed.
+    pub fn mark_returned(&self) {
+        self.current.given.store(true, Ordering::Relaxed);
+        let kept = std::mem::take(&mut *self.current.locked_rows.lock());
+        self.locks.keep_since(self.current.row_locks_before, &kept);
+    }
+
+    /// Ends the transaction and releases its row locks.
+    pub fn end(&self) {
+        self.locks.release();
+    }
+
+    /// Locks the rows written so far, because the transaction can no longer be retried
+    /// automatically.
+    ///
+    /// # Errors
+    /// As for any lock; `40001` if a row was changed since it was read.
+    pub async fn lock_written(&self) -> Result<(), SqlError> {
+        let keys = self.own.lock().buffer.changed_keys();
+        self.lock_before_writing();
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let how = RowLock::of_write(LockStrength::Update);
+        let locked = self.locks.lock(&keys, &self.wanted(how, self.read_ts())).await?;
+        match locked.changed {
+            Some(row) => Err(errors::conflict(&self.kv, &row.key)),
+            None => Ok(()),
+        }
+    }
+
+    /// Locks a key that was not read.
+    ///
+    /// # Errors
+    /// As for any lock.
+    pub(super) async fn lock_key(&self, key: Bytes, how: RowLock) -> Result<(), SqlError> {
+        self.locks.lock(&[key], &self.wanted(how, Timestamp::MAX)).await.map(drop)
+    }
+
+    fn wanted(&self, how: RowLock, read_at: Timestamp) -> Wanted {
+        let info = &self.current.info;
+        Wanted {
+            strength: how.strength,
+            wait: how.wait,
+            timeout: info.lock_timeout,
+            read_at,
+            who: self.kv.who(self.begun, info),
+            held_before: false,
+        }
+    }
+
+    /// Creates a replacement transaction with the same level and `now()`, but a new id and
+    /// snapshot. It inherits the row locks so that it makes progress, unless they were part of a
+    /// deadlock.
+    #[must_use]
+    pub fn replacement(&self, keep_locks: bool) -> Self {
+        let (isolation, as_of, in_block) = {
+            let own = self.own.lock();
+            (own.isolation, own.as_of, own.in_block)
+        };
+        let replacement = Self::begin_at(self.kv.clone(), in_block, isolation);
+        replacement.own.lock().as_of = as_of;
+        match keep_locks {
+            true => self.locks.doubt(),
+            false => self.locks.release(),
+        }
+        Self { begun: self.begun, locks: self.locks.clone(), ..replacement }
+    }
+
+    /// Sets the level of a transaction that has not run a statement.
+    ///
+    /// # Errors
+    /// `25001` if a statement has already run.
+    pub fn set_isolation(&self, isolation: IsolationLevel) -> Result<(), SqlError> {
+        let mut own = self.own.lock();
+        if own.begun && own.isolation != isolation {
+            let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        own.isolation = isolation;
+        Ok(())
+    }
+
+    /// The isolation level.
+    pub fn isolation(&self) -> IsolationLevel {
+        self.own.lock().isolation
+    }
+
+    /// Whether the transaction has run a statement.
+    pub fn has_begun(&self) -> bool {
+        self.own.lock().begun
+    }
+
+    /// Makes the transaction read this historical timestamp; it cannot write afterwards.
+    ///
+    /// # Errors
+    /// `25001` if a statement has already run.
+    pub fn set_as_of(&self, timestamp: Timestamp) -> Result<(), SqlError> {
+        let mut own = self.own.lock();
+        if own.begun && own.as_of != Some(timestamp) {
+            let message = "AS OF SYSTEM TIME must be set before any query of the transaction";
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        own.as_of = Some(timestamp);
+        Ok(())
+    }
+
+    /// The historical timestamp that the transaction reads, if any.
+    pub fn as_of(&self) -> Option<Timestamp> {
+        self.own.lock().as_of
+    }
+
+    /// Sets a savepoint.
+    pub fn mark(&self) -> TxnMark {
+        let mut own = self.own.lock();
+        let (locked, row_locks) = (own.locked.count(), self.locks.mark());
+        TxnMark { buffer: own.buffer.mark(), locked, row_locks }
+    }
+
+    /// Undoes the writes and locks since a savepoint. Reads since then remain tracked.
+    pub fn back_to(&self, mark: &TxnMark) {
+        let mut own = self.own.lock();
+        own.buffer.back_to(&mark.buffer);
+        own.locked.truncate(mark.locked);
+        drop(own);
+        self.release_since(mark);
+    }
+
+    /// Releases the row locks acquired since a savepoint, whose work is about to be undone.
+    pub fn release_since(&self, mark: &TxnMark) {
+        self.locks.back_to(mark.row_locks);
+    }
+
+    /// Adds to the error of an interrupted statement the row it was waiting for, if any.
+    pub fn cut_off(&self, error: SqlError) -> SqlError {
+        match self.locks.cut_off() {
+            Some(wait) if error.sqlstate == SqlState::QUERY_CANCELED => {
+                errors::waited_for(&self.kv, error, &wait)
+            }
+            _ => error,
+        }
+    }
+
+    /// Records a commit by one command at the anchor's range, which released the row locks there.
+    pub async fn committed_in_one_range(&self, anchor: &Bytes) {
+        self.locks.ended_at(anchor).await;
+    }
+
+    /// Discards all savepoints.
+    pub fn forget_marks(&self) {
+        self.own.lock().buffer.forget_marks();
+    }
+
+    /// The key-value client.
+    pub fn kv(&self) -> &Arc<KvClient> {
+        &self.kv
+    }
+
+    /// The costs so far.
+    pub fn costs(&self) -> Costs {
+        self.counters.costs()
+    }
+
+    /// The transaction id.
+    pub fn id(&self) -> TxnId {
+        self.id
+    }
+
+    /// The physical time at which the transaction began, which `now()` returns.
+    pub fn begun_at(&self) -> Timestamp {
+        self.begun
+    }
+
+    /// Whether the transaction has locked rows without writing them.
+    pub fn has_locked(&self) -> bool {
+        self.own.lock().locked.count() > 0
+    }
+
+    /// Whether a commit has anything to do.
+    pub fn has_writes(&self) -> bool {
+        !self.own.lock().buffer.is_empty()
+    }
+
+    /// The input of the commit; `None` if nothing was written. Rows that were only locked or read
+    /// then need no check, because a read-only transaction serializes at its snapshot.
+    pub fn intent(&self) -> Option<Intent> {
+        let own = self.own.lock();
+        let anchor = own.buffer.anchor()?.clone();
+        let mut checks = own.locked.checks();
+        if own.isolation == IsolationLevel::Serializable {
+            // All reads must be unchanged at commit, so that the transaction serializes there.
+            let times = self.snapshot.times.lock();
+            checks.extend(times.checks());
+        }
+        let mut writes = own.buffer.to_writes();
+        since_first_read(&mut writes, &mut checks);
+        Some(Intent {
+            id: self.id,
+            anchor,
+            writes,
+            checks,
+            start: None,
+            lock_owner: self.locks.owner(),
+            who: own.writer.as_ref().and_then(|statement| {
+                let info = &statement.info;
+                (!info.statement.is_empty()).then(|| self.kv.who(self.begun, info))
+            }),
+            times_off: self.times_off,
+            counters: self.counters.clone(),
+            hold: None,
+        })
+    }
+
+    /// Rule T3: a clock that was off may have given this transaction a future timestamp. Later
+    /// writes of other transactions are then below that timestamp without having been seen.
+    ///
+    /// # Errors
+    /// `40001` if the clock was found to be off since the transaction began.
+    pub fn check_clock(&self) -> Result<(), SqlError> {
+        match self.kv.clock().times_off() == self.times_off {
+            true => Ok(()),
+            false => Err(errors::clock_was_off()),
+        }
+    }
+
+    /// Retains the versions at this timestamp from now on, if they still exist.
+    pub(super) fn hold_versions(&self, timestamp: Timestamp) {
+        let mut own = self.own.lock();
+        if own.reader.is_none() {
+            own.reader = Some(self.kv.running.enter(timestamp));
+        }
+    }
+
+    pub(super) fn timestamps(&self) -> (Timestamp, Timestamp) {
+        let times = self.snapshot.times.lock();
+        (times.read_ts, times.uncertain_upto)
+    }
+}

@@ -1,0 +1,318 @@
+//! The reads, writes and locks that plans make through a transaction, and the retries of reads.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use quorate_catalog::kv::{KvStats, KvTxn, RowLock, ScanPage, ScanRequest, Span, WriteOp};
+use quorate_proto::Timestamp;
+use quorate_proto::pb::range_error::Kind;
+use quorate_proto::pb::{self, range_request, range_response};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use super::Txn;
+use crate::config::{READ_RETRY_PAUSE, READ_TIMEOUT};
+use crate::costs::{Costs, add_micros};
+use crate::errors::{self, Change};
+use crate::pages::{Past, progress};
+use crate::reads::ReadSet;
+use crate::runtime;
+use crate::sender::{Failure, Outgoing};
+
+impl Txn {
+    /// Resolves the cause of a failed read, so that the read can be retried.
+    pub(crate) async fn handle_failure(&self, failure: Failure) -> Result<(), SqlError> {
+        match failure {
+            Failure::Range(pb::RangeError { kind: Some(Kind::Uncertain(event)), .. }) => {
+                let change = Change { key: event.key, writer: event.writer };
+                self.refresh_to(Timestamp(event.event_ts), &change).await
+            }
+            Failure::Range(pb::RangeError { kind: Some(Kind::Locked(locked)), .. }) => {
+                self.kv.clear_lock(&locked).await
+            }
+            failure if failure.curable() => {
+                tracing::debug!(why = %failure, "a read is tried again");
+                runtime::pause(READ_RETRY_PAUSE).await;
+                Ok(())
+            }
+            failure => {
+                if matches!(&failure, Failure::Range(e) if matches!(e.kind, Some(Kind::TooOld(_))))
+                {
+                    // The versions are gone, so stop holding back garbage collection.
+                    self.own.lock().reader = None;
+                }
+                Err(self.kv.read_error(failure))
+            }
+        }
+    }
+
+    pub(crate) fn check_timeout(&self, started: Duration, doing: &str) -> Result<(), SqlError> {
+        let waited = self.kv.clock().monotonic() - started;
+        if let Some(silent) = self.kv.sender().health.missing_majority(waited) {
+            return Err(errors::no_majority(&silent, doing));
+        }
+        if waited < READ_TIMEOUT {
+            return Ok(());
+        }
+        let seconds = READ_TIMEOUT.as_secs();
+        Err(SqlError::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            format!("no leader answered within {seconds} s while {doing}"),
+        ))
+    }
+
+    /// Records reads made at `read_ts`. Returns `false` if the timestamp has moved and they must be
+    /// repeated.
+    fn remember(&self, read_ts: Timestamp, add: impl FnOnce(&mut ReadSet)) -> bool {
+        let mut times = self.snapshot.times.lock();
+        let current = times.read_ts == read_ts;
+        if current {
+            add(&mut times.reads);
+        }
+        current
+    }
+
+    fn has_own_rows(&self, req: &ScanRequest) -> bool {
+        self.written(|written| written.touches(&req.span))
+    }
+
+    /// The program to send with a scan. One that must see buffered writes runs here instead.
+    pub(crate) fn travelling_program(&self, req: &ScanRequest) -> Bytes {
+        let program = req.program.as_ref().filter(|_| !self.has_own_rows(req));
+        program.map(|own| own.bytes().clone()).unwrap_or_default()
+    }
+
+    /// Records a page that was read from storage, and lays the buffered writes over it. Returns
+    /// `None` if the read timestamp has moved and the page must be read again.
+    pub(crate) fn accept_page(
+        &self,
+        req: &ScanRequest,
+        (page, clipped, read_ts): (pb::ScanResponse, Span, Timestamp),
+    ) -> Result<Option<ScanPage>, SqlError> {
+        let (covered, resume) = progress(req, &clipped, &page);
+        if !self.remember(read_ts, |reads| reads.add_span(covered.clone())) {
+            return Ok(None);
+        }
+        let rows_read = page.rows_read;
+        self.counters.rows_read.fetch_add(rows_read, Ordering::Relaxed);
+        let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
+        if !self.has_own_rows(req) {
+            let output = req.program.is_some().then_some(page.output);
+            return Ok(Some(ScanPage { rows, output, resume, rows_read }));
+        }
+        let rows = self.written(|written| written.overlay(rows, &covered, req.reverse));
+        let Some(program) = &req.program else {
+            return Ok(Some(ScanPage { rows, output: None, resume, rows_read }));
+        };
+        let (output, go_on) = self.kv.run_program(program, &rows)?;
+        let resume = resume.filter(|_| go_on);
+        Ok(Some(ScanPage { rows: Vec::new(), output: Some(output), resume, rows_read }))
+    }
+
+    /// [`Self::stored_values`] for one key, boxed because such a read may itself need it.
+    pub(crate) fn stored_value(
+        &self,
+        key: Bytes,
+    ) -> BoxFuture<'_, Result<Option<Bytes>, SqlError>> {
+        Box::pin(async move { Ok(self.stored_values(&[key]).await?.pop().flatten()) })
+    }
+
+    /// Reads keys that are not in the buffer, all at one timestamp, and records the reads.
+    async fn stored_values(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, SqlError> {
+        self.snapshot.may_be_read().await?;
+        let started = self.kv.clock().monotonic();
+        let mut values: Vec<Option<Option<Bytes>>> = vec![None; keys.len()];
+        let mut changed = Vec::new();
+        let mut read_at = Timestamp::ZERO;
+        loop {
+            let (read_ts, uncertain_upto) = self.timestamps();
+            if read_at != read_ts {
+                // What was read at an older timestamp is not shown unchanged: read it again.
+                values.fill(None);
+                changed.clear();
+                read_at = read_ts;
+            }
+            let missing: Vec<usize> =
+                values.iter().enumerate().filter(|(_, v)| v.is_none()).map(|(i, _)| i).collect();
+            if missing.is_empty() {
+                if self.remember(read_ts, |reads| reads.add_keys(keys.iter().cloned())) {
+                    self.snapshot.times.lock().changed.extend(changed);
+                    return Ok(values.into_iter().map(Option::flatten).collect());
+                }
+                continue;
+            }
+            let groups = self.kv.group_keys(keys, missing).await?;
+            let request = |(first, members): &(Bytes, Vec<usize>)| Outgoing {
+                key: first.clone(),
+                body: range_request::Body::Read(pb::ReadRequest {
+                    txn_id: self.id.to_bytes(),
+                    read_ts: read_ts.0,
+                    uncertain_upto: uncertain_upto.0,
+                    keys: members.iter().map(|i| keys[*i].clone()).collect(),
+                    ..pb::ReadRequest::default()
+                }),
+            };
+            let answers = self.read_round(groups.iter().map(request).collect()).await?;
+            for ((_, members), answer) in groups.into_iter().zip(answers) {
+                match answer {
+                    Ok(range_response::Body::Read(read)) if read.values.len() == members.len() => {
+                        for (i, value) in members.into_iter().zip(read.values) {
+                            if value.changed {
+                                changed.push(keys[i].clone());
+                            }
+                            values[i] = Some(value.present.then_some(value.value));
+                        }
+                    }
+                    Ok(_) => return Err(SqlError::internal("a read was answered wrongly")),
+                    Err(failure) => Box::pin(self.handle_failure(failure)).await?,
+                }
+            }
+            self.check_timeout(started, "reading")?;
+        }
+    }
+}
+
+#[async_trait]
+impl KvTxn for Txn {
+    async fn get(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, SqlError> {
+        // All keys of one call belong to one table.
+        if let Some(now) = keys.first().and_then(|key| self.for_private(key)) {
+            return now.get(keys).await;
+        }
+        let mut own: Vec<Option<Option<Bytes>>> =
+            self.written(|written| keys.iter().map(|key| written.get(key)).collect());
+        let stored: Vec<Bytes> = keys
+            .iter()
+            .zip(&own)
+            .filter(|(_, own)| own.is_none())
+            .map(|(k, _)| k.clone())
+            .collect();
+        if !stored.is_empty() {
+            let mut values = self.stored_values(&stored).await?.into_iter();
+            for slot in own.iter_mut().filter(|slot| slot.is_none()) {
+                *slot = Some(values.next().expect("one value for each key that was asked"));
+            }
+            self.counters.rows_read.fetch_add(stored.len() as u64, Ordering::Relaxed);
+        }
+        Ok(own.into_iter().map(Option::flatten).collect())
+    }
+
+    async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError> {
+        if req.span.is_empty() {
+            return Ok(ScanPage::default());
+        }
+        if let Some(now) = self.for_private(&req.span.start) {
+            return now.scan(req).await;
+        }
+        let (program, started) = (self.travelling_program(&req), self.kv.clock().monotonic());
+        loop {
+            if let Some(stored) = self.stored_page(&req, program.clone(), Past::default()).await?
+                && let Some(page) = self.accept_page(&req, stored)?
+            {
+                return Ok(page);
+            }
+            self.check_timeout(started, "scanning")?;
+        }
+    }
+
+    async fn scan_each(self: Arc<Self>, scans: Vec<ScanRequest>) -> Vec<SqlResult<ScanPage>> {
+        if scans.iter().any(|scan| scan.rows_max.is_none()) {
+            return self.scan_in_parallel(scans).await;
+        }
+        let count = scans.len();
+        match self.scan_in_one_round(scans).await {
+            Ok(pages) => pages.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error); count],
+        }
+    }
+
+    fn write(&self, op: WriteOp) -> Result<(), SqlError> {
+        let mut own = self.own.lock();
+        let read_at = {
+            let times = self.snapshot.times.lock();
+            if times.changed.contains(&op.key) {
+                // The commit would report the same conflict later.
+                return Err(errors::conflict(&self.kv, &op.key));
+            }
+            // A key that was not read cannot conflict by changing; only its absence is required.
+            let unread = op.must_be_absent && !times.may_hold(&op.key);
+            if unread { Timestamp::ZERO } else { times.read_ts }
+        };
+        if op.must_be_absent && own.buffer.written().get(&op.key).flatten().is_some() {
+            return Err(errors::already_exists(&self.kv, &op.key));
+        }
+        own.buffer.add(op, read_at);
+        if own.writer.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &self.current)) {
+            own.writer = Some(self.current.clone());
+        }
+        own.check_size(0)
+    }
+
+    fn will_write(&self, bytes: usize) -> Result<(), SqlError> {
+        self.own.lock().check_size(bytes)
+    }
+
+    async fn lock(&self, keys: Vec<Bytes>, how: RowLock) -> Result<BTreeSet<Bytes>, SqlError> {
+        let read_at = self.read_ts();
+        let keys: Vec<Bytes> = {
+            let own = self.own.lock();
+            // No other transaction can lock a row that this one has inserted.
+            keys.into_iter().filter(|key| !own.buffer.is_new(key)).collect()
+        };
+        let wanted = self.wanted(how, read_at);
+        let clock = self.kv.clock();
+        let since = clock.monotonic();
+        let locked = self.locks.lock(&keys, &wanted).await;
+        let waited = clock.monotonic().saturating_sub(since);
+        add_micros(&self.counters.locking_us, waited);
+        let locked = locked?;
+        self.current.locked_rows.lock().extend(keys.iter().cloned());
+        self.counters.rpc_rounds.fetch_add(locked.rounds, Ordering::Relaxed);
+        if let Some(row) = &locked.changed {
+            self.overtaken(locked.newest, row, waited).await?;
+        }
+        if !how.for_write {
+            let mut own = self.own.lock();
+            let kept = keys.into_iter().filter(|key| !locked.skipped.contains(key));
+            kept.for_each(|key| own.locked.add(key, read_at));
+            own.check_size(0)?;
+        }
+        Ok(locked.skipped)
+    }
+
+    fn keep(&self, span: Span) -> Result<(), SqlError> {
+        let read_at = self.read_ts();
+        let mut own = self.own.lock();
+        own.locked.add_span(span.start, span.end, read_at);
+        own.check_size(0)
+    }
+
+    fn keep_present(&self, key: Bytes) -> Result<(), SqlError> {
+        let read_at = self.read_ts();
+        let mut own = self.own.lock();
+        own.locked.add_present(key, read_at);
+        own.check_size(0)
+    }
+
+    fn locks_before_writing(&self) -> bool {
+        self.own.lock().locking
+    }
+
+    fn read_ts(&self) -> Timestamp {
+        self.snapshot.times.lock().read_ts
+    }
+
+    fn checks_at_commit(&self) -> bool {
+        let own = self.own.lock();
+        !own.in_block && own.buffer.is_empty()
+    }
+
+    fn stats(&self) -> KvStats {
+        let Costs { ranges, rpc_rounds, consensus_rounds, rows_read, .. } = self.counters.costs();
+        KvStats { ranges, rpc_rounds, consensus_rounds, rows_read }
+    }
+}

@@ -1,0 +1,176 @@
+//! Cancel requests: a second connection names the first by its process id and secret.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pgwire::messages::startup::SecretKey;
+use quorate_planner::session::activity::{ActivityAccess, ActivityRow, StatementRow};
+use tokio::sync::Notify;
+
+use crate::monitor::activity::Activity;
+use crate::monitor::statements::Statements;
+
+/// The sessions that can be cancelled.
+///
+/// # Invariants
+/// * A session is in the map exactly while its [`Registration`] lives.
+#[derive(Debug, Default)]
+pub struct CancelRegistry {
+    sessions: Mutex<Sessions>,
+    /// The statistics of the sessions' statements.
+    pub statements: Statements,
+}
+
+/// The handle by which other sessions reach a session.
+#[derive(Debug)]
+struct Entry {
+    secret: i32,
+    cancelled: Arc<Notify>,
+    activity: Arc<Activity>,
+}
+
+impl Entry {
+    /// Stops the session's statement, whether that waits or computes.
+    fn cancel(&self) {
+        self.activity.set_cancelled(true);
+        self.cancelled.notify_one();
+    }
+}
+
+#[derive(Debug, Default)]
+struct Sessions {
+    by_pid: HashMap<i32, Entry>,
+    next_pid: i32,
+}
+
+/// A session's entry in the registry, removed on drop.
+pub struct Registration {
+    registry: Arc<CancelRegistry>,
+    /// The backend process id that the client receives.
+    pub pid: i32,
+    /// The secret that a cancel request must present.
+    pub secret: i32,
+    /// Woken by a cancel request, and when the node stops.
+    pub cancelled: Arc<Notify>,
+    /// The session's activity, as others see it.
+    pub activity: Arc<Activity>,
+}
+
+impl CancelRegistry {
+    /// Gives a new session its process id and secret.
+    pub fn register(self: &Arc<Self>, secret: i32) -> Registration {
+        let cancelled = Arc::new(Notify::new());
+        let mut sessions = self.sessions.lock();
+        let pid = loop {
+            sessions.next_pid = sessions.next_pid.checked_add(1).unwrap_or(1);
+            if !sessions.by_pid.contains_key(&sessions.next_pid) {
+                break sessions.next_pid;
+            }
+        };
+        let activity = Arc::new(Activity::default());
+        let entry = Entry { secret, cancelled: cancelled.clone(), activity: activity.clone() };
+        sessions.by_pid.insert(pid, entry);
+        Registration { registry: self.clone(), pid, secret, cancelled, activity }
+    }
+
+    /// Cancels the session's statement if the secret is right, and is silent otherwise, like
+    /// Postgres.
+    pub fn cancel(&self, pid: i32, secret: &SecretKey) {
+        let sessions = self.sessions.lock();
+        if let Some(entry) = sessions.by_pid.get(&pid)
+            && SecretKey::I32(entry.secret).eq_value(secret)
+        {
+            // If the session cannot be interrupted right now, it notices the request soon after.
+            entry.cancel();
+        }
+    }
+
+    /// Cancels the statements of all sessions at shutdown.
+    pub fn cancel_all(&self) {
+        self.sessions.lock().by_pid.values().for_each(Entry::cancel);
+    }
+
+    /// Cancels a session's statement, or terminates the session if `ends` is set. Returns whether
+    /// the session exists.
+    pub fn interrupt(&self, pid: i32, ends: bool) -> bool {
+        let sessions = self.sessions.lock();
+        let Some(entry) = sessions.by_pid.get(&pid) else { return false };
+        if ends {
+            entry.activity.end();
+        }
+        // An idle session has nothing to cancel, and its next statement must not be affected.
+        if ends || entry.activity.is_active() {
+            entry.cancel();
+        }
+        true
+    }
+
+    /// The activity of each session.
+    pub fn activities(&self) -> Vec<(i32, Arc<Activity>)> {
+        let sessions = self.sessions.lock();
+        sessions.by_pid.iter().map(|(pid, entry)| (*pid, entry.activity.clone())).collect()
+    }
+
+    /// How many sessions are open.
+    pub fn len(&self) -> usize {
+        self.sessions.lock().by_pid.len()
+    }
+
+    /// Whether no session is open.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}
+
+impl ActivityAccess for CancelRegistry {
+    fn all(&self) -> Vec<ActivityRow> {
+        let mut rows: Vec<_> =
+            self.activities().iter().map(|(pid, activity)| activity.row(*pid)).collect();
+        rows.sort_by_key(|row| row.pid);
+        rows
+    }
+
+    fn cancel(&self, pid: i32) -> bool {
+        self.interrupt(pid, false)
+    }
+
+    fn terminate(&self, pid: i32) -> bool {
+        self.interrupt(pid, true)
+    }
+
+    fn statements(&self) -> Vec<StatementRow> {
+        self.statements.rows()
+    }
+
+    fn forget_statements(&self) {
+        self.statements.clear();
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.registry.sessions.lock().by_pid.remove(&self.pid);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_right_secret_cancels() {
+        let registry = Arc::new(CancelRegistry::default());
+        let session = registry.register(7);
+        let cancelled = session.cancelled.clone();
+        let waiting = cancelled.notified();
+        tokio::pin!(waiting);
+        waiting.as_mut().enable();
+        registry.cancel(session.pid, &SecretKey::I32(8));
+        assert!(futures::poll!(waiting.as_mut()).is_pending());
+        registry.cancel(session.pid, &SecretKey::I32(7));
+        assert!(futures::poll!(waiting.as_mut()).is_ready());
+        drop(session);
+        assert!(registry.is_empty());
+    }
+}

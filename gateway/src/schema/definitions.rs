@@ -1,0 +1,436 @@
+//! The objects other than tables that a backup or a copy of a database carries: schemas, types,
+//! sequences and views. The copy gives them new ids and updates the references in tables.
+
+use std::collections::BTreeMap;
+
+use quorate_kvclient::Txn;
+use quorate_planner::catalog::defs::{Reads, SchemaDef, ViewDef};
+use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::references::renumbered;
+use quorate_planner::catalog::roles::DatabaseSetting;
+use quorate_planner::catalog::roles::{
+    AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings,
+};
+use quorate_planner::catalog::sequences::asks;
+use quorate_planner::catalog::{
+    CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, TypeDef, codec,
+};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::parts;
+use quorate_planner::kv::WriteOp;
+use serde::{Deserialize, Serialize};
+
+use crate::sequences::sequence_state;
+
+/// A sequence and its position.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SequenceBackup {
+    /// The definition from the catalog.
+    pub definition: SequenceDef,
+    /// The last value.
+    pub last: i64,
+    /// Whether `last` has already been returned.
+    pub called: bool,
+}
+
+/// Schemas, types, sequences and views.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Definitions {
+    /// User-defined types.
+    pub types: Vec<TypeDef>,
+    /// Sequences.
+    pub sequences: Vec<SequenceBackup>,
+    /// Views, from format 7 of the cluster on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub views: Vec<ViewDef>,
+    /// Schemas, from format 8 of the cluster on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schemas: Vec<SchemaDef>,
+    /// All roles except the first, with their password verifiers, from cluster format 11 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<RoleDef>,
+    /// The owner and the privileges of each object, from cluster format 11 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub access: Vec<AccessDef>,
+    /// What `ALTER SYSTEM` has set, from format 12 of the cluster on.
+    #[serde(default, skip_serializing_if = "SystemSettings::is_empty")]
+    pub system: SystemSettings,
+}
+
+/// Returns these table names and those of their partitions at any depth.
+pub(crate) fn with_partitions(all: &[&TableDef], names: &[String]) -> Vec<String> {
+    let mut names = names.to_vec();
+    let mut next: Vec<_> = all.iter().filter(|table| names.contains(&table.name)).collect();
+    while let Some(parent) = next.pop() {
+        for table in all {
+            let is_part = table.partition_of.as_ref().is_some_and(|of| of.parent == parent.id);
+            if is_part && !names.contains(&table.name) {
+                names.push(table.name.clone());
+                next.push(table);
+            }
+        }
+    }
+    names
+}
+
+/// The roles that an object's owner and privileges refer to.
+fn roles_in(def: &AccessDef) -> Vec<ObjectId> {
+    let columns = def.columns.iter().flat_map(|(_, grants)| grants);
+    let grants = def.grants.iter().flatten().chain(columns);
+    std::iter::once(def.owner).chain(grants.flat_map(|g| g.to.into_iter().chain([g.by]))).collect()
+}
+
+/// The row of a database with the settings of a backup. The target cluster's own take precedence.
+fn database_settings(
+    def: &AccessDef,
+    catalog: &CatalogSnapshot,
+    objects: &BTreeMap<ObjectId, ObjectId>,
+    roles: &BTreeMap<ObjectId, ObjectId>,
+) -> Option<AccessDef> {
+    let on = match def.on {
+        On::Database(ObjectId(0)) => def.on,
+        On::Database(id) => On::Database(*objects.get(&id)?),
+        On::Object(_) | On::Public(_) => return None,
+    };
+    let mut new = catalog.access().row_of(on);
+    let known = new.settings.len();
+    for setting in &def.settings {
+        let Some(role) = setting.role.map_or(Some(None), |id| roles.get(&id).copied().map(Some))
+        else {
+            continue;
+        };
+        if new.settings.iter().all(|own| own.role != role || own.name != setting.name) {
+            new.settings.push(DatabaseSetting { role, ..setting.clone() });
+        }
+    }
+    (new.settings.len() > known).then_some(new)
+}
+
+impl Definitions {
+    /// Whether there are no definitions.
+    pub fn is_empty(&self) -> bool {
+        self.types.is_empty()
+            && self.sequences.is_empty()
+            && self.views.is_empty()
+            && self.schemas.is_empty()
+            && self.roles.is_empty()
+            && self.access.is_empty()
+            && self.system.is_empty()
+    }
+
+    /// Keeps only the definitions that these tables need.
+    pub fn only_for(&mut self, tables: &[&TableDef]) {
+        let columns = || tables.iter().flat_map(|table| &table.columns);
+        self.types.retain(|def| columns().any(|column| def.is_of(column)));
+        self.sequences.retain(|sequence| {
+            let def = &sequence.definition;
+            let owned = |table: &&TableDef| def.owner.is_some_and(|(of, _)| of == table.id);
+            let defaults = || columns().filter_map(|column| column.default.as_ref());
+            tables.iter().any(owned) || defaults().any(|default| asks(&default.sql, &def.name))
+        });
+        // Keep the views that depend only on these tables and on such views.
+        let mut there: Vec<ObjectId> = tables.iter().map(|table| table.id).collect();
+        loop {
+            let reads_only = |view: &&ViewDef| view.reads.iter().all(|(id, _)| there.contains(id));
+            let new = self.views.iter().filter(|view| !there.contains(&view.id));
+            let new: Vec<ObjectId> = new.filter(reads_only).map(|view| view.id).collect();
+            if new.is_empty() {
+                break;
+            }
+            there.extend(new);
+        }
+        self.views.retain(|view| there.contains(&view.id));
+        let types = self.types.iter().map(|def| &def.name);
+        let sequences = self.sequences.iter().map(|own| &own.definition.name);
+        let others = types.chain(sequences).chain(self.views.iter().map(|view| &view.name));
+        let names: Vec<&String> = tables.iter().map(|table| &table.name).chain(others).collect();
+        self.schemas.retain(|def| names.iter().any(|name| parts(name).0 == def.name));
+        let types = self.types.iter().map(|def| def.id);
+        let sequences = self.sequences.iter().map(|own| own.definition.id);
+        let schemas = self.schemas.iter().map(|def| def.id);
+        there.extend(types.chain(sequences).chain(schemas));
+        self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
+        // Drop memberships in roles that are not kept.
+        let named: Vec<ObjectId> = self.access.iter().flat_map(roles_in).collect();
+        self.roles.retain(|role| named.contains(&role.id));
+        self.disarm_roles();
+        self.system = SystemSettings::default();
+    }
+
+    /// The number of ids that a restore needs for these definitions.
+    pub fn ids(&self) -> u64 {
+        let others = self.sequences.len() + self.views.len() + self.schemas.len();
+        let others = others + self.roles.len();
+        (self.types.len() * 2 + others) as u64
+    }
+
+    /// Assigns new ids from `first` on, and updates the tables, whose old ids are `before`. An
+    /// existing identical type is reused.
+    ///
+    /// # Errors
+    /// `42710` for another type of the same name, `42P07` for a sequence whose name is taken.
+    pub fn settle(
+        &self,
+        catalog: &CatalogSnapshot,
+        first: u64,
+        before: &[ObjectId],
+        tables: &mut [TableDef],
+    ) -> Result<Self, SqlError> {
+        let mut ids = first..;
+        let mut new = Self { schemas: self.missing_schemas(catalog, &mut ids), ..Self::default() };
+        let settled = self.settle_types(catalog, &mut ids, tables, &mut new)?;
+        for sequence in &self.sequences {
+            let mut own = sequence.clone();
+            if catalog.is_taken(&own.definition.name) {
+                let message = format!("relation \"{}\" already exists", own.definition.name);
+                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+            }
+            own.definition.id = ObjectId(ids.next().unwrap_or(first));
+            own.definition.owner = own.definition.owner.and_then(|(table, column)| {
+                let at = before.iter().position(|id| *id == table)?;
+                Some((tables[at].id, column))
+            });
+            new.sequences.push(own);
+        }
+        let mut now: BTreeMap<ObjectId, ObjectId> =
+            before.iter().copied().zip(tables.iter().map(|table| table.id)).collect();
+        for view in &self.views {
+            if catalog.is_taken(&view.name) {
+                let message = format!("relation \"{}\" already exists", view.name);
+                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+            }
+            now.insert(view.id, ObjectId(ids.next().unwrap_or(first)));
+        }
+        let moved = |reads: &Reads| -> Reads {
+            reads.iter().filter_map(|(id, limit)| Some((*now.get(id)?, *limit))).collect()
+        };
+        for view in &self.views {
+            let (id, reads) = (now[&view.id], moved(&view.reads));
+            new.views.push(ViewDef { id, reads, ..view.clone() });
+        }
+        for own in tables.iter_mut().filter_map(|table| table.materialized.as_mut()) {
+            own.reads = moved(&own.reads);
+        }
+        let types = self.types.iter().map(|def| def.id).zip(settled.iter().map(|def| def.id));
+        let sequences = self.sequences.iter().map(|own| own.definition.id);
+        let sequences = sequences.zip(new.sequences.iter().map(|own| own.definition.id));
+        now.extend(types.chain(sequences));
+        let materialized = tables.iter_mut().filter_map(|table| table.materialized.as_mut());
+        for own in new
+            .views
+            .iter_mut()
+            .map(|view| &mut view.references)
+            .chain(materialized.map(|own| &mut own.references))
+        {
+            *own = renumbered(own, |id| now.get(&id).copied());
+        }
+        for def in &self.schemas {
+            let there = catalog.schema(&def.name).map(|def| def.id);
+            let made = || new.schemas.iter().find(|own| own.name == def.name).map(|own| own.id);
+            now.extend(there.or_else(made).map(|id| (def.id, id)));
+        }
+        self.settle_roles(catalog, &mut ids, &now, &mut new);
+        Ok(new)
+    }
+
+    /// Maps every type to its counterpart in the target cluster, and creates the missing ones.
+    fn settle_types(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut impl Iterator<Item = u64>,
+        tables: &mut [TableDef],
+        new: &mut Self,
+    ) -> Result<Vec<TypeDef>, SqlError> {
+        let mut settled: Vec<TypeDef> = Vec::with_capacity(self.types.len());
+        for def in &self.types {
+            let (id, _) = (ids.next().unwrap_or(u64::MAX), ids.next());
+            let mut own = def.clone();
+            // The types it consists of may have new ids too.
+            for (old, now) in self.types.iter().zip(&settled) {
+                own = own.made_of(old, now);
+            }
+            let own = match catalog.user_type(&def.name) {
+                Some(there) if **there == own.with_id(there.id) => TypeDef::clone(there),
+                Some(_) => {
+                    let message = format!("type \"{}\" already exists", def.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
+                        .with_detail("It is not the one of the backup."));
+                }
+                None => {
+                    let own = own.with_id(ObjectId(id));
+                    new.types.push(own.clone());
+                    own
+                }
+            };
+            tables.iter_mut().for_each(|table| table.replace_type(def, &own));
+            settled.push(own);
+        }
+        Ok(settled)
+    }
+
+    /// Roles created by a restore of single tables own those tables and have no other rights.
+    fn disarm_roles(&mut self) {
+        for role in &mut self.roles {
+            role.can = Attributes { inherit: true, ..Attributes::default() };
+            (role.password, role.sessions_max) = (None, None);
+            role.member_of.clear();
+            role.settings.clear();
+        }
+    }
+
+    /// Matches roles by name and creates the missing ones. Privileges on the backup's objects are
+    /// granted to the matched roles.
+    fn settle_roles(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut impl Iterator<Item = u64>,
+        objects: &BTreeMap<ObjectId, ObjectId>,
+        new: &mut Self,
+    ) {
+        if !self.system.is_empty() {
+            // The target cluster's own settings take precedence.
+            new.system = self.system.clone();
+            new.system.0.extend(catalog.access().system.0.clone());
+        }
+        let mut now = BTreeMap::from([(FIRST, FIRST)]);
+        now.extend(
+            quorate_planner::catalog::predefined::ROLES.iter().map(|role| (role.id, role.id)),
+        );
+        let mut missing = Vec::new();
+        for (role, id) in self.roles.iter().zip(ids) {
+            match catalog.access().role_named(&role.name) {
+                Some(there) => drop(now.insert(role.id, there.id)),
+                None => {
+                    now.insert(role.id, ObjectId(id));
+                    missing.push(role);
+                }
+            }
+        }
+        let grants = |grants: &[Grant]| -> Vec<Grant> {
+            let settled = grants.iter().filter_map(|grant| {
+                let to = match grant.to {
+                    Some(to) => Some(*now.get(&to)?),
+                    None => None,
+                };
+                let by = now.get(&grant.by).copied().unwrap_or(FIRST);
+                Some(Grant { to, by, ..grant.clone() })
+            });
+            settled.collect()
+        };
+        for role in missing {
+            let mut role = role.clone();
+            role.id = now[&role.id];
+            role.member_of.retain_mut(|member| {
+                let of = now.get(&member.of).copied();
+                member.of = of.unwrap_or(member.of);
+                of.is_some()
+            });
+            // Default privileges refer to schemas, whose ids may differ here.
+            role.defaults.clear();
+            new.roles.push(role);
+        }
+        for def in &self.access {
+            let on = match def.on {
+                On::Object(id) => objects.get(&id).copied().map(On::Object),
+                On::Database(_) | On::Public(_) => None,
+            };
+            let Some(on) = on.filter(|on| catalog.access().of(*on).is_none()) else { continue };
+            new.access.push(AccessDef {
+                on,
+                owner: now.get(&def.owner).copied().unwrap_or(FIRST),
+                grants: def.grants.as_ref().map(|own| grants(own)),
+                columns: def.columns.iter().map(|(id, own)| (*id, grants(own))).collect(),
+                settings: Vec::new(),
+            });
+        }
+        new.access.extend(
+            self.access.iter().filter_map(|def| database_settings(def, catalog, objects, &now)),
+        );
+    }
+
+    /// The schemas that the target lacks, with new ids.
+    fn missing_schemas(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut impl Iterator<Item = u64>,
+    ) -> Vec<SchemaDef> {
+        let settled = self.schemas.iter().zip(ids);
+        let missing = settled.filter(|(def, _)| catalog.schema(&def.name).is_none());
+        missing.map(|(def, id)| SchemaDef { id: ObjectId(id), ..def.clone() }).collect()
+    }
+
+    /// Fails if a name has been taken in the meantime.
+    ///
+    /// # Errors
+    /// `42710`, `42P07`
+    pub fn check_names(&self, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
+        if let Some(def) = self.types.iter().find(|def| catalog.user_type(&def.name).is_some()) {
+            let message = format!("type \"{}\" already exists", def.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        let sequences = self.sequences.iter().map(|sequence| &sequence.definition.name);
+        let mut names = sequences.chain(self.views.iter().map(|view| &view.name));
+        match names.find(|name| catalog.is_taken(name)) {
+            Some(name) => {
+                let message = format!("relation \"{name}\" already exists");
+                Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The catalog writes that create these definitions.
+    ///
+    /// # Errors
+    /// A definition cannot be encoded.
+    pub fn writes(&self) -> Result<Vec<WriteOp>, SqlError> {
+        let mut writes = Vec::new();
+        for def in &self.schemas {
+            writes.push(codec::put_schema(def)?);
+        }
+        for def in &self.types {
+            writes.push(codec::put_type(def)?);
+        }
+        for SequenceBackup { definition, last, called } in &self.sequences {
+            writes.push(codec::put_sequence(definition)?);
+            let state = SequenceState { last: *last, called: *called };
+            writes.push(WriteOp::put(definition.key(), state.encode()));
+        }
+        for view in &self.views {
+            writes.push(codec::put_view(view)?);
+        }
+        for role in &self.roles {
+            writes.push(codec::put_role(role)?);
+        }
+        for def in &self.access {
+            writes.push(codec::put_access(def)?);
+        }
+        if !self.system.is_empty() {
+            writes.push(codec::put_system(&self.system)?);
+        }
+        Ok(writes)
+    }
+}
+
+/// Collects the definitions of a catalog, with the sequence values that `txn` reads.
+pub(crate) async fn read_definitions(
+    txn: &Txn,
+    catalog: &CatalogSnapshot,
+) -> Result<Definitions, SqlError> {
+    let kept = |name: &str| !is_temporary(parts(name).0);
+    let types = catalog.types().map(|def| TypeDef::clone(def)).collect();
+    let mut sequences = Vec::new();
+    for definition in catalog.sequences().filter(|def| kept(&def.name)).cloned() {
+        let SequenceState { last, called } = sequence_state(txn, &definition).await?;
+        sequences.push(SequenceBackup { definition, last, called });
+    }
+    let views = catalog.views().filter(|view| kept(&view.name));
+    let views = views.map(|view| ViewDef::clone(view)).collect();
+    let schemas = catalog.kept_schemas().filter(|def| !is_temporary(&def.name));
+    let schemas = schemas.map(|def| SchemaDef::clone(def)).collect();
+    let roles = catalog.access().roles().filter(|role| role.id != FIRST);
+    let roles = roles.map(|role| RoleDef::clone(role)).collect();
+    let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
+    let system = catalog.access().system.clone();
+    Ok(Definitions { types, sequences, views, schemas, roles, access, system })
+}
