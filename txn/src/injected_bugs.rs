@@ -103,6 +103,8 @@ pub enum Bug {
     AbsenceUnheeded,
     /// The row that a new one refers to is not looked at again at the commit (K1).
     ParentUnchecked,
+    /// A restarted statement keeps the writes of its earlier attempt (K4).
+    RestartKeepsWrites,
     /// A range does not know what was read of one that it took over (L5).
     MergedReadsForgotten,
     /// A range takes over what another one was when it was asked before (L5).

@@ -1,6 +1,6 @@
 //! A transaction's own writes, held at the gateway until commit and visible to its own reads.
 //!
-//! Each write carries the id of its command. A savepoint or an open cursor starts a new command,
+//! Each write carries the id of its command. A mark or a view starts a new command,
 //! and a key keeps an earlier value only while one of them needs it.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use quorate_catalog::kv::{Span, WriteOp};
+use quorate_catalog::kv::{CommandId, Span, WriteOp};
 use quorate_proto::{Timestamp, pb};
 use quorate_types::error::{SqlError, SqlState};
 
@@ -38,10 +38,6 @@ pub fn check_size(bytes: usize) -> Result<(), SqlError> {
         .with_hint("Split it into several transactions."))
 }
 
-/// Counts the points in a transaction at which its writes can be told apart.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct CommandId(u64);
-
 /// The value that a command has given a key; `None` if it has deleted the key.
 #[derive(Debug)]
 struct Version {
@@ -67,29 +63,31 @@ struct Buffered {
 /// * The anchor is the first key that was written and not rolled back. (Nothing has been sent yet;
 ///   P12 concerns what a commit sends.)
 /// * A key's precondition on the committed state is fixed by its first write.
-/// * For each live view, and for each command while there is a mark, a key keeps the last version
-///   from before it.
-/// * While there is a mark, `log` has an entry for each version that was added since the first one.
+/// * For each live view and each mark, a key keeps the last version from before it.
+/// * Each key that has a version from after a mark is in `log`, at or after the mark's place.
 #[derive(Debug, Default)]
 pub struct WriteBuffer {
     writes: BTreeMap<Bytes, Buffered>,
     command: CommandId,
     views: Vec<Weak<CommandId>>,
-    /// The keys of new versions in their order; `None` without a mark.
-    log: Option<Vec<Bytes>>,
+    /// The marks, the oldest first.
+    marks: Vec<Marked>,
+    /// The keys that were written since the oldest mark.
+    log: Vec<Bytes>,
     anchor: Option<Bytes>,
     bytes: usize,
 }
 
-/// A state of the buffer to roll back to.
-#[derive(Debug, Clone)]
-pub struct Mark {
+/// The state of the buffer at a mark.
+#[derive(Debug)]
+struct Marked {
+    command: CommandId,
     logged: usize,
     anchor: Option<Bytes>,
 }
 
 /// A reader that sees the writes of the commands before this one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct View(Arc<CommandId>);
 
 /// The writes that a reader sees.
@@ -116,15 +114,18 @@ impl Buffered {
         self.earlier.iter().chain([&self.last]).rfind(|version| version.command < command)
     }
 
-    /// Drops the earlier versions that no view sees, and returns their cost.
-    fn prune(&mut self, views: &[Weak<CommandId>]) -> usize {
-        let seen =
-            views.iter().filter_map(|view| self.before(*view.upgrade()?)).map(|own| own.command);
+    /// The place in `earlier` of the first version from a command or a later one.
+    fn place_of(&self, command: CommandId) -> usize {
+        self.earlier.partition_point(|version| version.command < command)
+    }
+
+    /// Drops the earlier versions from `since` on that no view sees, and returns their cost.
+    fn prune(&mut self, since: CommandId, views: &[Weak<CommandId>]) -> usize {
+        let seen = views.iter().filter_map(|view| Some(self.before(*view.upgrade()?)?.command));
         let seen: Vec<CommandId> = seen.filter(|command| *command != self.last.command).collect();
-        self.earlier
-            .extract_if(.., |version| !seen.contains(&version.command))
-            .map(|own| own.cost())
-            .sum()
+        let first = self.place_of(since);
+        let unseen = self.earlier.extract_if(first.., |version| !seen.contains(&version.command));
+        unseen.map(|version| version.cost()).sum()
     }
 }
 
@@ -136,7 +137,9 @@ impl WriteBuffer {
         self.bytes += version.cost();
         let Some(buffered) = self.writes.get_mut(&key) else {
             self.bytes += 2 * key.len();
-            self.log.iter_mut().for_each(|log| log.push(key.clone()));
+            if !self.marks.is_empty() {
+                self.log.push(key.clone());
+            }
             self.writes.insert(
                 key,
                 Buffered { last: version, earlier: Vec::new(), must_be_absent, read_at },
@@ -148,11 +151,12 @@ impl WriteBuffer {
             self.bytes -= replaced.cost();
             return;
         }
-        buffered.earlier.push(replaced);
-        match &mut self.log {
-            Some(log) => log.push(key),
-            None => self.bytes -= buffered.prune(&self.views),
+        let newest_mark = self.marks.last().map(|mark| mark.command).unwrap_or_default();
+        if replaced.command < newest_mark {
+            self.log.push(key);
         }
+        buffered.earlier.push(replaced);
+        self.bytes -= buffered.prune(newest_mark, &self.views);
     }
 
     /// Removes and returns the writes in a span. The buffer must have no marks.
@@ -175,34 +179,54 @@ impl WriteBuffer {
         own.for_each(|(_, buffered)| buffered.read_at = read_at);
     }
 
-    /// Sets a mark to roll back to.
-    pub fn mark(&mut self) -> Mark {
+    /// Sets a mark to roll back to, and returns the first command after it.
+    pub fn mark(&mut self) -> CommandId {
         self.command.0 += 1;
-        Mark { logged: self.log.get_or_insert_default().len(), anchor: self.anchor.clone() }
+        let (command, logged) = (self.command, self.log.len());
+        self.marks.push(Marked { command, logged, anchor: self.anchor.clone() });
+        command
+    }
+
+    fn place_of_mark(&self, command: CommandId) -> usize {
+        let place = self.marks.binary_search_by_key(&command, |mark| mark.command);
+        place.expect("a mark is not used after its release")
     }
 
     /// Undoes every write since a mark, also for the views that were made since. The mark stays
-    /// valid.
-    pub fn back_to(&mut self, mark: &Mark) {
-        let undone = self.log.iter_mut().flat_map(|log| log.drain(mark.logged.min(log.len())..));
-        for key in undone {
-            let Some(buffered) = self.writes.get_mut(&key) else { continue };
-            self.bytes -= buffered.last.cost();
-            if let Some(before) = buffered.earlier.pop() {
-                buffered.last = before;
-            } else {
-                self.bytes -= 2 * key.len();
-                self.writes.remove(&key);
+    /// valid, and later ones are released.
+    pub fn roll_back(&mut self, command: CommandId) {
+        let place = self.place_of_mark(command);
+        self.marks.truncate(place + 1);
+        for key in self.log.drain(self.marks[place].logged..) {
+            while let Some(buffered) = self.writes.get_mut(&key)
+                && buffered.last.command >= command
+            {
+                self.bytes -= buffered.last.cost();
+                if let Some(before) = buffered.earlier.pop() {
+                    buffered.last = before;
+                } else {
+                    self.bytes -= 2 * key.len();
+                    self.writes.remove(&key);
+                }
             }
         }
-        self.anchor.clone_from(&mark.anchor);
+        self.anchor.clone_from(&self.marks[place].anchor);
     }
 
-    /// Discards all marks.
-    pub fn forget_marks(&mut self) {
-        for key in self.log.take().into_iter().flatten() {
-            self.bytes -=
-                self.writes.get_mut(&key).map_or(0, |buffered| buffered.prune(&self.views));
+    /// Releases a mark and all later ones, and drops the versions that only they needed.
+    pub fn release(&mut self, command: CommandId) {
+        let place = self.place_of_mark(command);
+        let written_since = self.log.split_off(self.marks[place].logged);
+        self.marks.truncate(place);
+        let outer_mark = self.marks.last().map(|mark| mark.command);
+        for key in written_since {
+            let Some(buffered) = self.writes.get_mut(&key) else { continue };
+            let previous = buffered.before(command).map(|version| version.command);
+            self.bytes -= buffered.prune(outer_mark.unwrap_or_default(), &self.views);
+            // A key that was also written between the two marks is in the log already.
+            if previous < outer_mark {
+                self.log.push(key);
+            }
         }
     }
 
@@ -375,9 +399,9 @@ mod tests {
         assert_eq!(seen(&buffer, Some(&first)), [Some(Some("1".into())), None]);
         assert_eq!(seen(&buffer, Some(&second)), [Some(Some("2".into())), None]);
         assert_eq!(seen(&buffer, None), [Some(None), Some(Some("3".into()))]);
-        buffer.back_to(&mark);
+        buffer.roll_back(mark);
         buffer.add(WriteOp::put("k", "4"), ts(1));
-        buffer.forget_marks();
+        buffer.release(mark);
         assert_eq!(seen(&buffer, Some(&first)), [Some(Some("1".into())), None]);
     }
 
@@ -394,6 +418,22 @@ mod tests {
             buffer.add(WriteOp::put("k", ""), ts(1));
         }
         assert_eq!(buffer.bytes(), before + 2 * ENTRY_OVERHEAD);
+    }
+
+    #[test]
+    fn a_released_mark_costs_nothing_also_inside_a_savepoint() {
+        let mut buffer = WriteBuffer::default();
+        let savepoint = buffer.mark();
+        buffer.add(WriteOp::put("k", ""), ts(1));
+        let before = (buffer.bytes(), buffer.log.len());
+        for _ in 0..1_000 {
+            let statement = buffer.mark();
+            buffer.add(WriteOp::put("k", ""), ts(1));
+            buffer.release(statement);
+        }
+        assert_eq!((buffer.bytes(), buffer.log.len()), before);
+        buffer.roll_back(savepoint);
+        assert_eq!((buffer.len(), buffer.bytes()), (0, 0));
     }
 
     #[test]
@@ -415,14 +455,14 @@ mod tests {
             buffer.add(WriteOp::put("m", "22"), ts(2));
             buffer.add(WriteOp::insert("a", "1"), ts(2));
             buffer.add(WriteOp::delete("m"), ts(2));
-            buffer.back_to(&second);
+            buffer.roll_back(second);
             assert_eq!((buffer.to_writes(), buffer.bytes()), (writes.clone(), bytes));
             assert_eq!(buffer.anchor(), Some(&Bytes::from("m")));
         }
-        buffer.back_to(&first);
+        buffer.roll_back(first);
         assert_eq!((buffer.len(), buffer.bytes(), buffer.anchor()), (0, 0, None));
         buffer.add(WriteOp::put("z", "1"), ts(3));
-        buffer.forget_marks();
+        buffer.release(first);
         assert_eq!((buffer.bytes(), buffer.anchor()), (3 + ENTRY_OVERHEAD, Some(&"z".into())));
     }
 

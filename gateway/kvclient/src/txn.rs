@@ -20,7 +20,7 @@ use quorate_types::error::{SqlError, SqlState};
 use quorate_types::memory::{Charge, Ledger};
 
 use super::active_readers::Reader;
-use super::buffer::{Mark, View, WriteBuffer, check_size};
+use super::buffer::{View, WriteBuffer, check_size};
 use super::costs::{Costs, Counters};
 use super::intent::{Intent, since_first_read};
 use super::locks::{Locks, Wanted};
@@ -109,14 +109,6 @@ impl Own {
         check_size(bytes.max(more))?;
         self.charge.set(bytes + more)
     }
-}
-
-/// A point to which a transaction's writes and locks can be rolled back.
-#[derive(Debug, Clone)]
-pub struct TxnMark {
-    buffer: Mark,
-    locked: usize,
-    row_locks: usize,
 }
 
 impl fmt::Debug for Txn {
@@ -376,25 +368,14 @@ impl Txn {
         self.own.lock().as_of
     }
 
-    /// Sets a savepoint.
-    pub fn mark(&self) -> TxnMark {
-        let mut own = self.own.lock();
-        let (locked, row_locks) = (own.locked.count(), self.locks.mark());
-        TxnMark { buffer: own.buffer.mark(), locked, row_locks }
+    /// The number of row locks acquired so far, for [`Self::unlock_since`].
+    pub fn row_lock_count(&self) -> usize {
+        self.locks.mark()
     }
 
-    /// Undoes the writes and locks since a savepoint. Reads since then remain tracked.
-    pub fn back_to(&self, mark: &TxnMark) {
-        let mut own = self.own.lock();
-        own.buffer.back_to(&mark.buffer);
-        own.locked.truncate(mark.locked);
-        drop(own);
-        self.release_since(mark);
-    }
-
-    /// Releases the row locks acquired since a savepoint, whose work is about to be undone.
-    pub fn release_since(&self, mark: &TxnMark) {
-        self.locks.back_to(mark.row_locks);
+    /// Releases the row locks acquired since a savepoint, whose work is undone.
+    pub fn unlock_since(&self, row_lock_count: usize) {
+        self.locks.back_to(row_lock_count);
     }
 
     /// Adds to the error of an interrupted statement the row it was waiting for, if any.
@@ -410,11 +391,6 @@ impl Txn {
     /// Records a commit by one command at the anchor's range, which released the row locks there.
     pub async fn committed_in_one_range(&self, anchor: &Bytes) {
         self.locks.ended_at(anchor).await;
-    }
-
-    /// Discards all savepoints.
-    pub fn forget_marks(&self) {
-        self.own.lock().buffer.forget_marks();
     }
 
     /// The key-value client.

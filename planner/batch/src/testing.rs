@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_catalog::kv::{CommandId, LockStrength, LockWait, Mark};
 use quorate_catalog::kv::{KvStats, KvTxn, RowLock, ScanPage, ScanRequest, Span, WriteOp};
-use quorate_catalog::kv::{LockStrength, LockWait};
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
@@ -70,14 +70,27 @@ impl MemStore {
     }
 }
 
-/// A transaction on a [`MemStore`].
+type Writes = BTreeMap<Bytes, WriteOp>;
+
+/// A handle of a transaction on a [`MemStore`].
 #[derive(Debug)]
 pub struct MemTxn {
     store: Arc<MemStore>,
     snapshot: Arc<Rows>,
     read_ts: Timestamp,
     explicit: bool,
-    writes: Mutex<BTreeMap<Bytes, WriteOp>>,
+    state: Arc<State>,
+    /// For a view: the writes that it reads.
+    frozen: Option<Writes>,
+}
+
+/// What a transaction shares with its views.
+#[derive(Debug, Default)]
+struct State {
+    writes: Mutex<Writes>,
+    commands: AtomicU64,
+    /// The writes before each mark.
+    marks: Mutex<BTreeMap<CommandId, Writes>>,
     locks: Mutex<Vec<(Bytes, LockStrength)>>,
     others: Mutex<BTreeSet<Bytes>>,
     gets: AtomicU64,
@@ -88,25 +101,14 @@ pub struct MemTxn {
 
 impl MemTxn {
     fn new(store: &Arc<MemStore>, snapshot: Arc<Rows>, read_ts: Timestamp, explicit: bool) -> Self {
-        Self {
-            store: Arc::clone(store),
-            snapshot,
-            read_ts,
-            explicit,
-            writes: Mutex::default(),
-            locks: Mutex::default(),
-            others: Mutex::default(),
-            gets: AtomicU64::new(0),
-            keys_got: AtomicU64::new(0),
-            scans: AtomicU64::new(0),
-            rows_read: AtomicU64::new(0),
-        }
+        let store = Arc::clone(store);
+        Self { store, snapshot, read_ts, explicit, state: Arc::default(), frozen: None }
     }
 
     /// Puts the writes into the store, all or none.
     pub fn commit(&self) -> SqlResult<()> {
-        let writes = std::mem::take(&mut *self.writes.lock());
-        let locks = std::mem::take(&mut *self.locks.lock());
+        let writes = std::mem::take(&mut *self.state.writes.lock());
+        let locks = std::mem::take(&mut *self.state.locks.lock());
         let mut rows = self.store.rows.lock();
         for op in writes.values() {
             if op.must_be_absent && rows.contains_key(&op.key) {
@@ -138,70 +140,80 @@ impl MemTxn {
 
     /// Calls of [`KvTxn::get`] so far, and the keys they asked for.
     pub fn gets(&self) -> (u64, u64) {
-        (self.gets.load(Ordering::SeqCst), self.keys_got.load(Ordering::SeqCst))
+        (self.state.gets.load(Ordering::SeqCst), self.state.keys_got.load(Ordering::SeqCst))
     }
 
     /// Calls of [`KvTxn::scan`] so far.
     pub fn scans(&self) -> u64 {
-        self.scans.load(Ordering::SeqCst)
+        self.state.scans.load(Ordering::SeqCst)
     }
 
     /// The keys locked so far.
     pub fn locked(&self) -> Vec<(Bytes, LockStrength)> {
-        self.locks.lock().clone()
+        self.state.locks.lock().clone()
     }
 
     /// Marks rows as locked by another transaction.
     pub fn others_hold(&self, keys: impl IntoIterator<Item = Bytes>) {
-        self.others.lock().extend(keys);
+        self.state.others.lock().extend(keys);
     }
 
     /// The writes buffered so far.
     pub fn writes(&self) -> Vec<WriteOp> {
-        self.writes.lock().values().cloned().collect()
+        self.state.writes.lock().values().cloned().collect()
     }
 
-    fn value(&self, key: &Bytes) -> Option<Bytes> {
-        match self.writes.lock().get(key) {
-            Some(op) => op.value.clone(),
-            None => self.snapshot.get(key).cloned(),
+    /// Calls a function with the writes that this handle reads.
+    fn with_writes<T>(&self, read: impl FnOnce(&Writes) -> T) -> T {
+        match &self.frozen {
+            Some(writes) => read(writes),
+            None => read(&self.state.writes.lock()),
         }
     }
 
-    /// The rows of a span with own writes laid over: at least `most` of those at one end.
+    fn value(&self, key: &Bytes) -> Option<Bytes> {
+        self.with_writes(|writes| match writes.get(key) {
+            Some(op) => op.value.clone(),
+            None => self.snapshot.get(key).cloned(),
+        })
+    }
+
+    /// The rows of a span with the writes laid over: at least `most` of those at one end.
     fn overlaid(&self, span: &Span, most: usize, reverse: bool) -> Rows {
         if span.is_empty() {
             return Rows::new();
         }
         let bounds = || span.start.clone()..span.end.clone();
         let committed = self.snapshot.range(bounds()).map(|(k, v)| (k.clone(), v.clone()));
-        let most = most + self.writes.lock().len();
-        let mut rows: Rows = if reverse {
-            committed.rev().take(most).collect()
-        } else {
-            committed.take(most).collect()
-        };
-        for (key, op) in self.writes.lock().range(bounds()) {
-            match &op.value {
-                Some(value) => rows.insert(key.clone(), value.clone()),
-                None => rows.remove(key),
+        self.with_writes(|writes| {
+            let most = most + writes.len();
+            let mut rows: Rows = if reverse {
+                committed.rev().take(most).collect()
+            } else {
+                committed.take(most).collect()
             };
-        }
-        rows
+            for (key, op) in writes.range(bounds()) {
+                match &op.value {
+                    Some(value) => rows.insert(key.clone(), value.clone()),
+                    None => rows.remove(key),
+                };
+            }
+            rows
+        })
     }
 }
 
 #[async_trait]
 impl KvTxn for MemTxn {
     async fn get(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, SqlError> {
-        self.gets.fetch_add(1, Ordering::SeqCst);
-        self.keys_got.fetch_add(keys.len() as u64, Ordering::SeqCst);
-        self.rows_read.fetch_add(keys.len() as u64, Ordering::SeqCst);
+        self.state.gets.fetch_add(1, Ordering::SeqCst);
+        self.state.keys_got.fetch_add(keys.len() as u64, Ordering::SeqCst);
+        self.state.rows_read.fetch_add(keys.len() as u64, Ordering::SeqCst);
         Ok(keys.iter().map(|key| self.value(key)).collect())
     }
 
     async fn scan(&self, req: ScanRequest) -> Result<ScanPage, SqlError> {
-        self.scans.fetch_add(1, Ordering::SeqCst);
+        self.state.scans.fetch_add(1, Ordering::SeqCst);
         let most = PAGE_ROWS.min(req.rows_max.unwrap_or(u64::MAX) as usize);
         let rows = self.overlaid(&req.span, most + 1, req.reverse);
         let total = rows.len();
@@ -211,7 +223,7 @@ impl KvTxn for MemTxn {
             rows.into_iter().take(most).collect()
         };
         let rows_read = page.len() as u64;
-        self.rows_read.fetch_add(rows_read, Ordering::SeqCst);
+        self.state.rows_read.fetch_add(rows_read, Ordering::SeqCst);
         let mut resume = match page.last() {
             Some((last, _)) if page.len() < total => Some(if req.reverse {
                 Span { start: req.span.start.clone(), end: last.clone() }
@@ -243,12 +255,12 @@ impl KvTxn for MemTxn {
         for scan in scans {
             pages.push(self.scan(scan).await);
         }
-        self.scans.fetch_sub(pages.len().saturating_sub(1) as u64, Ordering::SeqCst);
+        self.state.scans.fetch_sub(pages.len().saturating_sub(1) as u64, Ordering::SeqCst);
         pages
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {
-        let mut writes = self.writes.lock();
+        let mut writes = self.state.writes.lock();
         // What was absent before the transaction must still be absent, whatever came between.
         let before = writes.get(&op.key).is_some_and(|earlier| earlier.must_be_absent);
         let known = writes.contains_key(&op.key);
@@ -257,14 +269,42 @@ impl KvTxn for MemTxn {
         Ok(())
     }
 
+    fn mark(&self) -> Mark {
+        let command = CommandId(self.state.commands.fetch_add(1, Ordering::SeqCst) + 1);
+        self.state.marks.lock().insert(command, self.state.writes.lock().clone());
+        Mark { command, checks: self.state.locks.lock().len() }
+    }
+
+    fn roll_back(&self, mark: Mark) {
+        let mut marks = self.state.marks.lock();
+        marks.retain(|command, _| *command <= mark.command);
+        self.state.writes.lock().clone_from(&marks[&mark.command]);
+        // Nobody waits for a lock here, so a lock is only a commit check.
+        self.state.locks.lock().truncate(mark.checks);
+    }
+
+    fn release(&self, mark: Mark) {
+        self.state.marks.lock().retain(|command, _| *command < mark.command);
+    }
+
+    fn view(&self) -> Arc<dyn KvTxn> {
+        Arc::new(Self {
+            store: Arc::clone(&self.store),
+            snapshot: Arc::clone(&self.snapshot),
+            state: Arc::clone(&self.state),
+            frozen: Some(self.with_writes(Clone::clone)),
+            ..*self
+        })
+    }
+
     /// Rows that [`MemTxn::others_hold`] are not free.
     async fn lock(&self, keys: Vec<Bytes>, how: RowLock) -> Result<BTreeSet<Bytes>, SqlError> {
         let (taken, free): (Vec<Bytes>, Vec<Bytes>) =
-            keys.into_iter().partition(|key| self.others.lock().contains(key));
+            keys.into_iter().partition(|key| self.state.others.lock().contains(key));
         if !taken.is_empty() && how.wait != LockWait::SkipLocked {
             return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "somebody holds a row"));
         }
-        self.locks.lock().extend(free.into_iter().map(|key| (key, how.strength)));
+        self.state.locks.lock().extend(free.into_iter().map(|key| (key, how.strength)));
         Ok(taken.into_iter().collect())
     }
 
@@ -277,16 +317,36 @@ impl KvTxn for MemTxn {
     }
 
     fn checks_at_commit(&self) -> bool {
-        !self.explicit && self.writes.lock().is_empty()
+        !self.explicit && self.state.writes.lock().is_empty()
     }
 
     fn stats(&self) -> KvStats {
-        let calls = self.gets.load(Ordering::SeqCst) + self.scans.load(Ordering::SeqCst);
+        let calls =
+            self.state.gets.load(Ordering::SeqCst) + self.state.scans.load(Ordering::SeqCst);
         KvStats {
             ranges: calls,
             rpc_rounds: calls,
             consensus_rounds: 0,
-            rows_read: self.rows_read.load(Ordering::SeqCst),
+            rows_read: self.state.rows_read.load(Ordering::SeqCst),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use quorate_catalog::kv::conformance::check_marks_and_views;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn marks_and_views_agree_with_the_model(script in vec(any::<(u8, u8)>(), 0..60)) {
+            let store = MemStore::new();
+            store.load([WriteOp::put("a", "stored"), WriteOp::put("c", "stored")]);
+            let txn = store.begin(true);
+            futures::executor::block_on(check_marks_and_views(&*txn, &script)).unwrap();
         }
     }
 }

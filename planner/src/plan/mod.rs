@@ -113,6 +113,12 @@ impl Prepared {
         self.writing().last().map(|modify| modify.command.name())
     }
 
+    /// Whether other statements may run inside this one. It may then have to restart after it has
+    /// buffered writes.
+    pub fn can_nest(&self) -> bool {
+        self.runs() && self.plans.first().planned().can_nest()
+    }
+
     /// Whether the statement is `EXPLAIN ANALYZE` of a write.
     pub fn analyzes_write(&self) -> bool {
         self.explain.is_some() && self.writes_by().is_some()

@@ -22,6 +22,7 @@ mod harness;
 mod large;
 mod limits;
 mod metrics;
+mod nesting;
 mod package;
 mod past;
 mod placement;

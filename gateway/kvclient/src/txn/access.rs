@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_catalog::kv::{KvStats, KvTxn, RowLock, ScanPage, ScanRequest, Span, WriteOp};
+use quorate_catalog::kv::{KvStats, KvTxn, Mark, RowLock, ScanPage, ScanRequest, Span, WriteOp};
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
@@ -250,6 +250,26 @@ impl KvTxn for Txn {
             own.writer = Some(self.current.clone());
         }
         own.check_size(0)
+    }
+
+    fn mark(&self) -> Mark {
+        let mut state = self.own.lock();
+        Mark { command: state.buffer.mark(), checks: state.locked.count() }
+    }
+
+    /// The reads since the mark remain tracked.
+    fn roll_back(&self, mark: Mark) {
+        let mut state = self.own.lock();
+        state.buffer.roll_back(mark.command);
+        state.locked.truncate(mark.checks);
+    }
+
+    fn release(&self, mark: Mark) {
+        self.own.lock().buffer.release(mark.command);
+    }
+
+    fn view(&self) -> Arc<dyn KvTxn> {
+        Arc::new(self.snapshot_of_writes())
     }
 
     fn will_write(&self, bytes: usize) -> Result<(), SqlError> {

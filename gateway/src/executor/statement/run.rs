@@ -9,6 +9,7 @@ use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{ExecContext, Execution, Prepared};
 use quorate_planner::session::SessionValues;
 use quorate_planner::session::settings::SettingsAccess;
+use quorate_txn::injected_bugs::Bug;
 
 use super::prepared::PreparedStatement;
 use crate::executor::outcome::Outcome;
@@ -19,7 +20,7 @@ use crate::executor::{Executor, Situation};
 use crate::sequences;
 
 /// How often a statement is restarted because rows changed before it locked them.
-const ATTEMPTS_MAX: usize = 100;
+const RESTARTS_MAX: usize = 100;
 
 impl Executor {
     /// Runs a statement.
@@ -141,7 +142,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Executes a plan in the open transaction.
+    /// Executes a plan in the open transaction. If a row changes before the statement has locked
+    /// it, the statement is rolled back and restarted (rule K4).
     pub(crate) async fn execute(
         &mut self,
         statement: &Statement,
@@ -155,40 +157,43 @@ impl Executor {
         }
         self.txn.defer(&self.settings).await?;
         self.txn.next_statement(&self.settings, &statement.text);
-        let mut again = 0;
-        let locks = plan.asks_for_advisory_locks();
-        loop {
-            if locks {
+        // A statement that cannot nest acquires its last lock before it buffers its first write.
+        let with_writes = plan.can_nest() && !Bug::RestartKeepsWrites.is_injected();
+        let (mark, notice_count) = (self.txn.running()?.mark(with_writes), self.notices.count());
+        let mut restarts = 0;
+        let outcome = loop {
+            if plan.asks_for_advisory_locks() {
                 let info = self.txn.statement_info(&self.settings, &statement.text);
-                self.advisory.begins(info, self.situation.had_conflict || again > 0);
+                self.advisory.begins(info, self.situation.had_conflict || restarts > 0);
             }
             self.in_use = Some(self.settings_in_use());
             let context = self.context(params.clone(), portions)?;
-            match attempt(plan, context, statement).await {
-                Err(_) if again < ATTEMPTS_MAX && self.txn.was_overtaken() => again += 1,
-                Err(error) => {
-                    self.statement_failed(&error);
-                    return Err(error);
-                }
-                Ok(outcome) => {
-                    if let State::Implicit(open) | State::Block(open) = &self.txn.state {
-                        open.txn.mark_returned();
-                    }
-
-                    return Ok(outcome);
-                }
+            let outcome = attempt(plan, context, statement).await;
+            if outcome.is_ok() {
+                break outcome;
             }
+            self.txn.running()?.roll_back(mark);
+            if restarts == RESTARTS_MAX || !self.txn.was_overtaken() {
+                break outcome;
+            }
+            self.notices.truncate(notice_count);
+            restarts += 1;
+        };
+        let open = self.txn.running()?;
+        open.release(mark);
+        match &outcome {
+            Ok(_) => open.txn.mark_returned(),
+            Err(error) => self.statement_failed(error),
         }
+        outcome
     }
 
     fn context(&self, params: Params, portions: bool) -> Result<ExecContext, SqlError> {
-        let (State::Implicit(open) | State::Block(open)) = &self.txn.state else {
-            return Err(SqlError::internal("a plan runs without a transaction"));
-        };
+        let open = self.txn.running()?;
         let begun = open.txn.begun_at().to_micros();
         let Privileges { role, newer, .. } = self.privileges();
         // The statement must not see writes made between its portions.
-        let txn = if portions { Arc::new(open.txn.snapshot_of_writes()) } else { open.txn.clone() };
+        let txn = if portions { open.txn.view() } else { open.txn.clone() };
         Ok(ExecContext {
             txn,
             params,

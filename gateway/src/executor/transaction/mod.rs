@@ -1,6 +1,7 @@
 //! The transaction of a session: its state, the catalog it uses, its modes, savepoints and commit
 //! token. The executor commits it, because a commit also involves cursors and notifications.
 
+mod marks;
 mod modes;
 mod open;
 mod savepoints;
@@ -82,6 +83,11 @@ impl Transaction {
             State::Implicit(open) | State::Block(open) => Some(open),
             State::Idle | State::Failed(_) => None,
         }
+    }
+
+    /// The open transaction, for a statement that is running.
+    pub(super) fn running(&self) -> Result<&Open, SqlError> {
+        self.open().ok_or_else(|| SqlError::internal("a plan runs without a transaction"))
     }
 
     /// Ends an implicit transaction after an error, or marks a block as failed. Returns whether the

@@ -1,9 +1,9 @@
 //! Savepoints of a block: `SAVEPOINT`, `ROLLBACK TO`, `RELEASE`.
 
 use quorate_kvclient::Txn;
-use quorate_kvclient::txn::TxnMark;
 use quorate_planner::error::{SqlError, SqlState};
 
+use super::marks::WorkMark;
 use super::open::Open;
 use super::{State, Transaction};
 use crate::executor::settings::{Saved, SessionSettings};
@@ -14,16 +14,16 @@ pub(crate) struct Savepoint {
     name: String,
     /// The savepoint's number within the session.
     number: u64,
-    mark: TxnMark,
+    mark: WorkMark,
+    row_lock_count: usize,
     settings: Saved,
     schema: PendingSchema,
-    notifications: (usize, usize),
 }
 
 impl Savepoint {
     /// Releases the row locks acquired since the savepoint.
     pub(crate) fn release_locks_since(&self, txn: &Txn) {
-        txn.release_since(&self.mark);
+        txn.unlock_since(self.row_lock_count);
     }
 }
 
@@ -51,10 +51,10 @@ impl Transaction {
         open.savepoints.push(Savepoint {
             name: name.to_string(),
             number: self.savepoints_set,
-            mark: open.txn.mark(),
+            mark: open.mark(true),
+            row_lock_count: open.txn.row_lock_count(),
             settings: settings.saved(),
             schema: open.schema.clone(),
-            notifications: open.notifications.mark(),
         });
         Ok(())
     }
@@ -79,9 +79,9 @@ impl Transaction {
         // The savepoint itself stays.
         open.savepoints.truncate(at + 1);
         let savepoint = &open.savepoints[at];
-        open.txn.back_to(&savepoint.mark);
+        open.roll_back(savepoint.mark);
+        savepoint.release_locks_since(&open.txn);
         open.schema = savepoint.schema.clone();
-        open.notifications.back_to(savepoint.notifications);
         settings.back_to(&savepoint.settings);
         let number = savepoint.number;
         self.undone_since = Some(number);
@@ -107,10 +107,8 @@ impl Transaction {
             return Err(outside_a_block("RELEASE SAVEPOINT"));
         };
         let at = find(open, name)?;
+        open.release(open.savepoints[at].mark);
         open.savepoints.truncate(at);
-        if open.savepoints.is_empty() {
-            open.txn.forget_marks();
-        }
         Ok(())
     }
 }

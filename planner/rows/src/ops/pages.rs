@@ -208,7 +208,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use quorate_catalog::kv::{RowLock, WriteOp};
+    use quorate_catalog::kv::{Mark, RowLock, WriteOp};
     use std::collections::BTreeSet;
 
     /// Keys that can only be scanned, a hundred at a time.
@@ -233,6 +233,22 @@ mod tests {
         }
 
         async fn lock(&self, _: Vec<Bytes>, _: RowLock) -> SqlResult<BTreeSet<Bytes>> {
+            unreachable!("pages are scanned")
+        }
+
+        fn mark(&self) -> Mark {
+            unreachable!("pages are scanned")
+        }
+
+        fn roll_back(&self, _: Mark) {
+            unreachable!("pages are scanned")
+        }
+
+        fn release(&self, _: Mark) {
+            unreachable!("pages are scanned")
+        }
+
+        fn view(&self) -> Arc<dyn KvTxn> {
             unreachable!("pages are scanned")
         }
 

@@ -179,8 +179,17 @@ impl Planned {
 
     /// The commands that write, in the order in which they run.
     pub fn writing(&self) -> impl Iterator<Item = &Modify> {
+        self.changes().map(|change| &change.modify)
+    }
+
+    /// Whether other statements may run inside this one, after it has buffered writes.
+    pub fn can_nest(&self) -> bool {
+        self.changes().flat_map(|change| &change.targets).any(|target| target.can_nest())
+    }
+
+    fn changes(&self) -> impl Iterator<Item = &Change> {
         let main = if let Main::Change(change) = &self.main { Some(&**change) } else { None };
-        self.writes.iter().map(|(_, change)| change).chain(main).map(|change| &change.modify)
+        self.writes.iter().map(|(_, change)| change).chain(main)
     }
 }
 

@@ -71,6 +71,12 @@ impl References {
         Self { parents, children, actions: Mutex::default(), engine: engine.cloned() }
     }
 
+    /// Whether removing a key may change the rows that reference it.
+    pub fn has_actions(&self) -> bool {
+        let writes = |action| !matches!(action, Action::NoAction | Action::Restrict);
+        self.children.iter().any(|(key, _)| writes(key.on_delete) || writes(key.on_update))
+    }
+
     fn action(&self, place: usize, is_update: bool, run: &Run) -> SqlResult<Arc<Executable>> {
         if let Some(known) = self.actions.lock().get(&(place, is_update)) {
             return Ok(Arc::clone(known));

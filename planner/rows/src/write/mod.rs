@@ -50,6 +50,12 @@ impl Target {
             references: References::default(),
         })
     }
+
+    /// Whether a write to the table may run other statements that write.
+    pub(crate) fn can_nest(&self) -> bool {
+        self.references.has_actions()
+    }
+
     pub(crate) fn new(
         planning: Planning<'_>,
         modify: &Modify,

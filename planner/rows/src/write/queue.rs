@@ -26,12 +26,30 @@ pub struct Deferred {
     modes: Mutex<Vec<(Option<String>, bool)>>,
 }
 
+/// The number of checks and modes at some point of a transaction.
+#[derive(Debug, Clone, Copy)]
+pub struct DeferredMark {
+    checks: usize,
+    modes: usize,
+}
+
 impl Deferred {
+    /// A mark for [`Self::roll_back`].
+    pub fn mark(&self) -> DeferredMark {
+        DeferredMark { checks: self.later.lock().len(), modes: self.modes.lock().len() }
+    }
+
+    /// Drops the checks and modes that were added since a mark.
+    pub fn roll_back(&self, mark: DeferredMark) {
+        self.later.lock().truncate(mark.checks);
+        self.modes.lock().truncate(mark.modes);
+    }
+
     /// `SET CONSTRAINTS`; without names it applies to all constraints.
     pub fn set(&self, names: &[String], deferred: bool) {
         let mut modes = self.modes.lock();
         match names {
-            [] => *modes = vec![(None, deferred)],
+            [] => modes.push((None, deferred)),
             names => modes.extend(names.iter().map(|name| (Some(name.clone()), deferred))),
         }
     }

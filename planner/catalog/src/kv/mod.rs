@@ -3,6 +3,8 @@
 //! The gateway implements [`KvTxn`] over its router and coordinator; `quorate_batch::testing`
 //! implements it over a map in memory. Nothing here knows of ranges, RPCs or sessions.
 
+pub mod conformance;
+
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -15,6 +17,9 @@ use quorate_types::error::{SqlError, SqlResult};
 
 /// An open transaction, as SQL sees it: reads at one timestamp that also show the transaction's own
 /// buffered writes.
+///
+/// Each write belongs to a command. A mark or a view starts a new command, so that the writes from
+/// then on can be undone or hidden. [`conformance`] checks these rules on an implementation.
 #[async_trait]
 pub trait KvTxn: Send + Sync + Debug {
     /// The values of `keys`, in their order; `None` where there is no row. Own buffered writes are
@@ -37,6 +42,20 @@ pub trait KvTxn: Send + Sync + Debug {
 
     /// Buffers a write. It is checked and replicated at commit.
     fn write(&self, op: WriteOp) -> Result<(), SqlError>;
+
+    /// Starts a new command, and keeps the earlier state until the mark is released.
+    fn mark(&self) -> Mark;
+
+    /// Undoes the writes and the commit checks since a mark, and releases later marks. The mark
+    /// itself stays valid. Row locks are kept, so that a restarted statement makes progress.
+    fn roll_back(&self, mark: Mark);
+
+    /// Releases a mark and all later ones. Their writes are kept.
+    fn release(&self, mark: Mark);
+
+    /// Starts a new command, and returns a handle that reads only the writes of earlier ones. Its
+    /// writes go to the same transaction.
+    fn view(&self) -> Arc<dyn KvTxn>;
 
     /// Locks rows that the statement has read, for the rest of the transaction. Returns the keys
     /// that were skipped because other transactions hold them. An error may mean that a row has
@@ -89,6 +108,19 @@ pub trait KvTxn: Send + Sync + Debug {
     fn stats(&self) -> KvStats {
         KvStats::default()
     }
+}
+
+/// The number of a command within its transaction.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CommandId(pub u64);
+
+/// A state of a transaction that [`KvTxn::roll_back`] restores.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Mark {
+    /// The first command after the mark.
+    pub command: CommandId,
+    /// The number of commit checks before the mark.
+    pub checks: usize,
 }
 
 /// Keys `start ≤ key < end`.

@@ -1,0 +1,135 @@
+//! Statements that wait for a row lock, restart, or run other statements keep their constraints,
+//! and have each of their effects once.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+use futures::future::poll_fn;
+use quorate_tests::process::wait_until_async;
+use quorate_tests::shared::Database;
+use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+
+/// A client that records its notices and notifications.
+struct Session {
+    client: Client,
+    /// A name that no other session of the shared cluster has.
+    application: String,
+    messages: Receiver<AsyncMessage>,
+}
+
+impl Session {
+    async fn open(database: &Database) -> Self {
+        let connected = tokio_postgres::connect(&database.url(0), tokio_postgres::NoTls).await;
+        let (client, mut connection) = connected.expect("the node answers");
+        let (sender, messages) = channel();
+        tokio::spawn(async move {
+            while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
+                // The test may have ended.
+                let _ = sender.send(message);
+            }
+        });
+        let application = format!("s{:x}", RandomState::new().hash_one(0));
+        let session = Self { client, application, messages };
+        session.run(&format!("SET application_name = {}", session.application)).await;
+        session
+    }
+
+    /// The rows and the row counts of a text, or its SQLSTATE.
+    async fn answer(&self, sql: &str) -> String {
+        let messages = match self.client.simple_query(sql).await {
+            Ok(messages) => messages,
+            Err(error) => return error.code().map_or("no code", |code| code.code()).to_owned(),
+        };
+        let shown = messages.iter().filter_map(|message| match message {
+            SimpleQueryMessage::Row(row) => {
+                let values = (0..row.len()).map(|place| row.get(place).unwrap_or("null"));
+                Some(values.collect::<Vec<_>>().join("|"))
+            }
+            SimpleQueryMessage::CommandComplete(count) => Some(format!("({count})")),
+            _ => None,
+        });
+        shown.collect::<Vec<_>>().join(" ")
+    }
+
+    async fn run(&self, sql: &str) {
+        self.client.batch_execute(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+    }
+
+    /// Runs a statement that has to wait for `holder`, who then commits.
+    async fn answer_after(&self, holder: &Self, sql: &str) -> String {
+        let commit = async {
+            let is_waiting = async || {
+                let locks = holder.answer("SHOW LOCKS").await;
+                let fields: Vec<&str> = locks.split('|').collect();
+                fields.windows(3).any(|lock| lock[0] == "waits" && lock[2] == self.application)
+            };
+            wait_until_async("the statement waits for a lock", LIMIT, is_waiting).await;
+            holder.run("COMMIT").await;
+        };
+        tokio::join!(self.answer(sql), commit).0
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_action_that_waits_for_a_row_still_changes_it() {
+    let database = Database::create().await;
+    let (holder, waiter) = (Session::open(&database).await, Session::open(&database).await);
+    let delete = "DELETE FROM parent WHERE id = 1 RETURNING id";
+    let update = "UPDATE parent SET id = 2 WHERE id = 1 RETURNING id";
+    for (action, sql, answer, children) in [
+        ("DELETE CASCADE", delete, "1 (1)", "(0)"),
+        ("DELETE SET NULL", delete, "1 (1)", "1|null|1 (1)"),
+        ("UPDATE CASCADE", update, "2 (1)", "1|2|1 (1)"),
+    ] {
+        holder.run("CREATE TABLE parent (id int PRIMARY KEY)").await;
+        let columns = format!("id int PRIMARY KEY, p int REFERENCES parent ON {action}, v int");
+        holder.run(&format!("CREATE TABLE child ({columns})")).await;
+        for level in LEVELS {
+            holder.run("DELETE FROM child; DELETE FROM parent").await;
+            holder.run("INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1, 1, 0)").await;
+            holder.run("BEGIN; UPDATE child SET v = 1 WHERE id = 1").await;
+            waiter.run(&format!("BEGIN ISOLATION LEVEL {level}")).await;
+            assert_eq!(waiter.answer_after(&holder, sql).await, answer, "{action}, {level}");
+            waiter.run("COMMIT").await;
+            assert_eq!(holder.answer("SELECT * FROM child").await, children, "{action}, {level}");
+        }
+        holder.run("DROP TABLE child, parent").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_statement_sends_only_the_notifications_of_its_last_attempt() {
+    let database = Database::create().await;
+    let (holder, waiter) = (Session::open(&database).await, Session::open(&database).await);
+    holder.run("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0)").await;
+    waiter.run("LISTEN changes").await;
+    holder.run("BEGIN; UPDATE t SET v = 1").await;
+    waiter.run("BEGIN ISOLATION LEVEL READ COMMITTED").await;
+    let sql = "UPDATE t SET v = v + 10 WHERE pg_notify('changes', v::text) IS NOT NULL";
+    assert_eq!(waiter.answer_after(&holder, sql).await, "(1)");
+    waiter.run("NOTIFY changes, 'end'; COMMIT").await;
+    let mut payloads = Vec::new();
+    let has_ended = async || {
+        for message in waiter.messages.try_iter() {
+            if let AsyncMessage::Notification(received) = message {
+                payloads.push(received.payload().to_owned());
+            }
+        }
+        payloads.last().is_some_and(|last| last == "end")
+    };
+    wait_until_async("the last notification arrives", LIMIT, has_ended).await;
+    assert_eq!(payloads, ["1", "end"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_to_a_savepoint_undoes_set_constraints() {
+    let database = Database::create().await;
+    let session = Session::open(&database).await;
+    session.run("CREATE TABLE t (id int PRIMARY KEY, up int REFERENCES t DEFERRABLE)").await;
+    session.run("BEGIN; SAVEPOINT s; SET CONSTRAINTS ALL DEFERRED; ROLLBACK TO s").await;
+    assert_eq!(session.answer("INSERT INTO t VALUES (1, 2)").await, "23503");
+}
