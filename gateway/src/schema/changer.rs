@@ -25,6 +25,7 @@ use quorate_kvclient::internal::delete_all;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
+use quorate_planner::catalog::foreign_keys;
 use quorate_planner::catalog::grants::settle;
 use quorate_planner::catalog::operations::BOUND_FORMAT;
 use quorate_planner::catalog::operations::ROUNDED_FORMAT;
@@ -278,6 +279,9 @@ impl SchemaChanger {
         };
         if let Some(format) = change.format_of_keys() {
             self.cluster.check_format(format).await?;
+        }
+        if foreign_keys::stores_converting_key(catalog, &change) {
+            self.cluster.check_format(foreign_keys::CONVERTING_FORMAT).await?;
         }
         if references::are_stored(&change) && !self.cluster.has_format(BOUND_FORMAT).await? {
             references::forget(&mut change)?;

@@ -109,6 +109,10 @@ pub enum Action {
 pub struct ForeignKeyDef {
     /// The constraint's name.
     pub name: String,
+    /// The order of creation among the keys that reference the parent, in which their actions run.
+    /// It is 0 for a key of an earlier release.
+    #[serde(default)]
+    pub position: u32,
     /// The columns that refer.
     pub columns: Vec<ColumnId>,
     /// The table that is referred to.

@@ -1,13 +1,16 @@
 //! Foreign keys: their catalog entries, and the checks that keep definitions consistent.
 
-use quorate_types::PgType;
+use std::collections::BTreeMap;
+
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 use serde::{Deserialize, Serialize};
 
 use crate::change::CatalogChange;
+use crate::codec::{Definition, definition_in};
 use crate::ddl::{changed, constraint_name, short_name};
 use crate::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, ObjectId, TableDef};
+use crate::key_types::KeyTypes;
 use crate::snapshot::CatalogSnapshot;
 
 /// A foreign key of a `CREATE` or `ALTER TABLE`.
@@ -49,15 +52,7 @@ pub fn key_index<'a>(parent: &'a TableDef, columns: &[ColumnId]) -> Option<&'a I
     parent.indexes.iter().find(fits)
 }
 
-/// Whether a value of one type can be looked for among those of another.
-fn fit(a: PgType, b: PgType) -> bool {
-    a.without_modifier() == b.without_modifier()
-        || (a.is_integer() && b.is_integer())
-        || (matches!(a, PgType::Text | PgType::Varchar(_))
-            && matches!(b, PgType::Text | PgType::Varchar(_)))
-}
-
-/// Each column must be of a type like that of what it refers to.
+/// Checks that each column can be compared with the one that it references.
 fn check_types(
     name: &str,
     (table, columns): (&TableDef, &[ColumnId]),
@@ -67,7 +62,7 @@ fn check_types(
         let (Some(own), Some(other)) = (table.column(*own), parent.column(*other)) else {
             continue;
         };
-        if !fit(own.ty, other.ty) {
+        if KeyTypes::new(own.ty, other.ty).is_none() {
             let message = format!("foreign key constraint \"{name}\" cannot be implemented");
             let detail = format!(
                 "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
@@ -77,6 +72,36 @@ fn check_types(
         }
     }
     Ok(())
+}
+
+/// The position of a new key of a table, after all keys that reference the same parent.
+fn next_position(catalog: &CatalogSnapshot, table: &TableDef, parent: ObjectId) -> u32 {
+    let unsaved = table.foreign_keys.iter().filter(|key| key.parent == parent);
+    let keys = referring(catalog, parent).map(|(_, key)| key).chain(unsaved);
+    keys.map(|key| key.position).max().unwrap_or(0).saturating_add(1)
+}
+
+/// The format of foreign keys between types of different kinds.
+pub const CONVERTING_FORMAT: u32 = 16;
+
+/// Whether a change stores either end of a foreign key that needs [`CONVERTING_FORMAT`].
+pub fn stores_converting_key(catalog: &CatalogSnapshot, change: &CatalogChange) -> bool {
+    let mut written = BTreeMap::new();
+    for write in &change.writes {
+        if let Ok(Some(Definition::Table(table))) = definition_in(write) {
+            written.insert(table.id, table);
+        }
+    }
+    let table = |id| written.get(&id).map(|table| -> &TableDef { table });
+    let table = |id| table(id).or_else(|| catalog.table_by_id(id).map(AsRef::as_ref));
+    let converts = |child: &TableDef, key: &ForeignKeyDef| {
+        let is_changed = written.contains_key(&child.id) || written.contains_key(&key.parent);
+        let parent = table(key.parent).filter(|_| is_changed);
+        let types = parent.and_then(|parent| KeyTypes::of(key, child, parent).ok());
+        types.into_iter().flatten().any(KeyTypes::crosses_kinds)
+    };
+    let ids = written.keys().copied().chain(catalog.tables().map(|table| table.id));
+    ids.filter_map(table).any(|child| child.foreign_keys.iter().any(|key| converts(child, key)))
 }
 
 impl NewForeignKey {
@@ -141,6 +166,7 @@ impl NewForeignKey {
         let (parent, valid, comment) = (parent.id, true, None);
         Ok(ForeignKeyDef {
             name,
+            position: next_position(catalog, table, parent),
             columns,
             parent,
             parent_columns,

@@ -14,7 +14,8 @@
 //! * `steps`: statements that are several changes; `renames`: renames within stored SQL text.
 //! * [`expressions`]: expressions that are stored as SQL text.
 //! * [`indexes`]: indexes and keys; [`use_index`]: turns an index into a constraint.
-//! * [`foreign_keys`]: references between tables; [`sequences`]: sequences.
+//! * [`foreign_keys`]: references between tables; [`key_types`]: how their columns are compared.
+//! * [`sequences`] has the sequences.
 //! * [`describe`]: a key in words, for DETAIL lines.
 //! * [`views`]: views and tables created from queries; `view_options`: the options of views.
 //! * [`options`]: storage parameters of tables.
@@ -51,6 +52,7 @@ pub mod grants;
 pub mod hba;
 mod index_parse;
 pub mod indexes;
+pub mod key_types;
 pub mod kv;
 pub mod like;
 pub mod named;

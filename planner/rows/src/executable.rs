@@ -22,7 +22,7 @@ use crate::guard::guarded;
 use crate::ops::with::Shared;
 use crate::ops::{Boxed, Builder, Next, Reset};
 use crate::plan::{Main, Planned};
-use crate::write::{Pending, Unsettled, Writer};
+use crate::write::{ActionPlans, Events, Pending, Writer};
 use crate::{Frame, RowBuffer, Run, Session, Slot};
 
 /// Instances that a statement keeps for its next executions.
@@ -34,6 +34,7 @@ pub struct Executable {
     #[expect(clippy::vec_box, reason = "an instance is moved for each execution")]
     pool: Mutex<Vec<Box<Instance>>>,
     built: AtomicU64,
+    actions: ActionPlans,
 }
 
 struct Instance {
@@ -124,10 +125,11 @@ impl std::fmt::Debug for Executable {
 impl Executable {
     /// Builds the first instance, so that what cannot be executed is refused now.
     pub fn new(planned: Planned) -> SqlResult<Arc<Self>> {
-        let own =
-            Self { planned: Arc::new(planned), pool: Mutex::default(), built: AtomicU64::new(0) };
-        own.pool.lock().push(own.build(false)?);
-        Ok(Arc::new(own))
+        let actions = ActionPlans::new(planned.engine.clone());
+        let (planned, built) = (Arc::new(planned), AtomicU64::new(0));
+        let executable = Self { planned, pool: Mutex::default(), built, actions };
+        executable.pool.lock().push(executable.build(false)?);
+        Ok(Arc::new(executable))
     }
 
     /// The plan.
@@ -191,8 +193,8 @@ impl Executable {
         }
         let mut instance = loan.instance.take().expect("it has just been lent");
         let work = async {
-            let (execution, unsettled) = instance.write().await?;
-            unsettled.settle(&instance.frame.run()?.clone()).await.map(|()| execution)
+            let (execution, events) = instance.write().await?;
+            self.actions.run(events, &instance.frame.run()?.clone()).await.map(|()| execution)
         };
         let execution = Box::pin(supervised(&*session, work)).await?;
         loan.instance = Some(instance);
@@ -200,26 +202,42 @@ impl Executable {
     }
 
     /// Executes an `INSERT` of rows that the caller supplies. Returns how many it has written, and
-    /// the constraints that the caller has to settle after its last rows.
-    pub async fn insert(
+    /// the events that the caller has to check after its last rows.
+    pub async fn insert(self: &Arc<Self>, run: Run, rows: RowBuffer) -> SqlResult<(u64, Events)> {
+        self.write(run, Vec::new(), rows).await
+    }
+
+    /// Executes a command without running its events. Returns them with its number of rows.
+    pub(crate) async fn write(
         self: &Arc<Self>,
         run: Run,
-        rows: RowBuffer,
-    ) -> SqlResult<(u64, Unsettled)> {
+        params: Vec<Datum<'static>>,
+        input: RowBuffer,
+    ) -> SqlResult<(u64, Events)> {
         let session = Arc::clone(&run.session);
-        let mut loan = self.lend(run, [], false)?;
+        let mut loan = self.lend(run, params, false)?;
         let mut instance = loan.instance.take().expect("it has just been lent");
-        instance.frame.input = rows;
-        let (execution, unsettled) = supervised(&*session, instance.write()).await?;
+        instance.frame.input = input;
+        let (execution, events) = supervised(&*session, instance.write()).await?;
         loan.instance = Some(instance);
-        Ok((if let Execution::Command { count, .. } = execution { count } else { 0 }, unsettled))
+        Ok((if let Execution::Command { count, .. } = execution { count } else { 0 }, events))
+    }
+
+    /// Starts a query that writes nothing.
+    pub(crate) fn query(
+        self: &Arc<Self>,
+        run: Run,
+        params: Vec<Datum<'static>>,
+    ) -> SqlResult<Rows> {
+        let session = Arc::clone(&run.session);
+        Ok(Rows(Source::Running(self.lend(run, params, false)?, session)))
     }
 }
 
 impl Instance {
     /// Runs all parts of a statement that writes. Nothing is written before the last row is read,
     /// so each part sees the tables as they were before the statement.
-    async fn write(&mut self) -> SqlResult<(Execution, Unsettled)> {
+    async fn write(&mut self) -> SqlResult<(Execution, Events)> {
         let Self { frame, root, writes } = self;
         let mut pending = Pending::default();
         for (id, writer) in writes.iter_mut() {

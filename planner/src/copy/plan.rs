@@ -11,7 +11,7 @@ use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_functions::cast::keeps_value;
 use quorate_rows::eval::cast;
 use quorate_rows::guard::guarded;
-use quorate_rows::write::Unsettled;
+use quorate_rows::write::Events;
 use quorate_rows::{Executable, RowBuffer, Run};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{FormatSettings, PgType, full_name, style};
@@ -155,18 +155,13 @@ impl CopyIn {
         Ok(converted)
     }
 
-    /// Writes rows and returns their number. The caller settles `unsettled` after its last rows.
+    /// Writes rows and returns their number. The caller settles `events` after its last rows.
     ///
     /// # Errors
     /// A constraint is violated.
-    pub async fn write(
-        &self,
-        rows: RowBuffer,
-        run: Run,
-        unsettled: &mut Unsettled,
-    ) -> SqlResult<usize> {
+    pub async fn write(&self, rows: RowBuffer, run: Run, events: &mut Events) -> SqlResult<usize> {
         let (count, more) = self.insert.insert(run, rows).await?;
-        unsettled.add(more);
+        events.append(more);
         Ok(usize::try_from(count).unwrap_or(usize::MAX))
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_catalog::bounds::{BOUND, Bound};
 use quorate_catalog::defs::{ForeignKeyDef, PartitionOf};
 use quorate_catalog::expressions::quoted;
+use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_rows::write::unique;
@@ -76,10 +77,14 @@ fn orphans(
     let parent = catalog.table_by_id(key.parent)?;
     let name = |table: &TableDef, id| Some(quoted(&table.column(id)?.name));
     let (mut given, mut equal) = (Vec::new(), Vec::new());
-    for (own, other) in key.columns.iter().zip(&key.parent_columns) {
-        let (own, other) = (name(table, *own)?, name(parent, *other)?);
-        given.push(format!("c.{own} IS NOT NULL"));
-        equal.push(format!("p.{other} = c.{own}"));
+    let pairs = key.columns.iter().zip(&key.parent_columns);
+    for ((referencing, referenced), types) in pairs.zip(KeyTypes::of(key, table, parent).ok()?) {
+        let (referencing, referenced) = (name(table, *referencing)?, name(parent, *referenced)?);
+        given.push(format!("c.{referencing} IS NOT NULL"));
+        equal.push(match types.crosses_kinds() {
+            true => format!("p.{referenced} = CAST(c.{referencing} AS {})", types.common),
+            false => format!("p.{referenced} = c.{referencing}"),
+        });
     }
     let sql = format!(
         "SELECT 1 FROM {} AS c WHERE ({}) AND NOT EXISTS (SELECT 1 FROM {} AS p WHERE {}) LIMIT 1",

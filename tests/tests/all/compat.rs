@@ -24,7 +24,7 @@ async fn data_of_every_released_format_opens_and_answers_as_before() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_of_earlier_formats_are_restored_and_answer_as_before() {
     let _permit = permit::light().await;
-    for name in ["format-12-definitions", "format-15"] {
+    for name in ["format-12-definitions", "format-15", "format-16"] {
         let format = root().join("tests/compat").join(name);
         let folder = unpacked(&format.join("backup.tar.gz"));
         let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");

@@ -133,3 +133,15 @@ async fn a_rollback_to_a_savepoint_undoes_set_constraints() {
     session.run("BEGIN; SAVEPOINT s; SET CONSTRAINTS ALL DEFERRED; ROLLBACK TO s").await;
     assert_eq!(session.answer("INSERT INTO t VALUES (1, 2)").await, "23503");
 }
+
+/// A recursion of this depth overflows the stack of a node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_depth_of_a_cascade_costs_no_stack() {
+    let database = Database::create().await;
+    let session = Session::open(&database).await;
+    session.run("CREATE TABLE t (id int PRIMARY KEY, up int REFERENCES t ON DELETE CASCADE)").await;
+    session.run("CREATE INDEX ON t (up)").await;
+    session.run("INSERT INTO t SELECT g, nullif(g - 1, 0) FROM generate_series(1, 5000) g").await;
+    assert_eq!(session.answer("DELETE FROM t WHERE id = 1").await, "(1)");
+    assert_eq!(session.answer("SELECT count(*) FROM t").await, "0 (1)");
+}

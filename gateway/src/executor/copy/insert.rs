@@ -11,7 +11,7 @@ use quorate_planner::copy::Copy;
 use quorate_planner::copy::plan::CopyIn;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
-use quorate_planner::rows::write::Unsettled;
+use quorate_planner::rows::write::Events;
 use quorate_planner::rows::{RowBuffer, Run};
 
 use crate::executor::Executor;
@@ -43,7 +43,7 @@ enum Target {
 pub struct BulkInsert {
     pub(crate) plan: CopyIn,
     copy: Copy,
-    touched: Unsettled,
+    events: Events,
     target: Target,
     /// The transaction had no earlier writes.
     is_first: bool,
@@ -71,8 +71,8 @@ impl BulkInsert {
             State::Implicit(open) | State::Block(open) => open.txn.written_bytes() == 0,
             _ => false,
         };
-        let (touched, target) = (Unsettled::default(), Target::Buffer);
-        Ok(Self { plan, copy: copy.clone(), touched, target, is_first, rows: 0 })
+        let (events, target) = (Events::default(), Target::Buffer);
+        Ok(Self { plan, copy: copy.clone(), events, target, is_first, rows: 0 })
     }
 
     /// Inserts a batch of rows.
@@ -85,10 +85,10 @@ impl BulkInsert {
         executor: &mut Executor,
         rows: RowBuffer,
     ) -> Result<(), SqlError> {
-        let Self { plan, touched, target, rows: added, .. } = self;
+        let Self { plan, events, target, rows: added, .. } = self;
         *added += match target {
             Target::Buffer | Target::Block | Target::BufferOnly => {
-                plan.write(rows, executor.surroundings()?.into_run(), touched).await?
+                plan.write(rows, executor.surroundings()?.into_run(), events).await?
             }
             Target::Own | Target::New(..) => {
                 // Not begun as a block: the commit detects duplicate keys, so they are not read
@@ -98,7 +98,7 @@ impl BulkInsert {
                     Target::New(_, run) => run.clone(),
                     _ => executor.surroundings()?.into_run(),
                 };
-                let count = plan.write(rows, Run { txn: txn.clone(), ..run }, touched).await?;
+                let count = plan.write(rows, Run { txn: txn.clone(), ..run }, events).await?;
                 txn.commit_writes().await?;
                 count
             }
@@ -211,7 +211,7 @@ impl BulkInsert {
             }
             _ => {
                 let run = executor.surroundings()?.into_run();
-                quorate_planner::rows::supervised(&*run.session, self.touched.settle(&run)).await?;
+                quorate_planner::rows::supervised(&*run.session, self.events.check(&run)).await?;
             }
         }
         Ok(self.rows)

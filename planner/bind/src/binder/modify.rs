@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_catalog::defs::{Action as Referential, ForeignKeyDef};
+use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::roles::Rights;
 use quorate_catalog::views::refuse_write;
 use quorate_catalog::{ColumnDef, TableDef};
@@ -32,9 +33,12 @@ pub struct Referring<'t> {
     pub table: &'t Arc<TableDef>,
     /// The foreign key.
     pub key: &'t ForeignKeyDef,
+    /// The types of the key's columns.
+    pub types: &'t [KeyTypes],
     /// What happens to them.
     pub action: Referential,
-    /// Whether the key changes. The parameters are its old values, and then its new ones.
+    /// Whether the key changes. The parameters are its old values in [`KeyTypes::searched`], and
+    /// then its new ones in the parent's types.
     pub is_update: bool,
 }
 
@@ -389,25 +393,20 @@ impl Binder<'_> {
     /// no privileges.
     pub fn referring(
         mut self,
-        Referring { table, key, action, is_update }: Referring<'_>,
+        Referring { table, key, types, action, is_update }: Referring<'_>,
     ) -> SqlResult<Bound> {
         let target = self.open_table(table, None, Rights::REFERENCES)?;
         let places: Vec<usize> = key.columns.iter().filter_map(|id| table.position(*id)).collect();
-        let parent = self
-            .context
-            .catalog
-            .table_by_id(key.parent)
-            .ok_or_else(|| SqlError::internal("a key's table is gone"))?;
-        let types: Vec<PgType> =
-            key.parent_columns.iter().filter_map(|id| Some(parent.column(*id)?.ty)).collect();
         let (mut conditions, mut values) = (Vec::new(), Vec::new());
-        for (place, ty) in places.iter().zip(&types) {
-            let (column, old) = (self.column(target.columns[*place]), self.extra_parameter(*ty));
+        for (place, types) in places.iter().zip(types) {
+            let column = self.column(target.columns[*place]);
+            let column = self.convert(column, types.searched(), false)?;
+            let old = self.extra_parameter(types.searched());
             conditions.push(self.compare(CompareOp::Eq, column, old)?);
         }
         let source = target.rel.filter(conditions);
-        for (place, ty) in places.into_iter().zip(types) {
-            let (column, new) = (&table.columns[place], self.extra_parameter(ty));
+        for (place, types) in places.into_iter().zip(types) {
+            let (column, new) = (&table.columns[place], self.extra_parameter(types.parent));
             values.push((
                 place,
                 match action {

@@ -1,63 +1,71 @@
-//! Foreign keys that are checked when the transaction commits (`DEFERRABLE`).
+//! Runs the deferred checks of a transaction (`DEFERRABLE`, rule K3).
 //!
-//! A statement that violates one queues a check. Only the state at the commit counts: if the
-//! parent row is still missing, no row may reference it.
+//! A statement that violates such a constraint queues a check. Only the state at the commit counts:
+//! if the parent row is still missing, no row may reference it. The transaction may have changed
+//! the tables since, so each check looks its constraint up again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use quorate_bind::Referring;
-use quorate_catalog::defs::Action;
-use quorate_catalog::kv::Span;
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::defs::ForeignKeyDef;
 use quorate_types::error::SqlResult;
 
-use super::foreign::{finds_row, key_of, missing_parent, planned, span_of, still_referred};
-use super::queue::Deferred;
+use super::actions::{ActionPlans, without_parents};
+use super::events::{Referenced, UniqueValues};
+use super::foreign::ForeignKey;
+use super::queue::{Check, Deferred};
+use super::unique;
 use crate::Run;
-use crate::ops::reads::GETS_PER_REQUEST;
 
 /// Runs the queued checks, except those that are still deferred.
 ///
 /// # Errors
-/// `23503`
+/// `23503`, `23505`
 pub async fn check(deferred: &Deferred, run: &Run) -> SqlResult<()> {
-    let all = deferred.noted();
-    let mut known = Vec::with_capacity(all.len());
-    for later in &all {
-        let Some(child) = run.catalog.table_by_id(later.child) else { continue };
-        super::unique::check(child, later, run).await?;
-        let key = child.foreign_keys.iter().find(|key| key.name == later.key);
-        let Some(key) = key else { continue };
-        if deferred.waits(key) && run.session.deferred().is_some() {
-            continue;
+    let checks = deferred.checks();
+    let mut current_keys = HashMap::new();
+    let mut due = Vec::new();
+    for check in &checks {
+        match check {
+            Check::Unique(queued) => {
+                if let Some(table) = run.catalog.table_by_id(queued.table.id) {
+                    let table = Arc::clone(table);
+                    unique::check(&UniqueValues { table, ..queued.clone() }, run).await?;
+                }
+            }
+            Check::Foreign(Referenced { foreign_key: earlier, key, cause, .. }) => {
+                let current = current_keys.entry(Arc::as_ptr(earlier).addr());
+                let current = current.or_insert_with(|| current_key(earlier, &run.catalog));
+                let Some(foreign_key) = current.clone()? else { continue };
+                if run.session.deferred().is_none_or(|modes| !modes.waits(&foreign_key.def)) {
+                    let key = foreign_key.key_of_earlier(earlier, key)?;
+                    due.push(Referenced::new(foreign_key, key, *cause)?);
+                }
+            }
         }
-        let Some(parent) = run.catalog.table_by_id(key.parent) else { continue };
-        let wanted = key_of(parent, &key.parent_columns, &later.values)?;
-        known.push((later, child, key, parent, wanted.unwrap_or_default()));
     }
-    let mut plans = HashMap::new();
-    for some in known.chunks(GETS_PER_REQUEST) {
-        let keys = some.iter().map(|(.., wanted)| wanted.clone()).collect();
-        let found = run.txn.get(keys).await?;
-        for ((later, child, key, parent, wanted), found) in some.iter().zip(found) {
-            if found.is_some() {
-                run.txn.keep_present(wanted.clone())?;
-                continue;
-            }
-            let (start, end) = span_of(child, key, &later.values)?;
-            run.txn.keep(Span::new(start, end))?;
-            let rows = Referring { table: child, key, action: Action::NoAction, is_update: false };
-            let find = plans
-                .get(&(child.id, &key.name))
-                .map_or_else(|| planned(rows, run, None), |own| Ok(Arc::clone(own)))?;
-            plans.insert((child.id, &key.name), Arc::clone(&find));
-            if finds_row(&find, run, later.values.clone()).await? {
-                return Err(match later.gone {
-                    true => still_referred(parent, key, child, &later.values),
-                    false => missing_parent(child, key, parent, &later.values),
-                });
-            }
+    let plans = ActionPlans::default();
+    for missing in without_parents(due, run).await? {
+        if plans.has_children(&missing.foreign_key, &missing.key, run).await? {
+            return Err(missing.violation());
         }
     }
     Ok(())
+}
+
+/// A foreign key as the catalog has it now, perhaps renamed; `None` if it was dropped.
+fn current_key(
+    earlier: &ForeignKey,
+    catalog: &CatalogSnapshot,
+) -> SqlResult<Option<Arc<ForeignKey>>> {
+    let tables = catalog.table_by_id(earlier.child.id).zip(catalog.table_by_id(earlier.parent.id));
+    let Some((child, parent)) = tables else { return Ok(None) };
+    let is_same = |def: &&ForeignKeyDef| {
+        (def.parent, def.position, &def.columns, &def.parent_columns)
+            == (parent.id, earlier.def.position, &earlier.def.columns, &earlier.def.parent_columns)
+    };
+    let candidates = child.foreign_keys.iter().filter(is_same);
+    let def = candidates.max_by_key(|def| def.name == earlier.def.name);
+    def.map(|def| ForeignKey::new(def, child, parent)).transpose()
 }

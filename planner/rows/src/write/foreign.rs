@@ -1,405 +1,185 @@
-//! Foreign keys (rules K1, K2). When a statement has buffered its writes, the parent rows
-//! must exist, and no row may reference a key that it removed. The commit validates both again, so
-//! if one transaction inserts a child while another deletes its parent, one of them fails.
+//! A foreign key with both of its tables: where the parent and the children of a value are stored,
+//! and the errors for its violations.
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use quorate_bind::tree::{Effect, Modify, SystemTable};
-use quorate_bind::{Binder, Context, Purpose, Referring, SystemTables};
 use quorate_catalog::defs::{Action, ForeignKeyDef};
-use quorate_catalog::foreign_keys::{key_index, referring};
+use quorate_catalog::foreign_keys::key_index;
+use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::kv::Span;
-use quorate_catalog::named::public_alone;
-use quorate_catalog::{ColumnId, TableDef};
+use quorate_catalog::{ColumnId, IndexDef, TableDef};
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::keyenc::{self, Datum, owned};
+use quorate_types::keyenc::{self, Datum};
 use quorate_types::text::to_text;
 
-use super::entries::value_in;
-use super::queue::Later;
-use super::shape::Row;
-use super::{Target, Unsettled};
-use crate::ops::reads::GETS_PER_REQUEST;
-use crate::plan::Planning;
-use crate::{Engine, Executable, Execution, Placement, Run};
+use crate::spans::whole_prefix;
 
-/// The foreign keys that a statement must enforce.
-#[derive(Debug, Default)]
-pub struct References {
-    /// The table's own foreign keys, with the tables that they reference.
-    parents: Vec<(ForeignKeyDef, Arc<TableDef>)>,
-    /// The foreign keys that reference the table, with the tables that have them.
-    children: Vec<(ForeignKeyDef, Arc<TableDef>)>,
-    /// The referential actions, by index in `children` and by whether the parent is updated.
-    actions: Mutex<HashMap<(usize, bool), Arc<Executable>>>,
-    engine: Option<Arc<dyn Engine>>,
+/// The values of some columns.
+pub(super) type Values = Vec<Datum<'static>>;
+
+/// The values of a foreign key in its common types. None of them is NULL.
+#[derive(Debug, Clone)]
+pub(super) struct Key(Values);
+
+/// A foreign key with the definitions of its tables.
+#[derive(Debug)]
+pub(super) struct ForeignKey {
+    pub def: ForeignKeyDef,
+    pub child: Arc<TableDef>,
+    pub parent: Arc<TableDef>,
+    pub types: Vec<KeyTypes>,
 }
 
-impl References {
-    /// The foreign keys of one of a command's tables that the command may break.
-    pub fn of(
-        Planning { catalog, engine, .. }: Planning<'_>,
-        modify: &Modify,
-        table: &TableDef,
-    ) -> Self {
-        let actions = || modify.actions.iter().chain(modify.conflict.iter().map(|own| &own.action));
-        let has = |effect: Effect| actions().any(|own| own.effect == effect);
-        let changes = |columns: &[ColumnId]| {
-            let assigned =
-                actions().filter(|own| own.effect == Effect::Update).flat_map(|own| &own.values);
-            let mut names = assigned.map(|(place, _)| &modify.table.columns[*place].name);
-            let columns: Vec<_> = columns.iter().filter_map(|id| table.column(*id)).collect();
-            // A row may also move to another partition, and a generated column may follow others.
-            let may_follow =
-                table.id != modify.table.id || columns.iter().any(|own| own.generated.is_some());
-            names.any(|name| may_follow || columns.iter().any(|own| own.name == *name))
+/// How to find the rows that reference a key.
+pub(super) struct Search {
+    /// The values to search for.
+    pub values: Values,
+    /// The keys under which such a row may be stored (rule K2).
+    pub span: Span,
+}
+
+impl ForeignKey {
+    pub fn new(
+        def: &ForeignKeyDef,
+        child: &Arc<TableDef>,
+        parent: &Arc<TableDef>,
+    ) -> SqlResult<Arc<Self>> {
+        // While an alteration copies a table, its rows are still in the old storage.
+        let (child, parent) = (TableDef::readable(child), TableDef::readable(parent));
+        let types = KeyTypes::of(def, &child, &parent)?;
+        Ok(Arc::new(Self { def: def.clone(), child, parent, types }))
+    }
+
+    /// The action after an update or a delete of a parent.
+    pub fn action(&self, is_update: bool) -> Action {
+        if is_update { self.def.on_update } else { self.def.on_delete }
+    }
+
+    /// The key that a child with these values references.
+    pub fn key_of_child(&self, values: &Values) -> SqlResult<Key> {
+        self.widened(values, |place| self.types[place].child)
+    }
+
+    /// The key of a parent with these values.
+    pub fn key_of_parent(&self, values: &Values) -> SqlResult<Key> {
+        self.widened(values, |place| self.types[place].parent)
+    }
+
+    /// A key of an earlier definition, whose columns may have had other types.
+    pub fn key_of_earlier(&self, earlier: &Self, key: &Key) -> SqlResult<Key> {
+        self.widened(&key.0, |place| earlier.types[place].common)
+    }
+
+    fn widened(&self, values: &Values, from: impl Fn(usize) -> PgType) -> SqlResult<Key> {
+        let widen = |(place, value): (usize, _)| self.types[place].widen(value, from(place));
+        values.iter().enumerate().map(widen).collect::<SqlResult<_>>().map(Key)
+    }
+
+    fn narrowed(&self, key: &Key, to: impl Fn(KeyTypes) -> PgType) -> SqlResult<Option<Values>> {
+        self.types
+            .iter()
+            .zip(&key.0)
+            .map(|(types, value)| types.narrow(value, to(*types)))
+            .collect()
+    }
+
+    /// The key of the parent's index entry; `None` if no parent can have these values.
+    pub fn parent_entry(&self, key: &Key) -> SqlResult<Option<Bytes>> {
+        let Some(values) = self.narrowed(key, |types| types.parent)? else { return Ok(None) };
+        let index = key_index(&self.parent, &self.def.parent_columns)
+            .ok_or_else(|| SqlError::internal("a referenced key has no index"))?;
+        let prefix = index_prefix(&self.parent, index, &self.def.parent_columns, &values)?;
+        Ok(Some(prefix.into()))
+    }
+
+    /// The search for the children of a key; `None` if no child can have these values. Its span is
+    /// part of an index that begins with the key's columns, or else the whole table.
+    pub fn search(&self, key: &Key) -> SqlResult<Option<Search>> {
+        let Some(values) = self.narrowed(key, KeyTypes::searched)? else { return Ok(None) };
+        let columns = &self.def.columns;
+        let begins_with_key = |index: &&IndexDef| {
+            let leading = index.columns.get(..columns.len()).unwrap_or_default();
+            let is_leading = |id: &ColumnId| leading.iter().any(|part| part.column == *id);
+            index.is_complete() && columns.iter().all(is_leading)
         };
-        let parent =
-            |key: &ForeignKeyDef| Some((key.clone(), catalog.table_by_id(key.parent)?.clone()));
-        let parents =
-            table.foreign_keys.iter().filter(|key| has(Effect::Insert) || changes(&key.columns));
-        let children = referring(catalog, table.id)
-            .filter(|(child, key)| {
-                child.partitioning.is_none()
-                    && (has(Effect::Delete) || changes(&key.parent_columns))
-            })
-            .map(|(child, key)| (key.clone(), Arc::clone(child)));
-        let (parents, children) = (parents.filter_map(parent).collect(), children.collect());
-        Self { parents, children, actions: Mutex::default(), engine: engine.cloned() }
-    }
-
-    /// Whether removing a key may change the rows that reference it.
-    pub fn has_actions(&self) -> bool {
-        let writes = |action| !matches!(action, Action::NoAction | Action::Restrict);
-        self.children.iter().any(|(key, _)| writes(key.on_delete) || writes(key.on_update))
-    }
-
-    fn action(&self, place: usize, is_update: bool, run: &Run) -> SqlResult<Arc<Executable>> {
-        if let Some(known) = self.actions.lock().get(&(place, is_update)) {
-            return Ok(Arc::clone(known));
-        }
-        let (key, table) = &self.children[place];
-        let action = if is_update { key.on_update } else { key.on_delete };
-        let planned =
-            planned(Referring { table, key, action, is_update }, run, self.engine.as_ref())?;
-        Ok(Arc::clone(self.actions.lock().entry((place, is_update)).or_insert(planned)))
-    }
-}
-
-/// The referenced values, by foreign key and by the key of the parent row.
-type Wanted = BTreeMap<(usize, Bytes), Vec<Datum<'static>>>;
-
-/// The keys that a statement's rows reference, and the referenced keys that it removed.
-#[derive(Debug, Default)]
-pub struct Touched {
-    wanted: Wanted,
-    /// New values of unique constraints that can be deferred.
-    unique: Vec<Later>,
-    gone: Vec<Gone>,
-}
-
-/// The foreign key, the removed values, and the values that replace them.
-type Gone = (usize, Vec<Datum<'static>>, Option<Vec<Datum<'static>>>);
-
-/// Orders changes of keys so that no row follows two of them: 2 to 3 comes before 1 to 2.
-fn in_order(gone: Vec<Gone>, references: &References, table: &TableDef) -> SqlResult<Vec<Gone>> {
-    let (mut from, mut to) = (HashMap::new(), vec![None; gone.len()]);
-    for (at, (i, before, after)) in gone.iter().enumerate() {
-        let key = &references.children[*i].0;
-        if let Some(after) = after.as_ref().filter(|_| key.on_update == Action::Cascade) {
-            to[at] = Some((*i, key_of(table, &key.parent_columns, after)?));
-        }
-        from.insert((*i, key_of(table, &key.parent_columns, before)?), at);
-    }
-    let mut left: Vec<Option<Gone>> = gone.into_iter().map(Some).collect();
-    let mut ordered = Vec::with_capacity(left.len());
-    for first in 0..left.len() {
-        let (mut chain, mut next) = (Vec::new(), Some(first));
-        while let Some(at) = next
-            && let Some(change) = left[at].take()
-        {
-            chain.push(change);
-            next = to[at].as_ref().and_then(|key| from.get(key)).copied();
-        }
-        if chain.len() > 1 && next == Some(first) {
-            return Err(SqlError::unsupported("keys that change places under ON UPDATE CASCADE"));
-        }
-        ordered.extend(chain.into_iter().rev());
-    }
-    Ok(ordered)
-}
-
-pub(super) fn values(
-    table: &TableDef,
-    row: &Row,
-    columns: &[ColumnId],
-) -> SqlResult<Vec<Datum<'static>>> {
-    columns.iter().map(|id| value_in(table, row, *id).map(owned)).collect()
-}
-
-/// The key under which a unique index has these values; `None` if it cannot have them.
-pub(super) fn key_of(
-    table: &TableDef,
-    columns: &[ColumnId],
-    values: &[Datum<'static>],
-) -> SqlResult<Option<Bytes>> {
-    let index = key_index(table, columns).ok_or_else(|| SqlError::internal("a key is gone"))?;
-    let mut key = table.index_prefix(index.id).to_vec();
-    for part in &index.columns {
-        let at = columns.iter().position(|id| *id == part.column);
-        let column = table.column(part.column);
-        let (Some(at), Some(column)) = (at, column) else {
-            return Err(SqlError::internal("a column of a key is gone"));
+        let has_child_types = self.types.iter().all(|types| types.searched() == types.child);
+        let span = match self.child.indexes.iter().find(begins_with_key) {
+            Some(index) if has_child_types => {
+                whole_prefix(&index_prefix(&self.child, index, columns, &values)?)
+            }
+            _ => whole_prefix(&self.child.index_prefix(self.child.primary().id)),
         };
-        if keyenc::encode(&values[at], column.ty, &mut key).is_err() {
-            return Ok(None);
-        }
-    }
-    Ok(Some(key.into()))
-}
-
-impl Touched {
-    /// Merges another batch's checks.
-    pub fn add(&mut self, more: Self) {
-        self.wanted.extend(more.wanted);
-        self.gone.extend(more.gone);
-        self.unique.extend(more.unique);
-    }
-}
-
-impl Unsettled {
-    /// Records the checks for an inserted or updated row.
-    pub(super) fn written(
-        &mut self,
-        target: &Arc<Target>,
-        row: &Row,
-        old: Option<&Row>,
-    ) -> SqlResult<()> {
-        let Target { def: table, references, .. } = &**target;
-        if table.indexes.iter().any(|index| index.deferred.is_some()) {
-            super::unique::note(table, row, &mut self.of(target).unique)?;
-        }
-        for (i, (key, parent)) in references.parents.iter().enumerate() {
-            let before = old.map(|old| values(table, old, &key.columns)).transpose()?;
-            let values = values(table, row, &key.columns)?;
-            let nulls = values.iter().filter(|value| matches!(value, Datum::Null)).count();
-            if key.full && nulls > 0 && nulls < values.len() {
-                let detail = "MATCH FULL does not allow mixing of null and nonnull key values.";
-                return Err(refers_to_none(table, key).with_detail(detail));
-            }
-            if nulls > 0
-                || before.as_ref() == Some(&values)
-                    && !key.deferrable
-                    && key.on_delete != Action::SetDefault
-                    && key.on_update != Action::SetDefault
-            {
-                continue;
-            }
-            match key_of(parent, &key.parent_columns, &values)? {
-                Some(wanted) => drop(self.of(target).wanted.insert((i, wanted), values)),
-                None => return Err(missing_parent(table, key, parent, &values)),
-            }
-        }
-        Ok(())
+        Ok(Some(Search { values, span }))
     }
 
-    /// Records a deleted or updated parent key.
-    pub(super) fn replaced(
-        &mut self,
-        target: &Arc<Target>,
-        old: &Row,
-        new: Option<&Row>,
-    ) -> SqlResult<()> {
-        let Target { def: table, references, .. } = &**target;
-        for (i, (key, _)) in references.children.iter().enumerate() {
-            let before = values(table, old, &key.parent_columns)?;
-            let after = new.map(|new| values(table, new, &key.parent_columns)).transpose()?;
-            if !before.contains(&Datum::Null) && after.as_ref() != Some(&before) {
-                self.of(target).gone.push((i, before, after));
-            }
-        }
-        Ok(())
+    fn shown(&self, table: &TableDef, columns: &[ColumnId], key: &Key) -> String {
+        shown(table, columns, key.0.iter().zip(self.types.iter().map(|types| types.common)))
+    }
+
+    /// `23503` for a child row.
+    pub fn violated_by_child(&self, detail: impl Into<String>) -> SqlError {
+        let message = format!(
+            "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
+            self.child.name, self.def.name
+        );
+        self.violation(message, detail.into())
+    }
+
+    /// `23503` for a child without a parent.
+    pub fn missing_parent(&self, key: &Key) -> SqlError {
+        let shown = self.shown(&self.child, &self.def.columns, key);
+        let parent = &self.parent.name;
+        self.violated_by_child(format!("Key {shown} is not present in table \"{parent}\"."))
+    }
+
+    /// `23503` for a removed key that still has children.
+    pub fn still_referenced(&self, key: &Key) -> SqlError {
+        let (parent, child) = (&self.parent.name, &self.child.name);
+        let message = format!(
+            "update or delete on table \"{parent}\" violates foreign key constraint \"{}\" on \
+             table \"{child}\"",
+            self.def.name
+        );
+        let shown = self.shown(&self.parent, &self.def.parent_columns, key);
+        self.violation(message, format!("Key {shown} is still referenced from table \"{child}\"."))
+    }
+
+    fn violation(&self, message: String, detail: String) -> SqlError {
+        SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+            .with_detail(detail)
+            .on_table(&self.child.name)
+            .on_constraint(&self.def.name)
     }
 }
 
-impl Touched {
-    /// Checks the keys against the transaction's writes, and takes the referential actions.
-    pub async fn settle(self, target: &Target, run: &Run) -> SqlResult<()> {
-        let (references, table, txn) = (&target.references, &target.def, &run.txn);
-        for note in self.unique {
-            if Box::pin(super::unique::check(table, &note, run)).await?
-                && let Some(deferred) = run.session.deferred()
-            {
-                deferred.add(note);
-            }
-        }
-        let wanted: Vec<_> = self.wanted.iter().collect();
-        for some in wanted.chunks(GETS_PER_REQUEST) {
-            let keys = some.iter().map(|((_, key), _)| key.clone()).collect();
-            let found = txn.get(keys).await?;
-            for (((i, key), values), found) in some.iter().zip(found) {
-                if found.is_none() {
-                    let (of, parent) = &references.parents[*i];
-                    if let Some(deferred) = run.session.deferred().filter(|d| d.waits(of)) {
-                        let (child, key) = (table.id, of.name.clone());
-                        deferred.add(Later { child, key, values: (*values).clone(), gone: false });
-                        continue;
-                    }
-                    return Err(missing_parent(table, of, parent, values));
-                }
-                txn.keep_present(key.clone())?;
-            }
-        }
-        for (i, before, after) in in_order(self.gone, references, table)? {
-            let (key, child) = &references.children[i];
-            let action = if after.is_some() { key.on_update } else { key.on_delete };
-            // Only `NO ACTION` accepts that another row now has the removed key.
-            if action == Action::NoAction
-                && let Some(same) = key_of(table, &key.parent_columns, &before)?
-                && txn.get(vec![same]).await?.iter().any(Option::is_some)
-            {
-                continue;
-            }
-            let (start, end) = span_of(child, key, &before)?;
-            txn.keep(Span::new(start, end))?;
-            let planned = references.action(i, after.is_some(), run)?;
-            if finds_row(&planned, run, [before.clone(), after.unwrap_or_default()].concat())
-                .await?
-            {
-                let deferred = run.session.deferred().filter(|d| d.waits(key));
-                let Some(deferred) = deferred.filter(|_| action == Action::NoAction) else {
-                    return Err(still_referred(table, key, child, &before));
-                };
-                let (child, key) = (child.id, key.name.clone());
-                deferred.add(Later { child, key, values: before, gone: true });
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The keys under which a child may refer to these values: those of an index that begins with its
-/// columns, or all of the table.
-pub(super) fn span_of(
-    child: &TableDef,
-    key: &ForeignKeyDef,
-    values: &[Datum<'static>],
-) -> SqlResult<(Bytes, Bytes)> {
-    let leads = |index: &&quorate_catalog::IndexDef| {
-        let first = index.columns.get(..key.columns.len());
-        index.is_complete()
-            && first
-                .is_some_and(|first| first.iter().all(|part| key.columns.contains(&part.column)))
-    };
-    let prefix = match child.indexes.iter().find(leads) {
-        Some(index) => {
-            let mut prefix = child.index_prefix(index.id).to_vec();
-            for part in &index.columns[..key.columns.len()] {
-                let at = key.columns.iter().position(|id| *id == part.column);
-                let column = child.column(part.column);
-                if let (Some(at), Some(column)) = (at, column) {
-                    keyenc::encode(&values[at], column.ty, &mut prefix)?;
-                }
-            }
-            Bytes::from(prefix)
-        }
-        None => child.index_prefix(child.primary().id),
-    };
-    let end = quorate_txn::keys::prefix_end(&prefix);
-    Ok((prefix, end))
-}
-
-/// The expressions of tables cannot read system tables.
-struct NoSystemTables;
-
-impl SystemTables for NoSystemTables {
-    fn table(&self, _: &str, _: &str, _: &Context<'_>) -> SqlResult<Option<Arc<SystemTable>>> {
-        Ok(None)
-    }
-
-    fn oid(&self, _: &str) -> Option<u32> {
-        None
-    }
-}
-
-/// Plans the statement for the rows that reference a removed key.
-pub(super) fn planned(
-    rows: Referring<'_>,
-    run: &Run,
-    engine: Option<&Arc<dyn Engine>>,
-) -> SqlResult<Arc<Executable>> {
-    let (catalog, path) = (&run.catalog, &public_alone());
-    let binder = Binder::new(
-        Context { catalog, path, database: "", system: &NoSystemTables },
-        Purpose::default(),
-        Vec::new(),
-    );
-    let planning = Planning { catalog, statistics: None, engine, placement: Placement::BySize };
-    Executable::new(planning.plan(binder.referring(rows)?)?)
-}
-
-/// Runs a referential action. Returns whether it found a row that violates the key.
-pub(super) fn finds_row<'a>(
-    statement: &'a Arc<Executable>,
-    run: &'a Run,
-    params: Vec<Datum<'static>>,
-) -> futures::future::BoxFuture<'a, SqlResult<bool>> {
-    Box::pin(async move {
-        match statement.execute(run.clone(), params, false).await? {
-            Execution::Rows(mut rows) => rows.next().await,
-            Execution::Command { .. } => Ok(false),
-        }
-    })
-}
-
-/// `(a, b)=(1, 2)`
-pub(super) fn shown(table: &TableDef, columns: &[ColumnId], values: &[Datum<'static>]) -> String {
-    let columns: Vec<_> = columns.iter().filter_map(|id| table.column(*id)).collect();
-    let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
-    let texts = columns
-        .iter()
-        .zip(values)
-        .map(|(column, value)| to_text(value, column.ty).ok().flatten().unwrap_or_default());
-    format!("({})=({})", names.join(", "), texts.collect::<Vec<_>>().join(", "))
-}
-
-fn refers_to_none(table: &TableDef, key: &ForeignKeyDef) -> SqlError {
-    let message = format!(
-        "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
-        table.name, key.name
-    );
-    SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-        .on_table(&table.name)
-        .on_constraint(&key.name)
-}
-
-pub(super) fn missing_parent(
+/// The common prefix of the entries whose leading columns, in any order, have these values.
+pub(super) fn index_prefix(
     table: &TableDef,
-    key: &ForeignKeyDef,
-    parent: &TableDef,
-    values: &[Datum<'static>],
-) -> SqlError {
-    let shown = shown(table, &key.columns, values);
-    let detail = format!("Key {shown} is not present in table \"{}\".", parent.name);
-    refers_to_none(table, key).with_detail(detail)
+    index: &IndexDef,
+    columns: &[ColumnId],
+    values: &Values,
+) -> SqlResult<Vec<u8>> {
+    let mut prefix = table.index_prefix(index.id).to_vec();
+    for part in index.columns.iter().take(columns.len()) {
+        let place = columns.iter().position(|id| *id == part.column);
+        let (Some(place), Some(column)) = (place, table.column(part.column)) else {
+            return Err(SqlError::internal("an index lacks a column of its key"));
+        };
+        keyenc::encode(&values[place], column.ty, &mut prefix)?;
+    }
+    Ok(prefix)
 }
 
-pub(super) fn still_referred(
+/// Formats columns and their values: `(a, b)=(1, 2)`.
+pub(super) fn shown<'a>(
     table: &TableDef,
-    key: &ForeignKeyDef,
-    child: &TableDef,
-    values: &[Datum<'static>],
-) -> SqlError {
-    let message = format!(
-        "update or delete on table \"{}\" violates foreign key constraint \"{}\" on table \"{}\"",
-        table.name, key.name, child.name
-    );
-    let shown = shown(table, &key.parent_columns, values);
-    SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-        .with_detail(format!("Key {shown} is still referenced from table \"{}\".", child.name))
-        .on_table(&child.name)
-        .on_constraint(&key.name)
+    columns: &[ColumnId],
+    values: impl Iterator<Item = (&'a Datum<'static>, PgType)>,
+) -> String {
+    let names = columns.iter().filter_map(|id| Some(table.column(*id)?.name.as_str()));
+    let texts = values.map(|(value, ty)| to_text(value, ty).ok().flatten().unwrap_or_default());
+    let (names, texts): (Vec<_>, Vec<_>) = (names.collect(), texts.collect());
+    format!("({})=({})", names.join(", "), texts.join(", "))
 }

@@ -2,12 +2,15 @@
 //!
 //! * `writer` takes the action for each row, and `conflict` handles `ON CONFLICT`.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
-//! * `foreign` and [`unique`] check keys when a statement ends. [`queue`] holds the checks that
-//!   wait for the commit, and [`deferred`] runs them.
+//! * `events` records the checks and referential actions that the rows cause, and `actions` runs
+//!   them when the statement has buffered its writes. `foreign` and [`unique`] know the keys.
+//! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
 
+mod actions;
 mod conflict;
 pub mod deferred;
 pub mod entries;
+mod events;
 mod foreign;
 pub mod queue;
 pub mod shape;
@@ -27,8 +30,10 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use crate::Run;
 use crate::ops::reads::GETS_PER_REQUEST;
 use crate::plan::Planning;
+pub(crate) use actions::ActionPlans;
 use entries::{Entries, Writes};
-use foreign::{References, Touched};
+pub use events::Events;
+use events::References;
 pub(crate) use writer::Writer;
 
 /// A table that a statement writes to, with its row encoding and its foreign keys.
@@ -64,7 +69,7 @@ impl Target {
         Ok(Self {
             def: Arc::clone(def),
             encoding: Encoding::of(def)?,
-            references: References::of(planning, modify, def),
+            references: References::of(planning.catalog, modify, def)?,
         })
     }
 }
@@ -90,7 +95,7 @@ pub(crate) struct Pending {
     changed: HashSet<Bytes>,
     /// The unique keys that the statement's rows have claimed.
     claimed: HashSet<Bytes>,
-    unsettled: Unsettled,
+    events: Events,
 }
 
 fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
@@ -111,7 +116,7 @@ impl Pending {
     }
 
     /// Checks the unique keys unless the commit may do that, and buffers the writes.
-    pub async fn apply(self, run: &Run, must_check: bool) -> SqlResult<Unsettled> {
+    pub async fn apply(self, run: &Run, must_check: bool) -> SqlResult<Events> {
         if must_check || !run.txn.checks_at_commit() {
             for some in self.writes.wanted().chunks(GETS_PER_REQUEST) {
                 let values = run.txn.get(some.to_vec()).await?;
@@ -121,34 +126,6 @@ impl Pending {
             }
         }
         self.writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))?;
-        Ok(self.unsettled)
-    }
-}
-
-/// The keys that written rows reference, and the referenced keys that were removed, by table.
-#[derive(Debug, Default)]
-pub struct Unsettled(Vec<(Arc<Target>, Touched)>);
-
-impl Unsettled {
-    fn of(&mut self, target: &Arc<Target>) -> &mut Touched {
-        let place =
-            self.0.iter().rposition(|(known, _)| Arc::ptr_eq(known, target)).unwrap_or_else(|| {
-                self.0.push((Arc::clone(target), Touched::default()));
-                self.0.len() - 1
-            });
-        &mut self.0[place].1
-    }
-
-    /// Merges the checks of another batch of rows.
-    pub fn add(&mut self, more: Self) {
-        more.0.into_iter().for_each(|(target, touched)| self.of(&target).add(touched));
-    }
-
-    /// Checks the foreign keys and deferrable unique keys, and takes the referential actions.
-    pub async fn settle(self, run: &Run) -> SqlResult<()> {
-        for (target, touched) in self.0 {
-            touched.settle(&target, run).await?;
-        }
-        Ok(())
+        Ok(self.events)
     }
 }

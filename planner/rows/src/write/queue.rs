@@ -1,27 +1,21 @@
 //! Deferred constraint checks (`DEFERRABLE`), which statements queue and the commit runs.
 
 use parking_lot::Mutex;
-use quorate_catalog::ObjectId;
 use quorate_catalog::defs::ForeignKeyDef;
-use quorate_types::keyenc::Datum;
+
+use super::events::{Referenced, UniqueValues};
 
 /// A deferred check.
 #[derive(Debug, Clone)]
-pub struct Later {
-    /// The table that has the constraint.
-    pub child: ObjectId,
-    /// The name of the foreign key or unique constraint.
-    pub key: String,
-    /// The referenced values.
-    pub values: Vec<Datum<'static>>,
-    /// Whether the referenced row was removed; otherwise a referencing row was added.
-    pub gone: bool,
+pub(super) enum Check {
+    Foreign(Referenced),
+    Unique(UniqueValues),
 }
 
 /// The deferred checks of a transaction.
 #[derive(Debug, Default)]
 pub struct Deferred {
-    later: Mutex<Vec<Later>>,
+    checks: Mutex<Vec<Check>>,
     /// The modes from `SET CONSTRAINTS`, for one constraint or for all.
     modes: Mutex<Vec<(Option<String>, bool)>>,
 }
@@ -36,12 +30,12 @@ pub struct DeferredMark {
 impl Deferred {
     /// A mark for [`Self::roll_back`].
     pub fn mark(&self) -> DeferredMark {
-        DeferredMark { checks: self.later.lock().len(), modes: self.modes.lock().len() }
+        DeferredMark { checks: self.checks.lock().len(), modes: self.modes.lock().len() }
     }
 
     /// Drops the checks and modes that were added since a mark.
     pub fn roll_back(&self, mark: DeferredMark) {
-        self.later.lock().truncate(mark.checks);
+        self.checks.lock().truncate(mark.checks);
         self.modes.lock().truncate(mark.modes);
     }
 
@@ -68,18 +62,18 @@ impl Deferred {
     }
 
     /// Queues a check.
-    pub fn add(&self, later: Later) {
-        self.later.lock().push(later);
+    pub(super) fn add(&self, check: Check) {
+        self.checks.lock().push(check);
     }
 
     /// Whether no check is queued.
     pub fn is_empty(&self) -> bool {
-        self.later.lock().is_empty()
+        self.checks.lock().is_empty()
     }
 
     /// The checks queued so far. They stay queued, because `ROLLBACK TO` makes completed checks due
     /// again.
-    pub fn noted(&self) -> Vec<Later> {
-        self.later.lock().clone()
+    pub(super) fn checks(&self) -> Vec<Check> {
+        self.checks.lock().clone()
     }
 }

@@ -6,11 +6,9 @@ use quorate_catalog::expressions::quoted;
 use quorate_catalog::kv::ScanRequest;
 use quorate_catalog::{ColumnId, IndexDef, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::keyenc::{self, Datum};
 
-use super::foreign::{shown, values};
-use super::queue::Later;
-use super::shape::Row;
+use super::events::UniqueValues;
+use super::foreign::{index_prefix, shown};
 use crate::Run;
 use crate::spans::whole_prefix;
 
@@ -18,34 +16,20 @@ fn columns(index: &IndexDef) -> Vec<ColumnId> {
     index.columns.iter().map(|part| part.column).collect()
 }
 
-/// Records a check for each deferrable unique key of a row.
-pub(super) fn note(table: &TableDef, row: &Row, noted: &mut Vec<Later>) -> SqlResult<()> {
-    for index in table.indexes.iter().filter(|index| index.deferred.is_some()) {
-        let values = values(table, row, &columns(index))?;
-        if index.nulls_equal || !values.contains(&Datum::Null) {
-            noted.push(Later { child: table.id, key: index.name.clone(), values, gone: false });
-        }
-    }
-    Ok(())
-}
-
 /// Checks a unique key. Returns true if the check is deferred.
 ///
 /// # Errors
 /// `23505`
-pub(super) async fn check(table: &TableDef, note: &Later, run: &Run) -> SqlResult<bool> {
-    let Some(index) = table.index_named(&note.key) else { return Ok(false) };
+pub(super) async fn check(unique: &UniqueValues, run: &Run) -> SqlResult<bool> {
+    let UniqueValues { table, index, values } = unique;
+    let Some(index) = table.index(*index) else { return Ok(false) };
     let Some(initially) = index.deferred else { return Ok(false) };
     let name = quorate_types::full_name::local(&index.name);
     if run.session.deferred().is_some_and(|all| all.defers(name, initially)) {
         return Ok(true);
     }
-    let mut prefix = table.index_prefix(index.id).to_vec();
-    for (column, value) in
-        columns(index).iter().filter_map(|id| table.column(*id)).zip(&note.values)
-    {
-        keyenc::encode(value, column.ty, &mut prefix)?;
-    }
+    let columns = columns(index);
+    let prefix = index_prefix(table, index, &columns, values)?;
     let (mut left, mut entries) = (Some(whole_prefix(&prefix)), Vec::<(Bytes, Bytes)>::new());
     while let Some(span) = left.filter(|_| entries.len() < 2) {
         let page =
@@ -55,7 +39,9 @@ pub(super) async fn check(table: &TableDef, note: &Later, run: &Run) -> SqlResul
     }
     if entries.len() > 1 {
         let message = format!("duplicate key value violates unique constraint \"{name}\"");
-        let detail = format!("Key {} already exists.", shown(table, &columns(index), &note.values));
+        let types = columns.iter().filter_map(|id| Some(table.column(*id)?.ty));
+        let key = shown(table, &columns, values.iter().zip(types));
+        let detail = format!("Key {key} already exists.");
         let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message).with_detail(detail);
         return Err(error.on_table(&table.name).on_constraint(name));
     }

@@ -352,12 +352,12 @@ impl Writer {
             new.as_ref().filter(|(new_leaf, _)| *new_leaf == leaf).map(|(_, row)| row),
         );
         let before = entries_before(target, &old)?;
-        pending.unsettled.replaced(target, &old, stays)?;
+        pending.events.replaced(&target.references, &old, stays)?;
         match (stays, &new) {
             (Some(row), _) => {
                 let after = entries_of(target, row)?;
                 pending.claim(&after, &frame.run()?.catalog)?;
-                pending.unsettled.written(target, row, Some(&old))?;
+                pending.events.written(&target.def, &target.references, row, Some(&old))?;
                 pending.writes.update(before, after)?;
             }
             (None, Some((other, row))) => {
@@ -392,7 +392,7 @@ impl Pending {
         frame: &Frame,
     ) -> SqlResult<()> {
         self.claim(&entries, &frame.run()?.catalog)?;
-        self.unsettled.written(target, row, None)?;
+        self.events.written(&target.def, &target.references, row, None)?;
         self.writes.insert(entries)
     }
 }

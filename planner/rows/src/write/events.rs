@@ -1,0 +1,260 @@
+//! The checks and referential actions that a statement's rows cause, in PostgreSQL's order: row by
+//! row, and for each row the keys that reference it, its foreign keys, then its unique keys.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_bind::tree::{Effect, Modify};
+use quorate_catalog::defs::Action;
+use quorate_catalog::foreign_keys::referring;
+use quorate_catalog::{CatalogSnapshot, ColumnId, IndexId, TableDef};
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::{Datum, owned};
+
+use super::entries::value_in;
+use super::foreign::{ForeignKey, Key, Values};
+use super::shape::Row;
+
+/// The foreign keys that a command must enforce for one table.
+#[derive(Debug, Default)]
+pub(super) struct References {
+    /// The table's foreign keys.
+    outgoing: Vec<Arc<ForeignKey>>,
+    /// The foreign keys that reference the table, in the order of their creation.
+    incoming: Vec<Arc<ForeignKey>>,
+}
+
+impl References {
+    /// The foreign keys of one of a command's tables that the command may violate.
+    pub fn of(
+        catalog: &CatalogSnapshot,
+        modify: &Modify,
+        table: &Arc<TableDef>,
+    ) -> SqlResult<Self> {
+        let on_conflict = modify.conflict.iter().map(|conflict| &conflict.action);
+        let actions: Vec<_> = modify.actions.iter().chain(on_conflict).collect();
+        let has = |effect: Effect| actions.iter().any(|action| action.effect == effect);
+        let changes = |columns: &[ColumnId]| {
+            let updates = actions.iter().filter(|action| action.effect == Effect::Update);
+            let assigned = updates.flat_map(|action| &action.values);
+            let mut names = assigned.map(|(place, _)| &modify.table.columns[*place].name);
+            let columns: Vec<_> = columns.iter().filter_map(|id| table.column(*id)).collect();
+            // A row may also move to another partition, and a generated column may follow others.
+            let may_follow = table.id != modify.table.id
+                || columns.iter().any(|column| column.generated.is_some());
+            names.any(|name| may_follow || columns.iter().any(|column| column.name == *name))
+        };
+        let mut references = Self::default();
+        for key in &table.foreign_keys {
+            if let Some(parent) = catalog.table_by_id(key.parent)
+                && (has(Effect::Insert) || changes(&key.columns))
+            {
+                references.outgoing.push(ForeignKey::new(key, table, parent)?);
+            }
+        }
+        for (child, key) in referring(catalog, table.id) {
+            if child.partitioning.is_none() && (has(Effect::Delete) || changes(&key.parent_columns))
+            {
+                references.incoming.push(ForeignKey::new(key, child, table)?);
+            }
+        }
+        references.incoming.sort_by_key(|key| (key.def.position, key.child.id));
+        Ok(references)
+    }
+
+    /// Whether removing a key may change the rows that reference it.
+    pub fn has_actions(&self) -> bool {
+        let writes = |action| !matches!(action, Action::NoAction | Action::Restrict);
+        self.incoming.iter().any(|key| writes(key.def.on_delete) || writes(key.def.on_update))
+    }
+}
+
+/// Work that must be done after a statement has buffered its writes.
+#[derive(Debug)]
+pub(super) enum Event {
+    Referenced(Referenced),
+    Removed(Removed),
+    Unique(UniqueValues),
+}
+
+/// A key that rows reference, and that must have a parent.
+#[derive(Debug, Clone)]
+pub(super) struct Referenced {
+    pub foreign_key: Arc<ForeignKey>,
+    pub key: Key,
+    /// The parent's index entry; `None` if no parent can have the key.
+    pub entry: Option<Bytes>,
+    pub cause: Cause,
+}
+
+/// The side of a foreign key whose change made a check necessary.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Cause {
+    Child,
+    Parent,
+}
+
+impl Referenced {
+    pub fn new(foreign_key: Arc<ForeignKey>, key: Key, cause: Cause) -> SqlResult<Self> {
+        Ok(Self { entry: foreign_key.parent_entry(&key)?, foreign_key, key, cause })
+    }
+
+    /// The error if the parent is missing.
+    pub fn violation(&self) -> SqlError {
+        match self.cause {
+            Cause::Child => self.foreign_key.missing_parent(&self.key),
+            Cause::Parent => self.foreign_key.still_referenced(&self.key),
+        }
+    }
+}
+
+/// A key that rows may reference was deleted or changed.
+#[derive(Debug)]
+pub(super) struct Removed {
+    pub foreign_key: Arc<ForeignKey>,
+    pub key: Key,
+    /// For an update: the parent's new values.
+    pub new: Option<Values>,
+}
+
+/// A row has these values in a deferrable unique key.
+#[derive(Debug, Clone)]
+pub(super) struct UniqueValues {
+    pub table: Arc<TableDef>,
+    pub index: IndexId,
+    pub values: Values,
+}
+
+/// The events of a statement.
+#[derive(Debug, Default)]
+pub struct Events {
+    list: Vec<Event>,
+    /// The parents that `list` already checks, each with the address of its foreign key.
+    referenced: HashSet<(usize, Bytes)>,
+}
+
+fn values(table: &TableDef, row: &Row, columns: &[ColumnId]) -> SqlResult<Values> {
+    columns.iter().map(|id| value_in(table, row, *id).map(owned)).collect()
+}
+
+fn identity(foreign_key: &Arc<ForeignKey>) -> usize {
+    Arc::as_ptr(foreign_key).addr()
+}
+
+impl Events {
+    /// Appends the events of more rows.
+    pub fn append(&mut self, more: Self) {
+        more.list.into_iter().for_each(|event| self.push(event));
+    }
+
+    fn push(&mut self, event: Event) {
+        if let Event::Referenced(Referenced { foreign_key, entry: Some(entry), .. }) = &event
+            && !self.referenced.insert((identity(foreign_key), entry.clone()))
+        {
+            return;
+        }
+        self.list.push(event);
+    }
+
+    /// Records the checks for an inserted or updated row.
+    pub(super) fn written(
+        &mut self,
+        table: &Arc<TableDef>,
+        references: &References,
+        row: &Row,
+        old: Option<&Row>,
+    ) -> SqlResult<()> {
+        for foreign_key in &references.outgoing {
+            let before = old.map(|old| values(table, old, &foreign_key.def.columns)).transpose()?;
+            let after = values(table, row, &foreign_key.def.columns)?;
+            let nulls = after.iter().filter(|value| value.is_null()).count();
+            if foreign_key.def.full && nulls > 0 && nulls < after.len() {
+                let detail = "MATCH FULL does not allow mixing of null and nonnull key values.";
+                return Err(foreign_key.violated_by_child(detail));
+            }
+            if nulls == 0 && before.as_ref() != Some(&after) {
+                let key = foreign_key.key_of_child(&after)?;
+                let referenced = Referenced::new(Arc::clone(foreign_key), key, Cause::Child)?;
+                self.push(Event::Referenced(referenced));
+            }
+        }
+        for index in table.indexes.iter().filter(|index| index.deferred.is_some()) {
+            let columns: Vec<_> = index.columns.iter().map(|part| part.column).collect();
+            let values = values(table, row, &columns)?;
+            if index.nulls_equal || !values.contains(&Datum::Null) {
+                let table = Arc::clone(table);
+                self.push(Event::Unique(UniqueValues { table, index: index.id, values }));
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the keys that a deleted or updated row no longer has.
+    pub(super) fn replaced(
+        &mut self,
+        references: &References,
+        old: &Row,
+        new: Option<&Row>,
+    ) -> SqlResult<()> {
+        for foreign_key in &references.incoming {
+            let of = |row| values(&foreign_key.parent, row, &foreign_key.def.parent_columns);
+            let (before, new) = (of(old)?, new.map(of).transpose()?);
+            if !before.contains(&Datum::Null) && new.as_ref() != Some(&before) {
+                let key = foreign_key.key_of_parent(&before)?;
+                let foreign_key = Arc::clone(foreign_key);
+                self.push(Event::Removed(Removed { foreign_key, key, new }));
+            }
+        }
+        Ok(())
+    }
+
+    /// The events in the order in which they run. A statement may give a row the key that another
+    /// row had. No child may follow both changes, so 2 to 3 is moved before 1 to 2.
+    pub(super) fn into_ordered(self) -> SqlResult<Vec<Event>> {
+        let successors = self.successors()?;
+        if successors.is_empty() {
+            return Ok(self.list);
+        }
+        let mut left: Vec<Option<Event>> = self.list.into_iter().map(Some).collect();
+        let mut ordered = Vec::with_capacity(left.len());
+        for first in 0..left.len() {
+            let chain_start = ordered.len();
+            let mut next = Some(first);
+            while let Some(place) = next
+                && let Some(event) = left[place].take()
+            {
+                ordered.push(event);
+                next = successors.get(&place).copied();
+            }
+            if ordered.len() - chain_start > 1 && next == Some(first) {
+                return Err(SqlError::unsupported("swapping keys under ON UPDATE CASCADE"));
+            }
+            ordered[chain_start..].reverse();
+        }
+        Ok(ordered)
+    }
+
+    /// For each cascading update, the place of the event that removes the key it moves to.
+    fn successors(&self) -> SqlResult<HashMap<usize, usize>> {
+        let (mut removers, mut movers) = (HashMap::new(), Vec::new());
+        let has_updates = self
+            .list
+            .iter()
+            .any(|event| matches!(event, Event::Removed(Removed { new: Some(_), .. })));
+        for (place, event) in self.list.iter().enumerate().filter(|_| has_updates) {
+            let Event::Removed(Removed { foreign_key, key, new }) = event else { continue };
+            if foreign_key.def.on_update != Action::Cascade {
+                continue;
+            }
+            // Two parts of a statement may each have a copy of the same foreign key.
+            let constraint = (foreign_key.child.id, &foreign_key.def.name);
+            removers.insert((constraint, foreign_key.parent_entry(key)?), place);
+            if let Some(new) = new.as_ref().filter(|new| !new.contains(&Datum::Null)) {
+                let entry = foreign_key.parent_entry(&foreign_key.key_of_parent(new)?)?;
+                movers.push((place, (constraint, entry)));
+            }
+        }
+        Ok(movers.iter().filter_map(|(place, to)| Some((*place, *removers.get(to)?))).collect())
+    }
+}
