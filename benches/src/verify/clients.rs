@@ -10,11 +10,12 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinHandle;
 
 use super::bank::{Audit, Bank, NUMBERS_PER_CLIENT, Transfer};
+use super::constraints::{self, Constraints};
 use super::lists::{ListTransaction, Lists};
 use super::schema::{CODE_NO_TABLE, Look};
 use super::session::{Attempt, ClientOutcome, Session};
 use super::tally::{Tally, by_name};
-use super::{VerifyArgs, nanos};
+use super::{VerifyArgs, Workload, nanos};
 use crate::args::Isolation;
 use crate::history::{Transaction, named};
 use crate::runner::terminal_seed;
@@ -40,6 +41,7 @@ const TRANSFER_OF: u32 = 4;
 pub struct Shared {
     servers: Arc<Vec<Server>>,
     level: Isolation,
+    workload: Workload,
     seed: u64,
     /// What the tables were marked with.
     mark: String,
@@ -53,6 +55,8 @@ pub struct Shared {
     lists: Lists,
     /// The bank.
     pub bank: Bank,
+    /// The workload of constraints, if it runs.
+    pub constraints: Option<Constraints>,
     tally: Mutex<Tally>,
     history: Mutex<Vec<Transaction>>,
 }
@@ -73,6 +77,7 @@ impl Shared {
         Self {
             servers: Arc::new(servers),
             level,
+            workload: args.workload,
             seed: args.seed,
             mark,
             began,
@@ -83,6 +88,7 @@ impl Shared {
             processes: Arc::default(),
             lists: Lists::new(SLOTS),
             bank: Bank::default(),
+            constraints: args.workload.has_constraints().then(Constraints::default),
             tally: Mutex::default(),
             history: Mutex::default(),
         }
@@ -158,6 +164,15 @@ impl Shared {
             self.bank.judge(audit, server);
         }
     }
+
+    /// Audits the tables of constraints, if there are any. Returns false if they were not read.
+    async fn audit_constraints(&self, session: &mut Session) -> bool {
+        let Some(workload) = &self.constraints else { return true };
+        let mut audit = constraints::Audit::default();
+        let outcome = self.run(session, &mut audit).await;
+        workload.judge(&audit, &outcome);
+        outcome == ClientOutcome::Acknowledged
+    }
 }
 
 fn misses_a_table(outcome: &ClientOutcome) -> bool {
@@ -173,7 +188,14 @@ pub async fn work(shared: Arc<Shared>, number: u32) {
         if !session.ready().await {
             continue;
         }
-        let outcome = if rng.random_range(0..TRANSFER_OF) == 0 {
+        let outcome = if let Some(constraints) = &shared.constraints
+            && (shared.workload == Workload::Constraints || rng.random())
+        {
+            let mut block = constraints.draw(shared.level, &mut rng);
+            let outcome = shared.run(&mut session, &mut block).await;
+            constraints.note(&block, &outcome);
+            outcome
+        } else if rng.random_range(0..TRANSFER_OF) == 0 {
             transfer += 1;
             let mut transfer = Transfer::draw(transfer, shared.level, &mut rng);
             let outcome = shared.run(&mut session, &mut transfer).await;
@@ -215,7 +237,7 @@ async fn run_on_lists(
     (!rolls_back).then_some(outcome)
 }
 
-/// Audits the bank until the clients stop.
+/// Audits the bank and the constraints until the clients stop.
 pub async fn audit_on(shared: Arc<Shared>, number: u32) {
     let mut turn = number;
     while !shared.stopped() {
@@ -227,6 +249,7 @@ pub async fn audit_on(shared: Arc<Shared>, number: u32) {
             if shared.run(&mut session, &mut audit).await == ClientOutcome::Acknowledged {
                 shared.judge(&audit, server);
             }
+            shared.audit_constraints(&mut session).await;
         }
         pause(AUDIT_PAUSE).await;
     }
@@ -270,7 +293,7 @@ pub async fn read_at_the_end(shared: &Shared, timeout: Duration) -> bool {
     answered.contains(&true)
 }
 
-/// Returns whether both reads succeeded. Makes at least one attempt, even after the deadline.
+/// Returns whether all reads succeeded. Makes at least one attempt, even after the deadline.
 async fn read_everything_at(shared: &Shared, server: usize, ends: Instant) -> bool {
     let only = Arc::new(vec![shared.servers[server].clone()]);
     let mut session = Session::new(&only, shared.level, 0, &shared.processes);
@@ -283,8 +306,11 @@ async fn read_everything_at(shared: &Shared, server: usize, ends: Instant) -> bo
                 listed = outcome == Some(ClientOutcome::Acknowledged);
             }
             let mut audit = Audit::of_everything(&shared.bank);
-            // After the lists, so that the audit's mark covers them too.
-            if listed && shared.run(&mut session, &mut audit).await == ClientOutcome::Acknowledged {
+            // After the other reads, so that the audit's mark covers them too.
+            if listed
+                && shared.audit_constraints(&mut session).await
+                && shared.run(&mut session, &mut audit).await == ClientOutcome::Acknowledged
+            {
                 shared.judge(&audit, server);
                 return true;
             }

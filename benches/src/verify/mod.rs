@@ -1,10 +1,10 @@
-//! `quorate verify`: clients run a list workload and a bank workload while the servers may fail.
+//! `quorate verify`: clients run workloads while the servers may fail.
 //! Afterwards their observations are checked against the guarantees of the isolation level.
 //!
 //! # The life of a verification
 //! 1. [`schema`] makes the tables.
-//! 2. Clients (`clients`) run transactions on [`lists`] and `bank`, each over a [`session`] that
-//!    moves to the next server when one fails. Their outcomes are recorded.
+//! 2. Clients (`clients`) run transactions on [`lists`], `bank` and [`constraints`], each over a
+//!    [`session`] that moves to the next server when one fails. Their outcomes are recorded.
 //! 3. At the end everything is read once more through every server, and the tables are checked to
 //!    be still those of step 1.
 //! 4. [`history`](mod@crate::history) checks the lists, `bank` the balances; [`Verdict`] reports
@@ -12,6 +12,7 @@
 
 mod bank;
 mod clients;
+pub mod constraints;
 pub mod lists;
 pub mod schema;
 pub mod session;
@@ -26,7 +27,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::args::{DEFAULT_URL, Isolation, parse_duration, servers};
 use crate::error::BenchError;
@@ -39,6 +40,23 @@ use clients::{FINAL_READ_TIMEOUT, Shared};
 
 /// How far the clocks of Quorate's nodes may lie apart (`max_clock_offset`).
 const QUORATE_CLOCK_OFFSET: Duration = Duration::from_millis(250);
+
+/// The transactions that clients run.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Appends to lists, and transfers between accounts
+    Isolation,
+    /// Cascades, unique keys, indexes, upserts and savepoints
+    Constraints,
+    /// Both
+    All,
+}
+
+impl Workload {
+    fn has_constraints(self) -> bool {
+        self != Self::Isolation
+    }
+}
 
 /// Arguments of `quorate verify`.
 #[derive(Args, Clone, Debug)]
@@ -74,6 +92,10 @@ pub struct VerifyArgs {
     /// [default: repeatable read; with --check that of the history]
     #[arg(long, value_name = "LEVEL", value_enum, ignore_case = true)]
     pub level: Option<Isolation>,
+
+    /// The transactions that clients run
+    #[arg(long, value_name = "NAME", value_enum, default_value_t = Workload::Isolation)]
+    pub workload: Workload,
 
     /// Seed of the clients' random choices
     #[arg(long, default_value_t = 1)]

@@ -9,7 +9,7 @@ use super::bank::{ACCOUNTS, BALANCE_INITIAL};
 use super::clients::SLOTS;
 use super::lists::KEYS_PER_SLOT;
 use super::session::{Attempt, Failure, Link};
-use super::{VerifyArgs, bank};
+use super::{VerifyArgs, bank, constraints};
 use crate::db::connect;
 use crate::error::{BenchError, explain};
 use crate::server::Server;
@@ -62,7 +62,9 @@ pub async fn prepare(
 async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<bool, BenchError> {
     // Only Quorate has this setting.
     let is_quorate = client.simple_query("SHOW quorate.repeat_statements").await.is_ok();
-    for (table, _) in TABLES {
+    let more_tables = constraints::TABLES.into_iter();
+    let more_tables = more_tables.filter(|_| args.reset || args.workload.has_constraints());
+    for table in TABLES.map(|(table, _)| table).into_iter().chain(more_tables) {
         if args.reset {
             execute(client, &format!("DROP TABLE IF EXISTS {table}")).await?;
         } else if exists(client, table).await? {
@@ -80,10 +82,14 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<bool, Be
     }
     let rows: Vec<String> = (0..ACCOUNTS).map(|id| format!("({id}, {BALANCE_INITIAL})")).collect();
     execute(client, &format!("INSERT INTO {ACCOUNTS_TABLE} VALUES {}", rows.join(", "))).await?;
-    if args.split && is_quorate {
-        for sql in splits() {
-            execute(client, &sql).await?;
-        }
+    let is_split = args.split && is_quorate;
+    let mut statements = if is_split { splits() } else { Vec::new() };
+    if args.workload.has_constraints() {
+        statements.extend(constraints::schema());
+        statements.extend(constraints::splits().into_iter().filter(|_| is_split));
+    }
+    for sql in statements {
+        execute(client, &sql).await?;
     }
     Ok(is_quorate)
 }

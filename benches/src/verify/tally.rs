@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::session::ClientOutcome;
 
-/// Counters of both workloads.
+/// Counters of all workloads.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// When each acknowledgement came, in microseconds since the beginning.

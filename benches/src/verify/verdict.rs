@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::clients::{FINAL_READ_TIMEOUT, Shared};
+use super::constraints::{Constraints, Progress};
 use super::tally::by_name;
 use crate::error::BenchError;
 use crate::history::{self, Promise, Report, Transaction};
@@ -82,6 +83,8 @@ struct Work {
     audits: u64,
     /// What the audits of the bank found.
     bank: Vec<String>,
+    /// What the workload of constraints found.
+    constraints: Vec<String>,
     acknowledged: usize,
     taken: bool,
     end_read: bool,
@@ -113,7 +116,7 @@ impl Verdict {
         let [acknowledged, refused, unknown] = shared.bank.books().figures();
         let seconds = worked.as_secs_f64();
         let commits = tally.commits_us.len();
-        let lines = vec![
+        let mut lines = vec![
             format!("{seconds:.1} s at {} servers", shared.server_count()),
             format!("{commits} acknowledged, {:.0} each second", commits as f64 / seconds),
             format!("refused {}", by_name(&tally.refused)),
@@ -127,8 +130,17 @@ impl Verdict {
                  {unknown} unknown; {audits} audits"
             ),
         ];
+        let mut constraints = Vec::new();
+        if let Some(progress) = shared.constraints.as_ref().map(Constraints::progress) {
+            let Progress { acknowledged, audits, findings } = progress;
+            lines.push(format!(
+                "of these constraints: {acknowledged} acknowledged; {audits} audits"
+            ));
+            constraints = findings;
+        }
         let taken = shared.is_taken();
-        let work = Work { lines, audits, bank, acknowledged: commits, taken, end_read };
+        let work =
+            Work { lines, audits, bank, constraints, acknowledged: commits, taken, end_read };
         Self { work: Some(work), ..Self::of_history(promise, transactions, None) }
     }
 
@@ -159,7 +171,8 @@ impl Verdict {
     }
 
     fn found(&self) -> usize {
-        self.report.found + self.work.as_ref().map_or(0, |work| work.bank.len())
+        self.report.found
+            + self.work.as_ref().map_or(0, |work| work.bank.len() + work.constraints.len())
     }
 
     /// The findings, and how many they are.
@@ -170,6 +183,9 @@ impl Verdict {
         if let Some(work) = &self.work {
             for finding in &work.bank {
                 writeln!(f, "\nbank: {finding}")?;
+            }
+            for finding in &work.constraints {
+                writeln!(f, "\nconstraints: {finding}")?;
             }
             writeln!(f, "\n{} audits of the bank", work.audits)?;
             if !work.end_read {
@@ -281,7 +297,15 @@ mod tests {
 
     fn work(bank: &[&str], end_read: bool) -> Work {
         let bank = bank.iter().map(|finding| (*finding).to_owned()).collect();
-        Work { lines: Vec::new(), audits: 3, bank, acknowledged: 2, taken: false, end_read }
+        Work {
+            lines: Vec::new(),
+            audits: 3,
+            bank,
+            constraints: Vec::new(),
+            acknowledged: 2,
+            taken: false,
+            end_read,
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_benches::verify::session::{self as verify, Attempt, ClientOutcome};
 use quorate_gateway::Gateway;
 use quorate_gateway::executor::Hello;
 use quorate_gateway::session::output::{Buffer, Given};
@@ -78,6 +79,15 @@ impl Client {
         Ok((rows.into_iter().map(|row| filled(row).collect()).collect(), touched))
     }
 
+    /// Sends a transaction of `quorate verify`.
+    pub async fn send(&mut self, attempt: &mut impl Attempt) -> ClientOutcome {
+        let mut link = Sending { client: self, committing: false };
+        match attempt.send(&mut link).await {
+            Ok(()) => ClientOutcome::Acknowledged,
+            Err(failure) => failure.outcome(link.committing),
+        }
+    }
+
     async fn run(&mut self, text: &str) -> Result<Answer, Failed> {
         let over = self.up.life.over.clone();
         let result = runtime::unless(over.cancelled(), run(&mut self.session, text)).await;
@@ -86,6 +96,25 @@ impl Client {
             return Err(Failed::Broken);
         };
         result.map_err(Failed::Sql)
+    }
+}
+
+/// A client during one transaction of `quorate verify`.
+struct Sending<'a> {
+    client: &'a mut Client,
+    committing: bool,
+}
+
+impl verify::Link for Sending<'_> {
+    fn commits(&mut self) {
+        self.committing = true;
+    }
+
+    async fn run(&mut self, sql: &str) -> Result<(Vec<Vec<String>>, u64), verify::Failure> {
+        self.client.texts(sql).await.map_err(|why| match why {
+            Failed::Sql(error) => verify::Failure(Some(error.sqlstate.to_string())),
+            Failed::Broken => verify::Failure(None),
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_benches::args::Isolation;
 use quorate_benches::history::{self, Promise, Transaction};
 use quorate_benches::verify::lists::{KEYS_PER_SLOT, ListTransaction, Lists as InUse};
 use quorate_benches::verify::schema::{LISTS, LISTS_COLUMNS};
-use quorate_benches::verify::session::{Attempt as _, ClientOutcome, Failure, Link};
+use quorate_benches::verify::session::ClientOutcome;
 use quorate_txn::config::MAX_CLOCK_OFFSET;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -61,25 +61,6 @@ pub struct Figures {
     pub level: &'static str,
     /// Transactions acknowledged, refused or rolled back, and unknown.
     pub ended: [usize; 3],
-}
-
-/// A session for one transaction.
-struct Session<'a> {
-    client: &'a mut Client,
-    committing: bool,
-}
-
-impl Link for Session<'_> {
-    fn commits(&mut self) {
-        self.committing = true;
-    }
-
-    async fn run(&mut self, sql: &str) -> Result<(Vec<Vec<String>>, u64), Failure> {
-        self.client.texts(sql).await.map_err(|why| match why {
-            Failed::Sql(error) => Failure(Some(error.sqlstate.to_string())),
-            Failed::Broken => Failure(None),
-        })
-    }
 }
 
 impl Lists {
@@ -160,15 +141,10 @@ impl Lists {
             state.connections
         };
         let invoked_ns = now_ns();
-        let mut session = Session { client: &mut client, committing: false };
-        let sent = runtime::within(STUCK_AFTER, transaction.send(&mut session)).await;
-        let outcome = match sent {
-            Some(Ok(())) => ClientOutcome::Acknowledged,
-            Some(Err(failure)) => failure.outcome(session.committing),
-            None => {
-                self.trace.violation(format_args!("transaction {process} on lists is stuck"));
-                return None;
-            }
+        let Some(outcome) = runtime::within(STUCK_AFTER, client.send(&mut transaction)).await
+        else {
+            self.trace.violation(format_args!("transaction {process} on lists is stuck"));
+            return None;
         };
         let machine = up.life.machine;
         let written = transaction.written(&outcome, process, machine as u64, invoked_ns..now_ns());

@@ -20,6 +20,7 @@ pub mod bank;
 pub mod checks;
 pub mod client;
 pub mod clock;
+pub mod constraints;
 pub mod disk;
 mod families;
 pub mod faults;

@@ -50,6 +50,7 @@ pub const PLANTS: &[Plant] = &[
     plant("log-cut-too-far", "S3", &[Bug::LogCutTooFar], 60),
     plant("older-copy-let-in", "N1", &[Bug::OlderCopyLetIn], 40),
     plant("parent-unchecked", "K1", &[Bug::ParentUnchecked], 40),
+    plant("restart-keeps-writes", "K4", &[Bug::RestartKeepsWrites], 40),
     plant("log-without-sync", "X2", &[Bug::SyncForgotten], 10),
     plant("replay-uncompared", "sessions", &[Bug::ReplayUncompared], 30),
     plant("retried-after-sending", "sessions", &[Bug::RetriedAfterSending], 30),

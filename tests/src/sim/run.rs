@@ -14,6 +14,7 @@ use rand::{Rng as _, SeedableRng as _};
 use super::bank::{Bank, Figures};
 use super::client::Client;
 use super::clock::{FAST_PPM_MAX, OFFSET_MAX, SimClock};
+use super::constraints::{self, Constraints};
 use super::disk::Habits;
 use super::faults::Faults;
 use super::lists::{self, Lists};
@@ -57,6 +58,11 @@ impl Setup {
         self.seed % 5 == 4
     }
 
+    /// Whether the workload of constraints runs: in one of five seeds.
+    fn has_constraints(&self) -> bool {
+        self.seed.is_multiple_of(5)
+    }
+
     /// Whether disks run full: in one of sixteen seeds.
     fn fills_disks(&self) -> bool {
         self.seed % 16 == 15
@@ -92,6 +98,7 @@ pub struct Report {
 struct Load {
     bank: Arc<Bank>,
     lists: Arc<Lists>,
+    constraints: Option<Arc<Constraints>>,
 }
 
 /// Runs a seed. Violations are in the trace; the first ends the run.
@@ -107,7 +114,8 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
     let accounts = rng.random_range(6..30);
     let bank = Bank::new(&machines, accounts, rng.random(), trace);
     let lists = Lists::new(&machines, &bank, rng.random(), trace);
-    let load = Load { bank: bank.clone(), lists: lists.clone() };
+    let constraints = setup.has_constraints().then(|| Constraints::new(&bank, trace));
+    let load = Load { bank: bank.clone(), lists: lists.clone(), constraints };
     let life = async {
         let founders = machines.len() - usize::from(setup.leaver().is_some());
         come_up(&machines[..founders], &load, trace).await?;
@@ -140,9 +148,11 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
 
 /// A run in which nothing was acknowledged has shown nothing.
 fn shows_something(setup: &Setup, load: &Load) -> Result<(), String> {
-    let idle = load.bank.figures().acknowledged == 0 || load.lists.figures().ended[0] == 0;
+    let idle = load.bank.figures().acknowledged == 0
+        || load.lists.figures().ended[0] == 0
+        || load.constraints.as_ref().is_some_and(|workload| workload.acknowledged() == 0);
     match idle && setup.faults >= LONG_ENOUGH {
-        true => Err(String::from("no transfer or no append was acknowledged")),
+        true => Err(String::from("a workload had no acknowledged transaction")),
         false => Ok(()),
     }
 }
@@ -226,6 +236,9 @@ async fn come_up(machines: &[Arc<Machine>], load: &Load, trace: &Arc<Trace>) -> 
     let up = machines[0].up().ok_or("the first node is gone")?;
     load.bank.open(&up).await.map_err(|why| format!("the bank cannot open: {why}"))?;
     load.lists.open(&up).await.map_err(|why| format!("no lists: {why}"))?;
+    if load.constraints.is_some() {
+        Constraints::open(&up).await.map_err(|why| format!("no tables of constraints: {why}"))?;
+    }
     until("every range is on three machines", || everywhere(machines)).await?;
     trace.event("the bank is open");
     Ok(())
@@ -239,7 +252,7 @@ async fn work(
     load: &Load,
     trace: &Arc<Trace>,
 ) -> Result<(), String> {
-    let Load { bank, lists } = load;
+    let Load { bank, lists, constraints } = load;
     let mut relatives = 0..0;
     if setup.has_families() {
         let up = machines[0].up().ok_or("the first node is gone")?;
@@ -254,6 +267,10 @@ async fn work(
     tasks.extend((0..LIST_CLIENTS).map(|_| runtime::spawn(lists.clone().work())));
     let relative = |_| runtime::spawn(families::work(bank.clone(), trace.clone(), rng.random()));
     tasks.extend(relatives.map(relative));
+    if let Some(workload) = constraints {
+        let client = |_| runtime::spawn(workload.clone().work(rng.random()));
+        tasks.extend((0..constraints::CLIENTS).map(client));
+    }
     if let Some(leaver) = setup.leaver() {
         start(&machines[COPIES]).await?;
         let after = setup.faults.mul_f64(rng.random_range(0.0..0.5));
@@ -293,6 +310,11 @@ async fn work(
 
 async fn answers(machine: &Arc<Machine>, load: &Load) -> bool {
     let Some(up) = machine.up() else { return false };
+    if let Some(constraints) = &load.constraints
+        && !constraints.audit(&up).await
+    {
+        return false;
+    }
     load.bank.audit(&up).await && load.lists.read_all(&up).await
 }
 

@@ -83,6 +83,7 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("parent-unchecked", 9),
     ("quiet-lease-unheard", 4),
     ("reads-unchecked", 4),
+    ("restart-keeps-writes", 10),
     ("safe-point-unheeded", 8),
     ("thawed-unasked", 6),
 ];

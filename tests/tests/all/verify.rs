@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use quorate_benches::history::{Op, Outcome, file};
+use quorate_benches::verify::constraints::Audit;
 use quorate_tests::cluster::{self, Cluster};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
@@ -37,6 +38,13 @@ fn work(urls: &[String], level: &str, history: &Path) {
     let more = ["--clients", "4", "--split", "--history", history];
     let said = said(&verify(urls, &[&args[..], &more[..]].concat()), 0);
     assert!(said.contains("clean: nothing"), "{said}");
+}
+
+fn work_on_constraints(urls: &[String], level: &str) {
+    let args = ["--level", level, "--transactions", "200", "--duration", "5m", "--reset"];
+    let more = ["--clients", "4", "--split", "--workload", "constraints"];
+    let said = said(&verify(urls, &[&args[..], &more[..]].concat()), 0);
+    assert!(said.contains("of these constraints") && said.contains("clean: nothing"), "{said}");
 }
 
 /// Takes the last element that was acknowledged out of every read of its list.
@@ -87,5 +95,23 @@ async fn postgresql_keeps_what_each_level_promises() {
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     for level in LEVELS {
         work(&[server.url()], level, &folder.path().join("history"));
+        work_on_constraints(&[server.url()], level);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_keeps_its_constraints_and_the_audits_use_its_indexes() {
+    let _permit = permit::busy().await;
+    let cluster = Cluster::three().await;
+    let urls = cluster.urls();
+    for level in LEVELS {
+        work_on_constraints(&urls, level);
+    }
+    let client = quorate_tests::bank::connect(&urls[0]).await.expect("it answers");
+    client.batch_execute("ANALYZE").await.expect("the tables are analyzed");
+    for sql in Audit::indexed_queries() {
+        let plan = client.query(&format!("EXPLAIN {sql}"), &[]).await.expect("it is planned");
+        let plan: String = plan.iter().map(|line| line.get::<_, &str>(0)).collect();
+        assert!(plan.contains("_idx") || plan.contains("_code_key"), "{sql}: {plan}");
     }
 }
