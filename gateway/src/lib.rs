@@ -98,7 +98,7 @@ pub struct Gateway {
     restores: Arc<Restores>,
     markers: Arc<RestoreMarkers>,
     schedules: Arc<Schedules>,
-    contended: Contention,
+    contended: Arc<Contention>,
     /// The time at which the gateway started.
     pub began: Timestamp,
     /// The open sessions, for cancel requests and `pg_stat_activity`.
@@ -141,7 +141,7 @@ impl Gateway {
             restores: Restores::new(
                 &kv, &catalog, &planner, &cluster, &schema, &schedules, &markers,
             ),
-            contended: Contention::default(),
+            contended: Arc::default(),
             began: kv.clock().physical(),
             cancels: Arc::default(),
             attempts: pg::login::Attempts::default(),

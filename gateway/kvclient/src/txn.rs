@@ -160,11 +160,6 @@ impl Txn {
         }
     }
 
-    /// Makes statements lock the rows they change from now on, even in autocommit.
-    pub fn lock_before_writing(&self) {
-        self.own.lock().locking = true;
-    }
-
     /// Turns the transaction into a block that includes its earlier work.
     pub fn becomes_block(&self) {
         let mut own = self.own.lock();

@@ -10,6 +10,7 @@
 //!    ([`quorate_kvclient::commit`]) before success is reported to the client.
 
 mod admin;
+mod admission;
 mod advisory;
 mod channels;
 mod client;
@@ -43,6 +44,7 @@ use quorate_planner::types::PgType;
 use crate::monitor::cancel::Registration;
 use crate::schema::in_block::Releases;
 use crate::{Gateway, sequences};
+use admission::Admission;
 use advisory::Advisory;
 use channels::Channels;
 use client::Client;
@@ -60,9 +62,9 @@ use transaction::{Restrictions, Transaction};
 
 pub use client::Hello;
 pub use copy::{Copying, Incoming};
-pub use notices::Notice;
 pub use outcome::Outcome;
 pub use quorate_planner::plan::OutColumn;
+pub use quorate_planner::types::notice::Notice;
 pub use rows::{Params, RowSource, TextFormat};
 pub use settings::SessionSettings;
 pub use statement::prepared::PreparedStatement;
@@ -102,7 +104,7 @@ pub struct Executor {
     pub(crate) cursors: Cursors,
     /// The prepared statements, as `pg_prepared_statements` shows them.
     pub(crate) listed: Arc<Listed>,
-    notices: Notices,
+    notices: Arc<Notices>,
     temporary: Temporary,
     sequences: Arc<sequences::SessionSequences>,
     advisory: Arc<Advisory>,
@@ -145,7 +147,7 @@ impl Executor {
             planner_settings.database = name.as_ref().to_owned();
         }
         let advisory = Advisory::new(gateway.kv());
-        let mut notices = Notices::default();
+        let notices = Arc::<Notices>::default();
         left_out.iter().for_each(|why| notices.note(why));
         Ok(Self {
             txn: Transaction::new(&gateway, home.clone(), advisory.clone()),
@@ -236,6 +238,17 @@ impl Executor {
 
     fn privileges(&self) -> Privileges {
         Privileges::of(&self.gateway, &self.client, &self.settings, &self.txn)
+    }
+
+    fn admission(&self) -> Admission {
+        Admission {
+            privileges: self.privileges(),
+            restrictions: self.restrictions(),
+            is_historical: self.txn.is_historical(),
+            contention: self.gateway.contended.clone(),
+            had_conflict: self.situation.had_conflict,
+            now: self.gateway.kv().clock().monotonic(),
+        }
     }
 
     fn restrictions(&self) -> Restrictions {

@@ -1,53 +1,58 @@
 //! Notices and warnings that wait to be sent to the client.
 
+use parking_lot::Mutex;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::session::nested::NoticeSink;
+use quorate_planner::types::notice::Notice;
 
 use super::settings::SessionSettings;
 
-/// A notice or warning for the client.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Notice {
-    /// `NOTICE` or `WARNING`
-    pub severity: &'static str,
-    /// The SQLSTATE.
-    pub sqlstate: SqlState,
-    /// The message, in one line.
-    pub message: String,
-}
+/// The most notices that wait. A statement may raise one for each row that it reads.
+const WAITING_MAX: usize = 10_000;
 
 /// The notices of a session, in the order in which they were raised.
 #[derive(Debug, Default)]
-pub(crate) struct Notices(Vec<Notice>);
+pub(crate) struct Notices(Mutex<Vec<Notice>>);
+
+impl NoticeSink for Notices {
+    fn raise(&self, notice: Notice) {
+        let mut waiting = self.0.lock();
+        if waiting.len() < WAITING_MAX {
+            waiting.push(notice);
+        } else if waiting.len() == WAITING_MAX {
+            let message = format!("notices after the first {WAITING_MAX} were dropped");
+            waiting.push(Notice::warning(SqlState::WARNING, message));
+        }
+    }
+}
 
 impl Notices {
-    pub(super) fn warn(&mut self, sqlstate: SqlState, message: impl Into<String>) {
-        self.0.push(Notice { severity: "WARNING", sqlstate, message: message.into() });
+    pub(super) fn warn(&self, sqlstate: SqlState, message: impl Into<String>) {
+        self.raise(Notice::warning(sqlstate, message));
     }
 
-    pub(super) fn note(&mut self, notice: &SqlError) {
-        let (sqlstate, message) = (notice.sqlstate, notice.message.clone());
-        let severity = if sqlstate == SqlState::WARNING { "WARNING" } else { "NOTICE" };
-        self.0.push(Notice { severity, sqlstate, message });
+    pub(super) fn note(&self, notice: &SqlError) {
+        self.raise(notice.clone().into());
     }
 
     /// Adds a `WARNING` for each text.
-    pub(super) fn warn_all(&mut self, warnings: impl IntoIterator<Item = String>) {
+    pub(super) fn warn_all(&self, warnings: impl IntoIterator<Item = String>) {
         warnings.into_iter().for_each(|text| self.warn(SqlState::WARNING, text));
     }
 
     /// The number of waiting notices, for [`Self::truncate`].
     pub(super) fn count(&self) -> usize {
-        self.0.len()
+        self.0.lock().len()
     }
 
     /// Drops all notices after the first `count`.
-    pub(super) fn truncate(&mut self, count: usize) {
-        self.0.truncate(count);
+    pub(super) fn truncate(&self, count: usize) {
+        self.0.lock().truncate(count);
     }
 
     /// Removes all notices, and returns those that `client_min_messages` lets through.
-    pub(super) fn take(&mut self, settings: &SessionSettings) -> Vec<Notice> {
-        let mut notices = std::mem::take(&mut self.0);
+    pub(super) fn take(&self, settings: &SessionSettings) -> Vec<Notice> {
+        let mut notices = std::mem::take(&mut *self.0.lock());
         notices.retain(|notice| settings.wants_notice(notice.severity));
         notices
     }

@@ -89,7 +89,7 @@ pub(super) fn begin_session(
 #[derive(Debug, Clone)]
 pub(crate) struct Privileges {
     /// The catalog that the session uses.
-    catalog: Arc<CatalogSnapshot>,
+    pub(super) catalog: Arc<CatalogSnapshot>,
     /// The node's catalog, if it is newer. A right that it lacks has been revoked.
     pub(super) newer: Option<Arc<CatalogSnapshot>>,
     /// The role that the session logged in as.
@@ -171,8 +171,8 @@ impl Privileges {
 
     /// # Errors
     /// `42501`
-    pub(super) fn check_plan(&self, plan: &Prepared) -> Result<(), SqlError> {
-        self.check(|catalog, role| check_needs(catalog, role, &plan.needs))
+    pub(super) fn check_needs(&self, needs: &[Need]) -> Result<(), SqlError> {
+        self.check(|catalog, role| check_needs(catalog, role, needs))
     }
 
     /// Returns an error without the row values that the role may not read.
@@ -207,7 +207,7 @@ impl Privileges {
     pub(super) fn check_owner_may(&self, view: &str, plan: &Prepared) -> Result<(), SqlError> {
         let catalog = &self.catalog;
         let on = catalog.object(Sort::Table, view)?;
-        check_needs(catalog, catalog.access().owner(on), &plan.needs)
+        check_needs(catalog, catalog.access().owner(on), &plan.demands.needs)
     }
 
     /// # Errors

@@ -109,11 +109,10 @@ async fn begin(
 }
 
 fn open_to_all() -> Notice {
-    Notice {
-        severity: "WARNING",
-        sqlstate: SqlState::WARNING,
-        message: String::from("this cluster is open: whoever can connect may do everything"),
-    }
+    Notice::warning(
+        SqlState::WARNING,
+        "this cluster is open: whoever can connect may do everything",
+    )
 }
 
 async fn serve_one(

@@ -20,9 +20,14 @@ use quorate_planner::types::{Format, PgType, encode_cell, recode};
 use crate::executor::{Notice, OutColumn, Status};
 use crate::session::output::Answer;
 
-/// The fields of an error (severity, SQLSTATE, message, …) in the protocol's order.
+/// An error.
 pub fn error(error: &SqlError, fatal: bool) -> PgWireBackendMessage {
     let severity = if fatal { "FATAL" } else { "ERROR" };
+    PgWireBackendMessage::ErrorResponse(ErrorResponse::new(fields(severity, error)))
+}
+
+/// The fields of an error or notice (severity, SQLSTATE, message, …) in the protocol's order.
+fn fields(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
     let mut fields = vec![
         (b'S', severity.to_string()),
         (b'V', severity.to_string()),
@@ -43,17 +48,12 @@ pub fn error(error: &SqlError, fatal: bool) -> PgWireBackendMessage {
     optional(b'c', error.column.clone());
     optional(b'd', error.data_type.clone());
     optional(b'n', error.constraint.clone());
-    PgWireBackendMessage::ErrorResponse(ErrorResponse::new(fields))
+    fields
 }
 
 /// A notice or warning.
 fn notice(notice: &Notice) -> PgWireBackendMessage {
-    let fields = vec![
-        (b'S', notice.severity.to_string()),
-        (b'V', notice.severity.to_string()),
-        (b'C', notice.sqlstate.code().to_string()),
-        (b'M', clean(&notice.message)),
-    ];
+    let fields = fields(notice.severity, &notice.fields);
     PgWireBackendMessage::NoticeResponse(NoticeResponse::new(fields))
 }
 
@@ -195,4 +195,21 @@ pub fn data_row<'v>(
 
 fn too_wide() -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a row is too wide for the protocol")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_notice_has_its_detail_hint_and_context() {
+        let fields = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, "m");
+        let raised = fields.with_detail("d").with_hint("h").in_context("c").into();
+        let PgWireBackendMessage::NoticeResponse(sent) = notice(&raised) else {
+            panic!("a notice is sent as one");
+        };
+        let shown = sent.fields.iter().map(|(code, text)| format!("{}={text}", char::from(*code)));
+        let expected = ["S=NOTICE", "V=NOTICE", "C=00000", "M=m", "D=d", "H=h", "W=c"];
+        assert_eq!(shown.collect::<Vec<_>>(), expected);
+    }
 }

@@ -20,7 +20,7 @@ impl Session {
         // Earlier output can no longer be held back: the client must receive the start of the
         // `COPY`.
         self.held = None;
-        self.put_notices(out)?;
+        self.put_reports(out)?;
         let rows = match copying {
             Copying::Out(rows, options) => self.copy_out(rows, &options, out).await,
             Copying::In(copy) => self.copy_in(copy, out).await,

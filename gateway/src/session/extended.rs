@@ -30,7 +30,7 @@ impl Session {
         let prepared = self.prepare(statement, types).await?;
         self.executor.listed.add(&name, &prepared, None);
         self.portals.put_statement(name, prepared);
-        self.put_notices(out)?;
+        self.put_reports(out)?;
         Ok(out.put(Answer::Parsed)?)
     }
 
@@ -140,7 +140,7 @@ impl Session {
             Outcome::Rows(rows) => portal.rows = Some(rows),
             Outcome::Copy(copying) => portal.tag = Some(Box::pin(self.copy(copying, out)).await?),
         }
-        self.put_notices(out)?;
+        self.put_reports(out)?;
         self.forget_statements();
         Ok(true)
     }

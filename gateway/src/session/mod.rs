@@ -250,6 +250,7 @@ impl Session {
     pub fn report(&mut self, error: &SqlError, out: &mut impl Output) -> io::Result<()> {
         self.executor.statement_failed(error);
         let redacted = self.executor.advised(self.executor.redact(error));
+        self.put_notices(out)?;
         self.executor.fail();
         out.put(Answer::Error(&redacted))
     }
@@ -269,11 +270,14 @@ impl Session {
         out.flush().await
     }
 
-    /// Sends pending notices and changed settings.
+    /// Sends the pending notices.
     fn put_notices(&mut self, out: &mut impl Output) -> io::Result<()> {
-        for notice in self.executor.take_notices() {
-            out.put(Answer::Notice(&notice))?;
-        }
+        self.executor.take_notices().iter().try_for_each(|notice| out.put(Answer::Notice(notice)))
+    }
+
+    /// Sends the pending notices and the changed settings.
+    fn put_reports(&mut self, out: &mut impl Output) -> io::Result<()> {
+        self.put_notices(out)?;
         for (name, value) in self.executor.take_reported_settings() {
             out.put(Answer::Setting(name, value))?;
         }
@@ -305,7 +309,7 @@ impl Session {
         if !self.executor.txn.in_block() {
             self.portals.drop_portals();
         }
-        self.put_notices(out)?;
+        self.put_reports(out)?;
         self.executor.client.set_idle(self.executor.txn.status());
         if !self.executor.txn.in_block() {
             self.put_notifications(out)?;
@@ -460,16 +464,19 @@ impl Session {
                 () = out.gone() => return Err(client_gone().into()),
             };
             if !next {
+                self.put_notices(out)?;
                 return Ok((sent, true));
             }
             text_format.with(|| out.row(rows.values(), &shapes))?;
             sent += 1;
             if out.is_full() {
                 self.held = None;
+                self.put_notices(out)?;
                 self.flush_rows(out).await?;
             }
         }
         let exhausted = rows.is_exhausted().await?;
+        self.put_notices(out)?;
         Ok((sent, exhausted))
     }
 

@@ -182,7 +182,7 @@ impl Output for Buffer {
         match answer {
             Answer::Complete(tag) => self.given.push(Given::Complete(tag)),
             Answer::Notice(notice) => {
-                self.given.push(Given::Notice(notice.severity, notice.message.clone()));
+                self.given.push(Given::Notice(notice.severity, notice.fields.message.clone()));
             }
             Answer::Error(error) | Answer::Fatal(error) => self.error = Some(error.clone()),
             _ => {}

@@ -41,6 +41,8 @@ impl Session {
     async fn statements<O: Output>(&mut self, text: &str, out: &mut O) -> Result<(), Failure> {
         self.restart_deadline();
         let statements = self.executor.split(text)?;
+        // A retry would retract the notices of parsing, and not raise them again.
+        self.put_notices(out)?;
         // Parsing counts for the first statement.
         self.keeps_deadline = true;
         self.in_list = statements.len() > 1;
@@ -58,7 +60,7 @@ impl Session {
     ) -> Result<(), Failure> {
         let idle = self.executor.txn.is_idle();
         let outcome = self.run(prepared, Vec::new(), false, out).await?;
-        self.put_notices(out)?;
+        self.put_reports(out)?;
         self.forget_statements();
         let (tag, rows) = match outcome {
             Outcome::Empty => return Ok(out.put(Answer::Empty)?),

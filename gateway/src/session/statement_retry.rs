@@ -87,6 +87,8 @@ impl Session {
             return Err(failure);
         };
         out.back_to(before);
+        // The next attempt raises its own notices.
+        self.executor.take_notices();
         self.held = None;
         self.executor.fail();
         self.executor.recorder.count_repeated();

@@ -113,7 +113,7 @@ impl Session {
         retry: &mut Retry,
         out: &mut O,
     ) -> Result<(), Failure> {
-        let mut first = true;
+        let (mut first, mut raised) = (true, Vec::new());
         while self.block.is_some()
             && let Failure::Sql(error) = &failure
         {
@@ -122,6 +122,8 @@ impl Session {
             let Next::Again { pause, keeps_locks } = next else { break };
             out.back_to(before);
             self.held = None;
+            // These are sent only if the statement does not run again.
+            raised.extend(self.executor.take_notices());
             if std::mem::take(&mut first) && prepared.decides_transaction() {
                 // A COMMIT has no deadline of its own.
                 self.restart_deadline();
@@ -143,6 +145,7 @@ impl Session {
             }
         }
         self.block = None;
+        raised.iter().try_for_each(|notice| out.put(Answer::Notice(notice)))?;
         if matches!(prepared.kind(), StatementKind::Commit(_)) {
             // The transaction is over, as after any COMMIT.
             self.executor.abandon_block();
@@ -170,6 +173,7 @@ impl Session {
             let ran = self.run_step(step, mark, out).await;
             let given = digest(out, mark);
             out.back_to(mark);
+            self.executor.take_notices();
             let equal = given == Some(step.digest) || Bug::ReplayUncompared.is_injected();
             same = ran.map(|()| equal);
             if !matches!(same, Ok(true)) {
@@ -192,6 +196,8 @@ impl Session {
             Outcome::Rows(rows) => (None, Some(rows)),
             Outcome::Copy(_) => return Err(SqlError::internal("a COPY is not run again").into()),
         };
+        // As in the first run, only the notices that are raised among the rows are compared.
+        self.executor.take_notices();
         let mut sent = 0;
         if let Some(mut rows) = rows {
             let types = rows.columns.iter().map(|column| column.ty);
@@ -205,6 +211,7 @@ impl Session {
                 }
             }
         }
+        self.put_notices(out)?;
         self.executor.statement_ended(sent);
         out.put(Answer::Complete(tag.unwrap_or_else(|| format!("SELECT {sent}"))))?;
         Ok(())

@@ -12,12 +12,13 @@ use quorate_functions::session::SessionValue;
 use quorate_types::FormatSettings;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
+use quorate_types::notice::Notice;
 use quorate_types::watchdog::Interrupt;
 
 use crate::ops::{Builder, Operator};
 use crate::plan::{Plan, Scan};
 use crate::write::queue::Deferred;
-use crate::{Frame, RowBuffer};
+use crate::{Demands, Frame, RowBuffer};
 
 /// The surroundings of one execution.
 #[derive(Debug, Clone)]
@@ -48,6 +49,13 @@ pub trait Session: Debug + Send + Sync {
 
     /// The current rows of a system table that shows sessions or settings.
     fn rows_of(&self, table: &SystemTable) -> SqlResult<Vec<Vec<Datum<'static>>>>;
+
+    /// Checks that a plan may run inside the current statement, and sets the transaction's locking
+    /// mode for it.
+    fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()>;
+
+    /// Sends a notice to the client, unless the statement is retried.
+    fn raise(&self, notice: Notice);
 
     /// The time in microseconds since 1970.
     fn clock_us(&self) -> i64;

@@ -12,6 +12,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod actual;
+mod demands;
 mod detached;
 pub mod eval;
 mod executable;
@@ -25,6 +26,7 @@ pub mod spans;
 pub mod statistics;
 pub mod write;
 
+pub use demands::Demands;
 pub use detached::{Detached, Formula};
 pub use executable::{Executable, Execution, Rows, supervised};
 pub use frame::{Frame, Reservation, RowBuffer, Slot};

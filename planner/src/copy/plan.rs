@@ -9,6 +9,7 @@ use quorate_catalog::expressions::quoted;
 use quorate_catalog::kv::Span;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_functions::cast::keeps_value;
+use quorate_rows::Demands;
 use quorate_rows::eval::cast;
 use quorate_rows::guard::guarded;
 use quorate_rows::write::Events;
@@ -93,9 +94,11 @@ impl CopyIn {
         self.table.id
     }
 
-    /// The tables that store the rows: the target table, or its partitions.
-    pub fn tables(&self) -> impl Iterator<Item = ObjectId> {
-        self.insert.planned().writing().flat_map(|modify| &modify.leaves).map(|leaf| leaf.def.id)
+    /// What loading rows demands, apart from privileges: those of `COPY` are not those of `INSERT`.
+    pub fn demands(&self) -> Demands {
+        let leaves = self.insert.planned().writing().flat_map(|modify| &modify.leaves);
+        let tables = leaves.map(|leaf| leaf.def.id).collect();
+        Demands { command: Some("COPY FROM"), tables, ..Demands::default() }
     }
 
     /// The keys of the table's rows and indexes.

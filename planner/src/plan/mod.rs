@@ -11,15 +11,14 @@ mod prepare;
 use std::sync::Arc;
 
 pub use prepare::{Planner, PlannerConfig, Settings};
+use quorate_bind::tree::Command;
 pub use quorate_bind::tree::OutColumn;
-use quorate_bind::tree::{Command, Modify};
 use quorate_catalog::kv::KvTxn;
-use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_rows::explain::{Options, Report};
 use quorate_rows::plan::Variants;
 use quorate_rows::statistics::Basis;
-use quorate_rows::{Rows, Run};
+use quorate_rows::{Demands, Rows, Run};
 use quorate_syntax::fingerprint::Literal;
 use quorate_syntax::locking::LockStrength;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -37,16 +36,14 @@ pub struct Prepared {
     pub columns: Option<Arc<[OutColumn]>>,
     /// The types of the lifted literals; none if the literals are part of the plan.
     lifted_types: Vec<PgType>,
-    /// The strongest locking clause.
-    locks: Option<LockStrength>,
     /// Whether the statement calls `pg_advisory_lock` or a related function.
     advisory: bool,
     plans: Variants,
     explain: Option<Options>,
     /// Whether the result depends on the statistics of tables.
     pub shows_statistics: bool,
-    /// The privileges that the statement needs.
-    pub needs: Vec<Need>,
+    /// The privileges that the statement needs, and what it writes and locks.
+    pub demands: Demands,
     /// For a cursor's query: the table whose row's key follows the result columns.
     pub keyed_by: Option<ObjectId>,
     /// `WHERE CURRENT OF`: the cursor and the table. The key of its row follows the parameters.
@@ -94,23 +91,14 @@ impl Prepared {
         self.plans.first().planned().bases.iter().all(Basis::holds)
     }
 
-    fn writing(&self) -> impl Iterator<Item = &Modify> {
-        self.plans.first().planned().writing().filter(|_| self.runs())
-    }
-
     /// False for `EXPLAIN` without `ANALYZE`.
     fn runs(&self) -> bool {
         self.explain.is_none_or(|explain| explain.analyze)
     }
 
-    /// The tables that the statement writes to.
-    pub fn writes_tables(&self) -> impl Iterator<Item = ObjectId> {
-        self.writing().flat_map(|modify| &modify.leaves).map(|leaf| leaf.def.id)
-    }
-
     /// The command by which the statement writes: `UPDATE`.
     pub fn writes_by(&self) -> Option<&'static str> {
-        self.writing().last().map(|modify| modify.command.name())
+        self.demands.command
     }
 
     /// Whether other statements may run inside this one. It may then have to restart after it has
@@ -127,7 +115,7 @@ impl Prepared {
     /// How the statement locks its rows. It may have to start again before it has locked the last
     /// one, so no row may be sent before that.
     pub fn locks_rows(&self) -> Option<LockStrength> {
-        self.locks.filter(|_| self.runs())
+        self.demands.locks
     }
 
     /// Whether the statement calls a function for advisory locks, or sleeps.

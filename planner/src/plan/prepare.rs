@@ -9,7 +9,7 @@ use quorate_catalog::{CatalogSnapshot, DdlOp};
 use quorate_rows::guard::guarded;
 use quorate_rows::plan::{Planning, Variants};
 use quorate_rows::statistics::Statistics;
-use quorate_rows::{Engine, Placement};
+use quorate_rows::{Demands, Engine, Placement};
 use quorate_syntax::fingerprint::Literal;
 use quorate_types::error::{SqlError, SqlResult};
 
@@ -238,10 +238,12 @@ impl Planner {
             param_types: bound.params[..own].to_vec(),
             lifted_types: bound.params[own..count].to_vec(),
             columns: explain.map(explain::columns).or(bound.results.take()).map(Arc::from),
-            locks: bound.locks,
             advisory: bound.waits,
             explain,
-            needs: std::mem::take(&mut bound.needs),
+            demands: match explain.is_none_or(|explain| explain.analyze) {
+                true => Demands::of(&bound),
+                false => Demands::of_explaining(&bound),
+            },
             keyed_by: bound.keyed_by,
             current_of: bound.current_of.clone(),
             plans: Variants::new(

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::roles::{FIRST, role_oid};
 use quorate_functions::session::CANCEL;
+use quorate_rows::Session as _;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::notice::Notice;
 use quorate_types::text::from_text;
 use quorate_types::{PgType, Simple};
 
@@ -246,5 +248,10 @@ pub(super) fn signal(
                        query is being canceled";
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
-    Ok(Datum::Bool(if name == CANCEL { access.cancel(pid) } else { access.terminate(pid) }))
+    let exists = if name == CANCEL { access.cancel(pid) } else { access.terminate(pid) };
+    if !exists {
+        let message = format!("PID {pid} is not a PostgreSQL backend process");
+        session.raise(Notice::warning(SqlState::WARNING, message));
+    }
+    Ok(Datum::Bool(exists))
 }

@@ -8,8 +8,9 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use quorate_functions::advisory::Function;
 pub use quorate_functions::advisory::{AdvisoryKey, Asked};
 use quorate_rows::Reply;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::notice::Notice;
 use std::sync::Arc;
 
 use super::SessionValues;
@@ -50,7 +51,15 @@ pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> S
         (Function::Lock(asked), _) => AdvisoryCall::Lock(key_of(args)?, asked),
         (Function::Unlock { shared }, _) => AdvisoryCall::Unlock(key_of(args)?, shared),
     };
-    let value = move |done| if function.answers() { Datum::Bool(done) } else { Datum::Null };
+    let notices = session.notices.clone();
+    let value = move |done: bool| {
+        if let (Function::Unlock { shared }, false, Some(notices)) = (function, done, notices) {
+            let mode = if shared { "ShareLock" } else { "ExclusiveLock" };
+            let message = format!("you don't own a lock of type {mode}");
+            notices.raise(Notice::warning(SqlState::WARNING, message));
+        }
+        if function.answers() { Datum::Bool(done) } else { Datum::Null }
+    };
     Ok(Reply::Later(access.call(call).map_ok(value).boxed()))
 }
 

@@ -2,11 +2,12 @@
 //! and system tables that read or change the session.
 //!
 //! The gateway implements the traits of [`settings`], [`sequences`], [`advisory`], [`activity`],
-//! [`node`] and [`notify`]. `relations` and `rights` answer from the statement's catalog, and
-//! `statistics` from the planner's statistics.
+//! [`node`], [`notify`] and [`nested`]. `relations` and `rights` answer from the statement's
+//! catalog, and `statistics` from the planner's statistics.
 
 pub mod activity;
 pub mod advisory;
+pub mod nested;
 pub mod node;
 pub mod notify;
 mod relations;
@@ -18,6 +19,7 @@ mod statistics;
 use std::sync::Arc;
 
 use quorate_bind::tree::SystemTable;
+use quorate_catalog::kv::KvTxn;
 use quorate_catalog::named::Path;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::call::Call;
@@ -25,10 +27,11 @@ use quorate_functions::cast::string;
 use quorate_functions::session::{self as names, SessionValue};
 use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
-use quorate_rows::{Reply, Session};
+use quorate_rows::{Demands, Reply, Session};
 use quorate_types::FormatSettings;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
+use quorate_types::notice::Notice;
 use quorate_types::simple::zoned_time;
 use quorate_types::watchdog::Interrupt;
 
@@ -78,6 +81,10 @@ pub struct SessionValues {
     /// The transaction's deferred checks; without them, all constraints are checked when a
     /// statement ends.
     pub deferred: Option<Arc<Deferred>>,
+    /// Checks the plans that run inside the statement. A statement that cannot nest needs none.
+    pub admission: Option<Arc<dyn nested::Admit>>,
+    /// The notices for the client.
+    pub notices: Option<Arc<dyn nested::NoticeSink>>,
     /// The session's timeout and cancel requests.
     pub interrupt: Option<Arc<dyn Interrupt>>,
 }
@@ -183,6 +190,16 @@ impl Session for SessionValues {
             "pg_stat_statements" => activity::statements(self, table),
             other => return Err(SqlError::internal(format!("the session has no rows of {other}"))),
         })
+    }
+
+    fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()> {
+        self.admission.as_ref().map_or(Ok(()), |admission| admission.admit(demands, txn))
+    }
+
+    fn raise(&self, notice: Notice) {
+        if let Some(notices) = &self.notices {
+            notices.raise(notice);
+        }
     }
 
     fn clock_us(&self) -> i64 {

@@ -54,6 +54,7 @@ pub mod jsonpath;
 pub mod keyenc;
 pub mod letters;
 pub mod memory;
+pub mod notice;
 pub mod numeric;
 pub mod order;
 pub mod pattern;

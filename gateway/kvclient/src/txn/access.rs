@@ -322,6 +322,10 @@ impl KvTxn for Txn {
         self.own.lock().locking
     }
 
+    fn lock_before_writing(&self) {
+        self.own.lock().locking = true;
+    }
+
     fn read_ts(&self) -> Timestamp {
         self.snapshot.times.lock().read_ts
     }

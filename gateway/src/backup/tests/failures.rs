@@ -33,7 +33,10 @@ impl Cluster {
             session.finish_implicit().await.unwrap();
         }
         let notices = session.take_notices().into_iter();
-        notices.filter(|notice| notice.severity == "WARNING").map(|n| n.message).collect()
+        notices
+            .filter(|notice| notice.severity == "WARNING")
+            .map(|n| n.fields.message.clone())
+            .collect()
     }
 
     /// The current time, separated from earlier and later events by a margin.

@@ -25,7 +25,7 @@ pub(crate) struct Admin<'a> {
     pub txn: &'a Transaction,
     pub recorder: &'a Recorder,
     pub restrictions: Restrictions,
-    pub notices: &'a mut Notices,
+    pub notices: &'a Notices,
 }
 
 impl Admin<'_> {

@@ -10,6 +10,7 @@ use quorate_planner::copy::Copy;
 use quorate_planner::ddl::reindex;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
+use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Reindex, parse};
 use quorate_proto::OLDEST_FORMAT;
 
@@ -211,6 +212,8 @@ impl Executor {
                     let op = DdlOp::DropTable { names, if_exists: true, cascade: true };
                     Box::pin(self.change_schema_as(FIRST, &op)).await?;
                 }
+                // Such a transaction has written nothing.
+                OnCommit::DeleteRows if self.txn.is_historical() => {}
                 OnCommit::DeleteRows => {
                     let delete = format!("DELETE FROM {}", full_name::sql_with_schema(&name));
                     let statement = parse(&delete)?.swap_remove(0);

@@ -12,13 +12,26 @@ use crate::executor::{Executor, Situation};
 /// The internal savepoint. The trailing space keeps it apart from users' savepoints.
 const MARK: &str = "do ";
 
+/// Whether a handler's condition matches an error. `None` is `OTHERS`, and a code that ends in
+/// `000` stands for its class.
+fn catches(condition: Option<SqlState>, error: SqlState) -> bool {
+    match &condition {
+        Some(condition) => {
+            let code = condition.code();
+            error.code().starts_with(code.strip_suffix("000").unwrap_or(code))
+        }
+        None => error != SqlState::QUERY_CANCELED,
+    }
+}
+
 impl Executor {
     /// Runs a `DO` block.
     pub(crate) async fn do_block(&mut self, block: &DoBlock) -> Result<Outcome, SqlError> {
         if matches!(self.txn.state, State::Idle) {
             self.begin_implicit();
         }
-        // Savepoints exist only in a transaction block.
+        // Only a transaction block has savepoints, and reports a duplicate key before its commit.
+        self.txn.running()?.txn.becomes_block();
         let implicit = matches!(self.txn.state, State::Implicit(_));
         self.txn.state = match std::mem::replace(&mut self.txn.state, State::Idle) {
             State::Implicit(open) => State::Block(open),
@@ -41,9 +54,8 @@ impl Executor {
         self.txn.savepoint(&self.settings, MARK)?;
         let done = self.steps(&block.steps).await;
         let handler = done.as_ref().err().and_then(|error| {
-            let knows =
-                |state: &Option<SqlState>| state.is_none_or(|state| state == error.sqlstate);
-            block.handlers.iter().find(|handler| handler.states.iter().any(knows))
+            let catches = |condition: &Option<SqlState>| catches(*condition, error.sqlstate);
+            block.handlers.iter().find(|handler| handler.states.iter().any(catches))
         });
         if let Some(handler) = handler {
             self.fail();

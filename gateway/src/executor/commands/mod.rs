@@ -27,7 +27,7 @@ impl Executor {
             settings: &self.settings,
             txn: &self.txn,
             recorder: &self.recorder,
-            notices: &mut self.notices,
+            notices: &self.notices,
         }
     }
 

@@ -13,6 +13,7 @@ use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_planner::rows::write::Events;
 use quorate_planner::rows::{RowBuffer, Run};
+use quorate_planner::session::nested::Admit as _;
 
 use crate::executor::Executor;
 use crate::executor::transaction::State;
@@ -66,7 +67,7 @@ impl BulkInsert {
         let plan = executor
             .client
             .watched(|| planner.copy_in(copy, &catalog, &executor.planner_settings))?;
-        plan.tables().try_for_each(|table| executor.txn.refuse_while_building(table))?;
+        executor.admission().admit(&plan.demands(), &*executor.txn.running()?.txn)?;
         let is_first = match &executor.txn.state {
             State::Implicit(open) | State::Block(open) => open.txn.written_bytes() == 0,
             _ => false,

@@ -8,6 +8,7 @@ use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{ExecContext, Execution, Prepared};
 use quorate_planner::session::SessionValues;
+use quorate_planner::session::nested::Admit;
 use quorate_planner::session::settings::SettingsAccess;
 use quorate_txn::injected_bugs::Bug;
 
@@ -73,11 +74,10 @@ impl Executor {
                 "cached plan must not change result type",
             ));
         }
-        self.check_may_run(&plan)?;
         if let Some((cursor, table)) = &plan.current_of {
             params.push(self.cursors.current(cursor, table)?);
         }
-        self.lock_if_contended(&plan).await?;
+        self.lock_unless_repeatable().await?;
         if plan.shows_statistics {
             Box::pin(self.gateway.analyzer.load()).await;
         }
@@ -93,18 +93,6 @@ impl Executor {
         }
     }
 
-    /// Refuses a plan that writes or locks where the transaction may not.
-    fn check_may_run(&self, plan: &Prepared) -> Result<(), SqlError> {
-        if let Some(command) = plan.writes_by() {
-            self.restrictions().check_may_write(command)?;
-        }
-        for table in plan.writes_tables() {
-            self.txn.refuse_while_building(table)?;
-        }
-        let locks = plan.locks_rows().map(|strength| format!("SELECT {}", strength.clause()));
-        locks.map_or(Ok(()), |command| self.restrictions().check_may_write(&command))
-    }
-
     /// Commits the autocommit write under an `EXPLAIN ANALYZE`, and adds the commit's costs to the
     /// output.
     async fn with_commit(&mut self, mut rows: RowSource) -> Result<RowSource, SqlError> {
@@ -118,28 +106,17 @@ impl Executor {
         Ok(RowSource::new(rows.columns, report.rows()))
     }
 
-    /// An autocommit statement locks no rows: its commit follows at once, and after a conflict it
-    /// is retried with locks. A statement that cannot be retried locks from the start.
-    async fn lock_if_contended(&mut self, plan: &Prepared) -> Result<(), SqlError> {
-        let Situation { can_repeat, had_conflict, .. } = self.situation;
-        let State::Implicit(open) = &self.txn.state else { return Ok(()) };
-        if !can_repeat {
-            if open.txn.locks_before_writing() {
-                return Ok(());
+    /// An autocommit statement that cannot be retried after a conflict locks its rows from the
+    /// start, and those that its transaction has already written.
+    async fn lock_unless_repeatable(&self) -> Result<(), SqlError> {
+        match &self.txn.state {
+            State::Implicit(open)
+                if !self.situation.can_repeat && !open.txn.locks_before_writing() =>
+            {
+                Box::pin(open.txn.lock_written()).await
             }
-            return Box::pin(open.txn.lock_written()).await;
+            _ => Ok(()),
         }
-        for table in plan.writes_tables() {
-            let contended = &self.gateway.contended;
-            let now = self.gateway.kv().clock().monotonic();
-            if had_conflict {
-                contended.note(table, now);
-            }
-            if contended.is(table, now) {
-                open.txn.lock_before_writing();
-            }
-        }
-        Ok(())
     }
 
     /// Executes a plan in the open transaction. If a row changes before the statement has locked
@@ -151,10 +128,10 @@ impl Executor {
         params: Params,
         portions: bool,
     ) -> Result<Outcome, SqlError> {
-        self.privileges().check_plan(plan)?;
-        if let State::Implicit(open) | State::Block(open) = &self.txn.state {
-            self.recorder.begin_statement(statement, &open.txn);
-        }
+        let (admission, txn) = (self.admission(), &self.txn.running()?.txn);
+        admission.admit(&plan.demands, &**txn)?;
+        let admission = plan.can_nest().then(|| Arc::new(admission) as Arc<dyn Admit>);
+        self.recorder.begin_statement(statement, txn);
         self.txn.defer(&self.settings).await?;
         self.txn.next_statement(&self.settings, &statement.text);
         // A statement that cannot nest acquires its last lock before it buffers its first write.
@@ -167,7 +144,7 @@ impl Executor {
                 self.advisory.begins(info, self.situation.had_conflict || restarts > 0);
             }
             self.in_use = Some(self.settings_in_use());
-            let context = self.context(params.clone(), portions)?;
+            let context = self.context(params.clone(), portions, admission.clone())?;
             let outcome = attempt(plan, context, statement).await;
             if outcome.is_ok() {
                 break outcome;
@@ -188,7 +165,12 @@ impl Executor {
         outcome
     }
 
-    fn context(&self, params: Params, portions: bool) -> Result<ExecContext, SqlError> {
+    fn context(
+        &self,
+        params: Params,
+        portions: bool,
+        admission: Option<Arc<dyn Admit>>,
+    ) -> Result<ExecContext, SqlError> {
         let open = self.txn.running()?;
         let begun = open.txn.begun_at().to_micros();
         let Privileges { role, newer, .. } = self.privileges();
@@ -227,6 +209,8 @@ impl Executor {
                 addresses: self.client.addresses,
                 advisory: Some(self.advisory.clone()),
                 deferred: Some(open.deferred.clone()),
+                admission,
+                notices: Some(self.notices.clone()),
                 interrupt: Some(self.client.interrupts.clone()),
             }),
             catalog: open.catalog().clone(),
@@ -235,7 +219,7 @@ impl Executor {
 
     /// The surroundings for work of the current statement that has no plan of its own.
     pub(crate) fn surroundings(&self) -> Result<ExecContext, SqlError> {
-        self.context(Params::new(), false)
+        self.context(Params::new(), false, Some(Arc::new(self.admission())))
     }
 }
 

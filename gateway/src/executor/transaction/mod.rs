@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn};
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::{CatalogSnapshot, IndexState, ObjectId};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::parse::{Statement, StatementKind};
 
@@ -261,27 +261,6 @@ impl Transaction {
         if may && store.current().version() > open.pin.catalog().version() {
             open.pin = store.pin_of(&self.home);
             open.txn.use_catalog(open.pin.right());
-        }
-    }
-
-    /// Rejects writes to a table that is being altered, or has an index that is being built offline
-    /// (docs/limits.md).
-    pub(crate) fn refuse_while_building(&self, table: ObjectId) -> Result<(), SqlError> {
-        let catalog = self.catalog();
-        let Some(table) = catalog.table_by_id(table) else {
-            return Ok(());
-        };
-        if table.before.is_some() || table.held {
-            return Err(quorate_planner::catalog::alter_table::under_way(&table.name));
-        }
-        match table.indexes.iter().find(|index| index.state == IndexState::Building) {
-            None => Ok(()),
-            Some(index) => Err(SqlError::new(
-                SqlState::OBJECT_IN_USE,
-                format!("index \"{}\" of table \"{}\" is being built", index.name, table.name),
-            )
-            .with_hint("Try again when it is complete, or drop it.")
-            .on_table(table.name.clone())),
         }
     }
 

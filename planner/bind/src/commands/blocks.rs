@@ -39,7 +39,7 @@ pub struct Handler {
 }
 
 /// Errors by the names that PL/pgSQL has for them.
-const CONDITIONS: [(&str, &str); 19] = [
+const CONDITIONS: [(&str, &str); 20] = [
     ("duplicate_object", "42710"),
     ("duplicate_table", "42P07"),
     ("duplicate_column", "42701"),
@@ -53,6 +53,7 @@ const CONDITIONS: [(&str, &str); 19] = [
     ("undefined_function", "42883"),
     ("invalid_schema_name", "3F000"),
     ("invalid_table_definition", "42P16"),
+    ("integrity_constraint_violation", "23000"),
     ("unique_violation", "23505"),
     ("foreign_key_violation", "23503"),
     ("check_violation", "23514"),

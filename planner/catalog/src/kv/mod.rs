@@ -94,6 +94,9 @@ pub trait KvTxn: Send + Sync + Debug {
         false
     }
 
+    /// Makes [`KvTxn::locks_before_writing`] true from now on.
+    fn lock_before_writing(&self) {}
+
     /// The timestamp the transaction reads at now.
     fn read_ts(&self) -> Timestamp;
 

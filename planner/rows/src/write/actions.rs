@@ -21,7 +21,7 @@ use super::queue::Check;
 use super::unique;
 use crate::ops::reads::{GETS_PER_REQUEST, get_all};
 use crate::plan::Planning;
-use crate::{Engine, Executable, Placement, RowBuffer, Run};
+use crate::{Demands, Engine, Executable, Placement, RowBuffer, Run};
 
 /// What a statement does with the children of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -31,12 +31,18 @@ enum Task {
     OnUpdate,
 }
 
+#[derive(Debug)]
+struct ActionPlan {
+    demands: Demands,
+    executable: Arc<Executable>,
+}
+
 /// The plans for the actions that follow from one outermost statement, at any depth.
 #[derive(Debug, Default)]
 pub(crate) struct ActionPlans {
     engine: Option<Arc<dyn Engine>>,
     /// By the table and the name of the foreign key.
-    plans: Mutex<HashMap<(ObjectId, String, Task), Arc<Executable>>>,
+    plans: Mutex<HashMap<(ObjectId, String, Task), Arc<ActionPlan>>>,
 }
 
 /// The expressions of tables cannot read system tables.
@@ -57,7 +63,19 @@ impl ActionPlans {
         Self { engine, plans: Mutex::default() }
     }
 
-    fn plan(&self, foreign_key: &ForeignKey, task: Task, run: &Run) -> SqlResult<Arc<Executable>> {
+    /// The statement for a task, if the session permits it.
+    fn admitted(
+        &self,
+        foreign_key: &ForeignKey,
+        task: Task,
+        run: &Run,
+    ) -> SqlResult<Arc<Executable>> {
+        let plan = self.plan(foreign_key, task, run)?;
+        run.session.admit(&plan.demands, &*run.txn)?;
+        Ok(Arc::clone(&plan.executable))
+    }
+
+    fn plan(&self, foreign_key: &ForeignKey, task: Task, run: &Run) -> SqlResult<Arc<ActionPlan>> {
         let ForeignKey { def, child, types, .. } = foreign_key;
         let cache_key = (child.id, def.name.clone(), task);
         if let Some(known) = self.plans.lock().get(&cache_key) {
@@ -73,7 +91,10 @@ impl ActionPlans {
             binder.referring(Referring { table: child, key: def, types, action, is_update })?;
         let engine = self.engine.as_ref();
         let planning = Planning { catalog, statistics: None, engine, placement: Placement::BySize };
-        let plan = Executable::new(planning.plan(bound)?)?;
+        // A constraint is enforced whatever privileges the client has on the child.
+        let demands = Demands { needs: Vec::new(), ..Demands::of(&bound) };
+        let executable = Executable::new(planning.plan(bound)?)?;
+        let plan = Arc::new(ActionPlan { demands, executable });
         self.plans.lock().insert(cache_key, Arc::clone(&plan));
         Ok(plan)
     }
@@ -87,7 +108,7 @@ impl ActionPlans {
     ) -> SqlResult<bool> {
         let Some(search) = foreign_key.search(key)? else { return Ok(false) };
         run.txn.keep(search.span)?;
-        self.plan(foreign_key, Task::Find, run)?.query(run.clone(), search.values)?.next().await
+        self.admitted(foreign_key, Task::Find, run)?.query(run.clone(), search.values)?.next().await
     }
 
     /// Runs the events of a statement, and all that follow from them.
@@ -168,7 +189,7 @@ impl Queue<'_> {
             let Some(search) = foreign_key.search(&key)? else { return Ok(()) };
             self.run.txn.keep(search.span)?;
             let task = if is_update { Task::OnUpdate } else { Task::OnDelete };
-            let plan = self.plans.plan(&foreign_key, task, self.run)?;
+            let plan = self.plans.admitted(&foreign_key, task, self.run)?;
             let params = search.values.into_iter().chain(new.into_iter().flatten()).collect();
             let (count, events) =
                 plan.write(self.run.clone(), params, RowBuffer::default()).await?;

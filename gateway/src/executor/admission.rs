@@ -1,0 +1,92 @@
+//! The checks that every plan passes before it runs, whether it is a client's statement or runs
+//! inside one: read-only mode, held tables, privileges, and the locking mode.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_planner::catalog::named::is_temporary;
+use quorate_planner::catalog::{IndexState, TableDef, alter_table};
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::parts;
+use quorate_planner::kv::KvTxn;
+use quorate_planner::rows::Demands;
+use quorate_planner::session::nested::Admit;
+
+use super::contention::Contention;
+use super::privileges::Privileges;
+use super::transaction::Restrictions;
+
+/// The state of a session that decides which plans may run, as of the start of a statement.
+#[derive(Debug)]
+pub(super) struct Admission {
+    pub privileges: Privileges,
+    pub restrictions: Restrictions,
+    /// Whether the transaction reads a historical timestamp.
+    pub is_historical: bool,
+    pub contention: Arc<Contention>,
+    /// The statement is being retried after a conflict.
+    pub had_conflict: bool,
+    /// The monotonic time.
+    pub now: Duration,
+}
+
+impl Admission {
+    fn written<'a>(&'a self, demands: &'a Demands) -> impl Iterator<Item = &'a Arc<TableDef>> {
+        demands.tables.iter().filter_map(|id| self.privileges.catalog.table_by_id(*id))
+    }
+
+    /// As in PostgreSQL, a read-only transaction may write to temporary tables.
+    fn check_read_only(&self, demands: &Demands) -> Result<(), SqlError> {
+        let is_permanent = |table: &Arc<TableDef>| !is_temporary(parts(&table.name).0);
+        if !self.restrictions.read_only {
+            return Ok(());
+        }
+        if let Some(command) = demands.command
+            && (self.is_historical || self.written(demands).any(is_permanent))
+        {
+            self.restrictions.check_may_write(command)?;
+        }
+        let locks = demands.locks.map(|strength| format!("SELECT {}", strength.clause()));
+        locks.map_or(Ok(()), |command| self.restrictions.check_may_write(&command))
+    }
+
+    /// An autocommit statement locks no rows, because its commit follows at once. It locks from the
+    /// first table on that has had a conflict recently.
+    fn choose_locking(&self, demands: &Demands, txn: &dyn KvTxn) {
+        for table in &demands.tables {
+            if self.had_conflict {
+                self.contention.note(*table, self.now);
+            }
+            if self.contention.is(*table, self.now) {
+                txn.lock_before_writing();
+            }
+        }
+    }
+}
+
+impl Admit for Admission {
+    fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> Result<(), SqlError> {
+        self.check_read_only(demands)?;
+        self.written(demands).try_for_each(|table| check_not_held(table))?;
+        self.privileges.check_needs(&demands.needs)?;
+        self.choose_locking(demands, txn);
+        Ok(())
+    }
+}
+
+/// Rejects writes to a table that is being altered, or has an index that is being built offline
+/// (docs/limits.md).
+fn check_not_held(table: &TableDef) -> Result<(), SqlError> {
+    if table.before.is_some() || table.held {
+        return Err(alter_table::under_way(&table.name));
+    }
+    match table.indexes.iter().find(|index| index.state == IndexState::Building) {
+        None => Ok(()),
+        Some(index) => Err(SqlError::new(
+            SqlState::OBJECT_IN_USE,
+            format!("index \"{}\" of table \"{}\" is being built", index.name, table.name),
+        )
+        .with_hint("Try again when it is complete, or drop it.")
+        .on_table(table.name.clone())),
+    }
+}

@@ -1,0 +1,24 @@
+//! What a running plan asks of its session besides values: permission for the plans that run inside
+//! it, and the delivery of notices.
+
+use std::fmt::Debug;
+
+use quorate_catalog::kv::KvTxn;
+use quorate_rows::Demands;
+use quorate_types::error::SqlResult;
+use quorate_types::notice::Notice;
+
+/// Decides whether plans may run in a session.
+pub trait Admit: Debug + Send + Sync {
+    /// Checks a plan's demands, and sets the transaction's locking mode for it.
+    ///
+    /// # Errors
+    /// `25006` in a read-only transaction, `55006` for a table that is held, `42501`.
+    fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()>;
+}
+
+/// Collects the notices for a session's client.
+pub trait NoticeSink: Debug + Send + Sync {
+    /// Queues a notice.
+    fn raise(&self, notice: Notice);
+}

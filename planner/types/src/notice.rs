@@ -1,0 +1,27 @@
+//! Notices and warnings: messages to the client that do not end a statement.
+
+use crate::error::{SqlError, SqlState};
+
+/// A notice or warning for the client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Notice {
+    /// `NOTICE` or `WARNING`
+    pub severity: &'static str,
+    /// The SQLSTATE, message, detail, hint and context, as an error has them.
+    pub fields: SqlError,
+}
+
+impl Notice {
+    /// A `WARNING`.
+    pub fn warning(sqlstate: SqlState, message: impl Into<String>) -> Self {
+        Self { severity: "WARNING", fields: SqlError::new(sqlstate, message) }
+    }
+}
+
+/// A `WARNING` if the SQLSTATE is that of a warning, and otherwise a `NOTICE`.
+impl From<SqlError> for Notice {
+    fn from(fields: SqlError) -> Self {
+        let severity = if fields.sqlstate == SqlState::WARNING { "WARNING" } else { "NOTICE" };
+        Self { severity, fields }
+    }
+}
