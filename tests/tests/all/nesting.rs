@@ -59,6 +59,15 @@ impl Session {
         self.client.batch_execute(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
     }
 
+    /// The messages of the notices since the last call.
+    fn warnings(&self) -> Vec<String> {
+        let text = |message| match message {
+            AsyncMessage::Notice(notice) => Some(notice.message().to_owned()),
+            _ => None,
+        };
+        self.messages.try_iter().filter_map(text).collect()
+    }
+
     /// Runs a statement that has to wait for `holder`, who then commits.
     async fn answer_after(&self, holder: &Self, sql: &str) -> String {
         let commit = async {
@@ -144,4 +153,58 @@ async fn the_depth_of_a_cascade_costs_no_stack() {
     session.run("INSERT INTO t SELECT g, nullif(g - 1, 0) FROM generate_series(1, 5000) g").await;
     assert_eq!(session.answer("DELETE FROM t WHERE id = 1").await, "(1)");
     assert_eq!(session.answer("SELECT count(*) FROM t").await, "0 (1)");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_kind_of_retry_delivers_a_notice_once() {
+    let database = Database::create().await;
+    let (holder, waiter) = (Session::open(&database).await, Session::open(&database).await);
+    holder.run("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0)").await;
+    let warns = "NOT pg_cancel_backend(-id)";
+    let update = format!("UPDATE t SET v = v + 1 WHERE {warns}");
+    // The last one is replayed, because what it has read changes.
+    let read = format!("SELECT id FROM t WHERE {warns}");
+    for (before, count) in [(&[][..], 1), (&["BEGIN"], 1), (&["BEGIN", &read], 2)] {
+        holder.run("BEGIN; UPDATE t SET v = v + 1").await;
+        waiter.warnings();
+        for sql in before {
+            waiter.run(sql).await;
+        }
+        assert_eq!(waiter.answer_after(&holder, &update).await, "(1)", "{before:?}");
+        let expected = vec!["PID -1 is not a PostgreSQL backend process"; count];
+        assert_eq!(waiter.warnings(), expected, "{before:?}");
+        waiter.run("COMMIT").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_action_does_not_write_to_a_table_that_is_held() {
+    let database = Database::create().await;
+    let (holder, other) = (Session::open(&database).await, Session::open(&database).await);
+    holder.run("CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1)").await;
+    holder.run("CREATE TABLE child (p int REFERENCES parent ON DELETE CASCADE, v int)").await;
+    holder.run("INSERT INTO child VALUES (1, 1)").await;
+    holder.run("BEGIN; ALTER TABLE child ALTER v TYPE text").await;
+    assert_eq!(other.answer("DELETE FROM parent").await, "55006");
+    holder.run("COMMIT").await;
+    assert_eq!(holder.answer("SELECT * FROM child JOIN parent ON p = id").await, "1|1|1 (1)");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_statement_in_the_changelog_finds_orphans() {
+    let database = Database::create().await;
+    let session = Session::open(&database).await;
+    session.run("CREATE SCHEMA s; CREATE TABLE s.p (a int, b int, PRIMARY KEY (a, b))").await;
+    session
+        .run(r#"CREATE TABLE "C" (id int, "X" int, y int); INSERT INTO s.p VALUES (1, 2)"#)
+        .await;
+    session.run(r#"INSERT INTO "C" VALUES (1, 2, 1), (2, 1, 2), (3, NULL, 9)"#).await;
+    let key = r#"CONSTRAINT k FOREIGN KEY (y, "X") REFERENCES s.p NOT VALID"#;
+    session.run(&format!(r#"ALTER TABLE "C" ADD {key}"#)).await;
+    let changelog = include_str!("../../../docs/changelog.md");
+    let section = changelog.split_once("could commit orphans").expect("it has the section").1;
+    let statement = section.split("```").nth(1).and_then(|block| block.strip_prefix("sql"));
+    let queries = session.client.query_one(statement.expect("it has a statement"), &[]).await;
+    let query: String = queries.expect("there is one foreign key").get(0);
+    assert_eq!(session.answer(&query).await, "k|2|1|2 (1)");
 }
