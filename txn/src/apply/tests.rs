@@ -98,14 +98,18 @@ impl Args {
         let Some(text) = self.named.get("check") else {
             return Ok(Vec::new());
         };
-        let (span, at) = text.split_once('@').ok_or("a check is span@read")?;
-        let (start, end) = span.split_once("..").unwrap_or((span, ""));
-        Ok(vec![pb::ReadCheck {
-            present: false,
-            start: Bytes::copy_from_slice(start.as_bytes()),
-            end: Bytes::copy_from_slice(end.as_bytes()),
-            read_at: secs(at)?.0,
-        }])
+        let (spans, at) = text.split_once('@').ok_or("checks are span,span@read")?;
+        let read_at = secs(at)?.0;
+        let check = |span: &str| {
+            let (start, end) = span.split_once("..").unwrap_or((span, ""));
+            pb::ReadCheck {
+                present: false,
+                start: Bytes::copy_from_slice(start.as_bytes()),
+                end: Bytes::copy_from_slice(end.as_bytes()),
+                read_at,
+            }
+        };
+        Ok(spans.split(',').map(check).collect())
     }
 }
 

@@ -266,7 +266,13 @@ impl Coordinator {
             Work::Check(_) => {
                 self.calls.remove(call);
                 for group in groups.into_iter().filter(|g| !g.checks.is_empty()) {
-                    self.add_and_send(Work::Check(group.checks), out);
+                    if !self.is_large {
+                        self.add_and_send(Work::Check(group.checks), out);
+                        continue;
+                    }
+                    for checks in group.checks.chunks(self.parts.keys) {
+                        self.calls.wait(Work::Check(checks.to_vec()));
+                    }
                 }
             }
             Work::Resolve(_, verdict) => {
