@@ -276,6 +276,11 @@ impl<M: Machine> Driver<M> {
         let Some((at, timer)) = due else {
             return self.pending.next().await.unwrap_or_default();
         };
+        // A local range answers without waiting, which must not hold up a heartbeat that is due.
+        if self.timers.get(&TimerId::Heartbeat).is_some_and(|at| *at <= now) {
+            self.timers.remove(&TimerId::Heartbeat);
+            return vec![Input::Timer(TimerId::Heartbeat)];
+        }
         let answered = async {
             match self.pending.next().await {
                 Some(inputs) => inputs,
