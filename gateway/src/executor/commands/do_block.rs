@@ -37,12 +37,10 @@ impl Executor {
             State::Implicit(open) => State::Block(open),
             other => other,
         };
+        self.txn.is_block_implicit |= implicit;
         let done = self.carry_out(block).await;
         if implicit {
-            self.txn.state = match std::mem::replace(&mut self.txn.state, State::Idle) {
-                State::Block(open) => State::Implicit(open),
-                other => other,
-            };
+            self.txn.leave_implicit_block();
         }
         done.map(|()| tag("DO"))
     }
@@ -58,7 +56,9 @@ impl Executor {
             block.handlers.iter().find(|handler| handler.states.iter().any(catches))
         });
         if let Some(handler) = handler {
+            let is_block_implicit = std::mem::take(&mut self.txn.is_block_implicit);
             self.fail();
+            self.txn.is_block_implicit = is_block_implicit;
             self.rollback_to(MARK)?;
             self.txn.release(MARK)?;
             return self.steps(&handler.steps).await;

@@ -54,6 +54,9 @@ pub(crate) struct Transaction {
     home: DatabaseName,
     advisory: Arc<Advisory>,
     pub(super) state: State,
+    /// Whether the block is an implicit transaction in which a `DO` is running. A timeout drops the
+    /// `DO`, which then cannot restore the state itself.
+    pub(super) is_block_implicit: bool,
     /// The modes of the block that has failed, for `AND CHAIN`.
     failed_modes: Modes,
     /// The number of savepoints that the session has set.
@@ -71,6 +74,7 @@ impl Transaction {
             home,
             advisory,
             state: State::Idle,
+            is_block_implicit: false,
             failed_modes: Modes::default(),
             savepoints_set: 0,
             undone_since: None,
@@ -90,9 +94,20 @@ impl Transaction {
         self.open().ok_or_else(|| SqlError::internal("a plan runs without a transaction"))
     }
 
+    /// Makes the transaction implicit again if it is a block only for a `DO`.
+    pub(super) fn leave_implicit_block(&mut self) {
+        if std::mem::take(&mut self.is_block_implicit) {
+            self.state = match std::mem::replace(&mut self.state, State::Idle) {
+                State::Block(open) => State::Implicit(open),
+                other => other,
+            };
+        }
+    }
+
     /// Ends an implicit transaction after an error, or marks a block as failed. Returns whether the
     /// block can still be resumed by `ROLLBACK TO`.
     pub(super) fn fail(&mut self, settings: &SessionSettings) -> bool {
+        self.leave_implicit_block();
         if matches!(self.state, State::Block(_)) {
             self.failed_modes = self.modes(settings);
         }
