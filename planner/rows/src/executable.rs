@@ -41,6 +41,8 @@ struct Instance {
     frame: Frame,
     root: Root,
     writes: Vec<(CteId, Writer)>,
+    /// The `WITH` queries whose rows the statement reads.
+    read_ctes: Vec<CteId>,
 }
 
 enum Root {
@@ -83,7 +85,7 @@ impl Drop for Loan {
         let Some(mut instance) = self.instance.take().filter(|own| !own.frame.is_spent) else {
             return;
         };
-        let Instance { frame, root, writes } = &mut *instance;
+        let Instance { frame, root, writes, .. } = &mut *instance;
         match root {
             Root::Query(rows, _) => rows.reset(Reset::Release),
             Root::Change(writer) => writer.release(),
@@ -162,9 +164,10 @@ impl Executable {
                     .map(|(rows, outputs)| Root::Query(rows, outputs))?
             }
         };
+        let read_ctes = builder.read_ctes;
         (frame.shared, frame.is_spent) = (shared, counts);
         self.built.fetch_add(1, Ordering::Relaxed);
-        Ok(Box::new(Instance { frame, root, writes }))
+        Ok(Box::new(Instance { frame, root, writes, read_ctes }))
     }
 
     fn lend(
@@ -238,10 +241,16 @@ impl Instance {
     /// Runs all parts of a statement that writes. Nothing is written before the last row is read,
     /// so each part sees the tables as they were before the statement.
     async fn write(&mut self) -> SqlResult<(Execution, Events)> {
-        let Self { frame, root, writes } = self;
+        let Self { frame, root, writes, read_ctes } = self;
         let mut pending = Pending::default();
+        // PostgreSQL runs a `WITH` query that nobody reads after the rest, the last one first. Its
+        // foreign-key events take that place.
+        let mut late_events = Vec::new();
         for (id, writer) in writes.iter_mut() {
+            let earlier = (!read_ctes.contains(id)).then(|| std::mem::take(&mut pending.events));
             frame.shared[id.0].rows = writer.run(frame, &mut pending).await?.1;
+            late_events
+                .extend(earlier.map(|events| std::mem::replace(&mut pending.events, events)));
         }
         let execution = match root {
             Root::Change(writer) => {
@@ -260,6 +269,7 @@ impl Instance {
                 Execution::Rows(rows.into())
             }
         };
+        late_events.into_iter().rev().for_each(|events| pending.events.append(events));
         // A client must not see the rows of a statement whose commit then finds a duplicate.
         let shows_rows = !matches!(execution, Execution::Command { returning: None, .. });
         let run = frame.run()?.clone();

@@ -118,12 +118,14 @@ pub struct Builder<'a> {
     /// Whether operators count their rows for `EXPLAIN ANALYZE`.
     pub(crate) counts: bool,
     pub(crate) operands: Vec<(Scope, Vec<Slot>)>,
+    /// The `WITH` queries for which a reader has been built.
+    pub(crate) read_ctes: Vec<quorate_bind::tree::CteId>,
     depth: usize,
 }
 
 impl<'a> Builder<'a> {
     pub(crate) fn new(frame: &'a mut Frame, planned: &'a Arc<Planned>, counts: bool) -> Self {
-        Self { frame, planned, counts, operands: Vec::new(), depth: 0 }
+        Self { frame, planned, counts, operands: Vec::new(), read_ctes: Vec::new(), depth: 0 }
     }
 
     /// The operator for a plan.
@@ -169,7 +171,10 @@ impl<'a> Builder<'a> {
             Op::Values(columns, rows) => self.values_rows(columns, rows),
             Op::Input(columns) => Ok(basic::input(columns)),
             Op::Sets(calls, number) => self.sets(calls, *number),
-            Op::Cte { id, columns, .. } => Ok(with::reader(*id, columns)),
+            Op::Cte { id, columns, .. } => {
+                self.read_ctes.push(*id);
+                Ok(with::reader(*id, columns))
+            }
             Op::WorkTable { id, columns, .. } => Ok(with::work_table(*id, columns)),
             Op::Filter(conditions) => self.filter(plan, conditions),
             Op::Compute(values) => self.compute(plan, values),

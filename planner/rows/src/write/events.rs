@@ -138,6 +138,14 @@ fn values(table: &TableDef, row: &Row, columns: &[ColumnId]) -> SqlResult<Values
     columns.iter().map(|id| value_in(table, row, *id).map(owned)).collect()
 }
 
+fn is_unchanged(pair: (&Datum<'static>, &Datum<'static>)) -> bool {
+    match pair {
+        (Datum::Float4(a), Datum::Float4(b)) if a.is_nan() => b.is_nan(),
+        (Datum::Float8(a), Datum::Float8(b)) if a.is_nan() => b.is_nan(),
+        (a, b) => a == b,
+    }
+}
+
 fn identity(foreign_key: &Arc<ForeignKey>) -> usize {
     Arc::as_ptr(foreign_key).addr()
 }
@@ -200,7 +208,8 @@ impl Events {
         for foreign_key in &references.incoming {
             let of = |row| values(&foreign_key.parent, row, &foreign_key.def.parent_columns);
             let (before, new) = (of(old)?, new.map(of).transpose()?);
-            if !before.contains(&Datum::Null) && new.as_ref() != Some(&before) {
+            let stays = new.as_ref().is_some_and(|new| new.iter().zip(&before).all(is_unchanged));
+            if !before.contains(&Datum::Null) && !stays {
                 let key = foreign_key.key_of_parent(&before)?;
                 let foreign_key = Arc::clone(foreign_key);
                 self.push(Event::Removed(Removed { foreign_key, key, new }));

@@ -95,7 +95,7 @@ pub(crate) struct Pending {
     changed: HashSet<Bytes>,
     /// The unique keys that the statement's rows have claimed.
     claimed: HashSet<Bytes>,
-    events: Events,
+    pub events: Events,
 }
 
 fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
