@@ -218,6 +218,14 @@ pub(super) fn attach(
     Ok(())
 }
 
+/// Whether one foreign key can stand for another.
+fn acts_alike(a: &ForeignKeyDef, b: &ForeignKeyDef) -> bool {
+    let rules = |key: &ForeignKeyDef| {
+        (key.parent, key.on_delete, key.on_update, key.full, key.deferrable, key.deferred)
+    };
+    a.columns == b.columns && a.parent_columns == b.parent_columns && rules(a) == rules(b)
+}
+
 /// Gives a new partition the conditions and foreign keys of its table that it lacks.
 fn take_constraints(
     catalog: &CatalogSnapshot,
@@ -228,8 +236,11 @@ fn take_constraints(
     checks.retain(|new| table.checks.iter().all(|own| own.name != new.name && own.sql != new.sql));
     let mut keys = catalog.foreign_keys_like(&of.name, table);
     keys.retain(|new| {
-        let is_like = |own: &ForeignKeyDef| own.columns == new.columns && own.parent == new.parent;
-        !table.foreign_keys.iter().any(|own| own.name == new.name || is_like(own))
+        let Some(known) = table.foreign_keys.iter().find(|known| acts_alike(known, new)) else {
+            return true;
+        };
+        table.valid_then.extend((new.valid && !known.valid).then(|| known.name.clone()));
+        false
     });
     if checks.len() + keys.len() > 0 && catalog.partitions(table.id).next().is_some() {
         let what = "a partition that has partitions and lacks constraints of its table";
@@ -240,6 +251,12 @@ fn take_constraints(
         table.checks.push(check);
     }
     for mut key in keys {
+        let taken = |name: &str| table.foreign_keys.iter().any(|known| known.name == name);
+        let mut number = 0;
+        while taken(&key.name) {
+            number += 1;
+            key.name = format!("inherited_fkey{number}");
+        }
         table.valid_then.extend(std::mem::take(&mut key.valid).then(|| key.name.clone()));
         table.foreign_keys.push(key);
     }

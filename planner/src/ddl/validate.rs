@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_catalog::bounds::{BOUND, Bound};
 use quorate_catalog::defs::{ForeignKeyDef, PartitionOf};
 use quorate_catalog::expressions::quoted;
+use quorate_catalog::foreign_keys::referring;
 use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::{CatalogSnapshot, TableDef};
@@ -37,7 +38,8 @@ impl Planner {
         let checks = checks.filter(|_| !copied);
         let checks = checks.map(|check| (check.sql.clone(), check_violation(table, &check.name)));
         let keys = table.foreign_keys.iter().filter(|key| table.valid_then.contains(&key.name));
-        let keys = keys.filter_map(|key| orphans(table, key, catalog));
+        let keys = keys.map(|key| (table, key)).chain(converted_keys(table, catalog));
+        let keys = keys.filter_map(|(child, key)| orphans(child, key, catalog));
         let name = full_name::sql(&table.name);
         let attached = table.valid_then.iter().any(|name| name == BOUND);
         let bound = attached.then(|| catalog.partition_condition(table)).flatten();
@@ -66,6 +68,21 @@ impl Planner {
         }
         Ok(())
     }
+}
+
+/// The valid foreign keys, each with its table, that have a rewritten column of `table` at either
+/// end. A conversion may change a value or the way in which it is compared.
+fn converted_keys<'c>(
+    table: &'c Arc<TableDef>,
+    catalog: &'c CatalogSnapshot,
+) -> impl Iterator<Item = (&'c Arc<TableDef>, &'c ForeignKeyDef)> {
+    let outgoing = table.foreign_keys.iter().map(move |key| (table, key, &key.columns));
+    let incoming = referring(catalog, table.id);
+    let incoming = incoming.map(|(child, key)| (child, key, &key.parent_columns));
+    outgoing.chain(incoming).filter_map(|(child, key, columns)| {
+        let is_converted = table.fills.iter().any(|(column, _)| columns.contains(column));
+        (key.valid && is_converted).then_some((child, key))
+    })
 }
 
 /// The query for rows that refer to none, and the error if there is one.

@@ -198,10 +198,15 @@ impl Queue<'_> {
             }
             self.changed_tables.insert(foreign_key.child.id);
             self.events.extend(events.into_ordered()?);
-            // A child keeps the removed key if that is its default, or if the new key rounds to it.
+            // A child keeps the removed key if that is its default, if the new key rounds to it, or
+            // if it is computed from other columns.
             let converts = foreign_key.types.iter().any(|types| types.child != types.parent);
-            if !(action == Action::SetDefault || action == Action::Cascade && is_update && converts)
-            {
+            let columns = foreign_key.def.columns.iter();
+            let mut columns = columns.filter_map(|id| foreign_key.child.column(*id));
+            let may_keep_key = action == Action::SetDefault
+                || action == Action::Cascade && is_update && converts
+                || columns.any(|column| column.generated.is_some());
+            if !may_keep_key {
                 return Ok(());
             }
         }
