@@ -1,28 +1,27 @@
 //! `ALTER` statements, and those on types, from their syntax trees.
 
 use quorate_syntax::dialect::Postgres;
+use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::tokens::parser_error;
 use quorate_types::enums::Side;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{
     self, AlterColumnOperation, AlterTableOperation, AlterTypeAddValuePosition, AlterTypeOperation,
-    ColumnOption, DataType, Ident, RenameTableNameKind, Statement, TableConstraint,
+    ColumnOption, DataType, RenameTableNameKind, Statement, TableConstraint,
     UserDefinedTypeRepresentation,
 };
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::constraint_parse::{foreign_key, new_check, primary_key, unique_key, use_index};
 use crate::ddl_parse::{
-    Keys, default_of, folded, foreign_key, new_column, new_key, new_object_name, object_name,
-    pg_type, plain_key,
+    Keys, default_of, folded, new_column, new_object_name, object_name, pg_type,
 };
 use crate::defs::DefaultExpr;
-use crate::expressions::columns_in;
 use crate::named::{created, looked_up};
-use crate::operations::{Alteration, DdlOp, NewCheck, NewSequence, NewType};
+use crate::operations::{Alteration, DdlOp, NewSequence, NewType};
 use crate::type_ddl::{NewKind, TypeAlteration};
-use crate::use_index::UseIndex;
 
 /// A type as a definition names it.
 pub(super) fn new_type(ty: &DataType) -> SqlResult<NewType> {
@@ -53,11 +52,6 @@ fn last_name(name: &ast::ObjectName) -> String {
     name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
 }
 
-/// A condition from its syntax.
-pub(super) fn new_check(name: Option<&Ident>, expr: &ast::Expr) -> NewCheck {
-    NewCheck { name: name.map(folded), sql: expr.to_sql(), columns: columns_in(expr) }
-}
-
 /// The operation of an `ALTER` or of a statement on types; `None` if it is another one.
 pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
     Ok(Some(match statement {
@@ -66,8 +60,8 @@ pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
             name: new_object_name(name)?,
             kind: kind_of(representation.as_ref())?,
         },
-        Statement::AlterType(alter) => {
-            let alteration = match &alter.operation {
+        Statement::AlterType(ast::AlterType { name, operation }) => {
+            let alteration = match operation {
                 AlterTypeOperation::Rename(to) => TypeAlteration::Rename(folded(&to.new_name)),
                 AlterTypeOperation::RenameValue(names) => {
                     TypeAlteration::RenameLabel(names.from.value.clone(), names.to.value.clone())
@@ -85,7 +79,7 @@ pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
                     }),
                 },
             };
-            DdlOp::AlterType { name: object_name(&alter.name)?, alteration, domain: false }
+            DdlOp::AlterType { name: object_name(name)?, alteration, domain: false }
         }
         _ => return Ok(None),
     }))
@@ -124,7 +118,7 @@ pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
             ColumnOption::NotNull => nullable = false,
             ColumnOption::Default(expr) => default = Some(DefaultExpr { sql: expr.to_sql() }),
             ColumnOption::Check(check) => {
-                checks.push(new_check(option.name.as_ref().or(check.name.as_ref()), &check.expr));
+                checks.push(new_check(option.name.as_ref(), check)?);
             }
             other => return Err(SqlError::unsupported(format_args!("{other} of a domain"))),
         }
@@ -136,15 +130,19 @@ pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
 }
 
 fn alter_table(alter: &ast::AlterTable) -> SqlResult<DdlOp> {
-    if alter.location.is_some() || alter.on_cluster.is_some() || alter.table_type.is_some() {
+    #[rustfmt::skip]
+    let ast::AlterTable {
+        name, if_exists, only, operations, location: None, on_cluster: None, table_type: None,
+        end_token: _,
+    } = alter else {
         return Err(SqlError::unsupported("this form of ALTER TABLE"));
-    }
-    let table = object_name(&alter.name)?;
-    let mut alterations: Vec<_> = alter.only.then_some(Alteration::Only).into_iter().collect();
-    for operation in &alter.operations {
+    };
+    let table = object_name(name)?;
+    let mut alterations: Vec<_> = only.then_some(Alteration::Only).into_iter().collect();
+    for operation in operations {
         alteration(&table, operation, &mut alterations)?;
     }
-    Ok(DdlOp::AlterTable { table, if_exists: alter.if_exists, alterations })
+    Ok(DdlOp::AlterTable { table, if_exists: *if_exists, alterations })
 }
 
 fn alteration(
@@ -155,7 +153,7 @@ fn alteration(
     use AlterTableOperation as Op;
     let cascades = |how: &Option<_>| *how == Some(ast::DropBehavior::Cascade);
     out.push(match operation {
-        Op::AddColumn { if_not_exists, column_def, .. } => {
+        Op::AddColumn { if_not_exists, column_def, column_position: None, column_keyword: _ } => {
             let mut keys = Keys::of(table);
             let column = new_column(column_def, &mut keys)?;
             let if_not_exists = *if_not_exists;
@@ -170,7 +168,7 @@ fn alteration(
             out.extend(foreign.map(|key| Alteration::AddForeignKey(key, false)));
             return Ok(());
         }
-        Op::DropColumn { column_names, if_exists, drop_behavior, .. } => {
+        Op::DropColumn { column_names, if_exists, drop_behavior, has_column_keyword: _ } => {
             let (if_exists, cascade) = (*if_exists, || cascades(drop_behavior).then(Vec::new));
             let drop =
                 |name| Alteration::DropColumn { name: folded(name), if_exists, cascade: cascade() };
@@ -188,16 +186,14 @@ fn alteration(
         }
         Op::AddConstraint { constraint, not_valid } => match constraint {
             TableConstraint::Check(check) => {
-                Alteration::AddCheck(new_check(check.name.as_ref(), &check.expr), *not_valid)
+                Alteration::AddCheck(new_check(None, check)?, *not_valid)
             }
-            TableConstraint::Unique(key) => Alteration::AddUnique(new_key(key)?),
-            TableConstraint::PrimaryKey(key) => {
-                Alteration::AddPrimaryKey(plain_key(key.name.as_ref(), &key.columns)?)
+            TableConstraint::Unique(key) => Alteration::AddUnique(unique_key(key)?),
+            TableConstraint::PrimaryKey(key) => Alteration::AddPrimaryKey(primary_key(key)?),
+            TableConstraint::PrimaryKeyUsingIndex(key) => {
+                Alteration::UseIndex(use_index(key, true)?)
             }
-            TableConstraint::PrimaryKeyUsingIndex(own) => {
-                Alteration::UseIndex(use_index(own, true))
-            }
-            TableConstraint::UniqueUsingIndex(own) => Alteration::UseIndex(use_index(own, false)),
+            TableConstraint::UniqueUsingIndex(key) => Alteration::UseIndex(use_index(key, false)?),
             TableConstraint::ForeignKey(key) => {
                 Alteration::AddForeignKey(foreign_key(key, None)?, *not_valid)
             }
@@ -209,7 +205,8 @@ fn alteration(
             Alteration::DropConstraint { name: folded(name), if_exists: *if_exists, cascade }
         }
         Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op)?,
-        Op::ReplicaIdentity { .. } => Alteration::Nothing,
+        // There is no logical replication.
+        Op::ReplicaIdentity { identity: _ } => Alteration::Nothing,
         other => return Err(SqlError::unsupported(format_args!("ALTER TABLE … {other}"))),
     });
     Ok(())
@@ -223,20 +220,17 @@ fn alter_column(column: String, op: &AlterColumnOperation) -> SqlResult<Alterati
             Alteration::SetDefault(column, Some(default_of(value)))
         }
         AlterColumnOperation::DropDefault => Alteration::SetDefault(column, None),
-        AlterColumnOperation::SetDataType { data_type, using, .. } => {
+        AlterColumnOperation::SetDataType { data_type, using, had_set: _ } => {
             let ty = new_type(data_type)?;
             Alteration::SetType(column, ty, using.as_ref().map(ToSql::to_sql))
         }
-        AlterColumnOperation::AddGenerated { generated_as, .. } => {
+        // The options of the sequence are read before the parser runs.
+        AlterColumnOperation::AddGenerated { generated_as, sequence_options: _ } => {
             let identity = Some(*generated_as == Some(ast::GeneratedAs::Always));
             let sequence = NewSequence { identity, ..NewSequence::default() };
             Alteration::AddIdentity(column, sequence)
         }
     })
-}
-
-fn use_index(own: &ast::ConstraintUsingIndex, primary: bool) -> UseIndex {
-    UseIndex { name: own.name.as_ref().map(folded), index: folded(&own.index_name), primary }
 }
 
 /// What `CREATE TYPE` makes.
@@ -246,8 +240,12 @@ fn kind_of(representation: Option<&UserDefinedTypeRepresentation>) -> SqlResult<
             Ok(NewKind::Enum(labels.iter().map(|label| label.value.clone()).collect()))
         }
         Some(UserDefinedTypeRepresentation::Composite { attributes }) => {
-            let fields =
-                attributes.iter().map(|own| Ok((folded(&own.name), new_type(&own.data_type)?)));
+            let fields = attributes.iter().map(|attribute| {
+                let ast::UserDefinedTypeCompositeAttributeDef { name, data_type, collation } =
+                    attribute;
+                refuse_present(&[(collation.is_some(), "COLLATE on a field")])?;
+                Ok((folded(name), new_type(data_type)?))
+            });
             fields.collect::<SqlResult<_>>().map(NewKind::Composite)
         }
         _ => Err(SqlError::unsupported("a type other than an enum, a domain or a composite type")),

@@ -1,7 +1,7 @@
 //! DDL as a pure function: a statement and a snapshot give the writes that make the next one.
 
 use quorate_proto::Timestamp;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::change::CatalogChange;
 use crate::ddl::{create_table, drop_table, restart_sequences, set_options, truncate};
@@ -48,7 +48,8 @@ impl DdlOp {
                     indexes::drop(catalog, name, *if_exists, &mut change)?;
                 }
             }
-            DdlOp::Truncate { names, restart, cascade } => {
+            DdlOp::Truncate { names, only, restart, cascade } => {
+                refuse_partitioned(catalog, only)?;
                 let names = foreign_keys::truncated(catalog, names, *cascade, &mut change)?;
                 for name in &names {
                     if let Some(table) = catalog.table(name).filter(|_| *restart) {
@@ -151,4 +152,16 @@ impl DdlOp {
         }
         Ok(())
     }
+}
+
+/// `TRUNCATE ONLY` must not empty the partitions of a table.
+fn refuse_partitioned(catalog: &CatalogSnapshot, only: &[String]) -> SqlResult<()> {
+    if only.iter().filter_map(|name| catalog.table(name)).all(|table| table.partitioning.is_none())
+    {
+        return Ok(());
+    }
+    let message = "cannot truncate only a partitioned table";
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(
+        "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
+    ))
 }

@@ -2,8 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use quorate_syntax::ddl_spelling::{INCLUDED, NULLS_EQUAL};
+use quorate_syntax::ddl_spelling::NULLS_EQUAL;
 use quorate_syntax::dialect::Postgres;
+use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::tokens::parser_error;
 use quorate_syntax::walk;
@@ -13,14 +14,15 @@ use quorate_types::{PgType, full_name};
 use sqlparser::ast::IntervalFields::{DayToSecond, HourToSecond, Second};
 use sqlparser::ast::{
     self, ArrayElemTypeDef, CharacterLength, ColumnOption, DataType, ExactNumberInfo, GeneratedAs,
-    Ident, IndexColumn, ObjectName, ObjectType, Statement, TableConstraint, TimezoneInfo,
+    Ident, ObjectName, ObjectType, Statement, TableConstraint, TimezoneInfo,
 };
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::alter_parse::{self, new_check, new_type};
+use crate::alter_parse::{self, new_type};
 use crate::bounds::{Bound, Edge, Partitioning, Strategy, key_sql};
-use crate::defs::{Action, DefaultExpr};
+use crate::constraint_parse::{foreign_key, new_check, primary_key, unique_key};
+use crate::defs::DefaultExpr;
 use crate::expressions::rename_sequences;
 use crate::foreign_keys::NewForeignKey;
 use crate::index_parse;
@@ -226,7 +228,10 @@ fn exact(info: &ExactNumberInfo) -> Vec<i64> {
 fn length(length: &Option<CharacterLength>) -> SqlResult<Vec<i64>> {
     match length {
         None => Ok(vec![]),
-        Some(CharacterLength::IntegerLength { length, .. }) => Ok(vec![*length as i64]),
+        Some(CharacterLength::IntegerLength { length, unit }) => {
+            refuse_present(&[(*unit == Some(ast::CharLengthUnits::Octets), "a length in OCTETS")])?;
+            Ok(vec![*length as i64])
+        }
         Some(CharacterLength::Max) => Err(SqlError::syntax("syntax error at or near \"max\"")),
     }
 }
@@ -236,46 +241,88 @@ pub fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
     Ok(Some(match statement {
         Statement::CreateTable(create) => create_table(create)?,
         Statement::CreateIndex(create) => DdlOp::CreateIndex(index_parse::new_index(create)?),
-        Statement::Drop { object_type: ObjectType::Table, if_exists, names, cascade, .. } => {
-            let names = dropped(names, *if_exists)?;
-            DdlOp::DropTable { names, if_exists: *if_exists, cascade: *cascade }
-        }
-        Statement::Drop { object_type: ObjectType::Index, if_exists, names, .. } => {
-            let names = dropped(names, *if_exists)?;
-            DdlOp::DropIndex { names, if_exists: *if_exists }
-        }
-        Statement::Truncate(truncate) => {
-            if truncate.partitions.is_some() || truncate.on_cluster.is_some() {
-                return Err(SqlError::syntax("TRUNCATE takes only tables"));
+        // Dropped rows are never kept, which is what `PURGE` asks for. An index's name is unique
+        // without its table.
+        #[rustfmt::skip]
+        Statement::Drop {
+            object_type, if_exists, names, cascade, temporary, restrict: _, purge: _, table: _,
+        } => {
+            let (if_exists, cascade) = (*if_exists, *cascade);
+            match object_type {
+                _ if *temporary => return Err(SqlError::unsupported("DROP TEMPORARY")),
+                ObjectType::Table => {
+                    DdlOp::DropTable { names: dropped(names, if_exists)?, if_exists, cascade }
+                }
+                ObjectType::Index => {
+                    DdlOp::DropIndex { names: dropped(names, if_exists)?, if_exists }
+                }
+                other => return Err(SqlError::unsupported(format_args!("DROP {other}"))),
             }
-            let names = truncate.table_names.iter().map(|t| object_name(&t.name));
-            let restart = truncate.identity == Some(ast::TruncateIdentityOption::Restart);
-            let cascade = truncate.cascade == Some(ast::CascadeOption::Cascade);
-            DdlOp::Truncate { names: names.collect::<SqlResult<_>>()?, restart, cascade }
         }
-        statement => {
-            if let Some(op) = alter_parse::ddl_op(statement)? {
-                return Ok(Some(op));
-            }
-            if let Statement::Drop { object_type, .. } = statement {
-                return Err(SqlError::unsupported(format_args!("DROP {object_type}")));
-            }
-            return Ok(None);
-        }
+        Statement::Truncate(statement) => truncate(statement)?,
+        other => return alter_parse::ddl_op(other),
     }))
 }
 
-fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
-    let refused = [
-        (create.query.is_some(), "CREATE TABLE AS"),
-        (create.like.is_some(), "this form of LIKE"),
-        (create.inherits.is_some(), "INHERITS"),
-        (create.external, "CREATE EXTERNAL TABLE"),
-        (create.or_replace, "CREATE OR REPLACE TABLE"),
-    ];
-    if let Some((_, what)) = refused.iter().find(|(found, _)| *found) {
-        return Err(SqlError::unsupported(what));
+fn truncate(truncate: &ast::Truncate) -> SqlResult<DdlOp> {
+    // A missing table is an error even with `IF EXISTS`, which PostgreSQL lacks.
+    #[rustfmt::skip]
+    let ast::Truncate {
+        table_names, identity, cascade, partitions: None, on_cluster: None, table: _, if_exists: _,
+    } = truncate else {
+        return Err(SqlError::syntax("TRUNCATE takes only tables"));
+    };
+    let (mut names, mut only) = (Vec::new(), Vec::new());
+    for ast::TruncateTableTarget { name, only: is_only, has_asterisk: _ } in table_names {
+        let name = object_name(name)?;
+        only.extend(is_only.then(|| name.clone()));
+        names.push(name);
     }
+    let restart = *identity == Some(ast::TruncateIdentityOption::Restart);
+    Ok(DdlOp::Truncate {
+        names,
+        only,
+        restart,
+        cascade: *cascade == Some(ast::CascadeOption::Cascade),
+    })
+}
+
+/// Refuses the clauses that [`create_table`] does not read, unless they change no result.
+fn check_form(create: &ast::CreateTable) -> SqlResult<()> {
+    #[rustfmt::skip]
+    let ast::CreateTable {
+        // Read by the caller.
+        name: _, temporary: _, if_not_exists: _, on_commit: _, columns: _, constraints: _,
+        partition_by: _, partition_of: _, for_values: _, table_options: _,
+        // How other databases store a table.
+        global: _, transient: _, without_rowid: _, strict: _, order_by: _, cluster_by: _,
+        clustered_by: _, diststyle: _, distkey: _, sortkey: _, backup: _, hive_formats: _,
+        // Refused.
+        query, like, inherits, clone, external, or_replace, dynamic: false, volatile: false,
+        iceberg: false, snapshot: false, hive_distribution: ast::HiveDistributionStyle::NONE,
+        file_format: None, location: None, version: None, comment: None, on_cluster: None,
+        primary_key: None, copy_grants: false, enable_schema_evolution: None, change_tracking: None,
+        data_retention_time_in_days: None, max_data_extension_time_in_days: None,
+        default_ddl_collation: None, with_aggregation_policy: None, with_row_access_policy: None,
+        with_storage_lifecycle_policy: None, with_tags: None, external_volume: None,
+        base_location: None, catalog: None, catalog_sync: None, storage_serialization_policy: None,
+        target_lag: None, warehouse: None, refresh_mode: None, initialize: None,
+        require_user: false,
+    } = create else {
+        return Err(SqlError::unsupported("this form of CREATE TABLE"));
+    };
+    refuse_present(&[
+        (query.is_some(), "CREATE TABLE AS"),
+        (like.is_some(), "this form of LIKE"),
+        (inherits.is_some(), "INHERITS"),
+        (clone.is_some(), "CLONE"),
+        (*external, "CREATE EXTERNAL TABLE"),
+        (*or_replace, "CREATE OR REPLACE TABLE"),
+    ])
+}
+
+fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
+    check_form(create)?;
     let name = match create.temporary {
         true => named::created_temporary(&parts(&create.name)?)?,
         false => new_object_name(&create.name)?,
@@ -297,14 +344,14 @@ fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
     for constraint in &create.constraints {
         match constraint {
             TableConstraint::PrimaryKey(key) => {
-                keys.primary(plain_key(key.name.as_ref(), &key.columns)?)?;
+                keys.primary(primary_key(key)?)?;
             }
             TableConstraint::Unique(key) => {
-                keys.uniques.push(new_key(key)?);
+                keys.uniques.push(unique_key(key)?);
             }
             TableConstraint::ForeignKey(key) => keys.foreign.push(foreign_key(key, None)?),
             TableConstraint::Check(check) => {
-                keys.checks.push(new_check(check.name.as_ref(), &check.expr));
+                keys.checks.push(new_check(None, check)?);
             }
             other => return Err(SqlError::unsupported(format_args!("the constraint {other}"))),
         }
@@ -392,10 +439,8 @@ pub fn partition_bound(tokens: &[TokenWithSpan]) -> SqlResult<Bound> {
         .map(|word| TokenWithSpan::wrap(Token::make_word(word, None)));
     let tokens = words.into_iter().chain(tokens.iter().cloned()).collect();
     let mut parser = Parser::new(&Postgres).with_tokens_with_locations(tokens);
-    match parser.parse_statement().map_err(parser_error)? {
-        Statement::CreateTable(ast::CreateTable { for_values: Some(bound), .. }) => {
-            bound_of(&bound)
-        }
+    match &parser.parse_statement().map_err(parser_error)? {
+        Statement::CreateTable(create) if let Some(bound) = &create.for_values => bound_of(bound),
         _ => Err(SqlError::syntax("the bound of a partition is expected")),
     }
 }
@@ -423,49 +468,6 @@ fn table_options(with: &ast::CreateTableOptions) -> SqlResult<TableOptions> {
         options.take(&key.value, Some(&value))?;
     }
     Ok(options)
-}
-
-/// A foreign key; `column` is set if it is declared on a column.
-pub(super) fn foreign_key(
-    key: &ast::ForeignKeyConstraint,
-    column: Option<&str>,
-) -> SqlResult<NewForeignKey> {
-    let action = |action: &Option<ast::ReferentialAction>| match action {
-        None | Some(ast::ReferentialAction::NoAction) => Action::NoAction,
-        Some(ast::ReferentialAction::Restrict) => Action::Restrict,
-        Some(ast::ReferentialAction::Cascade) => Action::Cascade,
-        Some(ast::ReferentialAction::SetNull) => Action::SetNull,
-        Some(ast::ReferentialAction::SetDefault) => Action::SetDefault,
-    };
-    if key.match_kind == Some(ast::ConstraintReferenceMatchKind::Partial) {
-        return Err(SqlError::unsupported("MATCH PARTIAL"));
-    }
-    let own = key.columns.iter().map(folded);
-    let deferred = deferral(key.characteristics.as_ref());
-    Ok(NewForeignKey {
-        name: key.name.as_ref().map(folded),
-        columns: column.map_or_else(|| own.collect(), |column| vec![column.to_owned()]),
-        parent: object_name(&key.foreign_table)?,
-        parent_columns: key.referred_columns.iter().map(folded).collect(),
-        on_delete: action(&key.on_delete),
-        on_update: action(&key.on_update),
-        full: key.match_kind == Some(ast::ConstraintReferenceMatchKind::Full),
-        deferrable: deferred.is_some(),
-        deferred: deferred == Some(true),
-    })
-}
-
-/// For a deferrable constraint, whether it is initially deferred.
-fn deferral(how: Option<&ast::ConstraintCharacteristics>) -> Option<bool> {
-    let deferred = how?.initially == Some(ast::DeferrableInitial::Deferred);
-    (deferred || how?.deferrable == Some(true)).then_some(deferred)
-}
-
-/// A UNIQUE constraint.
-pub(super) fn new_key(key: &ast::UniqueConstraint) -> SqlResult<NewKey> {
-    let nulls_equal = key.nulls_distinct == ast::NullsDistinctOption::NotDistinct;
-    let deferred = deferral(key.characteristics.as_ref());
-    Ok(NewKey { nulls_equal, deferred, ..plain_key(key.name.as_ref(), &key.columns)? })
 }
 
 /// The constraints that stand among the columns of a table.
@@ -548,12 +550,12 @@ fn serial(ty: &DataType) -> Option<PgType> {
 }
 
 pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<NewColumn> {
-    let name = folded(&column.name);
-    let serial = serial(&column.data_type);
+    let ast::ColumnDef { name, data_type, options } = column;
+    let (name, serial) = (folded(name), serial(data_type));
     let mut new = NewColumn {
         ty: match serial {
             Some(ty) => ty.into(),
-            None => new_type(&column.data_type)?,
+            None => new_type(data_type)?,
         },
         nullable: true,
         default: None,
@@ -561,67 +563,48 @@ pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<
         sequence: serial.map(|_| NewSequence::default()),
         generated: None,
     };
-    for option in &column.options {
-        let constraint = option.name.as_ref().map(folded);
-        match &option.option {
+    for ast::ColumnOptionDef { name: label, option } in options {
+        let constraint = label.as_ref().map(folded);
+        match option {
             ColumnOption::Null => {}
             ColumnOption::NotNull => new.nullable = false,
             ColumnOption::Default(expr) => {
                 new.default = Some(default_of(expr));
             }
-            ColumnOption::PrimaryKey(_) => {
+            ColumnOption::PrimaryKey(key) => {
                 let columns = vec![name.clone()];
-                keys.primary(NewKey { columns, ..plain_key(option.name.as_ref(), &[])? })?;
+                keys.primary(NewKey { name: constraint, columns, ..primary_key(key)? })?;
             }
             ColumnOption::Comment(mark) if mark == NULLS_EQUAL => {
                 keys.uniques.last_mut().into_iter().for_each(|key| key.nulls_equal = true);
             }
             ColumnOption::Unique(key) => {
                 let columns = vec![name.clone()];
-                keys.uniques.push(NewKey { name: constraint, columns, ..new_key(key)? });
+                keys.uniques.push(NewKey { name: constraint, columns, ..unique_key(key)? });
             }
+            // The options of an identity's sequence are read before the parser runs.
+            #[rustfmt::skip]
             ColumnOption::Generated {
-                generation_expr: Some(expr), generation_expr_mode, ..
+                generated_as, generation_expr, generation_expr_mode, sequence_options: _,
+                generated_keyword: _,
             } => {
-                if *generation_expr_mode == Some(ast::GeneratedExpressionMode::Virtual) {
-                    return Err(SqlError::unsupported("a virtual generated column"));
-                }
-                new.generated = Some(expr.to_sql());
-            }
-            ColumnOption::Generated {
-                generated_as: generated_as @ (GeneratedAs::Always | GeneratedAs::ByDefault),
-                generation_expr: None,
-                ..
-            } => {
+                let is_virtual =
+                    *generation_expr_mode == Some(ast::GeneratedExpressionMode::Virtual);
+                refuse_present(&[(is_virtual, "a virtual generated column")])?;
                 let identity = Some(*generated_as == GeneratedAs::Always);
-                new.sequence = Some(NewSequence { identity, ..NewSequence::default() });
+                match generation_expr {
+                    Some(expr) => new.generated = Some(expr.to_sql()),
+                    None => new.sequence = Some(NewSequence { identity, ..NewSequence::default() }),
+                }
             }
             ColumnOption::ForeignKey(key) => {
                 let mut key = foreign_key(key, Some(&name))?;
                 key.name = constraint.or(key.name);
                 keys.foreign.push(key);
             }
-            ColumnOption::Check(check) => {
-                let given = option.name.as_ref().or(check.name.as_ref());
-                keys.checks.push(new_check(given, &check.expr));
-            }
+            ColumnOption::Check(check) => keys.checks.push(new_check(label.as_ref(), check)?),
             other => return Err(SqlError::unsupported(format_args!("the column option {other}"))),
         }
     }
     Ok(new)
-}
-
-/// A key over these columns, without options.
-pub(super) fn plain_key(name: Option<&Ident>, parts: &[IndexColumn]) -> SqlResult<NewKey> {
-    let (mut columns, mut include) = (Vec::new(), Vec::new());
-    for part in parts {
-        match (&part.column.expr, &part.operator_class) {
-            (ast::Expr::Identifier(name), None) => columns.push(folded(name)),
-            (ast::Expr::Identifier(name), Some(mark)) if mark.to_string() == INCLUDED => {
-                include.push(folded(name));
-            }
-            _ => return Err(SqlError::syntax(format!("syntax error at or near \"{part}\""))),
-        }
-    }
-    Ok(NewKey { name: name.map(folded), columns, include, nulls_equal: false, deferred: None })
 }

@@ -1,8 +1,9 @@
 //! `CREATE INDEX` from its syntax tree.
 
+use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::column_name;
 use quorate_syntax::print::ToSql;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, Expr, IndexColumn, IndexType};
 
 use crate::ddl_parse::{folded, object_name};
@@ -15,7 +16,10 @@ fn expression(expr: &Expr) -> NewExpression {
 }
 
 fn part(column: &IndexColumn) -> SqlResult<NewPart> {
-    let mut expr = &column.column.expr;
+    let IndexColumn { column: ast::OrderByExpr { expr, options, with_fill }, operator_class } =
+        column;
+    refuse_present(&[(with_fill.is_some(), "WITH FILL")])?;
+    let mut expr = expr;
     while let Expr::Nested(inner) = expr {
         expr = inner;
     }
@@ -27,31 +31,41 @@ fn part(column: &IndexColumn) -> SqlResult<NewPart> {
             PartOf::Expression(expression(expr), name)
         }
     };
-    let options = &column.column.options;
-    let class = column.operator_class.as_ref().map(ToSql::to_sql);
+    let class = operator_class.as_ref().map(ToSql::to_sql);
     let descending = options.asc == Some(false);
     Ok(NewPart { of, descending, nulls_first: options.nulls_first, class })
 }
 
 /// The index that a statement makes.
 pub(super) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
-    let parts = create.columns.iter().map(part).collect::<SqlResult<_>>()?;
-    let unlike = !matches!(create.using, None | Some(IndexType::BTree | IndexType::Hash));
+    // The storage parameters and options of other databases change no result.
+    #[rustfmt::skip]
+    let ast::CreateIndex {
+        name, table_name, using, columns, unique, concurrently, if_not_exists, include,
+        nulls_distinct, predicate, with: _, index_options: _, alter_options: _,
+    } = create;
+    let parts = columns.iter().map(part).collect::<SqlResult<_>>()?;
+    let unlike = !matches!(using, None | Some(IndexType::BTree | IndexType::Hash));
+    if let (true, true, Some(method)) = (*unique, unlike, using) {
+        let method = method.to_string().to_lowercase();
+        let message = format!("access method \"{method}\" does not support unique indexes");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     Ok(NewIndex {
         online: false,
         // How `ON ONLY` is spelled for the parser.
-        only: create.concurrently,
-        name: create.name.as_ref().map(object_name).transpose()?,
-        if_not_exists: create.if_not_exists,
-        unique: create.unique,
-        table: object_name(&create.table_name)?,
+        only: *concurrently,
+        name: name.as_ref().map(object_name).transpose()?,
+        if_not_exists: *if_not_exists,
+        unique: *unique,
+        table: object_name(table_name)?,
         parts,
-        include: create.include.iter().map(folded).collect(),
-        predicate: create.predicate.as_ref().map(expression),
-        nulls_equal: create.nulls_distinct == Some(false),
-        hash: create.using == Some(IndexType::Hash),
+        include: include.iter().map(folded).collect(),
+        predicate: predicate.as_ref().map(expression),
+        nulls_equal: *nulls_distinct == Some(false),
+        hash: *using == Some(IndexType::Hash),
         noted: unlike.then(|| definition(create)),
-        inverted: match create.using {
+        inverted: match using {
             Some(IndexType::GIN) => Some(Method::Gin),
             Some(IndexType::GiST) => Some(Method::Gist),
             _ => None,

@@ -40,6 +40,7 @@ pub mod bounds;
 mod change;
 pub mod codec;
 mod comments;
+pub mod constraint_parse;
 pub mod databases;
 pub mod ddl;
 pub mod ddl_parse;

@@ -335,6 +335,9 @@ pub enum DdlOp {
     Truncate {
         /// Names of the tables.
         names: Vec<String>,
+        /// The tables that are named with `ONLY`.
+        #[serde(default)]
+        only: Vec<String>,
         /// `RESTART IDENTITY`
         restart: bool,
         /// `CASCADE`

@@ -162,9 +162,9 @@ impl DdlOp {
                 let names = all(names);
                 vec![Self::DropTable { names, if_exists: *if_exists, cascade: *cascade }]
             }
-            Self::Truncate { names, restart, cascade } => {
-                let names = all(names);
-                vec![Self::Truncate { names, restart: *restart, cascade: *cascade }]
+            Self::Truncate { names, only, restart, cascade } => {
+                let (names, only) = (all(names), only.clone());
+                vec![Self::Truncate { names, only, restart: *restart, cascade: *cascade }]
             }
             Self::CreateIndex(new) if !new.only => {
                 let mut ops = vec![self.clone()];

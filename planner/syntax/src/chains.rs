@@ -56,6 +56,7 @@ impl Counted {
     fn see(&mut self, token: &Token) {
         match token {
             Token::Comma | Token::SemiColon => (self.conditions, self.operators) = (0, 0),
+            Token::Word(word) if word.value.eq_ignore_ascii_case("isnull") => self.operators += 1,
             Token::Word(word) if word.quote_style.is_none() => self.see_word(word.keyword),
             Token::Period => {}
             operand if is_operand(operand) => {}

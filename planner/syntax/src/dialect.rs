@@ -43,6 +43,10 @@ fn is_set_operation(parser: &Parser) -> bool {
     is_one(at, &[Keyword::UNION, Keyword::INTERSECT, Keyword::EXCEPT])
 }
 
+fn is_isnull(parser: &Parser) -> bool {
+    crate::tokens::is_word(Some(parser.peek_token_ref()), "isnull")
+}
+
 impl Dialect for Postgres {
     fn dialect(&self) -> TypeId {
         INNER.dialect()
@@ -82,6 +86,9 @@ impl Dialect for Postgres {
     }
 
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
+        if is_isnull(parser) {
+            return Some(Ok(self.prec_value(Precedence::Is)));
+        }
         INNER.get_next_precedence(parser)
     }
 
@@ -124,13 +131,17 @@ impl Dialect for Postgres {
         })
     }
 
-    /// sqlparser reads no `COLLATE` after a cast.
+    /// sqlparser reads no `ISNULL`, and no `COLLATE` after a cast.
     fn parse_infix(
         &self,
         parser: &mut Parser,
         expr: &Expr,
         _precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
+        if is_isnull(parser) {
+            parser.advance_token();
+            return Some(Ok(Expr::IsNull(Box::new(expr.clone()))));
+        }
         parser.parse_keyword(Keyword::COLLATE).then(|| {
             let collation = parser.parse_object_name(false)?;
             Ok(Expr::Collate { expr: Box::new(expr.clone()), collation })

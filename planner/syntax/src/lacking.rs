@@ -1,6 +1,7 @@
-//! Syntax of PostgreSQL that Quorate lacks: where the parser gives up, it is refused by its name.
+//! Syntax that Quorate lacks is refused by its name: that of PostgreSQL where the parser gives up,
+//! and that of other databases which the parser accepts.
 
-use quorate_types::error::SqlError;
+use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::tokens::{position, word};
@@ -18,7 +19,7 @@ const LACKING: &[(&str, &str)] = &[
 ];
 
 /// `0A000` for the first of these that a statement has.
-pub fn refusal(tokens: &[TokenWithSpan]) -> Option<SqlError> {
+pub(crate) fn refusal(tokens: &[TokenWithSpan]) -> Option<SqlError> {
     let spelled = |token: &TokenWithSpan| match &token.token {
         Token::LParen | Token::RParen | Token::Comma => token.token.to_string(),
         _ => word(token).unwrap_or_default(),
@@ -32,4 +33,15 @@ pub fn refusal(tokens: &[TokenWithSpan]) -> Option<SqlError> {
         let named = &tokens[at + usize::from(pattern.len() > 1)];
         Some(SqlError::unsupported(what).at(position(named.span.start)))
     })
+}
+
+/// Refuses the first of some clauses that is present.
+///
+/// # Errors
+/// `0A000` with the clause's name.
+pub fn refuse_present(clauses: &[(bool, &str)]) -> SqlResult<()> {
+    match clauses.iter().find(|(is_present, _)| *is_present) {
+        Some((_, clause)) => Err(SqlError::unsupported(clause)),
+        None => Ok(()),
+    }
 }

@@ -6,8 +6,8 @@
 //!   [`inference`], [`regroup`] and [`chains`] close the gaps between sqlparser and PostgreSQL.
 //! * [`walk`] visits trees, and [`print`](mod@print) writes them as text that parses again.
 //! * [`names`] folds identifiers and names result columns; [`locate`] gives errors a position.
-//! * `asof` reads `AS OF SYSTEM TIME`; `locking` describes locking clauses; `balanced` builds
-//!   shallow trees from long lists.
+//! * `asof` reads `AS OF SYSTEM TIME`; `locking` describes locking clauses, and `only` the tables
+//!   after `ONLY`; `balanced` builds shallow trees from long lists.
 //! * `operators` splits operators as PostgreSQL does; `offsets` converts token positions;
 //!   `assignments` rewrites assignments to elements and fields; `lacking` names unsupported syntax.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
@@ -22,11 +22,12 @@ pub mod ddl_spelling;
 pub mod dialect;
 pub mod fingerprint;
 pub mod inference;
-mod lacking;
+pub mod lacking;
 pub mod locate;
 pub mod locking;
 pub mod names;
 mod offsets;
+pub mod only;
 mod operators;
 pub mod print;
 pub mod reader;

@@ -47,8 +47,8 @@ pub enum Overriding {
 
 impl Overriding {
     /// The clause of an `INSERT`, which is spelled as one of SQLite's.
-    pub fn of(insert: &sqlparser::ast::Insert) -> Self {
-        match insert.or {
+    pub fn of(or: Option<sqlparser::ast::SqliteOnConflict>) -> Self {
+        match or {
             Some(sqlparser::ast::SqliteOnConflict::Replace) => Self::System,
             Some(_) => Self::User,
             None => Self::Nothing,
@@ -214,7 +214,7 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
             index_of_only(token, out);
             1
         }
-        // The partitions of a table are read with it.
+        // `only::mark` puts it into the tree.
         Some("only") if is_table(next) && follows_table_word(out) => 1,
         // An index is built or dropped the same way with or without `CONCURRENTLY`.
         Some("concurrently") if before == Some("index") && is_word(out.first(), "drop") => 1,
@@ -222,6 +222,10 @@ fn clause(tokens: &[TokenWithSpan], out: &mut Vec<TokenWithSpan>) -> SqlResult<O
         Some("do") if before == Some("then") && is_word(next, "nothing") => {
             do_nothing(token, out)?;
             2
+        }
+        Some("analyse") if before == Some("explain") => {
+            out.push(TokenWithSpan::new(Token::make_keyword("ANALYZE"), token.span));
+            1
         }
         Some("asymmetric") if before == Some("between") => 1,
         // `text ARRAY`

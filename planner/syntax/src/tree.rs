@@ -10,7 +10,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::dialect::Postgres;
 use crate::{
-    assignments, chains, check, inference, lacking, locking, regroup, spelling, tokens, walk,
+    assignments, chains, check, inference, lacking, locking, only, regroup, spelling, tokens, walk,
 };
 
 /// How deep statements may nest.
@@ -54,6 +54,7 @@ pub fn statement(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<ast::Statem
     check::check(&statement)?;
     regroup_all(&mut statement);
     chains::balance(&mut statement);
+    only::mark(&mut statement, &tokens);
     locking::mark(&mut statement, tokens::lock_strengths(&tokens));
     Ok(statement)
 }

@@ -9,6 +9,7 @@ pub mod arrows;
 pub mod circles;
 pub mod dialect;
 pub mod documents;
+pub mod fields;
 pub mod lengths;
 pub mod rules;
 pub mod source;

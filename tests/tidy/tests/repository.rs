@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use quorate_tidy::documents::KnownTests;
 use quorate_tidy::source::{RustFile, rust_files};
 use quorate_tidy::{
-    ALLOWED_PATH, Allowed, Source, arrows, assert_none, circles, dialect, documents, lengths, root,
-    rules, sources, text,
+    ALLOWED_PATH, Allowed, Source, arrows, assert_none, circles, dialect, documents, fields,
+    lengths, root, rules, sources, text,
 };
 
 static SOURCES: LazyLock<Vec<Source>> =
@@ -37,6 +37,11 @@ fn nothing_is_left_over() {
 #[test]
 fn sql_has_one_front() {
     assert_none(&text::second_fronts(&SOURCES));
+}
+
+#[test]
+fn no_field_of_a_syntax_tree_is_overlooked() {
+    assert_none(&fields::overlooked_fields(&RUST));
 }
 
 #[test]

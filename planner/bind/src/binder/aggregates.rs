@@ -7,9 +7,10 @@ use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::can_be_key;
 use quorate_types::order::Direction;
-use sqlparser::ast::{self, FunctionArgumentClause, FunctionArguments};
+use sqlparser::ast;
 
 use super::items::Place;
+use super::parts::{Call, order_item};
 use super::{Binder, error};
 use crate::tree::{AggregateCall, Cols, Expr, Kind, SortKey};
 
@@ -18,44 +19,12 @@ pub(super) fn is_ordered_set(name: &str) -> bool {
     matches!(name, "mode" | "percentile_cont" | "percentile_disc")
 }
 
-/// What stands in the brackets of a call; `None` without brackets.
-pub(super) fn list_of(call: &ast::Function) -> SqlResult<Option<&ast::FunctionArgumentList>> {
-    match &call.args {
-        FunctionArguments::None => Ok(None),
-        FunctionArguments::List(list) => Ok(Some(list)),
-        FunctionArguments::Subquery(_) => {
-            Err(SqlError::syntax("syntax error at or near \"SELECT\""))
-        }
-    }
-}
-
-pub(super) fn is_distinct(call: &ast::Function) -> bool {
-    let FunctionArguments::List(list) = &call.args else { return false };
-    list.duplicate_treatment == Some(ast::DuplicateTreatment::Distinct)
-}
-
-pub(super) fn order_of(call: &ast::Function) -> &[ast::OrderByExpr] {
-    let FunctionArguments::List(list) = &call.args else { return &[] };
-    let order = list.clauses.iter().find_map(|clause| match clause {
-        FunctionArgumentClause::OrderBy(order) => Some(order.as_slice()),
-        _ => None,
-    });
-    order.unwrap_or_default()
-}
-
-fn has_star(call: &ast::Function) -> bool {
-    let FunctionArguments::List(list) = &call.args else { return false };
-    matches!(list.args.as_slice(), [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Wildcard)])
-}
-
 /// Refuses what only an aggregate may have.
-pub(super) fn refuse_clauses(name: &str, call: &ast::Function) -> SqlResult<()> {
-    let clause = match () {
-        () if has_star(call) => format!("{name}(*)"),
-        () if is_distinct(call) => String::from("DISTINCT"),
-        () if !order_of(call).is_empty() => String::from("ORDER BY"),
-        () if call.filter.is_some() => String::from("FILTER"),
-        () => return Ok(()),
+pub(super) fn refuse_clauses(name: &str, call: &Call<'_>) -> SqlResult<()> {
+    let clause = match call.aggregate_clause() {
+        _ if call.has_star() => format!("{name}(*)"),
+        Some(clause) => clause.to_owned(),
+        None => return Ok(()),
     };
     error(
         SqlState::WRONG_OBJECT_TYPE,
@@ -80,11 +49,6 @@ pub(super) fn untyped() -> SqlError {
     )
 }
 
-pub(super) fn direction(options: &ast::OrderByOptions) -> Direction {
-    let descending = options.asc == Some(false);
-    Direction { descending, nulls_first: options.nulls_first.unwrap_or(descending) }
-}
-
 impl Binder<'_> {
     /// A sort key for a bound expression, in its collation.
     pub(super) fn sort_key(&mut self, expr: Expr, direction: Direction) -> SqlResult<SortKey> {
@@ -95,9 +59,10 @@ impl Binder<'_> {
 
     /// An `ORDER BY` whose items are expressions only.
     pub(super) fn sort_keys(&mut self, order: &[ast::OrderByExpr]) -> SqlResult<Vec<SortKey>> {
-        let key = |own: &ast::OrderByExpr| {
-            let expr = self.expr(&own.expr)?;
-            self.sort_key(expr, direction(&own.options))
+        let key = |item| {
+            let (expr, direction) = order_item(item)?;
+            let expr = self.expr(expr)?;
+            self.sort_key(expr, direction)
         };
         order.iter().map(key).collect()
     }
@@ -107,9 +72,9 @@ impl Binder<'_> {
         &mut self,
         name: &'static str,
         args: Vec<Expr>,
-        call: &ast::Function,
+        call: &Call<'_>,
     ) -> SqlResult<(Vec<Expr>, PgType)> {
-        if name == "count" && args.is_empty() && !has_star(call) {
+        if name == "count" && args.is_empty() && !call.has_star() {
             let message = "count(*) must be used to call a parameterless aggregate function";
             return error(SqlState::WRONG_OBJECT_TYPE, message);
         }
@@ -122,21 +87,23 @@ impl Binder<'_> {
         ))
     }
 
-    pub(super) fn filter_of(&mut self, call: &ast::Function) -> SqlResult<Option<Expr>> {
+    pub(super) fn filter_of(&mut self, call: &Call<'_>) -> SqlResult<Option<Expr>> {
         let bind =
             |own| self.in_place(Place::plain("FILTER"), |binder| binder.condition(own, "FILTER"));
-        call.filter.as_deref().map(bind).transpose()
+        call.filter.map(bind).transpose()
     }
 
-    pub(super) fn aggregate(&mut self, name: &str, call: &ast::Function) -> SqlResult<Expr> {
+    pub(super) fn aggregate(&mut self, name: &str, call: &Call<'_>) -> SqlResult<Expr> {
+        if !call.within_group.is_empty() && (call.is_distinct || !call.order.is_empty()) {
+            return Err(SqlError::syntax("cannot use DISTINCT or ORDER BY with WITHIN GROUP"));
+        }
         // An aggregate of an enclosing query may stand in the arguments; `register` checks that.
         let place = self.level().place;
         let within = Place { has_aggregates: true, has_windows: true, has_sets: true, ..place };
         let (windows, sets) = (self.level().windows.len(), self.level().sets.len());
         let (args, order) = self.in_place(within, |binder| {
-            let args = binder.arguments(name, list_of(call)?.map_or(&[], |own| &own.args))?.values;
-            let order =
-                if call.within_group.is_empty() { order_of(call) } else { &call.within_group };
+            let args = binder.fixed_arguments(name, call.args)?;
+            let order = if call.within_group.is_empty() { call.order } else { call.within_group };
             if let ([key], "mode" | "percentile_disc") = (order, name)
                 && matches!(key.expr, ast::Expr::Value(_))
                 && binder.expr(&key.expr)?.ty == PgType::Unknown
@@ -157,7 +124,9 @@ impl Binder<'_> {
         }
         let filter = self.filter_of(call)?;
         match aggregates::named(name) {
-            _ if name == "grouping" => self.grouping(args),
+            _ if name == "grouping" => {
+                refuse_clauses(name, call).and_then(|()| self.grouping(args))
+            }
             Some(name) if call.within_group.is_empty() => {
                 self.plain_aggregate(name, args, (order, filter), call)
             }
@@ -170,9 +139,9 @@ impl Binder<'_> {
         name: &'static str,
         mut args: Vec<Expr>,
         (order, filter): (Vec<SortKey>, Option<Expr>),
-        call: &ast::Function,
+        call: &Call<'_>,
     ) -> SqlResult<Expr> {
-        let is_distinct = is_distinct(call);
+        let is_distinct = call.is_distinct;
         let is_argument = |key: &SortKey| {
             args.iter().any(|arg| {
                 *arg == key.expr || key.expr.contains(&|own| matches!(own.kind, Kind::Collate(_)))

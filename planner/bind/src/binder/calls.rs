@@ -11,6 +11,7 @@ use quorate_functions::session::{
     RELATION_SIZES, SET_CONFIG, SETVAL,
 };
 use quorate_functions::{aggregates, call::Arg, names};
+use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::folded;
 use quorate_syntax::spelling::VARIADIC;
 use quorate_types::array::{PgArray, array_of, element_of};
@@ -18,11 +19,12 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::PUBLIC;
 use quorate_types::keyenc::Datum;
 use quorate_types::{Moment, PgType};
-use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::expr::name_parts;
 use super::literals::unknown;
 use super::operators::share;
+use super::parts::Call;
 use super::{Binder, error};
 use crate::tree::{CompareOp, Expr, Function, Kind, SetCall, SubqueryKind, WindowFunction};
 
@@ -63,26 +65,17 @@ const OPERATORS: [(&str, &str); 8] = [
 
 /// The arguments of `ROW(…)`.
 pub(super) fn row_arguments(call: &ast::Function) -> Option<&[FunctionArg]> {
-    let FunctionArguments::List(list) = &call.args else { return None };
-    is_keyword(&call.name, "row").then_some(list.args.as_slice())
-}
-
-fn is_keyword(name: &ast::ObjectName, word: &str) -> bool {
-    matches!(name.0.as_slice(), [ast::ObjectNamePart::Identifier(own)]
-        if own.quote_style.is_none() && own.value.eq_ignore_ascii_case(word))
+    Call::of_keyword(call, "row").filter(|call| call.query.is_none()).map(|call| call.args)
 }
 
 /// The argument of an expression that is written like a call with one argument.
 pub(super) fn argument_of<'e>(expr: &'e ast::Expr, word: &str) -> Option<Cow<'e, ast::Expr>> {
     let ast::Expr::Function(call) = expr else { return None };
-    match &call.args {
-        _ if !is_keyword(&call.name, word) => None,
-        FunctionArguments::Subquery(query) => Some(Cow::Owned(ast::Expr::Subquery(query.clone()))),
-        FunctionArguments::List(list) => match list.args.as_slice() {
-            [FunctionArg::Unnamed(FunctionArgExpr::Expr(only))] => Some(Cow::Borrowed(only)),
-            _ => None,
-        },
-        FunctionArguments::None => None,
+    let call = Call::of_keyword(call, word)?;
+    match (call.query, call.args) {
+        (Some(query), _) => Some(Cow::Owned(ast::Expr::Subquery(Box::new(query.clone())))),
+        (None, [FunctionArg::Unnamed(FunctionArgExpr::Expr(only))]) => Some(Cow::Borrowed(only)),
+        (None, _) => None,
     }
 }
 
@@ -97,8 +90,10 @@ fn split_argument(arg: &FunctionArg) -> (Option<String>, Cow<'_, FunctionArgExpr
             (Some(folded(name)), Cow::Owned(FunctionArgExpr::Expr((**right).clone())))
         }
         FunctionArg::Unnamed(value) => (None, Cow::Borrowed(value)),
-        FunctionArg::Named { name, arg, .. } => (Some(folded(name)), Cow::Borrowed(arg)),
-        FunctionArg::ExprNamed { name, arg, .. } => (Some(name.to_string()), Cow::Borrowed(arg)),
+        FunctionArg::Named { name, arg, operator: _ } => (Some(folded(name)), Cow::Borrowed(arg)),
+        FunctionArg::ExprNamed { name, arg, operator: _ } => {
+            (Some(name.to_string()), Cow::Borrowed(arg))
+        }
     }
 }
 
@@ -116,10 +111,10 @@ pub(super) fn returns_set(name: &str) -> bool {
 }
 
 /// The bound arguments of a call.
-pub(super) struct Arguments {
-    pub values: Vec<Expr>,
+struct Arguments {
+    values: Vec<Expr>,
     /// Whether the last one is an array that `VARIADIC` precedes.
-    pub is_variadic: bool,
+    is_variadic: bool,
 }
 
 impl Binder<'_> {
@@ -137,26 +132,27 @@ impl Binder<'_> {
         }
     }
 
-    pub(super) fn function(&mut self, call: &ast::Function) -> SqlResult<Expr> {
-        let name = self.function_name(&call.name)?;
-        if row_arguments(call).is_some() {
-            let fields = self.row_fields(&ast::Expr::Function(call.clone()))?;
+    pub(super) fn function(&mut self, written: &ast::Function) -> SqlResult<Expr> {
+        let call = &Call::of(written)?;
+        let name = self.function_name(call.name)?;
+        if row_arguments(written).is_some() {
+            let fields = self.row_fields(&ast::Expr::Function(written.clone()))?;
             return self.numbered_row(fields.unwrap_or_default());
         }
-        if let (FunctionArguments::Subquery(query), true) =
-            (&call.args, is_keyword(&call.name, "array"))
-        {
-            return self.single_column(query, SubqueryKind::Array);
+        if let Some(query) = call.query {
+            return match Call::of_keyword(written, "array") {
+                Some(_) => self.single_column(query, SubqueryKind::Array),
+                None => Err(SqlError::syntax("syntax error at or near \"SELECT\"")),
+            };
         }
-        if call.over.is_some() {
-            return self.window_call(&name, call);
+        if let Some(over) = call.over {
+            return self.window_call(&name, call, over);
         }
         if aggregates::is_one(&name) || name == "grouping" || !call.within_group.is_empty() {
             return self.aggregate(&name, call);
         }
-        let (sets, list) = (self.level().sets.len(), super::aggregates::list_of(call)?);
-        let Arguments { values, is_variadic } =
-            self.arguments(&name, list.map_or(&[], |own| &own.args))?;
+        let sets = self.level().sets.len();
+        let Arguments { values, is_variadic } = self.arguments(&name, call.args)?;
         if WindowFunction::named(&name).is_some() {
             return error(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -180,11 +176,17 @@ impl Binder<'_> {
         super::aggregates::refuse_clauses(&name, call).map(|()| bound)
     }
 
-    pub(super) fn arguments(
+    /// The arguments of a call in a place where `VARIADIC` is not supported.
+    pub(super) fn fixed_arguments(
         &mut self,
         function: &str,
         args: &[FunctionArg],
-    ) -> SqlResult<Arguments> {
+    ) -> SqlResult<Vec<Expr>> {
+        let Arguments { values, is_variadic } = self.arguments(function, args)?;
+        refuse_present(&[(is_variadic, "VARIADIC in this place")]).map(|()| values)
+    }
+
+    fn arguments(&mut self, function: &str, args: &[FunctionArg]) -> SqlResult<Arguments> {
         let (mut values, mut named, mut is_variadic) = (Vec::new(), Vec::new(), false);
         for (place, arg) in args.iter().enumerate() {
             let (name, value) = split_argument(arg);
@@ -200,7 +202,7 @@ impl Binder<'_> {
                 FunctionArgExpr::QualifiedWildcard(name) => {
                     self.whole_row(&self.item(&name_parts(name))?.clone())?
                 }
-                _ if args.len() == 1 => continue,
+                FunctionArgExpr::Wildcard if args.len() == 1 => continue,
                 _ => return Err(SqlError::syntax("syntax error at or near \"*\"")),
             };
             match name {
@@ -451,7 +453,7 @@ impl Binder<'_> {
         use ast::Expr as E;
         let one = Box::new(E::value(ast::Value::Number("1".into(), false)));
         let (name, args): (&str, Vec<&E>) = match expr {
-            E::Extract { field, expr, .. } => {
+            E::Extract { field, expr, syntax: _ } => {
                 let field = unknown(&field.to_string().trim_matches('\'').to_lowercase());
                 let args = vec![field, self.expr(expr)?];
                 return self.call("extract", args);
@@ -473,7 +475,7 @@ impl Binder<'_> {
                 expr,
                 field: ast::CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime),
             } => ("floor", vec![expr]),
-            E::Substring { expr, substring_from, substring_for, shorthand, .. } => {
+            E::Substring { expr, substring_from, substring_for, shorthand, special: _ } => {
                 let from = substring_from.as_ref().or(substring_for.as_ref().map(|_| &one));
                 let args = [expr].into_iter().chain(from).chain(substring_for);
                 (if *shorthand { "substr" } else { "substring" }, args.map(|own| &**own).collect())

@@ -1,5 +1,6 @@
 //! Expressions, by their syntax.
 
+use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::folded;
 use quorate_types::array::{PgArray, element_of};
 use quorate_types::collation::{BYTEWISE, ICU_SUFFIX};
@@ -53,22 +54,25 @@ impl Binder<'_> {
             E::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
             E::Nested(inner) => self.expr(inner),
             E::Value(value) => self.literal(&value.value).map(|own| self.placed(own, value)),
-            E::UnaryOp { .. } if let Some(digits) = signed_number(expr) => number(&digits),
+            E::UnaryOp { op: _, expr: _ } if let Some(digits) = signed_number(expr) => {
+                number(&digits)
+            }
             E::UnaryOp { op, expr } => self.unary(*op, expr),
             E::BinaryOp { left, op, right } => self.binary(left, op, right),
             E::Cast {
                 kind: ast::CastKind::Cast | ast::CastKind::DoubleColon,
                 expr,
                 data_type,
-                ..
+                array: false,
+                format: None,
             } => self.explicit_cast(expr, data_type),
-            E::TypedString(typed) => {
-                self.explicit_cast(&E::Value(typed.value.clone()), &typed.data_type)
+            E::TypedString(ast::TypedString { value, data_type, uses_odbc_syntax: _ }) => {
+                self.explicit_cast(&E::Value(value.clone()), data_type)
             }
             E::Interval(interval) => self.interval(interval),
             E::Collate { expr, collation } => self.collate(expr, collation),
             E::Function(call) => self.function(call),
-            E::Case { operand, conditions, else_result, .. } => {
+            E::Case { operand, conditions, else_result, case_token: _, end_token: _ } => {
                 self.case(operand.as_deref(), conditions, else_result.as_deref())
             }
             E::Tuple(_) => {
@@ -109,20 +113,24 @@ impl Binder<'_> {
 
     /// `INTERVAL '1' DAY`
     fn interval(&mut self, interval: &ast::Interval) -> SqlResult<Expr> {
-        let value = self.expr(&interval.value)?;
-        if interval.last_field.is_some() || interval.leading_precision.is_some() {
+        let ast::Interval {
+            value: written,
+            leading_field,
+            last_field: None,
+            leading_precision: None,
+            fractional_seconds_precision: None,
+        } = interval
+        else {
             return Err(SqlError::unsupported("an interval literal with a range of fields"));
-        }
+        };
+        let value = self.expr(written)?;
         let arg = value.as_arg();
-        let value = match (arg.text(), &interval.leading_field) {
+        let value = match (arg.text(), leading_field) {
             (Some(text), Some(unit)) => {
                 unknown(&format!("{text} {}", unit.to_string().to_lowercase()))
             }
             (None, _) if value.ty != PgType::Unknown => {
-                return Err(SqlError::syntax(format!(
-                    "syntax error at or near \"{}\"",
-                    interval.value
-                )));
+                return Err(SqlError::syntax(format!("syntax error at or near \"{written}\"")));
             }
             _ => value,
         };
@@ -190,15 +198,15 @@ impl Binder<'_> {
             operand.map(|own| self.expr(own).and_then(|own| self.known(own))).transpose()?;
         let case = share(operand.into_iter().collect(), |operand| {
             let (mut conditions, mut results) = (Vec::new(), vec![Expr::default()]);
-            for branch in branches {
+            for ast::CaseWhen { condition, result } in branches {
                 conditions.push(match operand.first() {
                     Some(operand) => {
-                        let value = self.expr(&branch.condition)?;
+                        let value = self.expr(condition)?;
                         self.compare(CompareOp::Eq, operand.clone(), value)?
                     }
-                    None => self.condition(&branch.condition, "CASE/WHEN")?,
+                    None => self.condition(condition, "CASE/WHEN")?,
                 });
-                results.push(self.expr(&branch.result)?);
+                results.push(self.expr(result)?);
             }
             // PostgreSQL looks at ELSE first.
             results[0] = otherwise.map_or(Ok(Expr::default()), |own| self.expr(own))?;
@@ -332,8 +340,9 @@ impl Binder<'_> {
                 format!("cannot subscript type {ty} because it does not support subscripting");
             return error(SqlState::DATATYPE_MISMATCH, message);
         }
-        let is_slice =
-            steps.iter().any(|step| matches!(step, AccessExpr::Subscript(Subscript::Slice { .. })));
+        let is_slice = !steps
+            .iter()
+            .all(|step| matches!(step, AccessExpr::Subscript(Subscript::Index { index: _ })));
         if is_slice && !is_array {
             let message = format!("{} subscript does not support slices", value.ty.sql_name());
             return error(SqlState::DATATYPE_MISMATCH, message);
@@ -345,7 +354,8 @@ impl Binder<'_> {
                     args.extend(is_slice.then(|| Expr::int(1)));
                     args.push(self.expr(index)?);
                 }
-                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) => {
+                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride }) => {
+                    refuse_present(&[(stride.is_some(), "a slice with a stride")])?;
                     for (bound, end) in [(lower_bound, i32::MIN), (upper_bound, i32::MAX)] {
                         args.push(bound.as_ref().map_or(Ok(Expr::int(end)), |own| self.expr(own))?);
                     }
@@ -363,8 +373,9 @@ impl Binder<'_> {
     /// `ARRAY[…]`; `target` is the type that it is cast to.
     #[recursive::recursive]
     pub(super) fn array(&mut self, array: &ast::Array, target: Option<PgType>) -> SqlResult<Expr> {
+        let ast::Array { elem: listed, named: _ } = array;
         let element = target.and_then(element_of);
-        if array.elem.is_empty() {
+        if listed.is_empty() {
             let Some((ty, element)) = target.zip(element) else {
                 return Err(SqlError::new(
                     SqlState::INDETERMINATE_DATATYPE,
@@ -376,8 +387,8 @@ impl Binder<'_> {
             };
             return Ok(Expr::constant(PgArray::of(Vec::<Datum<'_>>::new()).datum(element)?, ty));
         }
-        let mut items = Vec::with_capacity(array.elem.len());
-        for item in &array.elem {
+        let mut items = Vec::with_capacity(listed.len());
+        for item in listed {
             items.push(match (item, element) {
                 (ast::Expr::Array(inner), _) => self.array(inner, target)?,
                 (_, Some(element)) => self.expr_for(item, element)?,

@@ -7,6 +7,7 @@ use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::expr::name_parts;
 use super::items::{Attribute, Item, Place, check_names};
+use super::parts::{Factor, Sample, TableItem};
 use super::{Binder, error};
 use crate::tree::{CompareOp, Expr, JoinKind, Kind, Rel};
 
@@ -43,9 +44,10 @@ impl Binder<'_> {
 
     #[recursive::recursive]
     fn joins(&mut self, table: &ast::TableWithJoins) -> SqlResult<Source> {
-        let (mut rel, mut items) = self.factor(&table.relation)?;
-        for join in &table.joins {
-            let (keeps, constraint) = match &join.join_operator {
+        let ast::TableWithJoins { relation, joins } = table;
+        let (mut rel, mut items) = self.factor(relation)?;
+        for ast::Join { relation, join_operator, global: _ } in joins {
+            let (keeps, constraint) = match join_operator {
                 JoinOperator::Join(on) | JoinOperator::Inner(on) | JoinOperator::CrossJoin(on) => {
                     ((false, false), on)
                 }
@@ -57,7 +59,7 @@ impl Binder<'_> {
             // A lateral item on the right sees those on the left.
             let known = self.level().items.len();
             self.level().items.append(&mut items);
-            let right = self.factor(&join.relation);
+            let right = self.factor(relation);
             items = self.level().items.split_off(known);
             (rel, items) = self.join(
                 (rel, items),
@@ -70,16 +72,18 @@ impl Binder<'_> {
     }
 
     pub(super) fn factor(&mut self, factor: &TableFactor) -> SqlResult<Source> {
+        let (factor, alias) = Factor::of(factor)?;
         let (rel, item) = match factor {
-            TableFactor::Table { name, alias, args: None, sample, .. } => {
-                let (rel, item) = self.relation(name, alias.as_ref())?;
+            Factor::Table(TableItem { name, is_only, sample }) => {
+                let (rel, item) = self.relation(name, alias.as_ref().map(|alias| alias.name))?;
+                let rel = if is_only { self.without_partitions(rel, &item) } else { rel };
                 let rel =
                     sample.iter().try_fold(rel, |rel, sample| self.sampled(rel, &item, sample))?;
                 (rel, item.aliased(alias.as_ref())?)
             }
-            TableFactor::Derived { lateral, subquery, alias, .. } => {
-                let before = std::mem::replace(&mut self.level().is_sealed, !lateral);
-                let bound = self.typed_query(subquery);
+            Factor::Query { query, is_lateral } => {
+                let before = std::mem::replace(&mut self.level().is_sealed, !is_lateral);
+                let bound = self.typed_query(query);
                 self.level().is_sealed = before;
                 let (rel, item) = bound?.into_item();
                 (
@@ -88,17 +92,18 @@ impl Binder<'_> {
                         .aliased(alias.as_ref())?,
                 )
             }
-            TableFactor::NestedJoin { table_with_joins, alias } => {
-                let (rel, mut items) = self.joins(table_with_joins)?;
-                let (Some(_), Some(mut item)) = (alias, items.last().cloned()) else {
+            Factor::Joins(joins) => {
+                let (rel, mut items) = self.joins(joins)?;
+                let (Some(_), Some(mut item)) = (&alias, items.last().cloned()) else {
                     return Ok((rel, items));
                 };
                 item.stored.rows = items.drain(..).flat_map(|own| own.stored.rows).collect();
                 (rel, item.aliased(alias.as_ref())?)
             }
-            other => self.in_place(Place::with_sets("functions in FROM"), |binder| {
-                binder.table_function(other)
-            })?,
+            Factor::Function(function) => self
+                .in_place(Place::with_sets("functions in FROM"), |binder| {
+                    binder.table_function(&function, alias.as_ref())
+                })?,
         };
         Ok((rel, vec![self.adopt(item)]))
     }
@@ -244,33 +249,35 @@ impl Binder<'_> {
         (rel.compute(vec![(presence, Expr::boolean(true))]), items)
     }
 
+    /// The rows of `ONLY` a relation. A partitioned table has none but those of its partitions.
+    fn without_partitions(&self, rel: Rel, item: &Item) -> Rel {
+        let catalog = self.context.catalog;
+        let tables = item.stored.rows.iter().filter_map(|row| catalog.table_by_id(row.table));
+        let mut named = tables.filter(|table| {
+            let (schema, name) = quorate_types::full_name::parts(&table.name);
+            item.schema.as_deref() == Some(schema) && item.name.as_deref() == Some(name)
+        });
+        match named.any(|table| table.partitioning.is_some()) {
+            true => rel.filter(vec![Expr::boolean(false)]),
+            false => rel,
+        }
+    }
+
     /// `TABLESAMPLE` draws each row by itself, for `SYSTEM` too: there are no pages.
-    fn sampled(&mut self, rel: Rel, item: &Item, sample: &ast::TableSampleKind) -> SqlResult<Rel> {
-        use ast::TableSampleMethod::{Bernoulli, System};
-        let (ast::TableSampleKind::BeforeTableAlias(sample)
-        | ast::TableSampleKind::AfterTableAlias(sample)) = sample;
-        let (Some(Bernoulli | System), Some(ast::TableSampleQuantity { value, unit: None, .. })) =
-            (&sample.name, &sample.quantity)
-        else {
-            return Err(SqlError::unsupported(
-                "TABLESAMPLE other than BERNOULLI (n) and SYSTEM (n)",
-            ));
-        };
+    fn sampled(&mut self, rel: Rel, item: &Item, sample: &Sample<'_>) -> SqlResult<Rel> {
         let ([row], Some(_)) = (item.stored.rows.as_slice(), &item.schema) else {
             let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
             return error(SqlState::FEATURE_NOT_SUPPORTED, message);
         };
-        let draw = match &sample.seed {
+        let draw = match sample.seed {
             Some(seed) => {
-                let seed = self
-                    .literal(&seed.value.value)
-                    .and_then(|own| self.cast(own, PgType::Float8))?;
+                let seed = self.literal(seed).and_then(|own| self.cast(own, PgType::Float8))?;
                 let text = self.call("concat", vec![seed, self.column(row.key)])?;
                 self.call("pg_sample_draw", vec![text])?
             }
             None => self.call("random", Vec::new())?,
         };
-        let percent = self.expr(value)?;
+        let percent = self.expr(sample.percent)?;
         let share = self.call("pg_sample_share", vec![percent])?;
         Ok(rel.filter(vec![self.compare(CompareOp::Lt, draw, share)?]))
     }

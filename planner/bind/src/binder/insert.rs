@@ -16,6 +16,7 @@ use super::expr::name_parts;
 use super::from::known_as;
 use super::items::{Attribute, Item, Place};
 use super::modify::{Writing, generated_always, place_of};
+use super::parts::Insert;
 use super::query::Tail;
 use super::{Binder, error};
 use crate::implication::is_implied;
@@ -79,38 +80,26 @@ impl<'t> Targets<'t> {
 
 impl Binder<'_> {
     pub(super) fn insert(&mut self, insert: &ast::Insert) -> SqlResult<Writing> {
-        let ast::TableObject::TableName(name) = &insert.table else {
-            return Err(SqlError::unsupported("INSERT into a function"));
-        };
-        if insert.overwrite || insert.partitioned.is_some() || insert.replace_into {
-            return Err(SqlError::unsupported("this form of INSERT"));
-        }
-        let def = self.target(&name_parts(name))?;
-        let mut targets = Targets::new(&def, &insert.columns, Overriding::of(insert))?;
-        let (source, given) = self.insert_source(&mut targets, insert.source.as_deref())?;
+        let insert = Insert::of(insert)?;
+        let def = self.target(&name_parts(insert.table))?;
+        let mut targets = Targets::new(&def, insert.columns, insert.overriding)?;
+        let (source, given) = self.insert_source(&mut targets, insert.source)?;
         let actions = vec![self.insert_action(&targets, given)?];
         let old = (self.row_columns(&def, local(&def.name)), self.new_column("key", PgType::Bytea));
         let mut modify = Modify { source, actions, ..self.new_modify(Command::Insert, &def, old)? };
         let access = self.unread_access(def.id);
-        let name = known_as(name, insert.table_alias.as_ref().map(|own| &own.alias));
-        let schema = insert
-            .table_alias
-            .is_none()
-            .then(|| quorate_types::full_name::parts(&def.name).0.to_owned());
+        let name = known_as(insert.table, insert.alias);
+        let schema =
+            insert.alias.is_none().then(|| quorate_types::full_name::parts(&def.name).0.to_owned());
         let item = Item {
             name: Some(name),
             schema,
             ..self.table_item(&def, &modify.old, Some(access), u32::MAX)
         };
         self.level().items.push(item);
-        modify.conflict = match &insert.on {
-            None => None,
-            Some(ast::OnInsert::OnConflict(conflict)) => {
-                Some(self.conflict(conflict, &modify, access)?)
-            }
-            Some(_) => return Err(SqlError::unsupported("ON DUPLICATE KEY")),
-        };
-        self.returning(modify, insert.returning.as_deref())
+        let conflict = insert.conflict.map(|conflict| self.conflict(conflict, &modify, access));
+        modify.conflict = conflict.transpose()?;
+        self.returning(modify, insert.returning)
     }
 
     /// The rows, and their values in the types of the columns.
@@ -272,7 +261,8 @@ impl Binder<'_> {
         modify: &Modify,
         access: usize,
     ) -> SqlResult<Conflict> {
-        let (def, target) = (&modify.table, conflict.conflict_target.as_ref());
+        let ast::OnConflict { conflict_target, action } = conflict;
+        let (def, target) = (&modify.table, conflict_target.as_ref());
         let mut arbiters = Vec::new();
         for leaf in &modify.leaves {
             arbiters.push(match target {
@@ -291,7 +281,8 @@ impl Binder<'_> {
                 parts.filter_map(|part| def.column_named(&leaf.def.column(part.column)?.name));
             columns.for_each(|column| self.accesses[access].read(column.id));
         }
-        let ast::OnConflictAction::DoUpdate(update) = &conflict.action else {
+        let ast::OnConflictAction::DoUpdate(ast::DoUpdate { assignments, selection }) = action
+        else {
             return Ok(Conflict {
                 arbiters,
                 excluded,
@@ -310,8 +301,8 @@ impl Binder<'_> {
             ..self.table_item(def, &excluded, Some(access), u32::MAX)
         };
         self.level().items.push(item);
-        let values = self.assignments(def, &update.assignments)?;
-        let condition = update.selection.as_ref().map(|own| {
+        let values = self.assignments(def, assignments)?;
+        let condition = selection.as_ref().map(|own| {
             self.in_place(Place::plain("WHERE"), |binder| binder.condition(own, "WHERE"))
         });
         let condition = condition.unwrap_or(Ok(Expr::boolean(true)))?;

@@ -6,6 +6,7 @@ use quorate_types::RowType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast;
 
+use super::parts::Alias;
 use crate::tree::{AggregateCall, Col, CteId, Expr, SetCall, Window, WindowCall};
 
 /// The clause that an expression stands in, and what it may contain there.
@@ -124,9 +125,9 @@ impl Item {
     }
 
     /// Gives the item the name and the column names of an alias.
-    pub fn aliased(mut self, alias: Option<&ast::TableAlias>) -> SqlResult<Self> {
+    pub fn aliased(mut self, alias: Option<&Alias<'_>>) -> SqlResult<Self> {
         let Some(alias) = alias else { return Ok(self) };
-        let name = folded(&alias.name);
+        let name = folded(alias.name);
         if alias.columns.len() > self.columns.len() {
             let (has, wants) = (self.columns.len(), alias.columns.len());
             let message = format!(
@@ -134,8 +135,8 @@ impl Item {
             );
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
-        for (column, own) in self.columns.iter_mut().zip(&alias.columns) {
-            column.name = folded(&own.name);
+        for (column, name) in self.columns.iter_mut().zip(&alias.columns) {
+            column.name = folded(name);
         }
         Ok(Self { name: Some(name), hidden_name: self.name, schema: None, ..self })
     }

@@ -22,7 +22,7 @@ pub(super) fn signed_number(expr: &ast::Expr) -> Option<String> {
                 digits.strip_prefix('-').map_or_else(|| format!("-{digits}"), String::from)
             })
         }
-        ast::Expr::Value(ast::ValueWithSpan { value: Value::Number(digits, _), .. }) => {
+        ast::Expr::Value(ast::ValueWithSpan { value: Value::Number(digits, _), span: _ }) => {
             Some(digits.replace('_', ""))
         }
         _ => None,
@@ -66,7 +66,7 @@ impl Binder<'_> {
             Value::SingleQuotedString(text)
             | Value::EscapedStringLiteral(text)
             | Value::UnicodeStringLiteral(text)
-            | Value::DollarQuotedString(ast::DollarQuotedString { value: text, .. }) => {
+            | Value::DollarQuotedString(ast::DollarQuotedString { value: text, tag: _ }) => {
                 Ok(unknown(text))
             }
             Value::NationalStringLiteral(text) => {

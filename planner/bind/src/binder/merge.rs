@@ -22,32 +22,34 @@ fn does_nothing(action: &MergeAction) -> bool {
         MergeAction::Update(update) => update.assignments.iter().any(
             |own| matches!(&own.target, ast::AssignmentTarget::ColumnName(name) if is_mark(name)),
         ),
-        MergeAction::Delete { .. } => false,
+        MergeAction::Delete { delete_token: _ } => false,
     }
 }
 
 impl Binder<'_> {
     pub(super) fn merge(&mut self, merge: &ast::Merge) -> SqlResult<Writing> {
-        if merge.output.is_some() {
+        #[rustfmt::skip]
+        let ast::Merge {
+            table, source, on, clauses, output: None, merge_token: _, optimizer_hints: _, into: _,
+        } = merge else {
             return Err(SqlError::unsupported("RETURNING of MERGE"));
-        }
-        let (def, target) = self.open_target(&merge.table, Rights::UPDATE)?;
-        let (source, sources) = self.factor(&merge.source)?;
+        };
+        let (def, target) = self.open_target(table, Rights::UPDATE)?;
+        let (source, sources) = self.factor(source)?;
         let targets = vec![target.item];
         check_names(&targets, &sources)?;
         let both = [&targets[..], &sources].concat();
         self.level().items.clone_from(&both);
-        let on = self.in_place(Place::plain("JOIN conditions"), |binder| {
-            binder.condition(&merge.on, "JOIN/ON")
-        })?;
+        let on = self
+            .in_place(Place::plain("JOIN conditions"), |binder| binder.condition(on, "JOIN/ON"))?;
         let presence = self.new_column("presence", PgType::Bool);
         let (has_source, has_target) = (
             self.column(presence).is_null().negated(),
             self.column(target.key).is_null().negated(),
         );
         let (mut actions, mut closed, mut keeps) = (Vec::new(), Vec::new(), (false, false));
-        for clause in &merge.clauses {
-            let (items, case): (&[Item], _) = match clause.clause_kind {
+        for ast::MergeClause { clause_kind, predicate, action, when_token: _ } in clauses {
+            let (items, case): (&[Item], _) = match clause_kind {
                 MergeClauseKind::Matched => {
                     (&both, Expr::all(vec![has_source.clone(), has_target.clone()]))
                 }
@@ -65,9 +67,9 @@ impl Binder<'_> {
                     "unreachable WHEN clause specified after unconditional WHEN clause",
                 ));
             }
-            closed.extend(clause.predicate.is_none().then(|| case.clone()));
+            closed.extend(predicate.is_none().then(|| case.clone()));
             self.level().items = items.to_vec();
-            actions.push(self.merge_action(&def, clause, case)?);
+            actions.push(self.merge_action(&def, (predicate.as_ref(), action), case)?);
         }
         let (source, on) = (source.compute(vec![(presence, Expr::boolean(true))]), on.conjuncts());
         let source = match keeps {
@@ -83,28 +85,30 @@ impl Binder<'_> {
     fn merge_action(
         &mut self,
         def: &TableDef,
-        clause: &ast::MergeClause,
+        (predicate, action): (Option<&ast::Expr>, &MergeAction),
         case: Expr,
     ) -> SqlResult<Action> {
         let place = Place::plain("MERGE WHEN conditions");
-        let own = clause
-            .predicate
-            .as_ref()
-            .map(|own| self.in_place(place, |binder| binder.condition(own, "WHEN")));
+        let own = predicate.map(|own| self.in_place(place, |binder| binder.condition(own, "WHEN")));
         let condition = Expr::all([case].into_iter().chain(own.transpose()?).collect());
-        let action = match &clause.action {
+        let action = match action {
             action if does_nothing(action) => Action::always(Effect::Nothing, Vec::new()),
-            MergeAction::Update(update) => {
-                Action::always(Effect::Update, self.assignments(def, &update.assignments)?)
-            }
-            MergeAction::Delete { .. } => {
+            MergeAction::Update(ast::MergeUpdateExpr {
+                assignments,
+                update_predicate: None,
+                delete_predicate: None,
+                update_token: _,
+            }) => Action::always(Effect::Update, self.assignments(def, assignments)?),
+            MergeAction::Delete { delete_token: _ } => {
                 self.require(def.id, Rights::DELETE, None);
                 Action::always(Effect::Delete, Vec::new())
             }
             MergeAction::Insert(ast::MergeInsertExpr {
                 columns,
                 kind: ast::MergeInsertKind::Values(values),
-                ..
+                insert_predicate: None,
+                insert_token: _,
+                kind_token: _,
             }) if values.rows.len() == 1 => {
                 let mut targets = Targets::new(def, columns, Overriding::Nothing)?;
                 let given = self.in_place(Place::plain("VALUES"), |binder| {
@@ -112,8 +116,11 @@ impl Binder<'_> {
                 })?;
                 self.insert_action(&targets, given)?
             }
-            MergeAction::Insert(_) => {
+            MergeAction::Insert(insert) if insert.insert_predicate.is_none() => {
                 return Err(SqlError::syntax("the INSERT of a MERGE takes one row of VALUES"));
+            }
+            MergeAction::Insert(_) | MergeAction::Update(_) => {
+                return Err(SqlError::unsupported("WHERE after an action of MERGE"));
             }
         };
         Ok(Action { condition, ..action })

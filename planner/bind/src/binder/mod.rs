@@ -1,5 +1,6 @@
 //! The binder: from sqlparser's tree to the [bound tree](crate::tree), by PostgreSQL's rules.
 //!
+//! * The fields of sqlparser's nodes: `parts`.
 //! * Names: `items`, `scope`; relations and privileges: `relations`, `access`; joins: `from`.
 //! * Expressions: `expr`, `operators`, `calls`, `casts`, `literals`, `aggregates`,
 //!   `hypothetical`, `windows`.
@@ -20,6 +21,7 @@ mod literals;
 mod merge;
 mod modify;
 mod operators;
+mod parts;
 mod query;
 mod references;
 mod relations;

@@ -15,7 +15,8 @@ use sqlparser::ast::{self, SetExpr, TableFactor};
 
 use super::expr::{is_default, name_parts, unnested};
 use super::items::{Item, Place, check_names};
-use super::query::Output;
+use super::parts::{Delete, Factor, TableItem, Update};
+use super::query::{Output, Tail};
 use super::relations::{Opened, Relation};
 use super::{Binder, error};
 use crate::tree::{
@@ -81,6 +82,9 @@ impl Action {
 impl Binder<'_> {
     /// A command that writes, after its `WITH`.
     pub(super) fn modifying_query(&mut self, query: &ast::Query) -> SqlResult<Writing> {
+        if !Tail::of(query)?.is_empty() {
+            return Err(SqlError::syntax("ORDER BY, LIMIT and FOR UPDATE cannot follow a write"));
+        }
         let first = self.named.len();
         self.define(query.with.as_ref())?;
         let statement = written_by(&query.body)
@@ -133,12 +137,20 @@ impl Binder<'_> {
         factor: &TableFactor,
         rights: Rights,
     ) -> SqlResult<(Arc<TableDef>, Opened)> {
-        let TableFactor::Table { name, alias, args: None, .. } = factor else {
+        let (Factor::Table(TableItem { name, is_only, sample: None }), alias) = Factor::of(factor)?
+        else {
             return Err(SqlError::syntax("a table is expected"));
         };
+        if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
+            return Err(SqlError::syntax("syntax error at or near \"(\""));
+        }
         let def = self.target(&name_parts(name))?;
-        let alias = alias.as_ref().map(|own| folded(&own.name));
-        self.open_table(&def, alias.as_deref(), rights).map(|opened| (def, opened))
+        let alias = alias.map(|alias| folded(alias.name));
+        let mut opened = self.open_table(&def, alias.as_deref(), rights)?;
+        if is_only && def.partitioning.is_some() {
+            opened.rel = opened.rel.filter(vec![Expr::boolean(false)]);
+        }
+        Ok((def, opened))
     }
 
     /// A command without actions.
@@ -199,50 +211,23 @@ impl Binder<'_> {
     }
 
     fn update(&mut self, update: &ast::Update) -> SqlResult<Writing> {
-        if !update.table.joins.is_empty()
-            || update.limit.is_some()
-            || update.or.is_some()
-            || !update.order_by.is_empty()
-        {
-            return Err(SqlError::unsupported("this form of UPDATE"));
-        }
-        let (def, mut target) = self.open_target(&update.table.relation, Rights::UPDATE)?;
-        let others = match &update.from {
-            Some(
-                ast::UpdateTableFromKind::BeforeSet(own) | ast::UpdateTableFromKind::AfterSet(own),
-            ) => own.as_slice(),
-            None => &[],
-        };
-        let source = self.rows_to_change((&def, &mut target), others, update.selection.as_ref())?;
+        let update = Update::of(update)?;
+        let (def, mut target) = self.open_target(update.table, Rights::UPDATE)?;
+        let source = self.rows_to_change((&def, &mut target), update.from, update.selection)?;
         let actions =
-            vec![Action::always(Effect::Update, self.assignments(&def, &update.assignments)?)];
+            vec![Action::always(Effect::Update, self.assignments(&def, update.assignments)?)];
         let modify = self.new_modify(Command::Update, &def, (target.columns, target.key))?;
-        self.returning(Modify { source, actions, ..modify }, update.returning.as_deref())
+        self.returning(Modify { source, actions, ..modify }, update.returning)
     }
 
     fn delete(&mut self, delete: &ast::Delete) -> SqlResult<Writing> {
-        let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
-            &delete.from;
-        let [ast::TableWithJoins { relation, joins }] = from.as_slice() else {
-            return Err(SqlError::syntax("DELETE names one table"));
-        };
-        if !joins.is_empty()
-            || !delete.tables.is_empty()
-            || !delete.order_by.is_empty()
-            || delete.limit.is_some()
-        {
-            return Err(SqlError::unsupported("this form of DELETE"));
-        }
-        let (def, mut target) = self.open_target(relation, Rights::DELETE)?;
+        let delete = Delete::of(delete)?;
+        let (def, mut target) = self.open_target(delete.table, Rights::DELETE)?;
         self.require(def.id, Rights::DELETE, None);
-        let source = self.rows_to_change(
-            (&def, &mut target),
-            delete.using.as_deref().unwrap_or_default(),
-            delete.selection.as_ref(),
-        )?;
+        let source = self.rows_to_change((&def, &mut target), delete.using, delete.selection)?;
         let actions = vec![Action::always(Effect::Delete, Vec::new())];
         let modify = self.new_modify(Command::Delete, &def, (target.columns, target.key))?;
-        self.returning(Modify { source, actions, ..modify }, delete.returning.as_deref())
+        self.returning(Modify { source, actions, ..modify }, delete.returning)
     }
 
     /// The list after `SET`. Records the privilege to update its columns.

@@ -306,7 +306,7 @@ impl Binder<'_> {
                 self.quantified_query(left, "=", subquery, SubqueryKind::Any, false)
                     .map(|own| negated_if(*negated, own))
             }
-            E::AnyOp { left, compare_op, right, .. } => {
+            E::AnyOp { left, compare_op, right, is_some: _ } => {
                 self.quantified(left, &symbol_of(compare_op), right, false)
             }
             E::AllOp { left, compare_op, right } => {
@@ -343,7 +343,11 @@ impl Binder<'_> {
         escape: Option<&ast::ValueWithSpan>,
     ) -> SqlResult<Expr> {
         // sqlparser reads `LIKE ALL (…)` as a call.
-        if let Some(array) = super::calls::argument_of(pattern, "all") {
+        let all = super::calls::argument_of(pattern, "all");
+        if escape.is_some() && (is_any || all.is_some()) {
+            return Err(SqlError::syntax("syntax error at or near \"ESCAPE\""));
+        }
+        if let Some(array) = all {
             return self.quantified(value, symbol, &array, true);
         }
         if is_any {
@@ -400,7 +404,9 @@ impl Binder<'_> {
         };
         // PostgreSQL evaluates the value once for each bound. Nested, that takes exponential time.
         let is_nested = |own: &ast::Expr| match own {
-            ast::Expr::Between { .. } => std::ops::ControlFlow::Break(()),
+            ast::Expr::Between { expr: _, negated: _, low: _, high: _ } => {
+                std::ops::ControlFlow::Break(())
+            }
             _ => std::ops::ControlFlow::Continue(()),
         };
         if symmetric.is_none() && quorate_syntax::walk::expressions(value, is_nested).is_break() {

@@ -10,6 +10,7 @@ use sqlparser::ast::{self, SetExpr};
 use super::aggregates::check_key;
 pub(super) use super::items::Output;
 use super::items::{Attribute, Item, Place, Stored};
+use super::parts::{Query, keeps_duplicates};
 use super::select::Listed;
 use super::{Binder, error};
 use crate::tree::{Col, Expr, Op, Rel, SetOperator};
@@ -49,7 +50,7 @@ pub(super) struct Tail<'q> {
 
 impl<'q> Tail<'q> {
     /// Adds the clauses of a query. Brackets around a query do not separate its clauses.
-    fn with(mut self, query: &'q ast::Query) -> SqlResult<Self> {
+    fn with(mut self, query: &Query<'q>) -> SqlResult<Self> {
         fn once(is_set: bool, clause: &str) -> SqlResult<()> {
             if is_set {
                 Err(SqlError::syntax(format!("multiple {clause} clauses not allowed")))
@@ -57,29 +58,17 @@ impl<'q> Tail<'q> {
                 Ok(())
             }
         }
-        if let Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(order), .. }) =
-            &query.order_by
-        {
-            self.order = once(!self.order.is_empty(), "ORDER BY").map(|()| order)?;
+        if !query.order.is_empty() {
+            self.order = once(!self.order.is_empty(), "ORDER BY").map(|()| query.order)?;
         }
-        let (limit, offset) = match &query.limit_clause {
-            Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => {
-                (limit.as_ref(), offset.as_ref())
-            }
-            Some(_) => return Err(SqlError::syntax("LIMIT #,# syntax is not supported")),
-            None => (None, None),
-        };
-        let one = || Cow::Owned(ast::Expr::value(ast::Value::Number("1".into(), false)));
-        let fetched =
-            query.fetch.iter().map(|own| own.quantity.as_ref().map_or_else(one, Cow::Borrowed));
-        for count in limit.map(Cow::Borrowed).into_iter().chain(fetched) {
+        for count in query.limit.map(Cow::Borrowed).into_iter().chain(query.fetch.clone()) {
             once(self.count.replace(count).is_some(), "LIMIT")?;
         }
-        if let Some(offset) = offset {
-            once(self.offset.replace(&offset.value).is_some(), "OFFSET")?;
+        if let Some(offset) = query.offset {
+            once(self.offset.replace(offset).is_some(), "OFFSET")?;
         }
         if !query.locks.is_empty() {
-            self.locks = &query.locks;
+            self.locks = query.locks;
         }
         Ok(self)
     }
@@ -92,16 +81,12 @@ impl<'q> Tail<'q> {
     }
 
     pub fn of(query: &'q ast::Query) -> SqlResult<Self> {
-        Self::default().with(query)
+        Self::default().with(&Query::of(query)?)
     }
 }
 
 /// The operator of a set operation, its name, and whether duplicates are dropped afterwards.
-fn operator_of(
-    op: ast::SetOperator,
-    quantifier: ast::SetQuantifier,
-) -> (SetOperator, &'static str, bool) {
-    let is_all = quantifier == ast::SetQuantifier::All;
+fn operator_of(op: ast::SetOperator, is_all: bool) -> (SetOperator, &'static str, bool) {
     match op {
         ast::SetOperator::Union => (SetOperator::Append, "UNION", !is_all),
         ast::SetOperator::Intersect => (SetOperator::Intersect(is_all), "INTERSECT", false),
@@ -118,9 +103,10 @@ impl Binder<'_> {
 
     #[recursive::recursive]
     fn query_with<'q>(&mut self, query: &'q ast::Query, outer: Tail<'q>) -> SqlResult<Bound> {
-        let (tail, first) = (outer.with(query)?, self.named.len());
-        self.define(query.with.as_ref())?;
-        let mut bound = self.body(&query.body, tail)?;
+        let query = Query::of(query)?;
+        let (tail, first) = (outer.with(&query)?, self.named.len());
+        self.define(query.with)?;
+        let mut bound = self.body(query.body, tail)?;
         self.undefine(first, &mut |each| each(&mut bound.rel));
         Ok(bound)
     }
@@ -215,8 +201,9 @@ impl Binder<'_> {
     }
 
     fn values(&mut self, values: &ast::Values) -> SqlResult<Bound> {
+        let ast::Values { rows: listed, explicit_row: _, value_keyword: _ } = values;
         let mut columns: Vec<Vec<Expr>> = Vec::new();
-        for (number, row) in values.rows.iter().enumerate() {
+        for (number, row) in listed.iter().enumerate() {
             let mut cells = Vec::new();
             for cell in &row.content {
                 cells.extend(self.expanded(cell)?.into_iter().map(|own| own.expr));
@@ -228,7 +215,7 @@ impl Binder<'_> {
             }
             columns.iter_mut().zip(cells).for_each(|(column, cell)| column.push(cell));
         }
-        let (mut rows, mut outputs) = (vec![Vec::new(); values.rows.len()], Vec::new());
+        let (mut rows, mut outputs) = (vec![Vec::new(); listed.len()], Vec::new());
         for (number, cells) in (1..).zip(columns) {
             let (cells, output) =
                 self.unified_column("VALUES", format!("column{number}"), cells)?;
@@ -268,7 +255,7 @@ impl Binder<'_> {
         quantifier: ast::SetQuantifier,
         [left, right]: [Bound; 2],
     ) -> SqlResult<Bound> {
-        let (operator, word, is_distinct) = operator_of(op, quantifier);
+        let (operator, word, is_distinct) = operator_of(op, keeps_duplicates(quantifier)?);
         if left.outputs.len() != right.outputs.len() {
             return Err(SqlError::syntax(format!(
                 "each {word} query must have the same number of columns"

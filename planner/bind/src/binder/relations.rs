@@ -178,7 +178,7 @@ impl<'a> Binder<'a> {
     pub(super) fn relation(
         &mut self,
         written: &ast::ObjectName,
-        alias: Option<&ast::TableAlias>,
+        alias: Option<&ast::Ident>,
     ) -> SqlResult<(Rel, Item)> {
         let (name, at) = (name_parts(written), offset_of(written));
         if let [name] = name.as_slice()
@@ -193,10 +193,10 @@ impl<'a> Binder<'a> {
             .find(|own| Some(own.at) == at)
             .and_then(|own| self.relation_by_id(own.id));
         let relation = referred.map_or_else(|| self.find_relation(&name), Ok)?;
-        self.note(at, relation.id(), Form::Relation(alias.map(|own| byte_at(own.name.span.start))));
+        self.note(at, relation.id(), Form::Relation(alias.map(|name| byte_at(name.span.start))));
         match relation {
             Relation::Table(def) => {
-                let alias = alias.map(|own| folded(&own.name));
+                let alias = alias.map(folded);
                 let Opened { rel, item, .. } =
                     self.open_table(def, alias.as_deref(), Rights::SELECT)?;
                 // The caller applies the alias to the item, which then remembers the hidden name.

@@ -9,10 +9,11 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::order::Direction;
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind};
 
-use super::aggregates::{check_key, direction};
+use super::aggregates::check_key;
 use super::expr::{name_parts, unnested};
 use super::grouping::{Grouping, values_of};
 use super::items::{Place, Stored};
+use super::parts::{Select, check_wildcard, order_item};
 use super::query::{Bound, Output, Tail};
 use super::{Binder, error};
 use crate::tree::{Col, Cols, Expr, JoinKind, Op, Rel, SetCall, SortKey, Window, WindowCall};
@@ -61,13 +62,19 @@ impl Binder<'_> {
                 },
                 SelectItem::QualifiedWildcard(
                     SelectItemQualifiedWildcardKind::ObjectName(name),
-                    _,
-                ) => (self.star(&name_parts(name))?, None),
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), _) => {
+                    options,
+                ) => (check_wildcard(options).and_then(|()| self.star(&name_parts(name)))?, None),
+                SelectItem::QualifiedWildcard(
+                    SelectItemQualifiedWildcardKind::Expr(row),
+                    options,
+                ) => {
+                    check_wildcard(options)?;
                     (self.expr(row).and_then(|row| self.all_fields(row))?, None)
                 }
-                SelectItem::Wildcard(_) => (self.all_columns()?, None),
-                SelectItem::ExprWithAliases { .. } => {
+                SelectItem::Wildcard(options) => {
+                    (check_wildcard(options).and_then(|()| self.all_columns())?, None)
+                }
+                SelectItem::ExprWithAliases { expr: _, aliases: _ } => {
                     return Err(SqlError::syntax("syntax error at or near \"(\""));
                 }
             };
@@ -130,7 +137,7 @@ impl Binder<'_> {
                     })?,
                 )
             }
-            (ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(_), .. }), _) => {
+            (ast::Expr::Value(value), _) if matches!(value.value, ast::Value::Placeholder(_)) => {
                 None
             }
             (ast::Expr::Value(_), _) | (_, Some(_)) => {
@@ -150,25 +157,23 @@ impl Binder<'_> {
 
     #[recursive::recursive]
     pub(super) fn select(&mut self, select: &ast::Select, tail: &Tail<'_>) -> SqlResult<Bound> {
-        if select.into.is_some() {
-            return Err(SqlError::unsupported("SELECT INTO in this place"));
-        }
-        let mut rel = self.from(&select.from)?;
-        if let Some(condition) = &select.selection {
+        let select = Select::of(select)?;
+        let mut rel = self.from(select.from)?;
+        if let Some(condition) = select.selection {
             let condition = self
                 .in_place(Place::plain("WHERE"), |binder| binder.condition(condition, "WHERE"))?;
             rel = rel.filter(condition.conjuncts());
         }
         let first_cte = self.ctes.len();
         self.level().place = Place::SELECT;
-        self.define_windows(&select.named_window)?;
-        let mut list = self.select_list(&select.projection)?;
-        let having = select.having.as_ref();
-        let having = having
+        self.define_windows(select.named_window)?;
+        let mut list = self.select_list(select.projection)?;
+        let having = select
+            .having
             .map(|own| self.in_place(Place::HAVING, |binder| binder.condition(own, "HAVING")));
         let mut having = having.transpose()?;
-        let mut finish = self.order_and_distinct(tail, select.distinct.as_ref(), &mut list)?;
-        let grouping = self.group_by(&select.group_by, &mut list)?;
+        let mut finish = self.order_and_distinct(tail, select.distinct, &mut list)?;
+        let grouping = self.group_by(select.group_by, &mut list)?;
         let level = self.level();
         let is_grouped = grouping.is_some()
             || having.is_some()
@@ -222,8 +227,9 @@ impl Binder<'_> {
     ) -> SqlResult<Finish> {
         let (mut order, mut sorted) = (Vec::new(), Vec::new());
         for item in tail.order {
-            let expr = self.listed_or_new(&item.expr, list, "ORDER BY")?;
-            order.push(self.sort_key(expr.clone(), direction(&item.options))?);
+            let (expr, direction) = order_item(item)?;
+            let expr = self.listed_or_new(expr, list, "ORDER BY")?;
+            order.push(self.sort_key(expr.clone(), direction)?);
             sorted.push(self.known(expr)?);
         }
         let invalid = |message| error(SqlState::INVALID_COLUMN_REFERENCE, message);

@@ -6,11 +6,12 @@ use quorate_syntax::spelling::{ROWS_FROM, UNNAMED_RECORD};
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, RowType};
-use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, TableFactor};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
-use super::aggregates::list_of;
+use super::aggregates::refuse_clauses;
 use super::calls::returns_set;
 use super::items::{Attribute, Item};
+use super::parts::{Alias, Call, FunctionItem};
 use super::query::Output;
 use super::{Binder, error};
 use crate::tree::{CompareOp, Expr, Kind, Op, Rel, SetCall, SortKey};
@@ -31,41 +32,19 @@ fn output_of(function: &str) -> Option<&'static str> {
 }
 
 impl Binder<'_> {
-    pub(super) fn table_function(&mut self, factor: &TableFactor) -> SqlResult<(Rel, Item)> {
-        let arrays: Vec<FunctionArg>;
-        let (name, args, alias, is_numbered) = match factor {
-            TableFactor::Table {
-                name,
-                args: Some(ast::TableFunctionArgs { args, .. }),
-                alias,
-                with_ordinality,
-                ..
-            }
-            | TableFactor::Function { name, args, alias, with_ordinality, .. } => {
-                (self.function_name(name)?, args, alias, *with_ordinality)
-            }
-            TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
-                arrays = array_exprs
-                    .iter()
-                    .map(|own| FunctionArg::Unnamed(FunctionArgExpr::Expr(own.clone())))
-                    .collect();
-                (String::from("unnest"), &arrays, alias, *with_ordinality)
-            }
-            _ => return Err(SqlError::unsupported("this kind of FROM item")),
-        };
-        if let Some((rel, item)) = self.system_function(&name, args)? {
-            return Ok((
-                rel,
-                Item { name: Some(name), schema: None, ..item }.aliased(alias.as_ref())?,
-            ));
+    pub(super) fn table_function(
+        &mut self,
+        FunctionItem { name, args, is_numbered }: &FunctionItem<'_>,
+        alias: Option<&Alias<'_>>,
+    ) -> SqlResult<(Rel, Item)> {
+        let name = self.function_name(name)?;
+        if !is_numbered && let Some((rel, item)) = self.system_function(&name, args)? {
+            return Ok((rel, Item { name: Some(name), schema: None, ..item }.aliased(alias)?));
         }
         let mut defined = Vec::new();
-        for column in alias.iter().flat_map(|own| &own.columns) {
-            defined.extend(
-                column.data_type.as_ref().map(|ty| Ok((folded(&column.name), self.data_type(ty)?))),
-            );
+        for (column, ty) in alias.iter().flat_map(|alias| &alias.defined) {
+            defined.push((folded(column), self.data_type(ty)?));
         }
-        let defined: Vec<(String, PgType)> = defined.into_iter().collect::<SqlResult<_>>()?;
         let (calls, mut outputs): (Vec<SetCall>, Vec<Vec<Output>>) =
             self.table_calls(&name, args, &defined)?.into_iter().unzip();
         self.refuse_sets_since(0, "functions in FROM")?;
@@ -76,12 +55,12 @@ impl Binder<'_> {
             .map_or(&name, |own| &own.name)
             .clone();
         let own_name = own_name.rsplit('.').next().unwrap_or_default().to_owned();
-        let alias = alias.as_ref().filter(|own| own.name.value != UNNAMED_RECORD);
+        let alias = alias.filter(|own| own.name.value != UNNAMED_RECORD);
         let is_scalar = calls.len() == 1
             && outputs[0].len() == 1
             && outputs[0][0].expr.as_column() == Some(calls[0].column);
         if let (true, Some(alias)) = (is_scalar && output_of(&name).is_none(), alias) {
-            outputs[0][0].name = folded(&alias.name);
+            outputs[0][0].name = folded(alias.name);
         }
         let (mut values, mut columns) = (Vec::new(), Vec::new());
         for Output { name, expr } in outputs.into_iter().flatten() {
@@ -111,19 +90,20 @@ impl Binder<'_> {
                 else {
                     return Err(SqlError::syntax(format!("syntax error at or near \"{arg}\"")));
                 };
-                let (name, list) = (self.function_name(&call.name)?, list_of(call)?);
-                calls.extend(self.table_calls(
-                    &name,
-                    list.map_or(&[], |own| &own.args),
-                    defined,
-                )?);
+                let call = Call::of(call)?;
+                let name = self.function_name(call.name)?;
+                if call.over.is_some() || call.query.is_some() {
+                    return Err(SqlError::syntax(format!("syntax error at or near \"{arg}\"")));
+                }
+                refuse_clauses(&name, &call)?;
+                calls.extend(self.table_calls(&name, call.args, defined)?);
             }
         } else if name == "unnest" && args.len() > 1 {
             for arg in args.chunks(1) {
                 calls.extend(self.table_calls(name, arg, defined)?);
             }
         } else {
-            let args = self.arguments(name, args)?.values;
+            let args = self.fixed_arguments(name, args)?;
             calls.push(self.table_call(name, args, defined)?);
         }
         Ok(calls)
@@ -285,7 +265,7 @@ impl Binder<'_> {
         if name != "pg_partition_tree" || args.len() != 1 {
             return Ok(None);
         }
-        let of = self.arguments(name, args)?.values.remove(0);
+        let of = self.fixed_arguments(name, args)?.remove(0);
         let of = self.cast(of, PgType::Text).and_then(|own| self.call(RELATION_OID, vec![own]))?;
         let (rel, mut item) = self.relation(&table("quorate_partitions"), None)?;
         let column = |name: &str| {

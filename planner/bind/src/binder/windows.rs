@@ -6,11 +6,12 @@ use quorate_functions::cast::{Context, allowed};
 use quorate_functions::resolve::{postgres, undefined_function};
 use quorate_syntax::names::folded;
 use quorate_types::PgType;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlResult, SqlState};
 use sqlparser::ast::{self, WindowFrameBound, WindowSpec};
 
-use super::aggregates::{check_key, is_distinct, is_ordered_set, list_of, order_of};
+use super::aggregates::{check_key, is_ordered_set};
 use super::items::Place;
+use super::parts::Call;
 use super::{Binder, error};
 use crate::tree::{Edge, Expr, Frame, SortKey, Units, Window, WindowCall, WindowFunction};
 
@@ -67,6 +68,8 @@ impl Binder<'_> {
     }
 
     fn window(&mut self, spec: &WindowSpec) -> SqlResult<(Window, Frame)> {
+        // `completed` has copied the clauses of the named window.
+        let ast::WindowSpec { partition_by, order_by, window_frame, window_name: _ } = spec;
         let place = Place {
             name: "window definitions",
             has_windows: false,
@@ -74,13 +77,12 @@ impl Binder<'_> {
             ..Place::SELECT
         };
         let window = self.in_place(place, |binder| {
-            let partition =
-                binder.exprs(&spec.partition_by)?.into_iter().map(|own| binder.known(own));
+            let partition = binder.exprs(partition_by)?.into_iter().map(|own| binder.known(own));
             let partition: Vec<Expr> = partition.collect::<SqlResult<_>>()?;
             partition.iter().try_for_each(|own| check_key(own.ty, "equality"))?;
-            Ok(Window { partition, order: binder.sort_keys(&spec.order_by)? })
+            Ok(Window { partition, order: binder.sort_keys(order_by)? })
         })?;
-        let frame = match &spec.window_frame {
+        let frame = match window_frame {
             Some(frame) => self.frame(frame, &window.order)?,
             None => Frame { units: Units::Range, edges: [Edge::Unbounded, Edge::Current] },
         };
@@ -89,7 +91,8 @@ impl Binder<'_> {
 
     fn frame(&mut self, frame: &ast::WindowFrame, order: &[SortKey]) -> SqlResult<Frame> {
         use WindowFrameBound::{CurrentRow, Following, Preceding};
-        let (start, end) = (&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&CurrentRow));
+        let ast::WindowFrame { units, start_bound, end_bound } = frame;
+        let (start, end) = (start_bound, end_bound.as_ref().unwrap_or(&CurrentRow));
         match (start, end) {
             (Following(None), _) => return windowing("frame start cannot be UNBOUNDED FOLLOWING"),
             (_, Preceding(None)) => return windowing("frame end cannot be UNBOUNDED PRECEDING"),
@@ -101,7 +104,7 @@ impl Binder<'_> {
             }
             _ => {}
         }
-        let (units, word) = match frame.units {
+        let (units, word) = match units {
             ast::WindowFrameUnits::Rows => (Units::Rows, "ROWS"),
             ast::WindowFrameUnits::Range => (Units::Range, "RANGE"),
             ast::WindowFrameUnits::Groups if order.is_empty() => {
@@ -181,10 +184,15 @@ impl Binder<'_> {
         Ok(vec![offset, edge, own])
     }
 
-    pub(super) fn window_call(&mut self, name: &str, call: &ast::Function) -> SqlResult<Expr> {
+    pub(super) fn window_call(
+        &mut self,
+        name: &str,
+        call: &Call<'_>,
+        over: &ast::WindowType,
+    ) -> SqlResult<Expr> {
         let place = self.level().place;
         let (windows, sets) = (self.level().windows.len(), self.level().sets.len());
-        let args = self.arguments(name, list_of(call)?.map_or(&[], |own| &own.args))?.values;
+        let args = self.fixed_arguments(name, call.args)?;
         let (function, args, ty) = self.window_function(name, args, call)?;
         if !place.has_windows {
             return windowing(format!("window functions are not allowed in {}", place.name));
@@ -197,10 +205,9 @@ impl Binder<'_> {
             return windowing("window function calls cannot be nested");
         }
         self.refuse_sets_since(sets, "window function calls")?;
-        let spec = match &call.over {
-            Some(ast::WindowType::WindowSpec(spec)) => self.completed(spec)?,
-            Some(ast::WindowType::NamedWindow(name)) => self.named_window(name)?,
-            None => return Err(SqlError::internal("a window function without a window")),
+        let spec = match over {
+            ast::WindowType::WindowSpec(spec) => self.completed(spec)?,
+            ast::WindowType::NamedWindow(name) => self.named_window(name)?,
         };
         let (window, frame) = self.window(&spec)?;
         let filter = self.filter_of(call)?;
@@ -220,7 +227,7 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         mut args: Vec<Expr>,
-        call: &ast::Function,
+        call: &Call<'_>,
     ) -> SqlResult<(WindowFunction, Vec<Expr>, PgType)> {
         use WindowFunction as W;
         let refused = |what: &str| {
@@ -234,9 +241,11 @@ impl Binder<'_> {
                 SqlState::FEATURE_NOT_SUPPORTED,
                 format!("OVER is not supported for ordered-set aggregate {name}"),
             );
-        } else if is_distinct(call) {
+        } else if !call.within_group.is_empty() {
+            return refused("WITHIN GROUP");
+        } else if call.is_distinct {
             return refused("DISTINCT");
-        } else if !order_of(call).is_empty() {
+        } else if !call.order.is_empty() {
             return refused("aggregate ORDER BY");
         } else if let Some(name) = aggregates::named(name) {
             return self

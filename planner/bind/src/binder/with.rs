@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::folded;
 use quorate_syntax::walk;
 use quorate_types::PgType;
@@ -10,6 +11,7 @@ use sqlparser::ast::{self, SetExpr};
 
 use super::items::{Attribute, Item, Named, State, Stored};
 use super::modify::written_by;
+use super::parts::{Alias, keeps_duplicates};
 use super::query::{Bound, Output, Tail, columns_of};
 use super::walks::Added;
 use super::{Binder, error};
@@ -35,9 +37,10 @@ fn is_clause(cte: &ast::Cte) -> bool {
 
 /// The queries of a `WITH RECURSIVE`, each after those that it reads.
 fn in_order(with: &ast::With) -> SqlResult<Vec<&ast::Cte>> {
-    let mut left: Vec<&ast::Cte> = with.cte_tables.iter().filter(|own| !is_clause(own)).collect();
+    let ast::With { recursive, cte_tables, with_token: _ } = with;
+    let mut left: Vec<&ast::Cte> = cte_tables.iter().filter(|own| !is_clause(own)).collect();
     let mut ordered = Vec::new();
-    while with.recursive && !left.is_empty() {
+    while *recursive && !left.is_empty() {
         let waits = |own: &ast::Cte| {
             left.iter().any(|other| {
                 !std::ptr::eq(own, *other) && mentions(&own.query, &folded(&other.alias.name))
@@ -69,7 +72,9 @@ impl Binder<'_> {
         let first = self.named.len();
         let is_top = self.levels.is_empty() && first == 0 && !self.reader.is_stored;
         for cte in in_order(with)? {
-            let (name, id) = (folded(&cte.alias.name), CteId(self.ctes.len()));
+            let ast::Cte { alias, query, materialized, from, closing_paren_token: _ } = cte;
+            refuse_present(&[(from.is_some(), "FROM after a WITH query")])?;
+            let (name, id) = (folded(&alias.name), CteId(self.ctes.len()));
             if self.named[first..].iter().any(|own| own.name == name) {
                 return error(
                     SqlState::DUPLICATE_ALIAS,
@@ -77,20 +82,20 @@ impl Binder<'_> {
                 );
             }
             self.ctes.push(None);
-            let recurs = with.recursive && mentions(&cte.query, &name);
+            let recurs = with.recursive && mentions(query, &name);
             let after = with.cte_tables.iter().skip_while(|own| !std::ptr::eq(*own, cte)).skip(1);
             let clauses: Vec<&ast::Cte> = after.take_while(|own| is_clause(own)).collect();
             if !recurs && !clauses.is_empty() {
                 return Err(SqlError::syntax("WITH query is not recursive"));
             }
-            let (outputs, state) = if is_top && written_by(&cte.query.body).is_some() {
+            let (outputs, state) = if is_top && written_by(&query.body).is_some() {
                 if recurs {
                     let message = format!(
                         "recursive query \"{name}\" must not contain data-modifying statements"
                     );
                     return error(SqlState::INVALID_RECURSION, message);
                 }
-                let (modify, outputs) = self.modifying_query(&cte.query)?;
+                let (modify, outputs) = self.modifying_query(query)?;
                 let state = State::Writes(modify.returning.is_some());
                 self.writes.push((id, modify));
                 (outputs, state)
@@ -101,10 +106,10 @@ impl Binder<'_> {
                     if recurs {
                         binder.recursive(cte, &clauses, id)
                     } else {
-                        binder.typed_query(&cte.query)
+                        binder.typed_query(query)
                     }
                 })?;
-                let may_inline = cte.materialized != Some(ast::CteAsMaterialized::Materialized)
+                let may_inline = *materialized != Some(ast::CteAsMaterialized::Materialized)
                     && !bound.rel.is_volatile();
                 self.ctes[id.0] = Some(Cte {
                     rel: bound.rel,
@@ -113,7 +118,7 @@ impl Binder<'_> {
                 (bound.outputs, State::Ready { may_inline })
             };
             self.named.push(Named {
-                outputs: renamed(outputs, &cte.alias)?,
+                outputs: renamed(outputs, alias)?,
                 name,
                 id,
                 state,
@@ -233,7 +238,7 @@ impl Binder<'_> {
         let step = self.branch(right)?;
         check_step(&step.rel, id, &name)?;
         let step = self.with_added(step, (id, &outputs), &added)?;
-        let is_distinct = *set_quantifier != ast::SetQuantifier::All;
+        let is_distinct = !keeps_duplicates(*set_quantifier)?;
         let lists =
             self.recursive_outputs(&name, &outputs, [start.outputs, step.outputs], is_distinct)?;
         let op = Op::Recursive {
@@ -336,17 +341,15 @@ fn refuse_tail(query: &ast::Query) -> SqlResult<()> {
 }
 
 fn renamed(mut outputs: Vec<Output>, alias: &ast::TableAlias) -> SqlResult<Vec<Output>> {
+    let alias = Alias::of(alias)?;
     if alias.columns.len() > outputs.len() {
-        let (name, has, wants) = (folded(&alias.name), outputs.len(), alias.columns.len());
+        let (name, has, wants) = (folded(alias.name), outputs.len(), alias.columns.len());
         let message = format!(
             "WITH query \"{name}\" has {has} columns available but {wants} columns specified"
         );
         return error(SqlState::INVALID_COLUMN_REFERENCE, message);
     }
-    outputs
-        .iter_mut()
-        .zip(&alias.columns)
-        .for_each(|(own, column)| own.name = folded(&column.name));
+    outputs.iter_mut().zip(&alias.columns).for_each(|(output, name)| output.name = folded(name));
     Ok(outputs)
 }
 
