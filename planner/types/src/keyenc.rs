@@ -295,6 +295,7 @@ pub fn encode(value: &Datum<'_>, ty: PgType, out: &mut Vec<u8>) -> SqlResult<()>
             | PgType::Name
             | PgType::Byte
             | PgType::Bytea
+            | PgType::Json
             | PgType::Array(_),
             Datum::Bytes(v),
         ) => put_bytes(v, out),

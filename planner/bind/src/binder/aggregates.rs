@@ -3,6 +3,7 @@
 
 use quorate_functions::aggregates;
 use quorate_functions::resolve::postgres;
+use quorate_syntax::lacking::refuse_present;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::can_be_key;
@@ -32,9 +33,10 @@ pub(super) fn refuse_clauses(name: &str, call: &Call<'_>) -> SqlResult<()> {
     )
 }
 
-/// Refuses a type that cannot be sorted or grouped. `operator` says which is needed.
+/// Refuses a type that cannot be sorted or grouped. `operator` says which is needed. Unlike in
+/// PostgreSQL, `json` can, by its text.
 pub(super) fn check_key(ty: PgType, operator: &str) -> SqlResult<()> {
-    if can_be_key(ty) {
+    if can_be_key(ty) || ty == PgType::Json {
         return Ok(());
     }
     let message = format!("could not identify an {operator} operator for type {}", ty.sql_name());
@@ -122,7 +124,12 @@ impl Binder<'_> {
             let message = "aggregate function calls cannot contain set-returning function calls";
             return error(SqlState::FEATURE_NOT_SUPPORTED, message);
         }
-        let filter = self.filter_of(call)?;
+        let mut filter = self.filter_of(call)?;
+        if let (true, Some(value)) = (call.ignores_nulls, args.first()) {
+            refuse_present(&[(value.is_volatile(), "IGNORE NULLS of a volatile value")])?;
+            let is_present = self.known(value.clone())?.is_null().negated();
+            filter = Some(Expr::all(filter.into_iter().chain([is_present]).collect()));
+        }
         match aggregates::named(name) {
             _ if name == "grouping" => {
                 refuse_clauses(name, call).and_then(|()| self.grouping(args))
@@ -142,16 +149,6 @@ impl Binder<'_> {
         call: &Call<'_>,
     ) -> SqlResult<Expr> {
         let is_distinct = call.is_distinct;
-        let is_argument = |key: &SortKey| {
-            args.iter().any(|arg| {
-                *arg == key.expr || key.expr.contains(&|own| matches!(own.kind, Kind::Collate(_)))
-            })
-        };
-        if is_distinct && !order.iter().all(is_argument) {
-            let message =
-                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
-            return error(SqlState::INVALID_COLUMN_REFERENCE, message);
-        }
         let language = if matches!(name, "min" | "max") { self.language_of(&args)? } else { None };
         if let (Some(language), [arg]) = (&language, args.as_mut_slice()) {
             *arg = self.collated(std::mem::take(arg), Some(language))?;

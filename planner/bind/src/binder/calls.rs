@@ -151,7 +151,6 @@ impl Binder<'_> {
         if aggregates::is_one(&name) || name == "grouping" || !call.within_group.is_empty() {
             return self.aggregate(&name, call);
         }
-        let sets = self.level().sets.len();
         let Arguments { values, is_variadic } = self.arguments(&name, call.args)?;
         if WindowFunction::named(&name).is_some() {
             return error(
@@ -166,7 +165,6 @@ impl Binder<'_> {
         let bound = match name.as_str() {
             _ if is_variadic => self.variadic(&name, values)?,
             "coalesce" if !values.is_empty() => {
-                self.refuse_sets_since(sets, "COALESCE")?;
                 let (values, ty) = self.unify("COALESCE", values)?;
                 Expr::new(Kind::Coalesce, ty, values)
             }

@@ -95,7 +95,10 @@ impl Binder<'_> {
                 // A relation's name needs the catalog, which only a function has.
                 let own = if ty == PgType::RegClass { PgType::Text } else { ty };
                 let known = *self.params[*place].get_or_insert(own);
-                if allowed(known, ty) != Some(Context::Implicit) && !known.is_string() {
+                if allowed(known, ty) != Some(Context::Implicit)
+                    && !known.is_string()
+                    && !ty.is_string()
+                {
                     let message =
                         format!("inconsistent types deduced for parameter ${}", place + 1);
                     let error = SqlError::new(SqlState::AMBIGUOUS_PARAMETER, message);
@@ -141,6 +144,7 @@ impl Binder<'_> {
 
     /// Converts a value for a column.
     pub(super) fn assign(&mut self, expr: Expr, to: PgType, column: &str) -> SqlResult<Expr> {
+        let expr = if to.is_string() { expr } else { self.retyped(expr, to)? };
         if is_assignable(&expr, to, Context::Assignment) {
             return self.convert(expr, to, false);
         }

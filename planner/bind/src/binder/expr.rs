@@ -53,7 +53,11 @@ impl Binder<'_> {
             E::QualifiedWildcard(name, _) => self.whole_row(&self.item(&name_parts(name))?.clone()),
             E::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
             E::Nested(inner) => self.expr(inner),
-            E::Value(value) => self.literal(&value.value).map(|own| self.placed(own, value)),
+            E::Value(value) => {
+                let bound = self.literal(&value.value)?;
+                self.note_parameter(&bound, value.span.start);
+                Ok(self.placed(bound, value))
+            }
             E::UnaryOp { op: _, expr: _ } if let Some(digits) = signed_number(expr) => {
                 number(&digits)
             }
@@ -129,6 +133,12 @@ impl Binder<'_> {
             (Some(text), Some(unit)) => {
                 unknown(&format!("{text} {}", unit.to_string().to_lowercase()))
             }
+            // `INTERVAL 1 DAY`
+            (None, Some(unit)) if value.ty.is_number() => {
+                let unit = Expr::text(&format!(" {unit}").to_lowercase());
+                let count = self.cast(value, PgType::Text)?;
+                self.operator("||", count, unit)?
+            }
             (None, _) if value.ty != PgType::Unknown => {
                 return Err(SqlError::syntax(format!("syntax error at or near \"{written}\"")));
             }
@@ -193,10 +203,9 @@ impl Binder<'_> {
         branches: &[ast::CaseWhen],
         otherwise: Option<&ast::Expr>,
     ) -> SqlResult<Expr> {
-        let sets = self.level().sets.len();
         let operand =
             operand.map(|own| self.expr(own).and_then(|own| self.known(own))).transpose()?;
-        let case = share(operand.into_iter().collect(), |operand| {
+        share(operand.into_iter().collect(), |operand| {
             let (mut conditions, mut results) = (Vec::new(), vec![Expr::default()]);
             for ast::CaseWhen { condition, result } in branches {
                 conditions.push(match operand.first() {
@@ -214,8 +223,7 @@ impl Binder<'_> {
             let otherwise = results.remove(0);
             let pairs = conditions.into_iter().zip(results).flat_map(<[Expr; 2]>::from);
             Ok(Expr::new(Kind::Case, ty, pairs.chain([otherwise]).collect()))
-        })?;
-        self.refuse_sets_since(sets, "CASE").map(|()| case)
+        })
     }
 
     pub(super) fn refuse_sets_since(&mut self, count: usize, within: &str) -> SqlResult<()> {

@@ -9,7 +9,7 @@ use super::expr::name_parts;
 use super::items::{Attribute, Item, Place, check_names};
 use super::parts::{Factor, Sample, TableItem};
 use super::{Binder, error};
-use crate::tree::{CompareOp, Expr, JoinKind, Kind, Rel};
+use crate::tree::{Col, CompareOp, Expr, JoinKind, Kind, Rel};
 
 /// A relation with the items that it brings into scope. The last one has all of its columns.
 pub(super) type Source = (Rel, Vec<Item>);
@@ -163,12 +163,7 @@ impl Binder<'_> {
             Keeps { left: false, right: true } => right.0.join(JoinKind::Left, left.0, on),
             Keeps { left: true, right: true } => left.0.join(JoinKind::Full, right.0, on),
         };
-        // A merged column that is no column of a side is computed above the join.
-        let mut merged = Vec::new();
-        for column in columns.iter_mut().filter(|own| own.expr.as_column().is_none()) {
-            let col = self.column_for(&column.name, &column.expr);
-            merged.push((col, std::mem::replace(&mut column.expr, self.column(col))));
-        }
+        let merged = self.merged_columns(&mut columns);
         let (alias, mut sides) =
             ([Item::new(alias, columns[..names.len()].to_vec())], [left.1, right.1].concat());
         check_names(&sides, &alias)?;
@@ -177,6 +172,17 @@ impl Binder<'_> {
         let items =
             sides.map(|item| Item { is_joined: true, ..item }).chain([Item::new(None, columns)]);
         Ok((rel.compute(merged), items.collect()))
+    }
+
+    /// Gives each merged column that is no column of a side a column to compute above the join.
+    fn merged_columns(&mut self, columns: &mut [Attribute]) -> Vec<(Col, Expr)> {
+        let mut merged = Vec::new();
+        for column in columns.iter_mut().filter(|column| column.expr.as_column().is_none()) {
+            let col = self.column_for(&column.name, &column.expr);
+            self.facts[col.index()].merges = column.expr.columns();
+            merged.push((col, std::mem::replace(&mut column.expr, self.column(col))));
+        }
+        merged
     }
 
     /// The conditions of `USING`, and its merged columns.

@@ -5,7 +5,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast;
 
 use super::aggregates::check_key;
-use super::items::Place;
+use super::items::{Item, Place};
 use super::query::Output;
 use super::select::Listed;
 use super::{Binder, error};
@@ -207,19 +207,30 @@ impl Binder<'_> {
         self.column_for(&name, key)
     }
 
-    /// The columns of the tables whose primary key is in every grouping set.
-    fn dependent_columns(&mut self, keys: &[(Col, Expr)], sets: &[Vec<usize>]) -> Cols {
+    /// The columns of the tables whose primary key is in every grouping set, and those of `USING`
+    /// that follow from grouped columns.
+    fn dependent_columns(&self, keys: &[(Col, Expr)], sets: &[Vec<usize>]) -> Cols {
         let is_grouped = |col: &Col| {
             sets.iter().all(|set| set.iter().any(|place| keys[*place].1.as_column() == Some(*col)))
         };
-        let items = self.level().items.iter();
-        let items = items
-            .filter(|item| !item.primary_key.is_empty() && item.primary_key.iter().all(is_grouped));
-        items
-            .flat_map(|item| {
-                item.columns.iter().filter_map(|own| own.expr.as_column()).chain(item.presence)
-            })
-            .collect()
+        let items = &self.levels.last().expect("a query has a level").items;
+        let columns = |item: &'_ Item| {
+            item.columns.iter().filter_map(|column| column.expr.as_column()).collect::<Vec<_>>()
+        };
+        let has_key =
+            |item: &&Item| !item.primary_key.is_empty() && item.primary_key.iter().all(is_grouped);
+        let keyed = items.iter().filter(has_key);
+        let mut dependent: Cols =
+            keyed.flat_map(|item| columns(item).into_iter().chain(item.presence)).collect();
+        for col in items.iter().flat_map(columns) {
+            let sides = &self.facts[col.index()].merges;
+            if !sides.is_empty()
+                && sides.iter().all(|side| is_grouped(side) || dependent.contains(side))
+            {
+                dependent.insert(col);
+            }
+        }
+        dependent
     }
 }
 

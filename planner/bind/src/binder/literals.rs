@@ -6,6 +6,7 @@ use quorate_types::numeric::Numeric;
 use quorate_types::text::from_text;
 use quorate_types::{NUMERIC_PRECISION_MAX, PgType, Simple};
 use sqlparser::ast::{self, UnaryOperator, Value};
+use sqlparser::tokenizer::Location;
 
 use super::{Binder, error};
 use crate::tree::{Expr, Kind};
@@ -92,6 +93,26 @@ impl Binder<'_> {
         }
         let ty = self.params[number - 1].unwrap_or(PgType::Unknown);
         Ok(Expr::new(Kind::Param(number - 1), ty, Vec::new()))
+    }
+
+    /// Records a place at which the text has a parameter.
+    pub(super) fn note_parameter(&mut self, value: &Expr, at: Location) {
+        if let Kind::Param(number) = value.kind {
+            let (first, is_repeated) = self.first_uses.entry(number).or_insert((at, false));
+            *is_repeated |= *first != at;
+        }
+    }
+
+    /// Converts a parameter that has its type from another place in the text, if this place needs a
+    /// text instead or the other way round. PostgreSQL refuses such a statement.
+    pub(super) fn retyped(&mut self, value: Expr, to: PgType) -> SqlResult<Expr> {
+        let is_repeated = matches!(value.kind, Kind::Param(number)
+            if self.first_uses.get(&number).is_some_and(|(_, is_repeated)| *is_repeated));
+        let is_typed = value.ty != PgType::Unknown && to != PgType::Unknown;
+        match is_repeated && is_typed && value.ty.is_string() != to.is_string() {
+            true => self.convert(value, to.without_modifier(), false),
+            false => Ok(value),
+        }
     }
 
     /// A new parameter after those of the statement's text.

@@ -4,7 +4,7 @@
 //! * Names: `items`, `scope`; relations and privileges: `relations`, `access`; joins: `from`.
 //! * Expressions: `expr`, `operators`, `calls`, `casts`, `literals`, `aggregates`,
 //!   `hypothetical`, `windows`.
-//! * Queries: `query`, `select`, `grouping`, `with`, `walks`.
+//! * Queries: `query`, `select`, `grouping`, `qualify`, `with`, `walks`.
 //! * Writes: `modify`, `insert`, `merge`; definitions: `stored`, `references`.
 
 mod access;
@@ -22,6 +22,7 @@ mod merge;
 mod modify;
 mod operators;
 mod parts;
+mod qualify;
 mod query;
 mod references;
 mod relations;
@@ -33,6 +34,7 @@ mod walks;
 mod windows;
 mod with;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_catalog::defs::Reads;
@@ -42,9 +44,11 @@ use quorate_syntax::locking::LockStrength;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast;
+use sqlparser::tokenizer::Location;
 
 use crate::tree::{
-    Body, Bound, Col, ColumnInfo, Cte, CteId, Expr, Kind, Modify, OutColumn, Query, SystemTable,
+    Body, Bound, Col, Cols, ColumnInfo, Cte, CteId, Expr, Kind, Modify, OutColumn, Query,
+    SystemTable,
 };
 use access::{Access, Reader};
 use items::{Level, Named, Output};
@@ -101,6 +105,8 @@ struct Facts {
     origin: (u32, i16),
     /// The explicit collation of its expression.
     collation: Option<String>,
+    /// For a column that `USING` computes: the columns of the sides that it is computed from.
+    merges: Cols,
 }
 
 /// The state of binding one statement.
@@ -110,6 +116,8 @@ pub struct Binder<'a> {
     columns: Vec<ColumnInfo>,
     facts: Vec<Facts>,
     params: Vec<Option<PgType>>,
+    /// Where each parameter first stands in the text, and whether it also stands elsewhere.
+    first_uses: BTreeMap<usize, (Location, bool)>,
     /// The enclosing queries, the innermost last.
     levels: Vec<Level>,
     /// Whose definition is being bound, and so whose names and privileges apply.
@@ -145,6 +153,7 @@ impl<'a> Binder<'a> {
             columns: Vec::new(),
             facts: Vec::new(),
             params: params.into_iter().map(|ty| ty.filter(|ty| *ty != PgType::Unknown)).collect(),
+            first_uses: BTreeMap::new(),
             levels: Vec::new(),
             reader: Reader::of_statement(context.path),
             accesses: Vec::new(),
@@ -271,6 +280,7 @@ impl<'a> Binder<'a> {
             declared: ty.without_modifier(),
             origin: (0, 0),
             collation: None,
+            merges: Cols::new(),
         });
         col
     }

@@ -133,6 +133,9 @@ impl Binder<'_> {
             let both = vec![self.condition(left, &symbol)?, self.condition(right, &symbol)?];
             return Ok(if *op == BinaryOperator::And { Expr::all(both) } else { Expr::any(both) });
         }
+        if symbol == "<=>" {
+            return self.same(left, right);
+        }
         let left = self.side(left)?;
         if let (Side::Fields(fields), ast::Expr::Subquery(query)) = (&left, unnested(right))
             && let Some(op) = comparison(&symbol)
@@ -229,6 +232,13 @@ impl Binder<'_> {
         left: Expr,
         right: Expr,
     ) -> SqlResult<[Expr; 2]> {
+        let (left, right) = match comparable(&left.as_arg(), &right.as_arg(), symbol) {
+            Ok(_) => (left, right),
+            Err(_) => {
+                let right = self.retyped(right, left.ty)?;
+                (self.retyped(left, right.ty)?, right)
+            }
+        };
         let ty = comparable(&left.as_arg(), &right.as_arg(), symbol)?.without_modifier();
         let mut side = |own: Expr| match Comparator::of(own.ty, ty) {
             Some(_) => Ok(own),

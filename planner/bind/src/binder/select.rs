@@ -172,6 +172,8 @@ impl Binder<'_> {
             .having
             .map(|own| self.in_place(Place::HAVING, |binder| binder.condition(own, "HAVING")));
         let mut having = having.transpose()?;
+        let qualify = select.qualify.map(|condition| self.qualify(condition, select.projection));
+        let mut qualify = qualify.transpose()?;
         let mut finish = self.order_and_distinct(tail, select.distinct, &mut list)?;
         let grouping = self.group_by(select.group_by, &mut list)?;
         let level = self.level();
@@ -179,8 +181,8 @@ impl Binder<'_> {
             || having.is_some()
             || !level.aggregates.is_empty()
             || !level.groupings.is_empty();
-        let (mut sets, mut windows) =
-            (std::mem::take(&mut level.sets), std::mem::take(&mut level.windows));
+        let mut sets = std::mem::take(&mut level.sets);
+        let mut windows = by_window(std::mem::take(&mut level.windows));
         let obstacle = [
             (finish.distinct.is_some(), "DISTINCT clause"),
             (grouping.is_some(), "GROUP BY clause"),
@@ -197,26 +199,21 @@ impl Binder<'_> {
                 rel,
                 take_sets(&mut sets, grouping.keys.iter().flat_map(Expr::columns).collect()),
             );
-            let mut ops: Vec<Op> = windows
-                .iter()
-                .map(|(col, window, call)| Op::Window(window.clone(), vec![(*col, call.clone())]))
-                .collect();
             let mut above: Vec<&mut Expr> =
-                values_of(&mut list.outputs).chain(&mut having).collect();
+                values_of(&mut list.outputs).chain(&mut having).chain(&mut qualify).collect();
             above.extend(finish.order.iter_mut().map(|key| &mut key.expr));
             above.extend(finish.distinct.iter_mut().flat_map(|(keys, _)| keys));
             above.extend(sets.iter_mut().flat_map(|call| &mut call.args));
-            above.extend(ops.iter_mut().flat_map(Op::exprs_mut));
+            above.extend(windows.iter_mut().flat_map(Op::exprs_mut));
             rel = self.aggregated(rel, grouping, above, first_cte)?;
             rel = rel.filter(having.map(Expr::conjuncts).unwrap_or_default());
-            for (own, op) in windows.iter_mut().zip(ops) {
-                if let Op::Window(window, mut calls) = op {
-                    (own.1, own.2) = (window, calls.remove(0).1);
-                }
-            }
         }
         self.level().sets = sets;
-        self.finished(with_windows(rel, windows), list, finish, (tail, obstacle))
+        rel = windows
+            .into_iter()
+            .fold(rel, Rel::then)
+            .filter(qualify.map(Expr::conjuncts).unwrap_or_default());
+        self.finished(rel, list, finish, (tail, obstacle))
     }
 
     pub(super) fn order_and_distinct(
@@ -445,13 +442,13 @@ pub(super) fn with_sets(mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
     rel
 }
 
-fn with_windows(mut rel: Rel, mut windows: Vec<(Col, Window, WindowCall)>) -> Rel {
-    while let Some(window) = windows.last().map(|own| own.1.clone()) {
-        let calls = windows
-            .extract_if(.., |own| own.1 == window)
-            .map(|(col, _, call)| (col, call))
-            .collect();
-        rel = rel.then(Op::Window(window, calls));
+/// One operator for each window, with the calls over it.
+fn by_window(mut calls: Vec<(Col, Window, WindowCall)>) -> Vec<Op> {
+    let mut operators = Vec::new();
+    while let Some((_, window, _)) = calls.last().cloned() {
+        let over_it = calls.extract_if(.., |(_, other, _)| *other == window);
+        let over_it = over_it.map(|(col, _, call)| (col, call)).collect();
+        operators.push(Op::Window(window, over_it));
     }
-    rel
+    operators
 }

@@ -19,6 +19,21 @@ fn windowing<T>(message: impl Into<String>) -> SqlResult<T> {
     error(SqlState::WINDOWING_ERROR, message)
 }
 
+/// sqlparser takes any string literal in a frame for an interval, also `'1'` as a number of rows.
+fn as_written<'e>(offset: &'e ast::Expr, units: Units, order: &[SortKey]) -> &'e ast::Expr {
+    let is_number = units != Units::Range || order.iter().any(|key| key.expr.ty.is_number());
+    match offset {
+        ast::Expr::Interval(interval)
+            if is_number
+                && interval.leading_field.is_none()
+                && interval.value.to_string().trim_matches(['\'', ' ']).parse::<f64>().is_ok() =>
+        {
+            &interval.value
+        }
+        other => other,
+    }
+}
+
 impl Binder<'_> {
     /// Makes the windows of a `WINDOW` clause known, and checks those that nothing uses too.
     pub(super) fn define_windows(
@@ -117,8 +132,9 @@ impl Binder<'_> {
                 return Ok(if *bound == CurrentRow { Edge::Current } else { Edge::Unbounded });
             };
             let is_before = matches!(bound, Preceding(_));
-            let offset =
-                self.in_place(Place::plain("window frame offsets"), |binder| binder.expr(offset))?;
+            let offset = self.in_place(Place::plain("window frame offsets"), |binder| {
+                binder.expr(as_written(offset, units, order))
+            })?;
             self.refuse_own_columns(&offset, word)?;
             let values = match units {
                 Units::Range => self.range_edge(offset, order, is_before)?,
@@ -211,7 +227,11 @@ impl Binder<'_> {
         };
         let (window, frame) = self.window(&spec)?;
         let filter = self.filter_of(call)?;
-        let call = WindowCall { function, args, ty, filter, frame };
+        let Call { is_distinct, ignores_nulls, .. } = *call;
+        if is_distinct {
+            args.iter().try_for_each(|arg| check_key(arg.ty, "equality"))?;
+        }
+        let call = WindowCall { function, args, ty, is_distinct, ignores_nulls, filter, frame };
         let known = self.level().windows.iter().find(|own| own.1 == window && own.2 == call);
         if let Some(col) =
             known.map(|own| own.0).filter(|_| !call.args.iter().any(Expr::is_volatile))
@@ -243,7 +263,7 @@ impl Binder<'_> {
             );
         } else if !call.within_group.is_empty() {
             return refused("WITHIN GROUP");
-        } else if call.is_distinct {
+        } else if call.is_distinct && aggregates::named(name).is_none() {
             return refused("DISTINCT");
         } else if !call.order.is_empty() {
             return refused("aggregate ORDER BY");

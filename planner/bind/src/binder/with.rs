@@ -15,7 +15,7 @@ use super::parts::{Alias, keeps_duplicates};
 use super::query::{Bound, Output, Tail, columns_of};
 use super::walks::Added;
 use super::{Binder, error};
-use crate::tree::{Col, Cte, CteId, Expr, JoinKind, Kind, Op, Rel, SetOperator};
+use crate::tree::{Col, Cte, CteId, Expr, Kind, Op, Rel, SetOperator};
 
 /// Calls a function for each relation that the rest of a statement consists of.
 type Rest<'r> = &'r mut dyn FnMut(&mut dyn FnMut(&mut Rel));
@@ -233,14 +233,11 @@ impl Binder<'_> {
             self.columns[col.index()].ty = ty;
             *expr = self.column(col);
         }
-        (self.named[place].outputs, self.named[place].state) =
-            (renamed(outputs.clone(), &cte.alias)?, State::Recurring(iteration));
-        let step = self.branch(right)?;
-        check_step(&step.rel, id, &name)?;
-        let step = self.with_added(step, (id, &outputs), &added)?;
         let is_distinct = !keeps_duplicates(*set_quantifier)?;
-        let lists =
-            self.recursive_outputs(&name, &outputs, [start.outputs, step.outputs], is_distinct)?;
+        self.named[place].state = State::Recurring(iteration);
+        let step = self.step(right, (place, &cte.alias), &mut outputs, &added)?;
+        check_step(&step.rel, id, &name, is_distinct)?;
+        let lists = self.recursive_outputs(&outputs, [start.outputs, step.outputs], is_distinct)?;
         let op = Op::Recursive {
             id,
             columns: columns_of(&outputs),
@@ -252,6 +249,44 @@ impl Binder<'_> {
         self.undefine(place + 1, &mut |each| each(&mut rel));
         self.named.pop();
         Ok(Bound { rel, outputs, stored: Stored::default() })
+    }
+
+    /// Binds the recursive term of the query at a place among the named ones. If the term needs a
+    /// wider type for a column than the first term has, the column gets it and the term is bound
+    /// again. PostgreSQL refuses such a query.
+    fn step(
+        &mut self,
+        term: &SetExpr,
+        (place, alias): (usize, &ast::TableAlias),
+        outputs: &mut [Output],
+        added: &[Added],
+    ) -> SqlResult<Bound> {
+        let (id, first_cte) = (self.named[place].id, self.ctes.len());
+        loop {
+            self.named[place].outputs = renamed(outputs.to_vec(), alias)?;
+            self.named[place].readers = 0;
+            let step = self.branch(term)?;
+            let step = self.with_added(step, (id, outputs), added)?;
+            if step.outputs.len() != outputs.len() {
+                return Err(SqlError::syntax(
+                    "each UNION query must have the same number of columns",
+                ));
+            }
+            let mut has_widened = false;
+            for (column, next) in outputs.iter_mut().zip(&step.outputs) {
+                let both = vec![column.expr.clone(), next.expr.clone()];
+                let overall = self.unified_column("UNION", String::new(), both)?.1.expr;
+                let ty = self.declared_type(&overall);
+                if ty != column.expr.ty {
+                    let col = self.new_column(&column.name, ty);
+                    (column.expr, has_widened) = (self.column(col), true);
+                }
+            }
+            if !has_widened {
+                return Ok(step);
+            }
+            self.ctes.truncate(first_cte);
+        }
     }
 
     /// The recursive term with the columns of `SEARCH` and `CYCLE`.
@@ -289,32 +324,16 @@ impl Binder<'_> {
         Ok(step)
     }
 
-    /// The values of both terms in the types of the first.
+    /// The values of both terms in the types of the outputs.
     fn recursive_outputs(
         &mut self,
-        name: &str,
         outputs: &[Output],
         [start, step]: [Vec<Output>; 2],
         is_distinct: bool,
     ) -> SqlResult<Vec<Vec<Expr>>> {
-        if start.len() != step.len() {
-            return Err(SqlError::syntax("each UNION query must have the same number of columns"));
-        }
         let mut lists = vec![Vec::new(), Vec::new()];
-        for (number, (output, (first, next))) in
-            (1..).zip(outputs.iter().zip(start.into_iter().zip(step)))
-        {
-            let (ty, both) = (output.expr.ty, vec![first.expr, next.expr]);
-            let overall = self.unified_column("UNION", String::new(), both.clone())?.1.expr;
-            let overall = self.declared_type(&overall);
-            if overall != ty {
-                let message = format!(
-                    "recursive query \"{name}\" column {number} has type {ty} in non-recursive \
-                        term but type {overall} overall"
-                );
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                    .with_hint("Cast the output of the non-recursive term to the correct type."));
-            }
+        for (output, (first, next)) in outputs.iter().zip(start.into_iter().zip(step)) {
+            let (ty, both) = (output.expr.ty, [first.expr, next.expr]);
             if is_distinct {
                 super::aggregates::check_key(ty, "equality")?;
             }
@@ -353,9 +372,25 @@ fn renamed(mut outputs: Vec<Output>, alias: &ast::TableAlias) -> SqlResult<Vec<O
     Ok(outputs)
 }
 
-/// Refuses the places in which a work table's rows would not simply add to the result.
+/// Refuses a recursive term that reads the work table where it cannot, or that never ends.
+fn check_step(rel: &Rel, id: CteId, name: &str, is_distinct: bool) -> SqlResult<()> {
+    let mut top = rel;
+    while matches!(top.op, Op::Compute(_)) {
+        top = &top.inputs[0];
+    }
+    // An aggregate without groups returns a row even if the work table is empty.
+    if matches!(&top.op, Op::Aggregate { keys, .. } if keys.is_empty())
+        && !is_distinct
+        && is_direct(&top.inputs[0], id)
+    {
+        let message = "aggregate functions are not allowed in a recursive query's recursive term";
+        return error(SqlState::INVALID_RECURSION, message);
+    }
+    check_places(rel, id, name)
+}
+
 #[recursive::recursive]
-fn check_step(rel: &Rel, id: CteId, name: &str) -> SqlResult<()> {
+fn check_places(rel: &Rel, id: CteId, name: &str) -> SqlResult<()> {
     fn reads(rel: &Rel, id: CteId) -> bool {
         rel.contains(&|op| {
             matches!(op, Op::WorkTable { id: own, .. } if *own == id) || in_subquery(op, id)
@@ -369,28 +404,15 @@ fn check_step(rel: &Rel, id: CteId, name: &str) -> SqlResult<()> {
     let has = |place: usize| reads(&rel.inputs[place], id);
     match &rel.op {
         op if in_subquery(op, id) => return invalid(name, "within a subquery"),
-        Op::Join(kind, _)
-            if *kind != JoinKind::Inner && (has(1) || *kind == JoinKind::Full && has(0)) =>
-        {
-            return invalid(name, "within an outer join");
-        }
         Op::SetOperation(SetOperator::Intersect(true), ..) if has(0) || has(1) => {
             return invalid(name, "within INTERSECT");
         }
         Op::SetOperation(SetOperator::Except(is_all), ..) if has(1) || *is_all && has(0) => {
             return invalid(name, "within EXCEPT");
         }
-        Op::Aggregate { calls, .. }
-            if calls.iter().any(|(_, call)| call.name != "any_value")
-                && is_direct(&rel.inputs[0], id) =>
-        {
-            let message =
-                "aggregate functions are not allowed in a recursive query's recursive term";
-            return error(SqlState::INVALID_RECURSION, message);
-        }
         _ => {}
     }
-    rel.inputs.iter().try_for_each(|input| check_step(input, id, name))
+    rel.inputs.iter().try_for_each(|input| check_places(input, id, name))
 }
 
 /// Whether the work table is an item of the `FROM` clause that a relation is.

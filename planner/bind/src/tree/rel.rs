@@ -223,6 +223,10 @@ pub struct WindowCall {
     pub args: Vec<Expr>,
     /// The type of the result.
     pub ty: PgType,
+    /// `DISTINCT`
+    pub is_distinct: bool,
+    /// `IGNORE NULLS`: the function sees only the rows in which its first argument is not NULL.
+    pub ignores_nulls: bool,
     /// `FILTER`
     pub filter: Option<Expr>,
     /// The frame.

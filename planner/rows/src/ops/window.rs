@@ -1,6 +1,7 @@
 //! Window functions, over one partition of sorted rows at a time.
 
 use std::cmp::Ordering;
+use std::collections::HashSet;
 use std::ops::Range;
 use std::task::{Context, Poll, ready};
 
@@ -9,7 +10,7 @@ use quorate_functions::aggregates::{self, Accumulator};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::order::{Comparator, Direction};
+use quorate_types::order::{Comparator, Direction, append_key};
 use quorate_types::value::exact;
 
 use super::aggregate::guarded;
@@ -50,9 +51,28 @@ struct Call {
     to: Slot,
     /// An accumulator, and the rows that it holds.
     state: Option<(Box<dyn Accumulator>, Range<usize>)>,
+    /// With `DISTINCT`: the keys of the arguments that the accumulator holds.
+    seen: HashSet<Vec<u8>>,
+    /// With `IGNORE NULLS`: the rows of the partition whose value is not NULL.
+    present: Option<Vec<usize>>,
 }
 
 impl Call {
+    fn forget_partition(&mut self) {
+        (self.state, self.present) = (None, None);
+    }
+
+    /// The `n`th row of a range from its start, or from its end if `n` is negative.
+    fn nth_row(&self, rows: Range<usize>, n: i64) -> Option<usize> {
+        let pick = |mut range: Range<usize>| {
+            let skipped = usize::try_from(n.unsigned_abs() - 1).ok()?;
+            if n > 0 { range.nth(skipped) } else { range.nth_back(skipped) }
+        };
+        let Some(present) = &self.present else { return pick(rows) };
+        let place = |row| present.partition_point(|other| *other < row);
+        pick(place(rows.start)..place(rows.end)).map(|place| present[place])
+    }
+
     /// Where one edge of the frame of a row lies: before its first row, or after its last.
     fn edge(&self, side: usize, all: &Partition, (at, group): (usize, usize)) -> SqlResult<usize> {
         let (units, len) = (self.own.frame.units, all.rows.len());
@@ -108,13 +128,16 @@ impl Call {
     ) -> SqlResult<Datum<'static>> {
         let args = |place: usize| {
             let row = all.rows.row(place);
-            let is_skipped =
-                aggregates::skips_nulls(name) && row[self.args.clone()].iter().any(Datum::is_null);
+            let values = &row[self.args.clone()];
+            let is_skipped = aggregates::skips_nulls(name) && values.iter().any(Datum::is_null)
+                || self.own.ignores_nulls && values.first().is_some_and(Datum::is_null);
             (!is_skipped && self.filter.is_none_or(|at| row[at] == Datum::Bool(true)))
-                .then(|| &row[self.args.clone()])
+                .then_some(values)
         };
         let mut state = self.state.take().filter(|(_, held)| {
-            held.start <= frame.start && (frame.start..=frame.end).contains(&held.end)
+            // A distinct value cannot be removed: another row may still have it.
+            (held.start == frame.start || held.start < frame.start && !self.own.is_distinct)
+                && (frame.start..=frame.end).contains(&held.end)
         });
         if let Some((accumulator, held)) = &mut state {
             for own in (held.start..frame.start).filter_map(args) {
@@ -129,17 +152,31 @@ impl Call {
         } else {
             aggregates::moving_accumulator
         };
+        if state.is_none() {
+            self.seen.clear();
+        }
         let (mut accumulator, held) = state
             .unwrap_or_else(|| (new(name, &self.types, self.own.ty), frame.start..frame.start));
-        (held.end..frame.end).filter_map(args).try_for_each(|own| {
+        for values in (held.end..frame.end).filter_map(args) {
             quorate_types::watchdog::step();
-            accumulator.add(own)
-        })?;
+            if self.own.is_distinct {
+                let (mut key, mut typed) = (Vec::new(), values.iter().zip(&self.types));
+                typed.try_for_each(|(value, ty)| append_key(value, *ty, &mut key))?;
+                if !self.seen.insert(key) {
+                    continue;
+                }
+            }
+            accumulator.add(values)?;
+        }
         self.state.insert((accumulator, frame)).0.result()
     }
 
     fn value(&mut self, all: &Partition, (at, group): (usize, usize)) -> SqlResult<Datum<'static>> {
         use WindowFunction as W;
+        if self.own.ignores_nulls && self.present.is_none() && !self.args.is_empty() {
+            let has_value = |row: &usize| !all.rows.row(*row)[self.args.start].is_null();
+            self.present = Some((0..all.rows.len()).filter(has_value).collect());
+        }
         let (len, peers, args) =
             (all.rows.len(), all.peers(group as i64), &all.rows.row(at)[self.args.clone()]);
         let count = |n: usize| Datum::Int(n as i64);
@@ -161,14 +198,18 @@ impl Call {
             W::Lag | W::Lead => {
                 let by = args.get(1).map_or(Ok(1), Datum::int)?
                     * if self.own.function == W::Lag { -1 } else { 1 };
-                let place = usize::try_from(at as i64 + by).ok().filter(|place| *place < len);
+                let place = match by.cmp(&0) {
+                    Ordering::Less => self.nth_row(0..at, by),
+                    Ordering::Equal => Some(at),
+                    Ordering::Greater => self.nth_row(at + 1..len, by),
+                };
                 place.map_or_else(|| args.get(2).cloned().unwrap_or(Datum::Null), value_at)
             }
-            W::FirstValue => frame()?.next().map_or(Datum::Null, value_at),
-            W::LastValue => frame()?.next_back().map_or(Datum::Null, value_at),
-            W::NthValue => match usize::try_from(args[1].int()? - 1) {
-                Ok(skipped) => frame()?.nth(skipped).map_or(Datum::Null, value_at),
-                Err(_) => {
+            W::FirstValue => self.nth_row(frame()?, 1).map_or(Datum::Null, value_at),
+            W::LastValue => self.nth_row(frame()?, -1).map_or(Datum::Null, value_at),
+            W::NthValue => match args[1].int()? {
+                n @ 1.. => self.nth_row(frame()?, n).map_or(Datum::Null, value_at),
+                _ => {
                     return Err(SqlError::new(
                         SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE,
                         "argument of nth_value must be greater than zero",
@@ -260,7 +301,7 @@ impl Window {
             }
             if differs[0] {
                 self.current = std::mem::take(&mut self.next);
-                self.calls.iter_mut().for_each(|call| call.state = None);
+                self.calls.iter_mut().for_each(Call::forget_partition);
             }
             if !self.is_input_done {
                 self.next.starts.extend(
@@ -292,7 +333,7 @@ impl Operator for Window {
     fn reset(&mut self, how: Reset) {
         (self.current, self.next, self.at, self.is_input_done) =
             (Partition::default(), Partition::default(), (0, 0), false);
-        self.calls.iter_mut().for_each(|call| call.state = None);
+        self.calls.iter_mut().for_each(Call::forget_partition);
         self.input.reset(how);
     }
 }
@@ -323,6 +364,8 @@ impl Builder<'_> {
             direction: window.order.first().map(|key| key.direction).unwrap_or_default(),
             to: Slot::from(*col),
             state: None,
+            seen: HashSet::new(),
+            present: None,
         };
         let calls = calls.iter().map(call).collect();
         let keys = window.partition.iter().chain(window.order.iter().map(|key| &key.expr));

@@ -11,6 +11,7 @@ pub struct Call<'q> {
     /// A query in the place of the arguments, as in `ARRAY(SELECT …)`.
     pub query: Option<&'q ast::Query>,
     pub is_distinct: bool,
+    pub ignores_nulls: bool,
     pub order: &'q [ast::OrderByExpr],
     pub within_group: &'q [ast::OrderByExpr],
     pub filter: Option<&'q ast::Expr>,
@@ -23,15 +24,16 @@ impl<'q> Call<'q> {
         let ast::Function {
             name, args, within_group, filter, over, null_treatment, parameters, uses_odbc_syntax: _,
         } = call;
-        refuse_present(&[
-            (*null_treatment == Some(ast::NullTreatment::IgnoreNulls), "IGNORE NULLS"),
-            (!matches!(parameters, FunctionArguments::None), "a second list of arguments"),
-        ])?;
+        refuse_present(&[(
+            !matches!(parameters, FunctionArguments::None),
+            "a second list of arguments",
+        )])?;
         let mut call = Self {
             name,
             args: &[],
             query: None,
             is_distinct: false,
+            ignores_nulls: *null_treatment == Some(ast::NullTreatment::IgnoreNulls),
             order: &[],
             within_group,
             filter: filter.as_deref(),
@@ -78,6 +80,7 @@ impl<'q> Call<'q> {
             (!self.within_group.is_empty(), "WITHIN GROUP"),
             (!self.order.is_empty(), "ORDER BY"),
             (self.filter.is_some(), "FILTER"),
+            (self.ignores_nulls, "IGNORE NULLS"),
         ];
         clauses.into_iter().find_map(|(is_present, clause)| is_present.then_some(clause))
     }

@@ -69,6 +69,7 @@ pub struct Select<'q> {
     pub group_by: &'q ast::GroupByExpr,
     pub having: Option<&'q ast::Expr>,
     pub named_window: &'q [ast::NamedWindowDefinition],
+    pub qualify: Option<&'q ast::Expr>,
 }
 
 impl<'q> Select<'q> {
@@ -82,7 +83,6 @@ impl<'q> Select<'q> {
         } = select;
         refuse_present(&[
             (into.is_some(), "SELECT INTO in this place"),
-            (qualify.is_some(), "QUALIFY"),
             (select_modifiers.is_some(), "a modifier of SELECT"),
             (top.is_some(), "TOP"),
             (exclude.is_some(), "EXCLUDE"),
@@ -97,7 +97,16 @@ impl<'q> Select<'q> {
         ])?;
         let (distinct, selection, having) =
             (distinct.as_ref(), selection.as_ref(), having.as_ref());
-        Ok(Self { distinct, projection, from, selection, group_by, having, named_window })
+        Ok(Self {
+            distinct,
+            projection,
+            from,
+            selection,
+            group_by,
+            having,
+            named_window,
+            qualify: qualify.as_ref(),
+        })
     }
 }
 
