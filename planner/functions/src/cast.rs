@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use quorate_types::array::have_one_layout;
 use quorate_types::datetime::{self, DAY};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{Datum, owned};
@@ -479,7 +480,11 @@ pub fn keeps_value(from: PgType, to: PgType) -> bool {
             scale == same && digits <= more
         }
         (Numeric(_), _) => from == to,
-        (Array(own), Array(other)) if matches!(own.ty(), Numeric(_)) => own == other,
+        (Array(from), Array(to)) => {
+            let is_widened =
+                from.without_modifier() == to.without_modifier() && keeps_value(from.ty(), to.ty());
+            is_widened && have_one_layout(from.ty(), to.ty())
+        }
         _ => from == to || from.without_modifier() == to,
     }
 }

@@ -35,6 +35,18 @@ fn is_kept_twice(element: PgType) -> bool {
     !keyenc::can_be_key(element) || keyenc::is_lossy(element) || element == PgType::Char(None)
 }
 
+/// Whether arrays of two element types store equal elements as equal bytes. A modifier changes the
+/// bytes of a `numeric` and of a `char(n)`.
+pub fn have_one_layout(left: PgType, right: PgType) -> bool {
+    match (left, right) {
+        (PgType::Numeric(left), PgType::Numeric(right)) => {
+            left.map(|(_, scale)| scale) == right.map(|(_, scale)| scale)
+        }
+        (PgType::Char(left), PgType::Char(right)) => left == right,
+        _ => left.without_modifier() == right.without_modifier(),
+    }
+}
+
 impl PgArray {
     /// A list with these elements.
     pub fn of(items: Vec<Datum<'static>>) -> Self {
@@ -97,7 +109,8 @@ impl PgArray {
             dimensions.push((number(length), number(lower)));
             rest = after;
         }
-        if is_kept_twice(element) {
+        // Earlier releases stored a `char(n)[]` unchanged as a `bpchar[]`, without the second copy.
+        if is_kept_twice(element) && !(element == PgType::Char(None) && rest.is_empty()) {
             for item in items.iter_mut().filter(|item| !matches!(item, Datum::Null)) {
                 let (length, after) = rest.split_first_chunk::<4>().ok_or_else(corrupt)?;
                 let length = u32::from_be_bytes(*length) as usize;
@@ -473,6 +486,14 @@ mod tests {
         let mut out = Vec::new();
         array.write(element, &mut out).expect("text");
         Ok(String::from_utf8(out).expect("UTF-8"))
+    }
+
+    #[test]
+    fn an_array_of_char_n_that_was_stored_as_bpchar_can_be_read() {
+        let stored = PgArray::parse("{de,f,NULL}", PgType::Char(Some(2))).unwrap();
+        let stored = stored.to_bytes(PgType::Char(Some(2))).unwrap();
+        let read = PgArray::from_bytes(&stored, PgType::Char(None)).unwrap();
+        assert_eq!(read, PgArray::parse("{de,f,NULL}", PgType::Char(None)).unwrap());
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::PgType;
+use crate::array::have_one_layout;
 use crate::error::{SqlError, SqlResult};
 use crate::keyenc::{self, Datum};
 use crate::numeric::{Numeric, key_of};
@@ -41,9 +42,11 @@ impl Comparator {
                     Self::Plain
                 }
             }
+            (PgType::Array(l), PgType::Array(r)) if have_one_layout(l.ty(), r.ty()) => {
+                Self::Keys(left)
+            }
             (l, r) if l != r => return None,
             (Float4 | Float8 | Interval, _) => Self::Plain,
-            (PgType::Array(_), _) => Self::Keys(left),
             (ty, _) if keyenc::has_sort_bytes(ty) => Self::Keys(ty),
             _ => Self::Plain,
         })

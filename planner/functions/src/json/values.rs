@@ -90,7 +90,7 @@ fn write_array(
         if level + 1 < array.dimensions.len() {
             write_array(array, level + 1, at, element, out)?;
         } else {
-            out.push_str(&to_json(&array.items[*at], element)?);
+            out.push_str(&to_json(&array.items[*at], element.plain())?);
             *at += 1;
         }
     }
