@@ -53,6 +53,8 @@ pub struct Frame {
     pub(crate) ahead: BTreeMap<usize, (KeySet, Found)>,
     /// The scans among them that have needed more.
     pub(crate) missed: BTreeSet<usize>,
+    /// How often each outer column has been [renewed](Self::renew).
+    renewals: BTreeMap<u32, u64>,
     pub(crate) run: Option<Run>,
     /// Rows that tables and functions have produced in this execution.
     pub(crate) rows_read: u64,
@@ -123,6 +125,7 @@ impl Frame {
         self.input.clear();
         self.ahead.clear();
         self.missed.clear();
+        self.renewals.clear();
         self.shared.iter_mut().for_each(Shared::release);
         for (value, is_constant) in self.values.iter_mut().zip(&self.is_constant) {
             if !is_constant
@@ -139,6 +142,12 @@ impl Frame {
         if let Ok([from, to]) = self.values.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
             to.assign(from);
         }
+    }
+
+    /// Treats some columns as changed, even if their values are those of the row before. A volatile
+    /// subquery runs anew for each outer row, and so must all that it has kept for the last one.
+    pub(crate) fn renew(&mut self, slots: &[Slot]) {
+        slots.iter().for_each(|slot| *self.renewals.entry(slot.0).or_default() += 1);
     }
 
     pub(crate) fn set_null(&mut self, slots: &[Slot]) {
@@ -292,11 +301,12 @@ impl RowBuffer {
 pub(crate) struct Dependencies {
     slots: Vec<Slot>,
     seen: Option<Vec<Datum<'static>>>,
+    renewals: u64,
 }
 
 impl Dependencies {
     pub fn on(columns: impl IntoIterator<Item = Col>) -> Self {
-        Self { slots: columns.into_iter().map(Slot::from).collect(), seen: None }
+        Self { slots: columns.into_iter().map(Slot::from).collect(), ..Self::default() }
     }
 
     /// Whether the result must be computed again. The current values are remembered.
@@ -307,7 +317,10 @@ impl Dependencies {
             (Datum::Float8(a), Datum::Float8(b)) => a.to_bits() == b.to_bits(),
             (a, b) => a == b,
         };
-        if self.seen.as_ref().is_some_and(|seen| seen.iter().zip(&self.slots).all(is_same)) {
+        let renewals = self.slots.iter().filter_map(|slot| frame.renewals.get(&slot.0)).sum();
+        if std::mem::replace(&mut self.renewals, renewals) == renewals
+            && self.seen.as_ref().is_some_and(|seen| seen.iter().zip(&self.slots).all(is_same))
+        {
             return false;
         }
         let seen = self.seen.get_or_insert_with(|| vec![Datum::Null; self.slots.len()]);

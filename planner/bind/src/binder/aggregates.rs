@@ -11,6 +11,7 @@ use quorate_types::order::Direction;
 use sqlparser::ast;
 
 use super::items::Place;
+use super::operators::share;
 use super::parts::{Call, order_item};
 use super::{Binder, error};
 use crate::tree::{AggregateCall, Cols, Expr, Kind, SortKey};
@@ -192,11 +193,16 @@ impl Binder<'_> {
             if direct.iter().any(|own| matches!(own.ty, PgType::Array(_))) {
                 return Err(SqlError::unsupported("several percentiles of arrays"));
             }
-            let row = self.numbered_row(vec![value.clone()])?;
-            value = Expr::new(Kind::Case, row.ty, vec![value.is_null(), Expr::null(row.ty), row]);
+            value = share(vec![value], |array| {
+                let (row, is_null) =
+                    (self.numbered_row(array.clone())?, array[0].clone().is_null());
+                Ok(Expr::new(Kind::Case, row.ty, vec![is_null, Expr::null(row.ty), row]))
+            })?;
         }
         let resolved = aggregates::resolve("array_agg", &[value.as_arg()])?;
         let args = vec![self.convert(value, resolved.args[0], false)?];
+        // A key that equals the argument is not evaluated a second time.
+        let order = vec![SortKey { expr: args[0].clone(), direction: key.direction }];
         let call = AggregateCall {
             name: "array_agg",
             args,

@@ -13,7 +13,7 @@ use super::literals::{number, signed_number, unknown};
 use super::operators::share;
 use super::query::{Bound, Output};
 use super::{Binder, error};
-use crate::tree::{CompareOp, Expr, Kind, Subquery, SubqueryKind};
+use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, Subquery, SubqueryKind};
 
 /// Functions that SQL calls without brackets, and that sqlparser reads as names.
 const VALUE_FUNCTIONS: [&str; 6] =
@@ -86,7 +86,7 @@ impl Binder<'_> {
             E::Array(array) => self.array(array, None),
             E::Subquery(query) => self.single_column(query, SubqueryKind::Scalar),
             E::Exists { subquery, negated } => {
-                let rel = self.subquery(subquery)?.rel;
+                let rel = self.rows_to_find(subquery)?;
                 let subquery =
                     Subquery { kind: SubqueryKind::Exists, rel, value: Expr::boolean(true) };
                 let exists = Expr::test(Kind::Subquery(Box::new(subquery)), []);
@@ -419,6 +419,16 @@ impl Binder<'_> {
             return error(SqlState::FEATURE_NOT_SUPPORTED, message);
         }
         self.typed_query(query)
+    }
+
+    /// The subquery of `EXISTS`, whose select list is not evaluated.
+    fn rows_to_find(&mut self, query: &ast::Query) -> SqlResult<Rel> {
+        let mut rel = self.subquery(query)?.rel;
+        let is_listed = |(col, _): &(Col, Expr)| self.facts[col.index()].level == self.levels.len();
+        while matches!(&rel.op, Op::Compute(values) if values.iter().all(is_listed)) {
+            rel = rel.inputs.remove(0);
+        }
+        Ok(rel)
     }
 
     /// `(SELECT …)` or `ARRAY(SELECT …)`

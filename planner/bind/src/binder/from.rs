@@ -9,7 +9,7 @@ use super::expr::name_parts;
 use super::items::{Attribute, Item, Place, check_names};
 use super::parts::{Factor, Sample, TableItem};
 use super::{Binder, error};
-use crate::tree::{Col, CompareOp, Expr, JoinKind, Kind, Rel};
+use crate::tree::{Col, CompareOp, Expr, JoinKind, Kind, Rel, Subquery, SubqueryKind};
 
 /// A relation with the items that it brings into scope. The last one has all of its columns.
 pub(super) type Source = (Rel, Vec<Item>);
@@ -284,7 +284,12 @@ impl Binder<'_> {
             None => self.call("random", Vec::new())?,
         };
         let percent = self.expr(sample.percent)?;
-        let share = self.call("pg_sample_share", vec![percent])?;
+        let mut share = self.call("pg_sample_share", vec![percent])?;
+        if share.is_volatile() {
+            let ty = share.ty;
+            let once = Subquery { kind: SubqueryKind::Scalar, rel: Rel::default(), value: share };
+            share = Expr::new(Kind::Subquery(Box::new(once)), ty, Vec::new());
+        }
         Ok(rel.filter(vec![self.compare(CompareOp::Lt, draw, share)?]))
     }
 }

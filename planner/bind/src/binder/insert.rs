@@ -135,7 +135,7 @@ impl Binder<'_> {
         self.undefine(first, &mut |_| {});
         if rows.len() == 1 {
             let sets = std::mem::take(&mut self.level().sets);
-            return Ok((super::select::with_sets(Rel::default(), sets), rows.remove(0)));
+            return Ok((self.with_sets(Rel::default(), sets), rows.remove(0)));
         }
         let columns = targets.places.iter().map(|place| &targets.def.columns[*place]);
         let columns: Vec<Col> = columns.map(|own| self.new_column(&own.name, own.ty)).collect();
@@ -301,17 +301,13 @@ impl Binder<'_> {
             ..self.table_item(def, &excluded, Some(access), u32::MAX)
         };
         self.level().items.push(item);
-        let values = self.assignments(def, assignments)?;
+        let action = self.assignments(def, assignments)?;
         let condition = selection.as_ref().map(|own| {
             self.in_place(Place::plain("WHERE"), |binder| binder.condition(own, "WHERE"))
         });
         let condition = condition.unwrap_or(Ok(Expr::boolean(true)))?;
         self.level().items.pop();
-        Ok(Conflict {
-            arbiters,
-            excluded,
-            action: Action { condition, effect: Effect::Update, values },
-        })
+        Ok(Conflict { arbiters, excluded, action: Action { condition, ..action } })
     }
 
     /// The unique indexes of a leaf that a conflict target means.

@@ -57,6 +57,8 @@ pub(super) struct Level {
     /// The calls of `GROUPING`.
     pub groupings: Vec<(Col, Vec<Expr>)>,
     pub windows: Vec<(Col, Window, WindowCall)>,
+    /// The volatile keys of its windows, which are computed once for each row.
+    pub window_keys: Vec<(Col, Expr)>,
     pub sets: Vec<SetCall>,
     pub named_windows: Vec<(String, ast::WindowSpec)>,
 }

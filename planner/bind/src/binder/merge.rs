@@ -98,7 +98,7 @@ impl Binder<'_> {
                 update_predicate: None,
                 delete_predicate: None,
                 update_token: _,
-            }) => Action::always(Effect::Update, self.assignments(def, assignments)?),
+            }) => self.assignments(def, assignments)?,
             MergeAction::Delete { delete_token: _ } => {
                 self.require(def.id, Rights::DELETE, None);
                 Action::always(Effect::Delete, Vec::new())

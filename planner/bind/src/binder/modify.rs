@@ -75,7 +75,7 @@ pub(super) fn generated_always(column: &ColumnDef, message: String) -> SqlError 
 
 impl Action {
     pub(super) fn always(effect: Effect, values: Vec<(usize, Expr)>) -> Self {
-        Self { condition: Expr::boolean(true), effect, values }
+        Self { condition: Expr::boolean(true), effect, shared: Vec::new(), values }
     }
 }
 
@@ -214,8 +214,7 @@ impl Binder<'_> {
         let update = Update::of(update)?;
         let (def, mut target) = self.open_target(update.table, Rights::UPDATE)?;
         let source = self.rows_to_change((&def, &mut target), update.from, update.selection)?;
-        let actions =
-            vec![Action::always(Effect::Update, self.assignments(&def, update.assignments)?)];
+        let actions = vec![self.assignments(&def, update.assignments)?];
         let modify = self.new_modify(Command::Update, &def, (target.columns, target.key))?;
         self.returning(Modify { source, actions, ..modify }, update.returning)
     }
@@ -230,13 +229,13 @@ impl Binder<'_> {
         self.returning(Modify { source, actions, ..modify }, delete.returning)
     }
 
-    /// The list after `SET`. Records the privilege to update its columns.
+    /// The action for the list after `SET`. Records the privilege to update its columns.
     pub(super) fn assignments(
         &mut self,
         def: &TableDef,
         list: &[ast::Assignment],
-    ) -> SqlResult<Vec<(usize, Expr)>> {
-        let mut all: Vec<(usize, Expr)> = Vec::new();
+    ) -> SqlResult<Action> {
+        let (mut shared, mut all) = (Vec::new(), Vec::<(usize, Expr)>::new());
         for ast::Assignment { target, value } in list {
             let names = match target {
                 ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
@@ -248,7 +247,9 @@ impl Binder<'_> {
                 ast::AssignmentTarget::ColumnName(_) => {
                     Ok(vec![binder.value_or_default(value, &def.columns[places[0]])?])
                 }
-                ast::AssignmentTarget::Tuple(_) => binder.row_source(def, &places, value),
+                ast::AssignmentTarget::Tuple(_) => {
+                    binder.row_source(def, &places, value, &mut shared)
+                }
             })?;
             for (place, value) in places.into_iter().zip(values) {
                 let column = &def.columns[place];
@@ -280,7 +281,7 @@ impl Binder<'_> {
             Rights::UPDATE,
             Some(all.iter().map(|(place, _)| def.columns[*place].id).collect()),
         );
-        Ok(all)
+        Ok(Action { shared, ..Action::always(Effect::Update, all) })
     }
 
     /// `None` for `DEFAULT`.
@@ -292,12 +293,13 @@ impl Binder<'_> {
         (!is_default(expr)).then(|| self.expr_for_column(expr, column)).transpose()
     }
 
-    /// The values of `SET (a, b) = …`.
+    /// The values of `SET (a, b) = …`. The row of a subquery is added to `shared`.
     fn row_source(
         &mut self,
         def: &TableDef,
         places: &[usize],
         source: &ast::Expr,
+        shared: &mut Vec<(Col, Expr)>,
     ) -> SqlResult<Vec<Option<Expr>>> {
         let values: Vec<Option<Expr>> = match unnested(source) {
             ast::Expr::Tuple(items) if items.len() == places.len() => items
@@ -310,7 +312,9 @@ impl Binder<'_> {
                 let value = self.numbered_row(outputs.into_iter().map(|own| own.expr).collect())?;
                 let (ty, subquery) =
                     (value.ty, Subquery { kind: SubqueryKind::Scalar, rel, value });
-                let row = Expr::new(Kind::Subquery(Box::new(subquery)), ty, Vec::new());
+                let col = self.new_column("row", ty);
+                shared.push((col, Expr::new(Kind::Subquery(Box::new(subquery)), ty, Vec::new())));
+                let row = self.column(col);
                 let types = RowType::in_type(ty).into_iter().flat_map(RowType::types);
                 types
                     .enumerate()

@@ -36,14 +36,30 @@ pub(super) fn share(
     Ok(Expr::new(Kind::Let(Scope::Construct), ty, args))
 }
 
-/// A small pure expression is repeated instead, so that it can still match an index.
-fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
+/// [`share`] for the left side of `IN`, which PostgreSQL evaluates for each item that it does not
+/// put into one array.
+fn share_unless_volatile(
+    value: Expr,
+    body: impl FnOnce(&Expr) -> SqlResult<Expr>,
+) -> SqlResult<Expr> {
+    if value.is_volatile() && !is_large(&value) {
+        body(&value)
+    } else {
+        share(vec![value], |all| body(&all[0]))
+    }
+}
+
+fn is_large(value: &Expr) -> bool {
     let parts = std::cell::Cell::new(0);
-    let is_large = value.contains(&|part| {
+    value.contains(&|part| {
         parts.set(parts.get() + 1);
         parts.get() > 8 || matches!(part.kind, Kind::Operand(..) | Kind::Subquery(_))
-    });
-    if value.ty == PgType::Unknown || !is_large && !value.is_volatile() {
+    })
+}
+
+/// A small pure expression is repeated instead, so that it can still match an index.
+fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
+    if value.ty == PgType::Unknown || !is_large(&value) && !value.is_volatile() {
         return value;
     }
     let operand = Expr::new(Kind::Operand(Scope::Construct, args.len()), value.ty, Vec::new());
@@ -456,7 +472,9 @@ impl Binder<'_> {
             .filter(|ty| constants.len() > 1 && RowType::in_type(*ty).is_none());
         let Some(ty) = common.map(|ty| ty.without_modifier()) else {
             constants.append(&mut others);
-            return share(vec![value], |own| self.equals_any(&own[0], constants).map(Expr::any));
+            return share_unless_volatile(value, |value| {
+                self.equals_any(value, constants).map(Expr::any)
+            });
         };
         let list = |binder: &mut Self, value: Expr| {
             let [value, wanted] = binder.comparable("=", value, Expr::null(ty))?;
@@ -471,9 +489,9 @@ impl Binder<'_> {
         if others.is_empty() {
             return list(self, value);
         }
-        share(vec![value], |own| {
-            let listed = list(self, own[0].clone())?;
-            Ok(Expr::any([vec![listed], self.equals_any(&own[0], others)?].concat()))
+        share_unless_volatile(value, |value| {
+            let listed = list(self, value.clone())?;
+            Ok(Expr::any([vec![listed], self.equals_any(value, others)?].concat()))
         })
     }
 
@@ -517,7 +535,7 @@ impl Binder<'_> {
         Ok(negated_if(is_all, Expr::test(Kind::AnyElement(op), [value, array])))
     }
 
-    /// Any other operator is applied to the rows of `unnest`.
+    /// Any other operator is applied to each element.
     fn quantified_elements(
         &mut self,
         value: Expr,
@@ -525,30 +543,22 @@ impl Binder<'_> {
         array: Expr,
         is_all: bool,
     ) -> SqlResult<Expr> {
-        let value = self.known(value)?;
         let array = match array.ty {
             PgType::Unknown => {
-                self.convert(array, array_of(value.ty.without_modifier())?, false)?
+                // The element has the type that the operator gives to an untyped operand.
+                let test = self.operator(symbol, value.clone(), Expr::default())?;
+                let ty = untyped_operand(&test).unwrap_or(PgType::Text);
+                self.convert(array, array_of(ty.without_modifier())?, false)?
             }
             _ => array,
         };
-        let column = self.column_for("array", &array);
-        let call = self.set_call("unnest", vec![self.column(column)])?;
-        let element = self.column(call.column);
-        // One NULL element makes the result NULL for a NULL array, as PostgreSQL does.
-        let null = quorate_types::array::PgArray::of(vec![Datum::Null]).datum(element.ty)?;
-        let array = Expr::new(
-            Kind::Coalesce,
-            array.ty,
-            vec![array.clone(), Expr::constant(null, array.ty)],
-        );
-        let rows = crate::tree::Rel::leaf(crate::tree::Op::Sets(vec![call], None));
-        let rel = crate::tree::Rel::default().compute(vec![(column, array)]).join(
-            crate::tree::JoinKind::Inner,
-            rows,
-            Vec::new(),
-        );
-        self.over_rows(vec![value], symbol, (rel, vec![element]), SubqueryKind::Any, is_all)
+        let ty = element_of(array.ty).unwrap_or(PgType::Text);
+        share(vec![value], |value| {
+            let element = Expr::new(Kind::Operand(Scope::Element, 0), ty, Vec::new());
+            let test = self.operator(symbol, value[0].clone(), element)?;
+            check_boolean(&test)?;
+            Ok(negated_if(is_all, Expr::test(Kind::SomeElement, [array, negated_if(is_all, test)])))
+        })
     }
 
     fn quantified_query(
@@ -602,12 +612,7 @@ impl Binder<'_> {
                 )));
             }
         };
-        if test.ty != PgType::Bool {
-            return error(
-                SqlState::WRONG_OBJECT_TYPE,
-                "op ANY/ALL (array) requires operator to yield boolean",
-            );
-        }
+        check_boolean(&test)?;
         let subquery = Subquery { kind, rel, value: negated_if(is_all, test) };
         Ok(negated_if(is_all, Expr::test(Kind::Subquery(Box::new(subquery)), args)))
     }
@@ -618,6 +623,22 @@ fn relabelled(expr: Expr, ty: PgType) -> Expr {
     match Comparator::of(expr.ty, ty) {
         Some(_) => expr,
         None => Expr::new(Kind::Cast { is_explicit: false }, ty, vec![expr]),
+    }
+}
+
+/// The type that a bound operator has given to its right operand, which was an untyped NULL.
+fn untyped_operand(test: &Expr) -> Option<PgType> {
+    let last = std::iter::successors(Some(test), |part| part.args.last()).last();
+    last.map(|operand| operand.ty).filter(|ty| *ty != PgType::Unknown)
+}
+
+fn check_boolean(test: &Expr) -> SqlResult<()> {
+    match test.ty {
+        PgType::Bool => Ok(()),
+        _ => error(
+            SqlState::WRONG_OBJECT_TYPE,
+            "op ANY/ALL (array) requires operator to yield boolean",
+        ),
     }
 }
 

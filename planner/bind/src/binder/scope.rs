@@ -21,6 +21,7 @@ impl Binder<'_> {
             aggregates: Vec::new(),
             groupings: Vec::new(),
             windows: Vec::new(),
+            window_keys: Vec::new(),
             sets: Vec::new(),
             named_windows: Vec::new(),
         });

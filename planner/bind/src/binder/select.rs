@@ -12,11 +12,11 @@ use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind};
 use super::aggregates::check_key;
 use super::expr::{name_parts, unnested};
 use super::grouping::{Grouping, values_of};
-use super::items::{Place, Stored};
+use super::items::{Level, Place, Stored};
 use super::parts::{Select, check_wildcard, order_item};
 use super::query::{Bound, Output, Tail};
 use super::{Binder, error};
-use crate::tree::{Col, Cols, Expr, JoinKind, Op, Rel, SetCall, SortKey, Window, WindowCall};
+use crate::tree::{Col, Cols, Expr, JoinKind, Op, Rel, SetCall, SortKey};
 
 /// Columns that a result may have (PostgreSQL's limit).
 const OUTPUTS_MAX: usize = 1664;
@@ -182,7 +182,7 @@ impl Binder<'_> {
             || !level.aggregates.is_empty()
             || !level.groupings.is_empty();
         let mut sets = std::mem::take(&mut level.sets);
-        let mut windows = by_window(std::mem::take(&mut level.windows));
+        let mut windows = window_operators(level);
         let obstacle = [
             (finish.distinct.is_some(), "DISTINCT clause"),
             (grouping.is_some(), "GROUP BY clause"),
@@ -195,7 +195,7 @@ impl Binder<'_> {
         if is_grouped {
             let grouping =
                 grouping.unwrap_or(Grouping { keys: Vec::new(), sets: vec![Vec::new()] });
-            rel = with_sets(
+            rel = self.with_sets(
                 rel,
                 take_sets(&mut sets, grouping.keys.iter().flat_map(Expr::columns).collect()),
             );
@@ -286,7 +286,7 @@ impl Binder<'_> {
         let has_set =
             |expr: &Expr| !set_columns.is_empty() && !expr.columns().is_disjoint(&set_columns);
         if tail.order.is_empty() && !keys.is_empty() || keys.iter().any(|key| has_set(key)) {
-            rel = with_sets(rel, std::mem::take(&mut sets));
+            rel = self.with_sets(rel, std::mem::take(&mut sets));
         }
         let (mut early, mut late) = (Vec::new(), Vec::new());
         for Output { name, expr } in &mut outputs {
@@ -316,7 +316,8 @@ impl Binder<'_> {
         if let Some((keys, _)) = distinct {
             rel = rel.then(Op::Distinct(keys));
         }
-        rel = self.locked(with_sets(rel, sets).compute(late), tail.locks, obstacle)?;
+        rel = self.with_sets(rel, sets);
+        rel = self.locked(rel.compute(late), tail.locks, obstacle)?;
         let mut stored = Stored { obstacle, ..Stored::default() };
         for item in &self.level().items {
             stored.rows.extend(&item.stored.rows);
@@ -430,21 +431,36 @@ fn take_sets(sets: &mut Vec<SetCall>, mut needed: Cols) -> Vec<SetCall> {
     sets.extract_if(.., |call| needed.contains(&call.column)).collect()
 }
 
-/// Joins each row with the results of set-returning functions. Calls of one depth run side by side.
-pub(super) fn with_sets(mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
-    while !sets.is_empty() {
-        let waiting: Cols = sets.iter().map(|call| call.column).collect();
-        let is_ready =
-            |call: &mut SetCall| call.args.iter().all(|arg| arg.columns().is_disjoint(&waiting));
-        let ready = sets.extract_if(.., is_ready).collect();
-        rel = rel.join(JoinKind::Inner, Rel::leaf(Op::Sets(ready, None)), Vec::new());
+impl Binder<'_> {
+    /// Joins each row with the results of set-returning functions. Calls of one depth run side by
+    /// side.
+    pub(super) fn with_sets(&mut self, mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
+        while !sets.is_empty() {
+            let waiting: Cols = sets.iter().map(|call| call.column).collect();
+            let is_ready = |call: &mut SetCall| {
+                call.args.iter().all(|arg| arg.columns().is_disjoint(&waiting))
+            };
+            let mut ready: Vec<SetCall> = sets.extract_if(.., is_ready).collect();
+            // A volatile argument is computed for each row, even if it reads no column.
+            let mut values = Vec::new();
+            for arg in
+                ready.iter_mut().flat_map(|call| &mut call.args).filter(|arg| arg.is_volatile())
+            {
+                let col = self.column_for("argument", arg);
+                values.push((col, std::mem::replace(arg, self.column(col))));
+            }
+            let results = Rel::leaf(Op::Sets(ready, None));
+            rel = rel.compute(values).join(JoinKind::Inner, results, Vec::new());
+        }
+        rel
     }
-    rel
 }
 
-/// One operator for each window, with the calls over it.
-fn by_window(mut calls: Vec<(Col, Window, WindowCall)>) -> Vec<Op> {
-    let mut operators = Vec::new();
+/// Takes the calls of window functions out of a query, as one operator for each window.
+fn window_operators(level: &mut Level) -> Vec<Op> {
+    let (keys, mut calls) =
+        (std::mem::take(&mut level.window_keys), std::mem::take(&mut level.windows));
+    let mut operators = Vec::from_iter((!keys.is_empty()).then_some(Op::Compute(keys)));
     while let Some((_, window, _)) = calls.last().cloned() {
         let over_it = calls.extract_if(.., |(_, other, _)| *other == window);
         let over_it = over_it.map(|(col, _, call)| (col, call)).collect();

@@ -91,17 +91,32 @@ impl Binder<'_> {
             has_sets: false,
             ..Place::SELECT
         };
-        let window = self.in_place(place, |binder| {
+        let mut window = self.in_place(place, |binder| {
             let partition = binder.exprs(partition_by)?.into_iter().map(|own| binder.known(own));
             let partition: Vec<Expr> = partition.collect::<SqlResult<_>>()?;
             partition.iter().try_for_each(|own| check_key(own.ty, "equality"))?;
             Ok(Window { partition, order: binder.sort_keys(order_by)? })
         })?;
+        let order = window.order.iter_mut().map(|key| &mut key.expr);
+        for key in window.partition.iter_mut().chain(order).filter(|key| key.is_volatile()) {
+            *key = self.window_key(std::mem::take(key));
+        }
         let frame = match window_frame {
             Some(frame) => self.frame(frame, &window.order)?,
             None => Frame { units: Units::Range, edges: [Edge::Unbounded, Edge::Current] },
         };
         Ok((window, frame))
+    }
+
+    /// The column with the value of a volatile key. Equal keys share it, as in PostgreSQL.
+    fn window_key(&mut self, key: Expr) -> Expr {
+        let known = self.level().window_keys.iter().find(|(_, other)| *other == key);
+        let col = known.map(|(col, _)| *col).unwrap_or_else(|| {
+            let col = self.column_for("key", &key);
+            self.level().window_keys.push((col, key));
+            col
+        });
+        self.column(col)
     }
 
     fn frame(&mut self, frame: &ast::WindowFrame, order: &[SortKey]) -> SqlResult<Frame> {

@@ -64,6 +64,9 @@ pub enum Kind {
     In,
     /// Whether the comparison holds for the first argument and some element of the second.
     AnyElement(CompareOp),
+    /// Whether the second argument is true for some element of the first, which it reads as the
+    /// operand of [`Scope::Element`].
+    SomeElement,
     /// `AND` of any number of arguments.
     And,
     /// `OR` of any number of arguments.
@@ -110,6 +113,8 @@ pub enum Scope {
     Construct,
     /// The author of a domain, who calls the operand `VALUE`.
     Domain,
+    /// The binder, for an operator that is applied to each element of an array.
+    Element,
 }
 
 /// A record of the function registry.

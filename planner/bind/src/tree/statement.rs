@@ -146,6 +146,8 @@ pub struct Action {
     pub condition: Expr,
     /// What it does.
     pub effect: Effect,
+    /// Columns that are computed once before the values, which read them.
+    pub shared: Vec<(Col, Expr)>,
     /// The new values, each with the place of its column.
     pub values: Vec<(usize, Expr)>,
 }
@@ -216,8 +218,9 @@ impl Modify {
     pub fn exprs_mut(&mut self) -> Vec<&mut Expr> {
         let mut all = Vec::new();
         let conflict = self.conflict.iter_mut().map(|own| &mut own.action);
-        for Action { condition, values, .. } in self.actions.iter_mut().chain(conflict) {
+        for Action { condition, shared, values, .. } in self.actions.iter_mut().chain(conflict) {
             all.push(condition);
+            all.extend(shared.iter_mut().map(|(_, value)| value));
             all.extend(values.iter_mut().map(|(_, value)| value));
         }
         all.extend(self.returning.iter_mut().flatten());

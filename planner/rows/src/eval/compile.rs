@@ -6,6 +6,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
 use quorate_types::{PgType, RowType, watchdog};
 
+use super::elements::SomeElement;
 use super::members::Members;
 use super::subquery::Subplan;
 use super::{Invocation, Kind, Program, Step, Test, When};
@@ -153,52 +154,54 @@ impl Builder<'_> {
                 return self
                     .with_operands(*scope, slots, |builder| builder.emit(body, to, program));
             }
-            (kind, args) => {
-                let slots = self.values(args, program)?;
-                match (kind, args) {
-                    (K::Call(function) | K::Variadic(function), _) => {
-                        Kind::Call(Box::new(Invocation {
-                            function: *function,
-                            types: args.iter().map(|arg| arg.ty.plain()).collect(),
-                            ret: expr.ty,
-                            args: slots,
-                            is_variadic: matches!(kind, K::Variadic(_)),
-                            waiting: None,
-                        }))
-                    }
-                    (K::Cast { is_explicit }, [value]) => Kind::Cast {
-                        value: slots[0],
-                        from: value.ty,
-                        to: expr.ty,
-                        is_explicit: *is_explicit,
-                    },
-                    (K::Compare(op), [a, b]) => {
-                        Kind::Compare(*op, comparator(a.ty, b.ty)?, [slots[0], slots[1]])
-                    }
-                    (K::Same, [a, b]) => Kind::Same(comparator(a.ty, b.ty)?, [slots[0], slots[1]]),
-                    (K::In | K::AnyElement(_), _) => {
-                        Kind::Members(Box::new(Members::new(expr, slots)?))
-                    }
-                    (K::Not, [_]) => Kind::Not(slots[0]),
-                    (K::IsNull, [_]) => Kind::IsNull(slots[0]),
-                    (K::Row, _) => Kind::Row(row_type(expr.ty)?, slots.into()),
-                    (K::Field(place), [row]) => Kind::Field(row_type(row.ty)?, *place, slots[0]),
-                    (K::Planned(place, outer), _) => Kind::Subquery(Box::new(Subplan::new(
-                        self,
-                        (*place, expr.ty),
-                        outer,
-                        slots,
-                    )?)),
-                    _ => {
-                        return Err(SqlError::internal(format!(
-                            "an expression that was not planned: {kind:?}"
-                        )));
-                    }
-                }
+            (K::SomeElement, [array, test]) => {
+                let array = (self.value(array, program)?, array.ty);
+                Kind::SomeElement(Box::new(SomeElement::new(self, array, test)?))
             }
+            _ => self.operation(expr, program)?,
         };
         program.push(kind, to);
         Ok(())
+    }
+
+    /// The step for an expression that evaluates all its arguments, after the steps for these.
+    fn operation(&mut self, expr: &Expr, program: &mut Program) -> SqlResult<Kind> {
+        use tree::Kind as K;
+        let (kind, args) = (&expr.kind, expr.args.as_slice());
+        let slots = self.values(args, program)?;
+        Ok(match (kind, args) {
+            (K::Call(function) | K::Variadic(function), _) => Kind::Call(Box::new(Invocation {
+                function: *function,
+                types: args.iter().map(|arg| arg.ty.plain()).collect(),
+                ret: expr.ty,
+                args: slots,
+                is_variadic: matches!(kind, K::Variadic(_)),
+                waiting: None,
+            })),
+            (K::Cast { is_explicit }, [value]) => Kind::Cast {
+                value: slots[0],
+                from: value.ty,
+                to: expr.ty,
+                is_explicit: *is_explicit,
+            },
+            (K::Compare(op), [a, b]) => {
+                Kind::Compare(*op, comparator(a.ty, b.ty)?, [slots[0], slots[1]])
+            }
+            (K::Same, [a, b]) => Kind::Same(comparator(a.ty, b.ty)?, [slots[0], slots[1]]),
+            (K::In | K::AnyElement(_), _) => Kind::Members(Box::new(Members::new(expr, slots)?)),
+            (K::Not, [_]) => Kind::Not(slots[0]),
+            (K::IsNull, [_]) => Kind::IsNull(slots[0]),
+            (K::Row, _) => Kind::Row(row_type(expr.ty)?, slots.into()),
+            (K::Field(place), [row]) => Kind::Field(row_type(row.ty)?, *place, slots[0]),
+            (K::Planned(place, outer), _) => {
+                Kind::Subquery(Box::new(Subplan::new(self, (*place, expr.ty), outer, slots)?))
+            }
+            _ => {
+                return Err(SqlError::internal(format!(
+                    "an expression that was not planned: {kind:?}"
+                )));
+            }
+        })
     }
 
     /// Expressions that evaluate only as many arguments as they need.

@@ -4,6 +4,7 @@
 //! no step runs twice, and a call with an effect happens exactly once.
 
 mod compile;
+mod elements;
 mod members;
 mod subquery;
 
@@ -22,6 +23,7 @@ use quorate_types::{PgType, RowType, watchdog};
 
 use crate::ops::Reset;
 use crate::{Frame, Reply, Slot};
+use elements::SomeElement;
 use members::Members;
 use subquery::Subplan;
 
@@ -51,6 +53,7 @@ enum Kind {
     Compare(CompareOp, Comparator, [Slot; 2]),
     Same(Comparator, [Slot; 2]),
     Members(Box<Members>),
+    SomeElement(Box<SomeElement>),
     Not(Slot),
     IsNull(Slot),
     Row(RowType, Box<[Slot]>),
@@ -217,6 +220,7 @@ impl Program {
                     _ => {}
                 },
                 Kind::Subquery(subplan) => ready!(subplan.poll(to, frame, cx))?,
+                Kind::SomeElement(each) => ready!(each.poll(to, frame, cx))?,
                 Kind::Call(invocation) => frame[to] = ready!(invocation.poll(frame, cx))?,
                 Kind::Members(members) => frame[to] = members.test(frame)?,
                 other => frame[to] = other.value(frame)?,
@@ -238,7 +242,7 @@ impl Program {
             && self.at == 0
             && !matches!(
                 self.steps.first(),
-                Some(Step { kind: Kind::Subquery(_) | Kind::Call(_), .. })
+                Some(Step { kind: Kind::Subquery(_) | Kind::Call(_) | Kind::SomeElement(_), .. })
             )
         {
             return;
@@ -248,6 +252,7 @@ impl Program {
             match &mut step.kind {
                 Kind::Call(invocation) => invocation.waiting = None,
                 Kind::Subquery(subplan) => subplan.reset(how),
+                Kind::SomeElement(each) => each.reset(how),
                 Kind::Members(members) if how == Reset::Release => members.release(),
                 _ => {}
             }

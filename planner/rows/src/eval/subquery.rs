@@ -29,6 +29,8 @@ pub(super) struct Subplan {
     outer: Dependencies,
     /// Whether the result depends on more than the outer columns.
     is_fresh: bool,
+    /// The outer columns for each of whose rows a volatile subquery runs.
+    renewed: Vec<Slot>,
     state: State,
     result: Datum<'static>,
     values: Vec<Datum<'static>>,
@@ -54,9 +56,10 @@ impl Subplan {
     ) -> SqlResult<Self> {
         let planned = Arc::clone(builder.planned);
         let own = &planned.subplans[place];
-        let is_fresh =
-            own.probe.is_none() && !operands.is_empty() || own.is_volatile && !outer.is_empty();
-        let rows = builder.operator(&own.plan)?;
+        let is_fresh = own.probe.is_none() && !operands.is_empty();
+        let volatile_outer = outer.iter().copied().filter(|_| own.is_volatile).collect();
+        let (rows, renewed) =
+            builder.volatile_part(volatile_outer, |builder| builder.operator(&own.plan))?;
         builder.with_operands(Scope::Construct, operands, |builder| {
             let (rows, slots) = builder.computed(rows, [&own.value])?;
             let probe = own.probe.as_ref().map(|left| {
@@ -73,6 +76,7 @@ impl Subplan {
                 probe: probe.transpose()?,
                 outer: Dependencies::on(outer.iter().copied()),
                 is_fresh,
+                renewed,
                 state: State::Idle,
                 result: Datum::Null,
                 values: Vec::new(),
@@ -105,6 +109,9 @@ impl Subplan {
         frame: &mut Frame,
         cx: &mut Context<'_>,
     ) -> Poll<SqlResult<()>> {
+        if self.state == State::Idle {
+            frame.renew(&self.renewed);
+        }
         if self.state == State::Idle && (self.outer.changed(frame) || self.is_fresh) {
             self.rows.reset(Reset::Rescan);
             if self.kind == SubqueryKind::Exists {

@@ -105,6 +105,7 @@ impl<'p> Names<'p> {
             Kind::Compare(op) => infix(op.symbol()),
             Kind::Same => infix("IS NOT DISTINCT FROM"),
             Kind::In => format!("({} IN ({}))", args[0], args[1..].join(", ")),
+            Kind::SomeElement => format!("({} FOR ANY ({}))", args[1], args[0]),
             Kind::AnyElement(op) => format!("({} {} ANY ({}))", args[0], op.symbol(), args[1]),
             Kind::And => infix("AND"),
             Kind::Or => infix("OR"),

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::task::{Context, ready};
 
-use quorate_bind::tree::{AggregateCall, Col, Expr, Kind};
+use quorate_bind::tree::{AggregateCall, Col, Expr, Kind, SortKey};
 use quorate_functions::aggregates::{self, Accumulator};
 use quorate_types::PgType;
 use quorate_types::error::SqlResult;
@@ -277,7 +277,7 @@ impl Builder<'_> {
             exprs.extend(filter.clone());
             exprs.extend(
                 args.iter()
-                    .chain(order.iter().map(|key| &key.expr))
+                    .chain(order.iter().map(|key| &key.expr).filter(|key| !args.contains(key)))
                     .map(|own| guarded(own, filter.as_ref())),
             );
         }
@@ -286,12 +286,12 @@ impl Builder<'_> {
         let call = |(col, own): &(Col, AggregateCall)| {
             let filter = own.filter.as_ref().and_then(|_| rest.next()).map(|(slot, _)| slot);
             let args: Vec<(Slot, PgType)> = rest.by_ref().take(own.args.len()).collect();
-            let mut order: Vec<_> = own
-                .order
-                .iter()
-                .zip(rest.by_ref())
-                .map(|(key, (slot, ty))| (slot, ty, key.direction))
-                .collect();
+            let mut key = |key: &SortKey| {
+                let place = own.args.iter().position(|arg| *arg == key.expr);
+                let (slot, ty) = place.map(|place| args[place]).or_else(|| rest.next())?;
+                Some((slot, ty, key.direction))
+            };
+            let mut order: Vec<_> = own.order.iter().filter_map(&mut key).collect();
             // PostgreSQL sorts to find the distinct values, and a list shows that order.
             if own.is_distinct && own.name.ends_with("_agg") {
                 order.extend(args.iter().map(|(slot, ty)| (*slot, *ty, Direction::default())));

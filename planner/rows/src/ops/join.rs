@@ -86,6 +86,8 @@ struct NestedLoop {
     right: Boxed,
     matcher: Matcher,
     wanted: Option<Wanted>,
+    /// The left columns that a volatile right side reads.
+    renewed: Vec<Slot>,
 }
 
 impl Operator for NestedLoop {
@@ -94,6 +96,7 @@ impl Operator for NestedLoop {
             if !ready!(self.left.next(frame, cx))? {
                 return row(false);
             }
+            frame.renew(&self.renewed);
             self.matcher.start(&mut *self.right, self.wanted);
         }
         row(true)
@@ -337,12 +340,20 @@ impl Builder<'_> {
         kind: JoinKind,
         on: &[Expr],
     ) -> SqlResult<Boxed> {
-        let (left, right) = (self.operator(&plan.inputs[0])?, self.operator(&plan.inputs[1])?);
+        let (left, lateral) = (self.operator(&plan.inputs[0])?, &plan.inputs[1]);
+        let (right, mut renewed) = match lateral.is_volatile(&self.planned.subplans) {
+            true => {
+                self.volatile_part(lateral.outer_columns(), |builder| builder.operator(lateral))?
+            }
+            false => (self.operator(lateral)?, Vec::new()),
+        };
+        renewed.retain(|slot| slots(&plan.inputs[0].live).contains(slot));
         Ok(Box::new(NestedLoop {
             left,
             right,
             matcher: Matcher::new(self, kind, on, &plan.inputs[1])?,
             wanted: None,
+            renewed,
         }))
     }
 

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures::future::BoxFuture;
-use quorate_bind::tree::{Col, Expr, JoinKind, Op, Scope, SetOperator};
+use quorate_bind::tree::{Col, Cols, Expr, JoinKind, Op, Scope, SetOperator};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::{PgType, watchdog};
 
@@ -120,12 +120,22 @@ pub struct Builder<'a> {
     pub(crate) operands: Vec<(Scope, Vec<Slot>)>,
     /// The `WITH` queries for which a reader has been built.
     pub(crate) read_ctes: Vec<quorate_bind::tree::CteId>,
+    /// The columns that stay the same while the volatile subquery that is being built runs once.
+    pub(crate) outer: Cols,
     depth: usize,
 }
 
 impl<'a> Builder<'a> {
     pub(crate) fn new(frame: &'a mut Frame, planned: &'a Arc<Planned>, counts: bool) -> Self {
-        Self { frame, planned, counts, operands: Vec::new(), read_ctes: Vec::new(), depth: 0 }
+        Self {
+            frame,
+            planned,
+            counts,
+            operands: Vec::new(),
+            read_ctes: Vec::new(),
+            outer: Cols::new(),
+            depth: 0,
+        }
     }
 
     /// The operator for a plan.
@@ -140,6 +150,20 @@ impl<'a> Builder<'a> {
             true => Box::new(Observed::new(inner, self.actual(plan))),
             false => inner,
         })
+    }
+
+    /// Builds a volatile part of a plan that reads some columns from outside. Also returns those
+    /// among them that change between its runs, which its caller must [`Frame::renew`].
+    pub(crate) fn volatile_part<T>(
+        &mut self,
+        outer: Cols,
+        build: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<(T, Vec<Slot>)> {
+        let changing = outer.difference(&self.outer).copied().map(Slot::from).collect();
+        let enclosing = std::mem::replace(&mut self.outer, outer);
+        let built = build(self);
+        self.outer = enclosing;
+        Ok((built?, changing))
     }
 
     fn actual(&self, plan: &Plan) -> Option<Arc<Actual>> {

@@ -26,9 +26,16 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub fn new(builder: &mut Builder<'_>, query: &Selection) -> SqlResult<Self> {
-        let input = builder.operator(&query.plan)?;
-        let source = Some(builder.computed(input, &query.outputs)?);
-        Ok(Self { source, outer: Dependencies::on(query.plan.outer_columns()), ..Self::default() })
+        let mut outer = query.plan.outer_columns();
+        let defined = query.plan.defined();
+        outer.extend(
+            query.outputs.iter().flat_map(Expr::columns).filter(|col| !defined.contains(col)),
+        );
+        let (source, _) = builder.volatile_part(outer.clone(), |builder| {
+            let input = builder.operator(&query.plan)?;
+            builder.computed(input, &query.outputs)
+        })?;
+        Ok(Self { source: Some(source), outer: Dependencies::on(outer), ..Self::default() })
     }
 
     pub fn release(&mut self) {

@@ -195,17 +195,10 @@ impl Planner<'_> {
 
     /// Whether running a plan again from its start has no effect and gives the same rows.
     fn is_pure(&self, plan: &Plan) -> bool {
-        let is_volatile = |part: &Expr| match part.kind {
-            Kind::Planned(place, _) => self.subplans[place].is_volatile,
-            _ => false,
-        };
         let mut is_pure = true;
         plan.visit(&mut |node| {
             is_pure &= !matches!(node, Node::Op(Op::Lock(_) | Op::Input(_)));
-            is_pure &= !node
-                .exprs()
-                .into_iter()
-                .any(|expr| expr.is_volatile() || expr.contains(&is_volatile));
+            is_pure &= !node.calls_volatile(&self.subplans);
         });
         is_pure
     }

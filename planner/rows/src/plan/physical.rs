@@ -411,7 +411,7 @@ impl<'a> Planner<'a> {
         if !keys.is_empty()
             || calls.is_empty()
             || input.contains(&|op| !is_plain(op))
-            || input.is_volatile()
+            || rel.is_volatile()
         {
             return None;
         }

@@ -137,6 +137,17 @@ fn is_idle_join(rel: &Rel, needed: &Cols) -> bool {
         && on.iter().all(|one| simplify(&mut one.clone()).is_ok())
 }
 
+/// Keeps the values that make a volatile relation run for each row on its left.
+fn keep_lateral(rel: &Rel, needed: &mut Cols) {
+    let outer = rel.outer_columns();
+    rel.visit(&mut |op| {
+        if let Op::Compute(values) = op {
+            let lateral = values.iter().filter(|(_, value)| !value.columns().is_disjoint(&outer));
+            needed.extend(lateral.map(|(col, _)| *col));
+        }
+    });
+}
+
 /// Columns are unique, so one set serves a whole tree if readers are visited before definers.
 #[recursive::recursive]
 fn prune(rel: &mut Rel, needed: &mut Cols) {
@@ -154,9 +165,15 @@ fn prune(rel: &mut Rel, needed: &mut Cols) {
             });
             values.reverse();
         }
-        Op::Aggregate { calls, .. } => calls
-            .retain(|(col, call)| needed.contains(col) || call.args.iter().any(Expr::is_volatile)),
-        Op::Window(_, calls) => calls.retain(|(col, _)| needed.contains(col)),
+        Op::Aggregate { calls, .. } => calls.retain(|(col, call)| {
+            let keys = call.order.iter().map(|key| &key.expr);
+            needed.contains(col)
+                || call.args.iter().chain(&call.filter).chain(keys).any(Expr::is_volatile)
+        }),
+        Op::Window(_, calls) => calls.retain(|(col, call)| {
+            needed.contains(col) || call.args.iter().chain(&call.filter).any(Expr::is_volatile)
+        }),
+        Op::Join(..) if rel.inputs[1].is_volatile() => keep_lateral(&rel.inputs[1], needed),
         Op::SetOperation(SetOperator::Append, columns, lists) => {
             for list in lists {
                 let mut stays = columns.iter().map(|col| needed.contains(col));

@@ -200,6 +200,7 @@ fn calls_in(expr: &Expr) -> usize {
             | Kind::Compare(_)
             | Kind::In
             | Kind::AnyElement(_)
+            | Kind::SomeElement
     );
     usize::from(is_call) + expr.args.iter().map(calls_in).sum::<usize>()
 }

@@ -234,9 +234,7 @@ fn rewritten(expr: &mut Expr) -> Option<Expr> {
             }
             _ => None,
         },
-        (Kind::Field(place), [row]) if row.kind == Kind::Row && !row.is_volatile() => {
-            Some(row.args.swap_remove(*place))
-        }
+        (Kind::Field(place), [row]) if row.kind == Kind::Row => Some(row.args.swap_remove(*place)),
         _ => None,
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use quorate_bind::tree::{
-    Col, Cols, ColumnInfo, CteId, Expr, JoinKind, Modify, Op, SortKey, SubqueryKind,
+    Col, Cols, ColumnInfo, CteId, Expr, JoinKind, Kind, Modify, Op, SortKey, SubqueryKind,
 };
 use quorate_catalog::CatalogSnapshot;
 
@@ -211,6 +211,15 @@ impl Node {
         }
     }
 
+    /// Whether one of the operator's own expressions is volatile.
+    pub(super) fn calls_volatile(&self, subplans: &[Subplan]) -> bool {
+        let is_volatile = |part: &Expr| match part.kind {
+            Kind::Planned(place, _) => subplans[place].is_volatile,
+            _ => false,
+        };
+        self.exprs().into_iter().any(|expr| expr.is_volatile() || expr.contains(&is_volatile))
+    }
+
     pub(super) fn exprs_mut(&mut self) -> Vec<&mut Expr> {
         match self {
             // The keys of a merge have no subqueries.
@@ -235,6 +244,16 @@ impl Plan {
             inner.visit(each);
         }
         self.inputs.iter().for_each(|input| input.visit(each));
+    }
+
+    /// Whether the plan calls a volatile function, or reads a `WITH` query that does.
+    pub(crate) fn is_volatile(&self, subplans: &[Subplan]) -> bool {
+        let mut is_volatile = false;
+        self.visit(&mut |node| {
+            is_volatile |= matches!(node, Node::Op(Op::Cte { is_volatile: true, .. }))
+                || node.calls_volatile(subplans);
+        });
+        is_volatile
     }
 
     /// Whether the operator works on one group of its input at a time.

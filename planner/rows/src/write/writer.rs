@@ -24,6 +24,7 @@ use crate::{Frame, RowBuffer, Slot};
 pub(super) struct Action {
     pub condition: Test,
     pub effect: Effect,
+    shared: Program,
     program: Program,
     /// The place of each assigned column, and the slot of its value.
     values: Vec<(usize, Slot)>,
@@ -40,6 +41,7 @@ impl Action {
         Ok(Self {
             condition,
             effect: action.effect,
+            shared: builder.assignments(action.shared.iter().map(|(col, value)| (*col, value)))?,
             program,
             values: values.iter().map(|(place, _)| *place).zip(slots).collect(),
         })
@@ -47,6 +49,7 @@ impl Action {
 
     /// A row with the action's values.
     pub async fn applied(&mut self, mut row: Row, frame: &mut Frame) -> SqlResult<Row> {
+        self.shared.run(frame).await?;
         self.program.run(frame).await?;
         self.values.iter().for_each(|(place, slot)| row[*place] = frame[*slot].clone());
         Ok(row)
@@ -186,6 +189,7 @@ impl Writer {
             .chain(self.conflict.iter_mut().map(|conflict| &mut conflict.action))
         {
             action.condition.reset(Reset::Release);
+            action.shared.reset(Reset::Release);
             action.program.reset(Reset::Release);
         }
         self.leaves.iter_mut().for_each(|leaf| leaf.shape.release());
