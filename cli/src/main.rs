@@ -38,6 +38,9 @@ const USAGE: u8 = 2;
 /// Stack of a thread that plans statements: an expression as deep as the parser lets through needs
 /// more than the usual 2 MiB. What is not used costs address space only.
 const STACK_BYTES: usize = 16 << 20;
+/// The stack that a recursive function leaves for what it calls before it continues on a new one.
+/// The deepest plan must fit, since operators call each other without a check.
+const STACK_RESERVE_BYTES: usize = 6 << 20;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
@@ -52,6 +55,8 @@ fn main() -> ExitCode {
         }
     }
     process::raise_file_limit();
+    recursive::set_minimum_stack_size(STACK_RESERVE_BYTES);
+    recursive::set_stack_allocation_size(STACK_BYTES);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = match builder.thread_stack_size(STACK_BYTES).enable_all().build() {
         Ok(runtime) => runtime,

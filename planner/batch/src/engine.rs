@@ -28,7 +28,7 @@ use crate::physical::{self, BatchRows};
 use crate::{lower, program, values};
 
 /// Temporary files of all statements together; beyond it they fail with `53200`.
-const SPILL_BYTES_MAX: u64 = 1 << 30;
+pub const SPILL_BYTES_MAX: u64 = 1 << 30;
 
 /// The batch engine.
 #[derive(Debug, Clone, Copy)]

@@ -4,6 +4,8 @@
 //! batch, and the operator that polls the plan produces it between two polls.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker, ready};
 
 use datafusion::arrow::array::RecordBatch;
@@ -39,6 +41,8 @@ struct Exchange {
 pub struct Outlet {
     schema: SchemaRef,
     exchange: Arc<Mutex<Exchange>>,
+    /// The batch size of the current execution.
+    batch_rows: AtomicUsize,
 }
 
 impl PartitionStream for Outlet {
@@ -46,7 +50,8 @@ impl PartitionStream for Outlet {
         &self.schema
     }
 
-    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+    fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
+        self.batch_rows.store(context.session_config().batch_size().min(ROWS_MAX), Relaxed);
         let exchange = Arc::clone(&self.exchange);
         let batches = futures::stream::poll_fn(move |cx| {
             let mut exchange = exchange.lock();
@@ -74,7 +79,8 @@ pub struct Feed {
 
 impl Feed {
     pub fn new(source: Boxed, columns: &[(Col, PgType)], schema: SchemaRef) -> Self {
-        let outlet = Arc::new(Outlet { schema, exchange: Arc::default() });
+        let outlet =
+            Arc::new(Outlet { schema, exchange: Arc::default(), batch_rows: ROWS_MAX.into() });
         let columns = columns.iter().map(|(col, ty)| (Slot::from(*col), *ty)).collect();
         Self { outlet, source, columns, builders: Vec::new(), size: (0, 0), last: Vec::new() }
     }
@@ -94,7 +100,8 @@ impl Feed {
                 .map(|(_, ty)| ColumnBuilder::new(*ty, 0))
                 .collect::<SqlResult<_>>()?;
         }
-        let is_full = |(rows, bytes): (usize, usize)| rows >= ROWS_MAX || bytes >= BYTES_MAX;
+        let rows_max = self.outlet.batch_rows.load(Relaxed);
+        let is_full = |(rows, bytes): (usize, usize)| rows >= rows_max || bytes >= BYTES_MAX;
         while !is_full(self.size) && ready!(self.source.next(frame, cx))? {
             for (builder, (slot, _)) in self.builders.iter_mut().zip(&self.columns) {
                 builder.append(&frame[*slot])?;

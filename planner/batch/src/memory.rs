@@ -8,6 +8,8 @@ use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservat
 
 use quorate_types::memory::{Account, Exhausted, Ledger};
 
+use crate::engine::SPILL_BYTES_MAX;
+
 /// The memory pool of one query.
 #[derive(Debug)]
 pub struct QueryPool(Account);
@@ -50,6 +52,17 @@ impl MemoryPool for QueryPool {
 
     fn try_grow(&self, reservation: &MemoryReservation, more: usize) -> DfResult<()> {
         let spillable = if reservation.consumer().can_spill() { reservation.size() } else { 0 };
+        // A sort merges the batches that it holds in order to spill them, which takes up to twice
+        // their memory again. With a very large budget the files would not hold them anyway.
+        let limit = self.0.limit();
+        if spillable > 0
+            && spillable + more > limit / 3
+            && limit as u64 <= 2 * SPILL_BYTES_MAX
+            && reservation.consumer().name().starts_with("ExternalSorter")
+        {
+            let message = format!("the query needs more than {} MiB", limit >> 20);
+            return Err(DataFusionError::ResourcesExhausted(message));
+        }
         self.0.try_grow(more, spillable).map_err(exhausted)
     }
 

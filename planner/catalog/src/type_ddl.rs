@@ -194,6 +194,7 @@ fn resolved(
         }
         all.push((name.clone(), ty));
     }
+    RowType::check(&all)?;
     Ok(all)
 }
 

@@ -48,7 +48,8 @@ pub fn types(name: &str, args: &[Arg]) -> SqlResult<Option<Resolved>> {
         ("pg_row", args) if args.len() % 2 == 0 => {
             let ty = |arg: &Arg| if arg.ty == Unknown { Text } else { arg.ty.without_modifier() };
             let field = |pair: &[Arg]| Ok((name_in(&pair[0])?.to_owned(), ty(&pair[1])));
-            let fields = args.chunks(2).map(field).collect::<SqlResult<_>>()?;
+            let fields: Vec<_> = args.chunks(2).map(field).collect::<SqlResult<_>>()?;
+            RowType::check(&fields)?;
             (args.iter().map(ty).collect(), RowType::anonymous(fields).ty())
         }
         ("pg_field", [row, name]) => (vec![row.ty, Text], field(row.ty, name_in(name)?)?.1),

@@ -1,4 +1,7 @@
 //! Set-returning functions. One that has several columns returns them as a composite value.
+//!
+//! A function either computes its rows one at a time, or reports to the watchdog while it collects
+//! them, so that they count as working memory.
 
 use std::cmp::Ordering;
 
@@ -7,7 +10,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::json::Json;
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::Numeric;
-use quorate_types::{PgType, RowType, datetime, zone};
+use quorate_types::{PgType, RowType, datetime, watchdog, zone};
 
 use crate::call::{Arg, Call, Resolved};
 pub use crate::call::{Generator, Rows};
@@ -35,7 +38,9 @@ pub(crate) fn define(all: &mut Registry) {
     set(&["information_schema._pg_expandarray"], Some(of_arrays), expand_array);
     let split =
         ["regexp_split_to_table(text, text) text", "regexp_split_to_table(text, text, text) text"];
-    set(&split, None, |_, v| rows(patterns::split(v)?.into_iter().map(of_string).collect()));
+    set(&split, None, |_, v| {
+        Ok(Box::new(patterns::split(v)?.into_iter().map(|part| Ok(of_string(part)))))
+    });
     let matches = ["regexp_matches(text, text) text[]", "regexp_matches(text, text, text) text[]"];
     set(&matches, None, |_, v| rows(patterns::all(v)?));
     set(&["string_to_table(text, text) text nonstrict"], None, split_text);
@@ -54,6 +59,7 @@ fn pair(first: (&str, PgType), second: (&str, PgType)) -> PgType {
 }
 
 fn pack(call: &Call<'_>, fields: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
+    watchdog::step();
     let row = RowType::in_type(call.ret).ok_or_else(|| SqlError::internal("a row expected"))?;
     Ok(row.pack(fields)?.into())
 }
@@ -152,12 +158,8 @@ fn subscripts(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
     let array = arrays::array(&v[0], call.types[0])?;
     let dimension = usize::try_from(v[1].int()? - 1).ok().and_then(|at| array.dimensions.get(at));
     let (length, lower) = dimension.copied().unwrap_or_default();
-    let mut all: Vec<_> =
-        (0..length).map(|i| Datum::Int(i64::from(lower) + i64::from(i))).collect();
-    if v.get(2) == Some(&Datum::Bool(true)) {
-        all.reverse();
-    }
-    rows(all)
+    let all = (0..length).map(move |i| Ok(Datum::Int(i64::from(lower) + i64::from(i))));
+    Ok(if v.get(2) == Some(&Datum::Bool(true)) { Box::new(all.rev()) } else { Box::new(all) })
 }
 
 fn expand_array(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
@@ -166,17 +168,26 @@ fn expand_array(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
     rows(numbered.collect::<SqlResult<_>>()?)
 }
 
+/// `string_to_table`, which cuts off one part at a time.
 fn split_text(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {
-    let text = |at: usize| v.get(at).filter(|own| !own.is_null()).map(string).transpose();
-    let parts: Vec<&str> = match (text(0)?, text(1)?) {
-        (None | Some(""), _) => Vec::new(),
-        (Some(whole), None) => whole.split_inclusive(|_| true).collect(),
-        (Some(whole), Some("")) => vec![whole],
-        (Some(whole), Some(separator)) => whole.split(separator).collect(),
+    let text = |at: usize| {
+        let given = v.get(at).filter(|value| !value.is_null());
+        given.map(|value| string(value).map(str::to_owned)).transpose()
     };
-    let null = text(2)?;
-    let value = |part| if Some(part) == null { Datum::Null } else { of_string(part) };
-    rows(parts.into_iter().map(value).collect())
+    let (whole, separator, null) = (text(0)?.unwrap_or_default(), text(1)?, text(2)?);
+    let mut next = (!whole.is_empty()).then_some(0);
+    Ok(Box::new(std::iter::from_fn(move || {
+        let from = next.take()?;
+        let rest = &whole[from..];
+        let cut = match separator.as_deref() {
+            None => rest.char_indices().nth(1).map(|(end, _)| (end, 0)),
+            Some("") => None,
+            Some(separator) => rest.find(separator).map(|end| (end, separator.len())),
+        };
+        next = cut.map(|(end, skipped)| from + end + skipped);
+        let part = cut.map_or(rest, |(end, _)| &rest[..end]);
+        Some(Ok(if Some(part) == null.as_deref() { Datum::Null } else { of_string(part) }))
+    })))
 }
 
 fn members(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Rows> {

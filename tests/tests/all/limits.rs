@@ -46,8 +46,10 @@ async fn planning_and_computing_obey_timeouts_and_cancel_requests() {
     client.batch_execute("SET statement_timeout = '50ms'").await.expect("set");
     let planned = client.prepare(&long_list).await;
     assert_eq!(sqlstate(&planned.expect_err("planning takes longer")), "57014");
+    let pairs: Vec<String> = (0..9_000).map(|n| format!("(id = {n} AND v > '{n}')")).collect();
     for sql in [
         &long_list,
+        &format!("SELECT 1 FROM w WHERE {}", pairs.join(" OR ")),
         ENDLESS,
         "SELECT translate(repeat('a', 9999999), v, '') FROM w",
         "SELECT array_fill(1, ARRAY[300000]) || 2 @> array_fill(2, ARRAY[300000])",
@@ -125,6 +127,72 @@ async fn statements_that_would_exhaust_the_memory_fail_alone() {
     assert!(client.query_one(&sql, &[]).await.expect("it is planned").get::<_, bool>(0));
     let peak = cluster::peak_resident_bytes(cluster.pid(0));
     assert!(peak < 2 << 30, "the node took {peak} bytes");
+}
+
+/// `WITH` queries of which each reads the one before as `@`.
+fn chain(first: &str, next: &str, length: usize) -> String {
+    let link = |i: usize| format!(", c{} AS ({})", i + 1, next.replace('@', &format!("c{i}")));
+    let links: String = (0..length).map(link).collect();
+    format!("WITH c0 AS ({first}){links} SELECT count(*) FROM c{length}")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_depth_that_a_client_decides_overflows_the_stack() {
+    let _permit = permit::busy().await;
+    let (_cluster, client) = node(256 << 20).await;
+    let count =
+        async |sql: &str| client.query_one(sql, &[]).await.expect("it runs").get::<_, i64>(0);
+    let indexed = "CREATE TABLE d (v tsvector); CREATE INDEX ON d USING gin (v);
+        INSERT INTO d VALUES ('w7:1'); CREATE TABLE texts AS SELECT string_agg('w' || i, ' ') words,
+        string_agg('w' || i, ' or ') alternatives FROM generate_series(1, 50000) i";
+    client.batch_execute(indexed).await.expect("made");
+    for (query, found) in [
+        ("plainto_tsquery('simple', words)", 0),
+        ("phraseto_tsquery('simple', words)", 0),
+        ("querytree(websearch_to_tsquery('simple', alternatives))::tsquery", 1),
+    ] {
+        let sql = format!("SELECT count(*) FROM d WHERE v @@ (SELECT {query} FROM texts)");
+        assert_eq!(count(&sql).await, found, "{query}");
+    }
+
+    let series = "SELECT generate_series(1, 10) id";
+    assert_eq!(count(&chain(series, "SELECT DISTINCT id FROM @", 1_000)).await, 10);
+    assert_eq!(refusal(&client, &chain(series, "SELECT r x FROM @ r", 1_000)).await, "54001");
+    assert_eq!(refusal(&client, &chain(series, "SELECT r a, r b FROM @ r", 40)).await, "54001");
+
+    client.batch_execute("CREATE VIEW v0 AS SELECT 1 id").await.expect("made");
+    let view = |i: usize| {
+        format!("CREATE VIEW v{} AS SELECT id FROM v{i}{}", i + 1, " EXCEPT SELECT 2".repeat(450))
+    };
+    let views: Vec<String> = (0..20).map(view).collect();
+    assert_eq!(refusal(&client, &views.join(";")).await, "54001");
+
+    client.batch_execute("SET statement_timeout = '5s'").await.expect("set");
+    let long = chain("SELECT generate_series(1, 10000) id", "SELECT DISTINCT id FROM @", 3_000);
+    if let Err(error) = client.batch_execute(&long).await {
+        assert!(matches!(sqlstate(&error).as_str(), "53200" | "57014"), "{error:?}");
+    }
+    assert_eq!(count("SELECT count(*) FROM d").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_sets_are_streamed_spilled_or_refused() {
+    let _permit = permit::busy().await;
+    let (cluster, client) = node(32 << 20).await;
+    let first = "SELECT string_to_table(repeat('a,', 50000000), ',') LIMIT 1";
+    assert_eq!(client.query_one(first, &[]).await.expect("it runs").get::<_, &str>(0), "a");
+    let collected =
+        "SELECT regexp_matches(repeat('a', 30000000), '()()()()()()()()a', 'g') LIMIT 1";
+    client.batch_execute("SET statement_timeout = '1s'").await.expect("set");
+    assert!(matches!(refusal(&client, collected).await.as_str(), "53200" | "57014"));
+    client.batch_execute("RESET statement_timeout").await.expect("set");
+    let numbers = "CREATE TABLE n AS SELECT generate_series(1, 40000) g";
+    client.batch_execute(numbers).await.expect("made");
+    let sorted =
+        "SELECT count(x) FROM (SELECT repeat(md5(g::text), 64) x FROM n ORDER BY 1 OFFSET 0) s";
+    assert_eq!(client.query_one(sorted, &[]).await.expect("it spills").get::<_, i64>(0), 40_000);
+    let peak = cluster::peak_resident_bytes(cluster.pid(0));
+    assert!(peak < 1 << 30, "the node took {peak} bytes");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

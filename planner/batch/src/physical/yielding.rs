@@ -21,12 +21,14 @@ use datafusion::physical_plan::{
 };
 use futures::Stream;
 
-use super::wide_rows::Measure;
+use super::wide_rows::{Consumer, Measure};
 
 /// The turn of a join's output.
-const GIVEN: Turn = Turn { batches: 8, is_joined: false };
+const GIVEN: Turn = Turn { batches: 8, consumer: None };
 /// The turn of a join's input.
-const TAKEN: Turn = Turn { batches: 8, is_joined: true };
+const TAKEN: Turn = Turn { batches: 8, consumer: Some(Consumer::Join) };
+/// The turn of a sort's input.
+const SORTED: Turn = Turn { batches: 8, consumer: Some(Consumer::Sort) };
 
 /// The rows of its input, with a pause for others every few batches.
 #[derive(Debug)]
@@ -39,9 +41,8 @@ pub struct YieldExec {
 #[derive(Debug, Clone, Copy)]
 struct Turn {
     batches: u32,
-
-    /// The batches go into a join ([`super::wide_rows`]).
-    is_joined: bool,
+    /// What the batches go into, if their width matters ([`super::wide_rows`]).
+    consumer: Option<Consumer>,
 }
 
 impl DisplayAs for YieldExec {
@@ -95,8 +96,7 @@ impl ExecutionPlan for YieldExec {
         context: Arc<TaskContext>,
     ) -> DfResult<SendableRecordBatchStream> {
         let turn = self.turn;
-        let measure = turn.is_joined.then(|| Measure::new(&context));
-
+        let measure = turn.consumer.map(|consumer| Measure::new(&context, consumer));
         let inner = self.input.execute(partition, context)?;
         Ok(Box::pin(Turns { inner, turn, measure, left: turn.batches }))
     }
@@ -135,7 +135,7 @@ impl RecordBatchStream for Turns {
     }
 }
 
-/// Puts a [`YieldExec`] over and under each join.
+/// Puts a [`YieldExec`] over and under each join, and under each sort.
 #[derive(Debug, Default)]
 pub struct Yielding;
 
@@ -146,17 +146,19 @@ impl PhysicalOptimizerRule for Yielding {
         _config: &ConfigOptions,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         plan.transform_up(|node| {
-            if node.name() != "HashJoinExec" {
-                return Ok(Transformed::no(node));
-            }
+            let turn = match node.name() {
+                "HashJoinExec" => TAKEN,
+                "SortExec" => SORTED,
+                _ => return Ok(Transformed::no(node)),
+            };
             let over =
                 |input, turn| -> Arc<dyn ExecutionPlan> { Arc::new(YieldExec { input, turn }) };
             let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep);
-
-            let inputs = node.children().into_iter().map(|input| over(Arc::clone(input), TAKEN));
+            let inputs = node.children().into_iter().map(|input| over(Arc::clone(input), turn));
             let inputs = inputs.collect();
             let node = node.replace_children(inputs, options)?;
-            Ok(Transformed::yes(over(node, GIVEN)))
+            let is_join = turn.consumer == Some(Consumer::Join);
+            Ok(Transformed::yes(if is_join { over(node, GIVEN) } else { node }))
         })
         .data()
     }

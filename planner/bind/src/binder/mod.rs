@@ -133,6 +133,8 @@ pub struct Binder<'a> {
     locks: Option<LockStrength>,
     current_of: Option<(String, Arc<TableDef>)>,
     has_moments: bool,
+    /// The `WITH` queries that took their reader's place.
+    inlined: usize,
     waits: bool,
     shows_statistics: bool,
     /// Whether the statement has called `set_config` so far.
@@ -165,6 +167,7 @@ impl<'a> Binder<'a> {
             locks: None,
             current_of: None,
             has_moments: false,
+            inlined: 0,
             waits: false,
             shows_statistics: false,
             configures: false,

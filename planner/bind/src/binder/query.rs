@@ -15,6 +15,9 @@ use super::select::Listed;
 use super::{Binder, error};
 use crate::tree::{Col, Expr, Op, Rel, SetOperator};
 
+/// How deep the operators of a query may be, with those of its views and subqueries.
+const DEPTH_MAX: usize = 4_000;
+
 /// A bound query. Each output is a column of its rows, or a literal or parameter without a type.
 #[derive(Debug)]
 pub(super) struct Bound {
@@ -108,6 +111,11 @@ impl Binder<'_> {
         self.define(query.with)?;
         let mut bound = self.body(query.body, tail)?;
         self.undefine(first, &mut |each| each(&mut bound.rel));
+        // The parser's limits keep a statement with few relations shallow.
+        if self.columns.len() + self.accesses.len() > 200 && bound.rel.depth() > DEPTH_MAX {
+            let message = format!("the statement has more than {DEPTH_MAX} levels of operators");
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+        }
         Ok(bound)
     }
 

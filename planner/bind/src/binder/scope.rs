@@ -184,7 +184,8 @@ impl Binder<'_> {
         let ty = |own: &Expr| {
             if own.ty == PgType::Unknown { PgType::Text } else { own.ty.without_modifier() }
         };
-        let types = fields.iter().map(|(name, value)| (name.clone(), ty(value))).collect();
+        let types: Vec<_> = fields.iter().map(|(name, value)| (name.clone(), ty(value))).collect();
+        RowType::check(&types)?;
         self.row_of_type(fields, RowType::anonymous(types), false)
     }
 

@@ -17,6 +17,10 @@ use super::walks::Added;
 use super::{Binder, error};
 use crate::tree::{Col, Cte, CteId, Expr, Kind, Op, Rel, SetOperator};
 
+/// The queries of a statement that take their reader's place. Each makes the plan deeper, so
+/// further ones run by themselves.
+const INLINED_MAX: usize = 300;
+
 /// Calls a function for each relation that the rest of a statement consists of.
 type Rest<'r> = &'r mut dyn FnMut(&mut dyn FnMut(&mut Rel));
 
@@ -134,7 +138,8 @@ impl Binder<'_> {
         for Named { id, state, readers, .. } in self.named.split_off(first).into_iter().rev() {
             match (state, readers) {
                 (State::Ready { .. }, 0) => self.ctes[id.0] = None,
-                (State::Ready { may_inline: true }, 1) => {
+                (State::Ready { may_inline: true }, 1) if self.inlined < INLINED_MAX => {
+                    self.inlined += 1;
                     let mut cte = self.ctes[id.0].take();
                     rest(&mut |rel| inline(rel, id, &mut cte));
                     // A reader in another query that runs once, or in one that writes, leaves it

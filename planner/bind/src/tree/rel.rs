@@ -1,5 +1,7 @@
 //! Relational operators.
 
+use super::Kind;
+use std::cell::Cell;
 use std::sync::Arc;
 
 use quorate_catalog::kv::RowLock;
@@ -469,6 +471,21 @@ impl Rel {
     #[recursive::recursive]
     pub fn contains(&self, test: &dyn Fn(&Op) -> bool) -> bool {
         test(&self.op) || self.inputs.iter().any(|input| input.contains(test))
+    }
+
+    /// The longest chain of operators from this one down, also through subqueries.
+    #[recursive::recursive]
+    pub fn depth(&self) -> usize {
+        let below = Cell::new(self.inputs.iter().map(Self::depth).max().unwrap_or(0));
+        for expr in self.op.exprs() {
+            expr.contains(&|part| {
+                if let Kind::Subquery(subquery) = &part.kind {
+                    below.set(below.get().max(subquery.rel.depth()));
+                }
+                false
+            });
+        }
+        below.get() + 1
     }
 
     /// The columns that this operator and those below it define.

@@ -630,13 +630,7 @@ pub fn parts(function: &str, value: &Datum<'_>) -> SqlResult<Vec<Datum<'static>>
     let wrong = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     match parse(text)?.value {
         Json::Object(pairs) if function.ends_with("keys") => {
-            let mut keys: Vec<String> = Vec::new();
-            for (key, _) in pairs {
-                if !keys.contains(&key) {
-                    keys.push(key);
-                }
-            }
-            Ok(keys.into_iter().map(of_string).collect())
+            Ok(pairs.into_iter().map(|(key, _)| of_string(key)).collect())
         }
         Json::Array(items) if !function.ends_with("keys") => {
             let as_text = function.ends_with("text");

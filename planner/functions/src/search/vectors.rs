@@ -44,15 +44,21 @@ fn lexemes(value: &Datum<'_>) -> SqlResult<BTreeSet<String>> {
 }
 
 /// The part of a query that every matching document must contain; `None` if there is none.
+#[recursive::recursive]
 fn without_not(node: Node) -> Option<Node> {
     let (a, b, distance) = match node {
         Node::Value(_) | Node::Left => return Some(node),
         Node::Not(_) => return None,
-        Node::Or(a, b) => return Some(Node::Or(without_not(*a)?.into(), without_not(*b)?.into())),
+        Node::Or(a, b) => {
+            return Some(Node::Or(
+                without_not(a.into_node())?.into(),
+                without_not(b.into_node())?.into(),
+            ));
+        }
         Node::And(a, b) => (a, b, None),
         Node::Phrase(a, b, distance) => (a, b, Some(distance)),
     };
-    match (without_not(*a), without_not(*b), distance) {
+    match (without_not(a.into_node()), without_not(b.into_node()), distance) {
         (Some(a), Some(b), None) => Some(Node::And(a.into(), b.into())),
         (Some(a), Some(b), Some(distance)) => Some(Node::Phrase(a.into(), b.into(), distance)),
         (a, b, _) => a.or(b),

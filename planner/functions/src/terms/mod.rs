@@ -70,6 +70,9 @@ pub enum Relation {
     Resembles(Measure),
 }
 
+/// The levels of alternating `&` and `|` in a `tsquery` that an index answers.
+const NESTING_MAX: usize = 64;
+
 /// A condition on the terms of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Query {
@@ -238,15 +241,31 @@ impl Scheme {
 }
 
 fn lexemes_of(node: &Node) -> Query {
-    match node {
-        Node::Value(own) if own.prefix => {
-            Query::Prefix(own.lexeme.bytes().take(TERM_BYTES_MAX).collect())
+    lexemes_within(node, NESTING_MAX)
+}
+
+/// A chain of one operator becomes one list. What is nested deeper than `levels` does not narrow
+/// the search; the rows that the index finds are checked anyway.
+fn lexemes_within(node: &Node, levels: usize) -> Query {
+    let is_any = match node {
+        Node::Value(operand) if operand.prefix => {
+            return Query::Prefix(operand.lexeme.bytes().take(TERM_BYTES_MAX).collect());
         }
-        Node::Value(own) => Query::term(own.lexeme.clone().into_bytes()),
-        Node::And(a, b) | Node::Phrase(a, b, _) => Query::all([lexemes_of(a), lexemes_of(b)]),
-        Node::Or(a, b) => Query::any([lexemes_of(a), lexemes_of(b)]),
-        Node::Not(_) | Node::Left => Query::ALWAYS,
+        Node::Value(operand) => return Query::term(operand.lexeme.clone().into_bytes()),
+        Node::Or(..) if levels > 0 => true,
+        Node::And(..) | Node::Phrase(..) if levels > 0 => false,
+        _ => return Query::ALWAYS,
+    };
+    let (mut parts, mut pending) = (Vec::new(), vec![node]);
+    while let Some(node) = pending.pop() {
+        match (node, is_any) {
+            (Node::Or(a, b), true) | (Node::And(a, b) | Node::Phrase(a, b, _), false) => {
+                pending.extend([&**b, &**a]);
+            }
+            _ => parts.push(lexemes_within(node, levels - 1)),
+        }
     }
+    if is_any { Query::any(parts) } else { Query::all(parts) }
 }
 
 fn trigrams_of(relation: Relation, text: &str) -> Query {

@@ -122,6 +122,7 @@ fn invalid(message: impl Into<String>) -> SqlError {
 
 /// The groups of a match, or all of it if there are none, as an array.
 fn list_of(groups: &Groups, text: &str) -> SqlResult<Datum<'static>> {
+    watchdog::step();
     let shown = if groups.len() > 1 { &groups[1..] } else { &groups[..] };
     let group = |group: &Option<(usize, usize)>| {
         group.map_or(Datum::Null, |(from, to)| of_string(&text[from..to]))

@@ -80,6 +80,7 @@ pub(super) fn reader(id: CteId, columns: &[Col]) -> Boxed {
 
 impl Reader {
     /// Runs the query for one more row. The query may use the frame's entry for its work table.
+    #[recursive::recursive]
     fn extend(&self, frame: &mut Frame, cx: &mut Context<'_>) -> Poll<SqlResult<()>> {
         let Some((mut source, outputs)) = frame.shared[self.id].source.take() else {
             return Poll::Ready(Ok(()));

@@ -18,6 +18,8 @@ use super::{Change, Main, Node, Plan, Planned, Planning, Scan, Selection, Subpla
 use crate::Placement;
 use crate::write::{Target, strength_of};
 
+/// The deepest plan that the batch engine runs. Its operators take much stack.
+const BATCH_DEPTH_MAX: usize = 200;
 /// The scans for which one operator reads ahead.
 const AHEADS_MAX: usize = 16;
 
@@ -221,7 +223,7 @@ impl Planner<'_> {
         };
 
         let runs = (is_within || holds_rows) && engine.runs(plan);
-        let is_root = runs && !is_within && self.is_pure(plan);
+        let is_root = runs && !is_within && is_shallow(plan, BATCH_DEPTH_MAX) && self.is_pure(plan);
         plan.inputs
             .iter_mut()
             .for_each(|input| self.mark_batches(input, is_root || is_within && runs));
@@ -269,6 +271,11 @@ fn mark_aheads(
         _ => &mut plan.inputs[..],
     };
     inputs.iter_mut().for_each(|input| mark_aheads(input, (left, inner), first, scans));
+}
+
+/// Whether a plan has at most so many levels.
+fn is_shallow(plan: &Plan, levels: usize) -> bool {
+    levels > 0 && plan.inputs.iter().all(|input| is_shallow(input, levels - 1))
 }
 
 /// A plan whose rows are computed once and then read again.

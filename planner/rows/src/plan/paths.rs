@@ -8,6 +8,7 @@ use quorate_bind::tree::{Cols, Expr, Kind, Table};
 use quorate_catalog::{ColumnId, IndexDef, IndexId, IndexState};
 use quorate_types::array::element_of;
 use quorate_types::order::Comparator;
+use quorate_types::watchdog;
 
 use super::estimate::Estimator;
 use super::restrictions::{self, Restriction, under_cast};
@@ -220,10 +221,12 @@ impl<'a, 'e> Finder<'a, 'e> {
 
     /// The keys for each alternative of a condition, if each of them narrows the keys.
     fn union(&self, columns: &[ColumnId], condition: &'e Expr) -> Option<Path<'e>> {
-        let (base, mut union) = (self.repeatable(), Path::default());
+        let (mut base, mut union) = (self.repeatable(), Path::default());
+        base.retain(|other| !std::ptr::eq(other.0, condition));
         let mut is_exact = true;
         union.used = base.iter().map(|own| (own.0, true)).collect();
         for alternative in restrictions::alternatives(condition) {
+            watchdog::step();
             let path = self.plain_path(
                 columns,
                 &[self.parsed(alternative.iter().copied()), base.clone()].concat(),

@@ -3,6 +3,7 @@
 //!
 //! This module is independent of SQL: its errors only describe malformed text.
 
+mod child;
 pub mod config;
 pub mod query;
 pub mod rank;

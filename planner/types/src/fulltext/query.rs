@@ -2,12 +2,16 @@
 
 use std::fmt;
 
+pub use super::child::Child;
 use super::config::Config;
 use super::vector::Vector;
 use super::{Malformed, POSITION_MAX, Weight, quote, take_lexeme};
+use crate::watchdog;
 
-/// How deep a query may nest.
+/// How deep parentheses and `!` may nest. A chain of operators is as deep as it is long.
 const DEPTH_MAX: usize = 200;
+/// The stack that a walk over a query may need for each node.
+const STACK_BYTES_PER_NODE: usize = 256;
 
 /// What is looked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,13 +39,13 @@ pub enum Node {
     /// A stop word, until the query is cleaned.
     Left,
     /// `!`
-    Not(Box<Node>),
+    Not(Child),
     /// `&`
-    And(Box<Node>, Box<Node>),
+    And(Child, Child),
     /// `|`
-    Or(Box<Node>, Box<Node>),
+    Or(Child, Child),
     /// `<->`, `<N>`: the right one so many words after the left one.
-    Phrase(Box<Node>, Box<Node>, u16),
+    Phrase(Child, Child, u16),
 }
 
 /// A query; without a node it finds nothing.
@@ -75,23 +79,24 @@ impl Node {
 
     /// The node without words that are left out, and by how much the phrase around it grows to the
     /// left and to the right.
+    #[recursive::recursive]
     fn cleaned(self) -> (Option<Node>, u16, u16) {
         let (left, right, distance) = match self {
             Node::Left => return (None, 0, 0),
             Node::Value(_) => return (Some(self), 0, 0),
             Node::Not(inner) => {
-                let (inner, before, after) = inner.cleaned();
+                let (inner, before, after) = inner.into_node().cleaned();
                 return (inner.map(|inner| Node::Not(inner.into())), before, after);
             }
             Node::And(left, right) => {
-                return match (left.cleaned(), right.cleaned()) {
+                return match (left.into_node().cleaned(), right.into_node().cleaned()) {
                     ((None, a, _), (None, b, _)) => (None, a.max(b), a.max(b)),
                     ((None, ..), one) | (one, (None, ..)) => one,
                     ((Some(a), ..), (Some(b), ..)) => (Some(Node::And(a.into(), b.into())), 0, 0),
                 };
             }
             Node::Or(left, right) => {
-                return match (left.cleaned(), right.cleaned()) {
+                return match (left.into_node().cleaned(), right.into_node().cleaned()) {
                     ((None, a, _), (None, b, _)) => (None, a.max(b), a.max(b)),
                     ((None, ..), one) | (one, (None, ..)) => one,
                     ((Some(a), ..), (Some(b), ..)) => (Some(Node::Or(a.into(), b.into())), 0, 0),
@@ -99,18 +104,21 @@ impl Node {
             }
             Node::Phrase(left, right, distance) => (left, right, distance),
         };
-        let ((left, lb, la), (right, rb, ra)) = (left.cleaned(), right.cleaned());
+        let ((left, lb, la), (right, rb, ra)) =
+            (left.into_node().cleaned(), right.into_node().cleaned());
+        let sum = |a: u16, b| a.saturating_add(b).saturating_add(distance);
         match (left, right) {
-            (None, None) => (None, lb + distance + rb, lb + distance + rb),
-            (None, Some(right)) => (Some(right), lb + distance + rb, ra),
-            (Some(left), None) => (Some(left), lb, la + distance + ra),
+            (None, None) => (None, sum(lb, rb), sum(lb, rb)),
+            (None, Some(right)) => (Some(right), sum(lb, rb), ra),
+            (Some(left), None) => (Some(left), lb, sum(la, ra)),
             (Some(left), Some(right)) => {
-                let distance = (distance + la + rb).min(POSITION_MAX + 1);
+                let distance = sum(la, rb).min(POSITION_MAX + 1);
                 (Some(Node::Phrase(left.into(), right.into(), distance)), lb, ra)
             }
         }
     }
 
+    #[recursive::recursive]
     fn write(&self, around: u8, out: &mut String) {
         let own = self.priority();
         let brackets = own < around;
@@ -153,6 +161,7 @@ impl Node {
     }
 
     /// Calls `each` for every operand.
+    #[recursive::recursive]
     pub fn operands<'a>(&'a self, each: &mut impl FnMut(&'a Operand)) {
         match self {
             Node::Left => {}
@@ -166,13 +175,21 @@ impl Node {
     }
 
     fn count(&self) -> usize {
-        match self {
-            Node::Left | Node::Value(_) => 1,
-            Node::Not(inner) => 1 + inner.count(),
-            Node::And(a, b) | Node::Or(a, b) | Node::Phrase(a, b, _) => 1 + a.count() + b.count(),
+        let (mut count, mut pending) = (0, vec![self]);
+        while let Some(node) = pending.pop() {
+            count += 1;
+            match node {
+                Node::Left | Node::Value(_) => {}
+                Node::Not(inner) => pending.push(inner),
+                Node::And(a, b) | Node::Or(a, b) | Node::Phrase(a, b, _) => {
+                    pending.extend([&**a, &**b]);
+                }
+            }
         }
+        count
     }
 
+    #[recursive::recursive]
     fn to_binary(&self, out: &mut Vec<u8>) {
         let mut operator = |code: u8| out.extend_from_slice(&[2, code]);
         match self {
@@ -228,7 +245,7 @@ fn node_of(bytes: &[u8], depth: usize) -> Option<(Node, &[u8])> {
             };
             let (right, rest) = node_of(rest, depth + 1)?;
             let (left, rest) = node_of(rest, depth + 1)?;
-            let (left, right) = (Box::new(left), Box::new(right));
+            let (left, right) = (left.into(), right.into());
             let node = match code {
                 2 => Node::And(left, right),
                 3 => Node::Or(left, right),
@@ -377,6 +394,7 @@ fn words(config: Config, text: &str, join: Join, weights: u8, prefix: bool) -> N
 
 impl Query {
     fn of(node: Node) -> Self {
+        watchdog::reserve(node.count() * STACK_BYTES_PER_NODE);
         Self(node.cleaned().0)
     }
 
@@ -455,7 +473,7 @@ impl Query {
 
     /// Joins two queries.
     #[must_use]
-    pub fn with(self, other: Self, join: fn(Box<Node>, Box<Node>) -> Node) -> Self {
+    pub fn with(self, other: Self, join: fn(Child, Child) -> Node) -> Self {
         Self(match (self.0, other.0) {
             (Some(a), Some(b)) => Some(join(a.into(), b.into())),
             (a, b) => a.or(b),
@@ -557,7 +575,9 @@ enum Found {
 
 impl Look<'_> {
     /// Whether a condition holds.
+    #[recursive::recursive]
     pub fn holds(&self, node: &Node) -> bool {
+        watchdog::step();
         match node {
             Node::Left => false,
             Node::Value(operand) => (self.0)(operand).is_some(),
@@ -568,7 +588,9 @@ impl Look<'_> {
         }
     }
 
+    #[recursive::recursive]
     fn spots(&self, node: &Node) -> Found {
+        watchdog::step();
         let (a, b, distance) = match node {
             Node::Left => return Found::Nowhere,
             Node::Value(operand) => {
@@ -589,7 +611,10 @@ impl Look<'_> {
             _ => return Found::Somewhere,
         };
         let (left, right, width) = match distance {
-            Some(distance) => (distance + b.width, 0, distance + a.width + b.width),
+            Some(distance) => {
+                let left = distance.saturating_add(b.width);
+                (left, 0, left.saturating_add(a.width))
+            }
             None => {
                 let width = a.width.max(b.width);
                 (width - a.width, width - b.width, width)
@@ -638,7 +663,7 @@ impl Look<'_> {
 
 impl Spots {
     fn moved(self, by: u16) -> Self {
-        Self { at: self.at.into_iter().map(|at| at + by).collect(), ..self }
+        Self { at: self.at.into_iter().filter_map(|at| at.checked_add(by)).collect(), ..self }
     }
 }
 

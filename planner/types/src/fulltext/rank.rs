@@ -3,6 +3,7 @@
 use super::query::{Look, Node, Operand, Query, find};
 use super::vector::{Entry, Vector};
 use super::{POSITION_MAX, Weight};
+use crate::watchdog;
 
 /// How much words of the weights `D`, `C`, `B` and `A` count.
 pub type Weights = [f32; 4];
@@ -106,6 +107,7 @@ fn rank_together(weights: &Weights, document: &Vector, operands: &[&Operand]) ->
             let (here, no_places) = places(entry);
             for other in &before {
                 let (there, none_there) = places(other);
+                watchdog::progress(here.len() * there.len());
                 for (a, weight) in here {
                     for (b, other) in there {
                         let mut distance = (i32::from(*a) - i32::from(*b)).abs();

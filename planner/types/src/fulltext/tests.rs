@@ -93,10 +93,10 @@ fn nodes() -> impl Strategy<Value = Node> {
     operand.prop_recursive(4, 16, 2, |inner| {
         let pair = (inner.clone(), inner.clone());
         prop_oneof![
-            inner.prop_map(|node| Node::Not(Box::new(node))),
-            pair.clone().prop_map(|(a, b)| Node::And(Box::new(a), Box::new(b))),
-            pair.clone().prop_map(|(a, b)| Node::Or(Box::new(a), Box::new(b))),
-            (pair, 0_u16..9).prop_map(|((a, b), n)| Node::Phrase(Box::new(a), Box::new(b), n)),
+            inner.prop_map(|node| Node::Not(node.into())),
+            pair.clone().prop_map(|(a, b)| Node::And(a.into(), b.into())),
+            pair.clone().prop_map(|(a, b)| Node::Or(a.into(), b.into())),
+            (pair, 0_u16..9).prop_map(|((a, b), n)| Node::Phrase(a.into(), b.into(), n)),
         ]
     })
 }

@@ -11,14 +11,20 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::parts::{self, Reader};
 use super::{Kind, Order, Record, Simple};
+use crate::array::element_of;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::keyenc::{self, Datum};
-use crate::{Element, PgType, full_name};
+use crate::{Element, PgType, full_name, watchdog};
 
 /// The oids of `record` and of its arrays.
 pub const RECORD_OIDS: (u32, u32) = (2249, 2287);
 /// What begins the tag of a composite type.
 pub const TAG: &str = "quorate_row ";
+
+/// How deep composite types may be nested in each other.
+const DEPTH_MAX: usize = 100;
+/// The fields of a composite type, with those of the types in it.
+const FIELDS_MAX: usize = 100_000;
 
 /// What a composite type is made of.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -64,6 +70,30 @@ impl RowType {
     /// The type of a row without a name.
     pub fn anonymous(fields: Vec<(String, PgType)>) -> Self {
         Self::of(RowDef { oids: RECORD_OIDS, name: String::from("record"), fields })
+    }
+
+    /// Checks that a composite type may have these fields. Code that handles its values recurses
+    /// through the types in it.
+    ///
+    /// # Errors
+    /// `54001`
+    pub fn check(fields: &[(String, PgType)]) -> SqlResult<()> {
+        let (mut level, mut count) = (vec![fields], 0);
+        for _ in 0..DEPTH_MAX {
+            count += level.iter().map(|fields| fields.len()).sum::<usize>();
+            if count > FIELDS_MAX {
+                break;
+            }
+            let inner = |(_, ty): &(String, PgType)| {
+                Some(Self::in_type(element_of(*ty).unwrap_or(*ty))?.def().fields.as_slice())
+            };
+            level = level.into_iter().flatten().filter_map(inner).collect();
+            if level.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "composite types are nested too deeply")
+            .with_detail(format!("The limits are {DEPTH_MAX} levels and {FIELDS_MAX} fields.")))
     }
 
     /// The composite type that a type is.
@@ -117,6 +147,7 @@ impl RowType {
         for (value, ty) in values.iter().zip(self.types()) {
             keyenc::encode_part(value, ty, &mut key)?;
             parts::put(value, ty, &mut kept)?;
+            watchdog::step();
         }
         Ok(parts::join(key, &kept))
     }
