@@ -18,6 +18,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
+use quorate_planner::catalog::privileges::check_schema;
 use quorate_planner::catalog::roles::{On, Rights, Sort, denied};
 use quorate_planner::catalog::{
     CatalogSnapshot, ObjectId, SequenceDef, SequenceState, object_named,
@@ -235,6 +236,9 @@ impl Access {
     /// Finds a sequence on which the role has one of these rights.
     fn find_for(&self, name: SequenceName<'_>, wanted: Rights) -> Result<&SequenceDef, SqlError> {
         let def = self.find(name)?;
+        if matches!(name, SequenceName::Text(_)) && !self.catalog.access().is_superuser(self.role) {
+            check_schema(&self.catalog, self.role, &def.name)?;
+        }
         // A `REVOKE` applies at once. The newest catalog lacks sequences that the transaction
         // created.
         let newer = self.newer.as_ref().filter(|newer| newer.sequence(&def.name).is_some());

@@ -31,6 +31,16 @@ pub struct Need {
     pub role_of: Option<ObjectId>,
 }
 
+/// The system tables that only superusers may read, with the ids by which a [`Need`] names them.
+/// No object has such an id.
+pub const SECRET_TABLES: [(ObjectId, &str); 5] = [
+    (ObjectId(u64::MAX - 1), "pg_authid"),
+    (ObjectId(u64::MAX - 2), "pg_shadow"),
+    (ObjectId(u64::MAX - 3), "pg_statistic"),
+    (ObjectId(u64::MAX - 4), "pg_statistic_ext_data"),
+    (ObjectId(u64::MAX - 5), "pg_user_mapping"),
+];
+
 fn lacks(message: &str) -> SqlResult<()> {
     Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
 }
@@ -56,6 +66,9 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
         let who = need.role_of.map_or(who, |view| access.owner(On::Object(view)));
         if access.is_superuser(who) {
             continue;
+        }
+        if let Some((_, name)) = SECRET_TABLES.iter().find(|(id, _)| *id == need.relation) {
+            return Err(denied("table", name));
         }
         let Some((sort, word, name)) = relation(catalog, need.relation) else { continue };
         // A view's names were looked up when it was made.
@@ -99,7 +112,10 @@ fn relation(catalog: &CatalogSnapshot, id: ObjectId) -> Option<(Sort, &'static s
 }
 
 /// Checks that a role may use the schema of a name.
-fn check_schema(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
+///
+/// # Errors
+/// `42501`
+pub fn check_schema(catalog: &CatalogSnapshot, who: ObjectId, name: &str) -> SqlResult<()> {
     let schema = parts(name).0;
     if is_temporary(schema) {
         return Ok(());

@@ -1,5 +1,6 @@
 //! Functions whose answer follows from what Quorate is: most ask about objects that it lacks.
 
+use quorate_types::error::{SqlError, SqlState};
 use quorate_types::keyenc::Datum;
 
 use crate::registry::Registry;
@@ -19,6 +20,11 @@ const ALIASES: &str = "UNICODE=UTF8 ISO88591=LATIN1 ISO88592=LATIN2 ISO88593=LAT
     ISO885915=LATIN9 ISO885916=LATIN10 ABC=WIN1258 TCVN=WIN1258 TCVN5712=WIN1258 VSCII=WIN1258 \
     ALT=WIN866 WIN=WIN1251 KOI8=KOI8R MSKANJI=SJIS SHIFTJIS=SJIS WIN932=SJIS WIN936=GBK \
     WIN949=UHC WIN950=BIG5";
+
+/// Whether an oid is in the range of PostgreSQL's own objects.
+pub fn is_built_in(oid: i64) -> bool {
+    (1..16_384).contains(&oid)
+}
 
 pub(crate) fn define(all: &mut Registry) {
     let version = format!("PostgreSQL {SERVER_VERSION} (Quorate {})", env!("CARGO_PKG_VERSION"));
@@ -52,25 +58,25 @@ pub(crate) fn define(all: &mut Registry) {
         Ok(oids.iter().map(name).collect::<Result<Vec<_>, _>>()?.join(", ").into())
     });
     all.constant("pg_tablespace_location(...) text", String::new().into());
-    // Tools ask about kinds of objects that Quorate lacks. All of them are permitted and visible.
-    all.constant(
+    // The objects of these kinds that the catalog lists are in `pg_catalog`, which is always
+    // searched.
+    all.add(
         [
-            "has_foreign_data_wrapper_privilege|has_function_privilege(...) bool",
-            "has_language_privilege|has_parameter_privilege|has_server_privilege(...) bool",
-            "has_tablespace_privilege|pg_conversion_is_visible(...) bool",
-            "pg_operator_is_visible|pg_opfamily_is_visible(...) bool",
-            "pg_statistics_obj_is_visible|pg_ts_config_is_visible(...) bool",
-            "pg_ts_dict_is_visible|pg_ts_parser_is_visible(...) bool",
-            "pg_ts_template_is_visible(...) bool",
-            "pg_relation_is_publishable|pg_function_is_visible(...) bool",
-            "pg_collation_is_visible|pg_opclass_is_visible(...) bool",
+            "pg_conversion_is_visible|pg_operator_is_visible|pg_opfamily_is_visible(oid) bool",
+            "pg_ts_config_is_visible|pg_ts_dict_is_visible|pg_ts_parser_is_visible(oid) bool",
+            "pg_ts_template_is_visible|pg_function_is_visible(oid) bool",
+            "pg_collation_is_visible|pg_opclass_is_visible(oid) bool",
         ],
-        Datum::Bool(true),
+        |_, args| Ok(if is_built_in(args[0].int()?) { Datum::Bool(true) } else { Datum::Null }),
     );
-    all.constant(
-        ["pg_is_wal_replay_paused|pg_jit_available(...) bool", "row_security_active(...) bool"],
-        Datum::Bool(false),
-    );
+    all.constant("pg_statistics_obj_is_visible(...) bool", Datum::Null);
+    all.add("pg_is_wal_replay_paused() bool", |_, _| {
+        Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "recovery is not in progress",
+        ))
+    });
+    all.constant("pg_jit_available|row_security_active(...) bool", Datum::Bool(false));
     all.constant(
         [
             "pg_collation_actual_version|pg_database_collation_actual_version(...) text",

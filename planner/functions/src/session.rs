@@ -106,6 +106,8 @@ pub const IS_ACCESSIBLE: &str = "pg_is_accessible";
 
 /// Returns the name of a role.
 pub const USER_BY_ID: &str = "pg_get_userbyid";
+/// Returns whether a relation is a permanent table of a user.
+pub const IS_PUBLISHABLE: &str = "pg_relation_is_publishable";
 /// Returns whether a role may act as another.
 pub const HAS_ROLE: &str = "pg_has_role";
 /// Functions that report on roles and their privileges.
@@ -119,6 +121,12 @@ pub const OF_RIGHTS: &[&str] = &[
     "has_type_privilege",
     "has_column_privilege",
     "has_any_column_privilege",
+    "has_function_privilege",
+    "has_language_privilege",
+    "has_parameter_privilege",
+    "has_tablespace_privilege",
+    "has_server_privilege",
+    "has_foreign_data_wrapper_privilege",
 ];
 
 /// Functions that look up relations and other objects in the catalog.
@@ -143,6 +151,8 @@ pub const OF_RELATIONS: &[&str] = &[
     COLUMN_COMMENT,
     ANCESTORS,
 ];
+
+const REGPROC: PgType = PgType::Simple(quorate_types::Simple::RegProc);
 
 /// The types of a call; `None` if there is no such function with these arguments.
 fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
@@ -182,7 +192,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         ("has_column_privilege", 2) => return None,
         (name, 2 | 3) | (name @ "has_column_privilege", 4) if OF_RIGHTS.contains(&name) => {
             let named = |arg: &Arg| match arg.ty {
-                ty if ty.is_oid() || ty.is_integer() => Oid,
+                ty if ty.is_oid() || ty.is_integer() || ty == REGPROC => Oid,
                 _ => Text,
             };
             args.iter().map(named).collect()
@@ -193,7 +203,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (DATABASE_SIZE, 1) => vec![if args[0].ty.is_integer() { Oid } else { of }],
         (name, 1) if RELATION_SIZES.contains(&name) => vec![Oid],
         ("pg_relation_size" | IS_ACCESSIBLE, 2) => vec![Oid, Text],
-        (TYPE_IS_VISIBLE | IS_OTHER_TEMPORARY, 1) => vec![Oid],
+        (TYPE_IS_VISIBLE | IS_OTHER_TEMPORARY | IS_PUBLISHABLE, 1) => vec![Oid],
         (DEFAULT_RIGHTS, 2) => vec![PgType::Byte, Oid],
         (NEXTVAL | NEXT_IDENTITY | CURRVAL, 1) => vec![of],
         (SEQUENCE_PLACE, 2) => vec![of, Bool],
@@ -207,7 +217,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
             || (matches!(*wanted, Text | PgType::Byte) && arg.ty.is_string())
             || (*wanted == Int8 && arg.ty.is_integer())
             || (*wanted == Int4 && arg.ty == PgType::Int2)
-            || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid()))
+            || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid() || arg.ty == REGPROC))
             || (*wanted == PgType::Float8 && arg.ty.is_number())
     };
     args.iter().zip(&wanted).all(fits).then(|| Resolved { args: wanted, ret: result_type(name) })
@@ -217,7 +227,7 @@ fn result_type(name: &str) -> PgType {
     use PgType::{Bool, Int8, Oid, Text};
     let advisory = Function::named(name);
     match name {
-        _ if advisory.is_some_and(Function::answers) => Bool,
+        _ if advisory.is_some_and(Function::answers) || name == IS_PUBLISHABLE => Bool,
         _ if advisory.is_some() || name == NOTIFY || name == RESET_STATEMENTS => PgType::Void,
         TO_REGTYPE => PgType::by_name("regtype").unwrap_or(PgType::Oid),
         NEXTVAL | NEXT_IDENTITY | CURRVAL | LASTVAL | SETVAL | SEQUENCE_PLACE | DATABASE_SIZE => {
@@ -290,6 +300,9 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_get_userbyid|pg_has_role|has_table_privilege|has_schema_privilege stable",
             "has_database_privilege|has_sequence_privilege|has_type_privilege stable",
             "has_column_privilege|has_any_column_privilege|pg_object_oid stable",
+            "has_function_privilege|has_language_privilege|has_parameter_privilege stable",
+            "has_tablespace_privilege|has_server_privilege stable",
+            "has_foreign_data_wrapper_privilege|pg_relation_is_publishable stable",
             "pg_qualified_expr|pg_object_name|pg_relation_name stable",
             "pg_relation_oid|to_regclass|pg_table_is_visible|pg_get_indexdef stable",
             "pg_get_constraintdef|pg_get_viewdef|pg_get_partkeydef stable",

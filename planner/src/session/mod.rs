@@ -7,6 +7,7 @@
 
 pub mod activity;
 pub mod advisory;
+mod built_in;
 pub mod nested;
 pub mod node;
 pub mod notify;
@@ -165,6 +166,7 @@ impl Session for SessionValues {
             }
             names::ESTIMATED_ROWS => statistics::estimated_rows(self, &args[0]),
             names::DEFAULT_RIGHTS => rights::of_new_object(self, args),
+            names::IS_PUBLISHABLE => built_in::is_publishable(self, &args[0]),
             names::IS_ACCESSIBLE => rights::is_accessible(self, args),
             CLIENT_ENCODING | CURRENT_SETTING | names::CHANGED_SETTING | SET_CONFIG => {
                 settings::call(self, call.name, args)

@@ -9,16 +9,11 @@ use quorate_functions::session::{HAS_ROLE, USER_BY_ID};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{PUBLIC, in_schema};
 
+use super::built_in::{self, Named};
 use super::{SessionValues, oid_of, text, text_of};
 use crate::infoschema::definitions::of;
 use crate::infoschema::{DATABASE_OWNER_OID, PG_CATALOG_OID, PUBLIC_OID};
 use quorate_types::keyenc::Datum;
-
-/// What an argument names.
-enum Named<'a> {
-    Oid(u32),
-    Text(&'a str),
-}
 
 fn named<'a>(arg: &'a Datum<'_>) -> Named<'a> {
     oid_of(arg).map_or_else(|| Named::Text(text_of(arg)), Named::Oid)
@@ -242,6 +237,9 @@ pub(super) fn call(
         } else {
             access.may_become(who, other)
         }));
+    }
+    if let Some(kind) = built_in::Kind::of(name) {
+        return kind.has_privilege(access.is_superuser(who), &what, list);
     }
     let on = asked.object(name, &what)?;
     let of_columns = match on {

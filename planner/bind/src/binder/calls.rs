@@ -304,6 +304,7 @@ impl Binder<'_> {
                 {
                     let value = Expr::constant(Datum::Int(oid.into()), PgType::RegClass);
                     self.note_literal(sequence, &value);
+                    self.require_name(oid);
                     args[0] = value;
                 }
                 self.call(name, args)

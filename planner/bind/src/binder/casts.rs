@@ -124,7 +124,10 @@ impl Binder<'_> {
             PgType::RegClass | PgType::RegType if text == "-" => oid(0),
             PgType::RegClass | PgType::RegType if is_digits(text) => from_text(text, PgType::Oid)?,
             PgType::RegClass => match self.relation_oid(&parts_of_name(text)?)? {
-                Some(found) => oid(found),
+                Some(found) => {
+                    self.require_name(found);
+                    oid(found)
+                }
                 None => {
                     return error(
                         SqlState::UNDEFINED_TABLE,

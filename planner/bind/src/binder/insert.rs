@@ -21,7 +21,7 @@ use super::query::Tail;
 use super::{Binder, error};
 use crate::implication::is_implied;
 use crate::tree::{
-    Action, Body, Bound, Col, Command, Conflict, Effect, Expr, Modify, Op, Rel, RowShape,
+    Action, Body, Bound, Col, Cols, Command, Conflict, Effect, Expr, Modify, Op, Rel, RowShape,
 };
 use quorate_syntax::assignments::{PART, WHOLE};
 
@@ -266,7 +266,7 @@ impl Binder<'_> {
         let mut arbiters = Vec::new();
         for leaf in &modify.leaves {
             arbiters.push(match target {
-                Some(target) => self.arbiters(target, leaf, def)?,
+                Some(target) => self.arbiters(target, leaf, (def, access))?,
                 None => leaf.def.indexes.iter().map(|index| index.id).collect(),
             });
         }
@@ -315,7 +315,7 @@ impl Binder<'_> {
         &mut self,
         target: &ast::ConflictTarget,
         leaf: &RowShape,
-        named: &TableDef,
+        (named, access): (&TableDef, usize),
     ) -> SqlResult<Vec<IndexId>> {
         let def = &leaf.def;
         let (parts, condition) = parts_of(target, named)?;
@@ -329,6 +329,11 @@ impl Binder<'_> {
                 condition.map(|sql| binder.condition(&expression(&sql)?, "WHERE")).transpose()?;
             Ok((binder.exprs(&parts)?, given.map(Expr::conjuncts).unwrap_or_default()))
         })?;
+        let read: Cols = wanted.iter().chain(&given).flat_map(Expr::columns).collect();
+        let columns = def.columns.iter().zip(&leaf.row).filter(|(_, col)| read.contains(col));
+        for column in columns.filter_map(|(column, _)| named.column_named(&column.name)) {
+            self.accesses[access].read(column.id);
+        }
         let part = |id| {
             def.part_place(id).map(|place| match place.checked_sub(def.columns.len()) {
                 Some(computed) => leaf.parts[computed].clone(),

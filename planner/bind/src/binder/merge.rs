@@ -92,7 +92,11 @@ impl Binder<'_> {
         let own = predicate.map(|own| self.in_place(place, |binder| binder.condition(own, "WHEN")));
         let condition = Expr::all([case].into_iter().chain(own.transpose()?).collect());
         let action = match action {
-            action if does_nothing(action) => Action::always(Effect::Nothing, Vec::new()),
+            action if does_nothing(action) => {
+                // The statement reveals which rows exist.
+                self.require(def.id, Rights::SELECT, Some(Vec::new()));
+                Action::always(Effect::Nothing, Vec::new())
+            }
             MergeAction::Update(ast::MergeUpdateExpr {
                 assignments,
                 update_predicate: None,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_catalog::defs::{SequenceDef, ViewDef};
 use quorate_catalog::named::{TEMPORARY, is_temporary, public_alone};
-use quorate_catalog::privileges::Need;
+use quorate_catalog::privileges::{Need, SECRET_TABLES};
 use quorate_catalog::roles::Rights;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, TableDef};
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
@@ -67,6 +67,14 @@ impl<'a> Binder<'a> {
         let need = Need { relation, rights, columns, role_of: self.reader.role_of };
         self.accesses.push(Access { need, is_needed: true, through: None });
         self.accesses.len() - 1
+    }
+
+    /// A statement that names a relation in a literal needs `USAGE` on its schema. The names in a
+    /// definition were looked up when it was made.
+    pub(super) fn require_name(&mut self, oid: u32) {
+        if let Some(id) = ObjectId::of_oid(oid).filter(|_| !self.reader.is_stored) {
+            self.require(id, Rights::default(), None);
+        }
     }
 
     /// Locking a row needs the privilege to update its table, and the views that lead to it.
@@ -478,6 +486,9 @@ impl<'a> Binder<'a> {
         }
         let col = self.new_column("tableoid", PgType::Oid);
         item.system.push(Attribute::new("tableoid", self.column(col)));
+        if let Some((id, _)) = SECRET_TABLES.iter().find(|(_, name)| *name == table.name) {
+            self.require(*id, Rights::SELECT, None);
+        }
         self.shows_statistics |= table.name == "pg_stats";
         let rel = Rel::leaf(Op::System(table, columns));
         let mut rel = self.with_estimated_rows(rel, &mut item)?;
