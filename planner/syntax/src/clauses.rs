@@ -22,6 +22,8 @@ pub(crate) fn known(mut tokens: Tokens) -> Tokens {
             lock_behind_limit(&mut tokens, at);
         } else if is("operator") {
             quantified_operator(&mut tokens, at);
+        } else if is("qualify") {
+            alias_named_qualify(&mut tokens, at);
         } else if is("using") {
             join_alias(&mut tokens, at);
         } else if (is("search") || is("cycle"))
@@ -63,6 +65,19 @@ fn quantified_operator(tokens: &mut Tokens, at: usize) {
     {
         let symbol = tokens[at + 4].clone();
         tokens.splice(at..at + 6, [symbol]);
+    }
+}
+
+/// Quotes `qualify` where no condition follows it: PostgreSQL does not reserve the word.
+fn alias_named_qualify(tokens: &mut Tokens, at: usize) {
+    const NEXT: [&str; 9] =
+        ["where", "on", "join", "inner", "cross", "group", "order", "limit", "from"];
+    let next = tokens.get(at + 1);
+    let ends = |next: &TokenWithSpan| {
+        matches!(next.token, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF)
+    };
+    if next.is_none_or(ends) || NEXT.iter().any(|word| is_word(next, word)) {
+        tokens[at].token = Token::make_word("qualify", Some('"'));
     }
 }
 

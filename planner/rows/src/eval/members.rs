@@ -55,6 +55,15 @@ impl ValueSet {
         }
     }
 
+    /// The bytes by which the set compares a value; `None` for NULL.
+    pub fn key_of(&mut self, value: &Datum<'_>, ty: PgType) -> SqlResult<Option<Vec<u8>>> {
+        (!value.is_null()).then(|| self.set_key(value, ty).map(|()| self.key.clone())).transpose()
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self::new(self.is_mixed);
+    }
+
     /// Adds a value, and returns the bytes that this took.
     pub fn insert(&mut self, value: &Datum<'_>, ty: PgType) -> SqlResult<usize> {
         self.has_null |= value.is_null();

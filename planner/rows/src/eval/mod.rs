@@ -6,6 +6,7 @@
 mod compile;
 mod elements;
 mod members;
+mod row_set;
 mod subquery;
 
 use std::future::poll_fn;

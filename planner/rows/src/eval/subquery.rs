@@ -8,11 +8,9 @@ use quorate_functions::aggregates::array_of_values;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::order::Comparator;
 
 use super::Program;
-use super::compile::comparator;
-use super::members::ValueSet;
+use super::row_set::RowSet;
 use crate::frame::Dependencies;
 use crate::ops::{Builder, Operator, Reset, Wanted};
 use crate::{Frame, Reservation, Slot};
@@ -24,8 +22,8 @@ pub(super) struct Subplan {
     /// The rows, each with its value computed.
     rows: Box<dyn Operator>,
     value: (Slot, PgType),
-    /// For an `IN` that is answered from a set: its left side, and whether number types are mixed.
-    probe: Option<(Program, Slot, PgType, bool)>,
+    /// For an `IN` that is answered from a set: the program of its left side, and the set.
+    probe: Option<(Program, RowSet)>,
     outer: Dependencies,
     /// Whether the result depends on more than the outer columns.
     is_fresh: bool,
@@ -34,7 +32,6 @@ pub(super) struct Subplan {
     state: State,
     result: Datum<'static>,
     values: Vec<Datum<'static>>,
-    set: ValueSet,
     memory: Reservation,
 }
 
@@ -56,23 +53,22 @@ impl Subplan {
     ) -> SqlResult<Self> {
         let planned = Arc::clone(builder.planned);
         let own = &planned.subplans[place];
-        let is_fresh = own.probe.is_none() && !operands.is_empty();
+        let is_fresh = own.probes.is_empty() && !operands.is_empty();
         let volatile_outer = outer.iter().copied().filter(|_| own.is_volatile).collect();
         let (rows, renewed) =
             builder.volatile_part(volatile_outer, |builder| builder.operator(&own.plan))?;
         builder.with_operands(Scope::Construct, operands, |builder| {
-            let (rows, slots) = builder.computed(rows, [&own.value])?;
-            let probe = own.probe.as_ref().map(|left| {
-                let (program, slots) = builder.program([left])?;
-                let is_mixed =
-                    matches!(comparator(left.ty, own.value.ty)?, Comparator::Numbers(..));
-                Ok::<_, SqlError>((program, slots[0], left.ty, is_mixed))
+            let (rows, slots) = builder.computed(rows, &own.values)?;
+            let probe = (!own.probes.is_empty()).then(|| {
+                let (program, left) = builder.program(&own.probes)?;
+                let set = RowSet::new((&own.probes, &left), (&own.values, &slots))?;
+                Ok::<_, SqlError>((program, set))
             });
             Ok(Self {
                 kind: own.kind,
                 ty,
                 rows,
-                value: (slots[0], own.value.ty),
+                value: (slots[0], own.values[0].ty),
                 probe: probe.transpose()?,
                 outer: Dependencies::on(outer.iter().copied()),
                 is_fresh,
@@ -80,7 +76,6 @@ impl Subplan {
                 state: State::Idle,
                 result: Datum::Null,
                 values: Vec::new(),
-                set: ValueSet::default(),
                 memory: Reservation::default(),
             })
         })
@@ -99,7 +94,7 @@ impl Subplan {
     fn clear(&mut self) {
         let is_false = matches!(self.kind, SubqueryKind::Exists | SubqueryKind::Any);
         self.result = if is_false { Datum::Bool(false) } else { Datum::Null };
-        self.set = ValueSet::new(self.probe.as_ref().is_some_and(|own| own.3));
+        self.probe.iter_mut().for_each(|(_, set)| set.clear());
         (self.values, self.memory) = (Vec::new(), Reservation::default());
     }
 
@@ -129,9 +124,9 @@ impl Subplan {
             }
         }
         self.state = State::Probing;
-        if let Some((program, left, ty, _)) = &mut self.probe {
+        if let Some((program, set)) = &mut self.probe {
             ready!(program.poll(frame, cx))?;
-            self.result = self.set.test(&frame[*left], *ty)?;
+            self.result = set.test(frame)?;
         }
         self.state = State::Idle;
         frame[to].assign(&self.result);
@@ -151,8 +146,8 @@ impl Subplan {
                 bytes = size_of::<Datum<'_>>() + value.length();
                 self.values.push(value.clone());
             }
-            SubqueryKind::Any if self.probe.is_some() => {
-                bytes = self.set.insert(value, self.value.1)?
+            SubqueryKind::Any if let Some((_, set)) = &mut self.probe => {
+                bytes = set.insert(frame)?
             }
             SubqueryKind::Exists | SubqueryKind::Any => match value {
                 Datum::Bool(true) => {

@@ -128,7 +128,7 @@ impl<'p> Names<'p> {
             Kind::Operand(_, place) => format!("operand{}", place + 1),
             Kind::Subquery(_) | Kind::Written(_) => call("unplanned"),
             Kind::Planned(place, outer) => {
-                let is_hashed = self.planned.subplans[*place].probe.is_some();
+                let is_hashed = !self.planned.subplans[*place].probes.is_empty();
                 format!(
                     "({}{})",
                     if is_hashed { "hashed " } else { "" },

@@ -10,6 +10,7 @@ use super::Options;
 use super::exprs::{Names, subplan_name};
 use super::formats::{Item, Value};
 use crate::actual::Counts;
+use crate::ops::keys::is_always_pruned;
 use crate::plan::{Change, Lookup, Main, Node, Plan, Planned, Scan, Selection};
 
 /// The bytes that a value of variable length is taken to have.
@@ -46,6 +47,14 @@ pub(super) fn of(planned: &Planned, options: Options, params: &[Datum<'static>])
     }
     top.children.splice(..0, ctes);
     top
+}
+
+/// Whether a plan reads only a partition that the statement's literals exclude.
+fn is_pruned(mut plan: &Plan) -> bool {
+    while let Node::Op(Op::Compute(_) | Op::Filter(_) | Op::Sort(_)) = &plan.node {
+        plan = &plan.inputs[0];
+    }
+    matches!(&plan.node, Node::Scan(scan) if is_always_pruned(scan))
 }
 
 fn cte_name(id: usize) -> String {
@@ -109,9 +118,9 @@ impl Printer<'_> {
             if !std::mem::replace(&mut self.shown[*place], true) {
                 let own = &planned.subplans[*place];
                 let plan = self.item(&own.plan);
-                let plan = self.with_subplans(plan, vec![&own.value]);
+                let plan = self.with_subplans(plan, own.values.iter().collect());
                 item.children.push(Item { label: Some(subplan_name(*place, outer, expr)), ..plan });
-                exprs.extend(&own.probe);
+                exprs.extend(&own.probes);
             }
         }
         item
@@ -134,7 +143,12 @@ impl Printer<'_> {
                 input
             }
             _ => {
-                let children: Vec<Item> = plan.inputs.iter().map(|own| self.item(own)).collect();
+                let is_union = matches!(
+                    plan.node,
+                    Node::Merge(..) | Node::Op(Op::SetOperation(SetOperator::Append, ..))
+                );
+                let shown = plan.inputs.iter().filter(|input| !is_union || !is_pruned(input));
+                let children: Vec<Item> = shown.map(|input| self.item(input)).collect();
                 Item { children, ..self.plain(plan) }
             }
         };

@@ -266,6 +266,20 @@ pub struct ScanKeys {
     pub(super) rest: Slots,
 }
 
+/// Whether constants show that a scan's partition has no wanted row.
+pub(crate) fn is_always_pruned(scan: &Scan) -> bool {
+    scan.pruning.iter().any(|pruning| {
+        let (mut frame, mut exprs) = (Frame::default(), Vec::new());
+        pruning.keys.iter().for_each(|keys| keys.exprs(&mut exprs));
+        let slots: Option<Vec<Slot>> =
+            exprs.into_iter().map(|expr| Some(frame.add(Some(expr.as_const()?.clone())))).collect();
+        slots.is_some_and(|slots| {
+            let mut pruner = Pruner::new(pruning, &scan.table.def, &mut slots.into_iter());
+            pruner.spares(&frame).unwrap_or(false)
+        })
+    })
+}
+
 impl ScanKeys {
     /// Compiles the expressions of a scan's keys.
     pub fn new(builder: &mut Builder<'_>, scan: &Arc<Scan>) -> SqlResult<Self> {

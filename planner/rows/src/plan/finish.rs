@@ -20,6 +20,8 @@ use crate::write::{Target, strength_of};
 
 /// The deepest plan that the batch engine runs. Its operators take much stack.
 const BATCH_DEPTH_MAX: usize = 200;
+/// The estimated rows up to which a subtree is kept in memory instead of being computed again.
+const KEPT_ROWS_MAX: f64 = 1e6;
 /// The scans for which one operator reads ahead.
 const AHEADS_MAX: usize = 16;
 
@@ -105,6 +107,8 @@ impl Planner<'_> {
         let mut plan = self.root(rel, want, &needed);
         self.subqueries_of(&mut plan);
         let places = self.plan_subqueries(readers, plan.produced());
+        let is_repeated = self.estimator.loops > 1.0;
+        self.keep_independent(&mut plan, is_repeated);
         self.read_ahead(&mut plan, &places, None);
         set_live(&mut plan, &needed);
         if self.planning.placement != Placement::Rows {
@@ -173,26 +177,22 @@ impl Planner<'_> {
         let Kind::Subquery(own) = &mut expr.kind else { return };
         let (outer, is_volatile) =
             (own.outer_columns(), own.rel.is_volatile() || own.value.is_volatile());
-        let (kind, rel, mut value) =
+        let (kind, rel, value) =
             (own.kind, std::mem::take(&mut own.rel), std::mem::take(&mut own.value));
-        let mut probe = None;
-        if kind == SubqueryKind::Any
-            && value.kind == Kind::Compare(CompareOp::Eq)
-            && outer.is_empty()
-            && value.args[0].columns().is_empty()
-        {
-            let (right, left) = (value.args.remove(1), value.args.remove(0));
-            (probe, value) = (Some(left), right);
-        }
+        let (probes, mut values) = match kind == SubqueryKind::Any && outer.is_empty() {
+            true => sides_of(value),
+            false => (Vec::new(), vec![value]),
+        };
         let want = Want::rows((kind == SubqueryKind::Exists).then_some(1.0));
-        let repeats = !outer.is_empty() || probe.is_none() && !expr.args.is_empty();
+        let repeats = !outer.is_empty() || probes.is_empty() && !expr.args.is_empty();
         let times = if repeats { (self.estimator.loops * rows).max(2.0) } else { 1.0 };
-        let plan = self
-            .repeated(times, |planner| planner.finished(rel, &want, vec![&mut value], Cols::new()));
+        let plan = self.repeated(times, |planner| {
+            planner.finished(rel, &want, values.iter_mut().collect(), Cols::new())
+        });
         let plan = if outer.is_empty() && repeats { kept(plan) } else { plan };
         expr.kind = Kind::Planned(self.subplans.len(), outer.into_iter().collect());
         places.push(self.subplans.len());
-        self.subplans.push(Subplan { kind, plan, value, probe, is_volatile });
+        self.subplans.push(Subplan { kind, plan, values, probes, is_volatile });
     }
 
     /// Whether running a plan again from its start has no effect and gives the same rows.
@@ -203,6 +203,28 @@ impl Planner<'_> {
             is_pure &= !node.calls_volatile(&self.subplans);
         });
         is_pure
+    }
+
+    /// Keeps the rows of each sort, aggregation or the like that a plan would otherwise compute
+    /// again for each outer row, although it reads no outer column.
+    #[recursive::recursive]
+    fn keep_independent(&self, plan: &mut Plan, is_repeated: bool) {
+        let is_repeated = is_repeated && !plan.outer_columns().is_empty();
+        let (is_join, is_kept) =
+            (matches!(plan.node, Node::Op(Op::Join(..))), matches!(plan.node, Node::Hashed { .. }));
+        for (place, input) in plan.inputs.iter_mut().enumerate() {
+            if is_repeated
+                && !is_kept
+                && input.rows <= KEPT_ROWS_MAX
+                && reads_all_first(input)
+                && input.outer_columns().is_empty()
+                && self.is_pure(input)
+            {
+                let empty = Plan::new(Node::Gate(Vec::new()), Vec::new(), 0.0, 0.0);
+                *input = kept(std::mem::replace(input, empty));
+            }
+            self.keep_independent(input, is_repeated || is_join && place == 1);
+        }
     }
 
     /// Marks the topmost operators that hold many rows at once and that the engine can run.
@@ -223,7 +245,11 @@ impl Planner<'_> {
         };
 
         let runs = (is_within || holds_rows) && engine.runs(plan);
-        let is_root = runs && !is_within && is_shallow(plan, BATCH_DEPTH_MAX) && self.is_pure(plan);
+        let is_root = runs
+            && !is_within
+            && !keeps_rows(plan)
+            && is_shallow(plan, BATCH_DEPTH_MAX)
+            && self.is_pure(plan);
         plan.inputs
             .iter_mut()
             .for_each(|input| self.mark_batches(input, is_root || is_within && runs));
@@ -271,6 +297,42 @@ fn mark_aheads(
         _ => &mut plan.inputs[..],
     };
     inputs.iter_mut().for_each(|input| mark_aheads(input, (left, inner), first, scans));
+}
+
+/// The left and the right sides of the equalities that an `IN` tests. Another test has no left
+/// sides, and is its own right side.
+fn sides_of(test: Expr) -> (Vec<Expr>, Vec<Expr>) {
+    let is_equality = |part: &Expr| {
+        part.kind == Kind::Compare(CompareOp::Eq) && part.args[0].columns().is_empty()
+    };
+    if !is_equality(&test) && (test.kind != Kind::And || !test.args.iter().all(is_equality)) {
+        return (Vec::new(), vec![test]);
+    }
+    test.conjuncts().into_iter().map(|mut part| (part.args.remove(0), part.args.remove(0))).unzip()
+}
+
+/// Whether a plan reads its whole input before it returns a row.
+fn reads_all_first(mut plan: &Plan) -> bool {
+    while let Node::Op(Op::Compute(_) | Op::Filter(_) | Op::Limit { .. }) = &plan.node {
+        plan = &plan.inputs[0];
+    }
+    matches!(
+        plan.node,
+        Node::Op(Op::Aggregate { .. } | Op::Sort(_) | Op::Window(..) | Op::Distinct(_))
+    )
+}
+
+/// Whether a correlated plan holds rows from one run to the next. The batch engine would compute
+/// them again for each run.
+fn keeps_rows(plan: &Plan) -> bool {
+    let mut pending = if plan.outer_columns().is_empty() { Vec::new() } else { vec![plan] };
+    while let Some(plan) = pending.pop() {
+        if matches!(plan.node, Node::Hashed { .. }) && plan.inputs[0].outer_columns().is_empty() {
+            return true;
+        }
+        pending.extend(&plan.inputs);
+    }
+    false
 }
 
 /// Whether a plan has at most so many levels.

@@ -23,6 +23,9 @@ pub(super) fn simplify_rel(rel: &mut Rel) -> SqlResult<()> {
     if let Op::Filter(conditions) | Op::Join(_, conditions) = &mut rel.op {
         let mut all = Expr::all(std::mem::take(conditions));
         simplify(&mut all)?;
+        if nulls_to_false(&mut all) {
+            simplify(&mut all)?;
+        }
         *conditions = all.conjuncts();
     } else {
         rel.op.exprs_mut().into_iter().try_for_each(simplify)?;
@@ -30,19 +33,54 @@ pub(super) fn simplify_rel(rel: &mut Rel) -> SqlResult<()> {
     rel.inputs.iter_mut().try_for_each(simplify_rel)
 }
 
-/// Decides the alternatives of conditions that depend only on the execution's values, as in
-/// `$1 IS NULL OR a = $1`. `truth` returns such a condition as a constant, if it is known.
+/// A condition rejects a row for NULL as for false, also below `AND` and `OR`. Returns whether the
+/// condition has changed.
+#[recursive::recursive]
+fn nulls_to_false(condition: &mut Expr) -> bool {
+    match condition.kind {
+        Kind::Const(Datum::Null) => {
+            *condition = Expr::boolean(false);
+            true
+        }
+        Kind::And | Kind::Or => condition
+            .args
+            .iter_mut()
+            .fold(false, |has_changed, arg| nulls_to_false(arg) | has_changed),
+        _ => false,
+    }
+}
+
+/// Decides the alternatives of conditions and sort keys that depend only on the execution's
+/// values, as in `$1 IS NULL OR a = $1`. `truth` returns such a condition as a constant, if it is
+/// known.
 #[recursive::recursive]
 pub(super) fn specialize(rel: &mut Rel, truth: &dyn Fn(&Expr) -> Option<Expr>) {
     if let Op::Filter(all) | Op::Join(_, all) = &mut rel.op {
-        for condition in all.iter_mut().filter(|own| is_variable(own) && !is_fixed(own)) {
-            let mut own = condition.clone();
-            if decide(&mut own, truth) && simplify(&mut own).is_ok() {
-                *condition = own;
+        all.iter_mut().for_each(|condition| specialize_expr(condition, truth));
+    }
+    if let (Op::Sort(keys), [Rel { op: Op::Compute(values), .. }]) =
+        (&mut rel.op, rel.inputs.as_mut_slice())
+    {
+        for (col, value) in values {
+            if keys.iter().any(|key| key.expr.as_column() == Some(*col)) {
+                specialize_expr(value, truth);
+                keys.retain(|key| key.expr.as_column() != Some(*col) || value.as_const().is_none());
             }
+        }
+        if keys.is_empty() {
+            *rel = rel.inputs.remove(0);
         }
     }
     rel.inputs.iter_mut().for_each(|input| specialize(input, truth));
+}
+
+fn specialize_expr(expr: &mut Expr, truth: &dyn Fn(&Expr) -> Option<Expr>) {
+    if is_variable(expr) && !is_fixed(expr) {
+        let mut decided = expr.clone();
+        if decide(&mut decided, truth) && simplify(&mut decided).is_ok() {
+            *expr = decided;
+        }
+    }
 }
 
 /// Returns whether the expression has changed.

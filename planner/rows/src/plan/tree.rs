@@ -87,10 +87,10 @@ pub struct Lookup {
 pub struct Subplan {
     pub(crate) kind: SubqueryKind,
     pub(crate) plan: Plan,
-    /// The value of each row.
-    pub(crate) value: Expr,
-    /// For an `IN` that is answered from the set of all values: its left side.
-    pub(crate) probe: Option<Expr>,
+    /// The value of each row, or one for each probe.
+    pub(crate) values: Vec<Expr>,
+    /// For an `IN` that is answered from the set of all rows: the fields of its left side.
+    pub(crate) probes: Vec<Expr>,
     pub(crate) is_volatile: bool,
 }
 
