@@ -160,6 +160,11 @@ impl Listener {
         Arc::new(Self { home, activity, channels, waiting, woken })
     }
 
+    /// The channels, sorted.
+    pub fn channels(&self) -> Vec<String> {
+        self.channels.lock().iter().cloned().collect()
+    }
+
     /// Applies channel changes.
     pub fn change<'a>(&self, changes: impl Iterator<Item = &'a (Option<String>, bool)>) {
         let mut channels = self.channels.lock();

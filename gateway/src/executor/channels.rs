@@ -56,6 +56,11 @@ impl Channels {
         self.listener = None;
     }
 
+    /// The names of the channels.
+    pub(super) fn names(&self) -> Vec<String> {
+        self.listener.as_ref().map_or_else(Vec::new, |listener| listener.channels())
+    }
+
     /// The notifications received since the last call.
     pub fn take_notifications(&self) -> Vec<Notification> {
         self.listener.as_ref().map_or_else(Vec::new, |listener| listener.take())

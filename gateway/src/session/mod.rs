@@ -336,9 +336,12 @@ impl Session {
         statement: Statement,
         oids: &[u32],
     ) -> Result<Arc<PreparedStatement>, SqlError> {
-        if let StatementKind::Execute { name, args } = &statement.kind {
+        if let StatementKind::Execute { name, args, explain } = &statement.kind {
             self.executor.txn.refuse_when_failed(&statement)?;
-            let prepared = self.portals.find(name)?;
+            let mut prepared = self.portals.find(name)?.clone();
+            if let Some(explain) = explain {
+                prepared = self.executor.prepare_explained(explain, &prepared).await?;
+            }
             return prepared.with_arguments(&statement, args);
         }
         self.executor.prepare_described(statement, oids).await

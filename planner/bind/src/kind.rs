@@ -80,6 +80,8 @@ pub enum StatementKind {
         name: String,
         /// The text of each argument.
         args: Vec<String>,
+        /// The `EXPLAIN` before it, with its options.
+        explain: Option<String>,
     },
     /// `ALTER TABLE … SPLIT AT VALUES`, `ALTER INDEX … SPLIT AT VALUES`
     SplitAt(SplitTarget, Vec<Vec<Option<String>>>),

@@ -10,7 +10,7 @@ use quorate_syntax::tokens::parser_error;
 use quorate_syntax::walk;
 use quorate_types::error::SqlResult;
 use sqlparser::ast::{
-    DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value,
+    AccessExpr, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value,
 };
 use sqlparser::parser::Parser;
 
@@ -45,11 +45,30 @@ pub(super) fn column(expr: &Expr) -> Option<String> {
     }
 }
 
+/// The addresses of the names in an expression that select a field, as `x` does in `(p).x`.
+fn fields_in(expr: &Expr) -> Vec<*const Expr> {
+    let mut found = Vec::new();
+    let _ = walk::expressions(expr, |part| {
+        if let Expr::CompoundFieldAccess { access_chain, root } = part
+            && !matches!(**root, Expr::Identifier(_))
+        {
+            found.extend(access_chain.iter().filter_map(|access| match access {
+                AccessExpr::Dot(field) => Some(std::ptr::from_ref(field)),
+                AccessExpr::Subscript(_) => None,
+            }));
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    found
+}
+
 /// The columns that an expression names, each once.
 pub fn columns_in(expr: &Expr) -> Vec<String> {
-    let mut found: Vec<String> = Vec::new();
+    let (mut found, fields) = (Vec::new(), fields_in(expr));
     let _ = walk::expressions(expr, |part| {
-        if let Some(name) = column(part).filter(|name| !found.contains(name)) {
+        if let Some(name) = column(part).filter(|name| !found.contains(name))
+            && !fields.contains(&std::ptr::from_ref(part))
+        {
             found.push(name);
         }
         ControlFlow::<()>::Continue(())
@@ -87,8 +106,11 @@ pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String>
 /// The expression with other names for the columns for which `new` has one.
 pub fn with_columns_renamed(sql: &str, new: impl Fn(&str) -> Option<String>) -> SqlResult<String> {
     let mut expr = parse(sql)?;
+    let fields = fields_in(&expr);
     let _ = walk::expressions_mut(&mut expr, |part| {
-        if let Some(to) = column(part).and_then(|name| new(&name)) {
+        if let Some(to) = column(part).and_then(|name| new(&name))
+            && !fields.contains(&std::ptr::from_ref(part))
+        {
             *part = Expr::Identifier(Ident::with_quote('"', to));
         }
         ControlFlow::<()>::Continue(())

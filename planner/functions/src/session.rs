@@ -64,6 +64,8 @@ pub const PARTITION_KEY: &str = "pg_get_partkeydef";
 pub const PARTITION: &str = "pg_get_partition_constraintdef";
 /// Returns an array of a partition and the tables above it.
 pub const ANCESTORS: &str = "pg_rows_of_pg_partition_ancestors";
+/// Returns an array of the channels that the session listens on.
+pub const CHANNELS: &str = "pg_rows_of_pg_listening_channels";
 /// The sequence of a column.
 pub const SERIAL: &str = "pg_get_serial_sequence";
 /// Returns the comment on an object.
@@ -198,7 +200,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
             args.iter().map(named).collect()
         }
         (LASTVAL, 0) => vec![],
-        (CLOCK | TEMPORARY_SCHEMA, 0) => vec![],
+        (CLOCK | TEMPORARY_SCHEMA | CHANNELS, 0) => vec![],
         (name, 0) if name.starts_with("inet_") => vec![],
         (DATABASE_SIZE, 1) => vec![if args[0].ty.is_integer() { Oid } else { of }],
         (name, 1) if RELATION_SIZES.contains(&name) => vec![Oid],
@@ -239,7 +241,7 @@ fn result_type(name: &str) -> PgType {
         ANCESTORS => PgType::Array(quorate_types::Element::RegClass),
         "inet_client_addr" | "inet_server_addr" => PgType::Simple(quorate_types::Simple::Inet),
         "inet_client_port" | "inet_server_port" => PgType::Int4,
-        DEFAULT_RIGHTS => PgType::Array(quorate_types::Element::Text),
+        DEFAULT_RIGHTS | CHANNELS => PgType::Array(quorate_types::Element::Text),
         TEMPORARY_SCHEMA => Oid,
         TYPE_IS_VISIBLE | IS_OTHER_TEMPORARY | IS_ACCESSIBLE => Bool,
         RELATION_OID | TO_REGCLASS => PgType::RegClass,
@@ -296,7 +298,7 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_type_is_visible|pg_my_temp_schema|pg_is_other_temp_schema stable",
             "acldefault|pg_is_accessible|pg_rows_of_pg_partition_ancestors stable",
             "pg_changed_setting volatile",
-            "pg_estimated_rows stable",
+            "pg_estimated_rows|pg_rows_of_pg_listening_channels stable",
             "pg_get_userbyid|pg_has_role|has_table_privilege|has_schema_privilege stable",
             "has_database_privilege|has_sequence_privilege|has_type_privilege stable",
             "has_column_privilege|has_any_column_privilege|pg_object_oid stable",

@@ -717,6 +717,7 @@ fn pg_type(about: &About<'_>) -> Relation {
         row.extend(io_functions::names(ty.typname(), kind_of(ty), ""));
         out.push(row);
     }
+    super::type_traits::pseudo_types().for_each(|row| out.push(row));
     types_of_users(about, &mut out);
     out
 }

@@ -4,7 +4,8 @@ use quorate_types::array::element_of;
 use quorate_types::keyenc::Datum;
 use quorate_types::{PgType, Simple};
 
-use super::{boolean, text};
+use super::layout::OWNER_OID;
+use super::{PG_CATALOG_OID, boolean, oid, text};
 
 /// `typcategory`, `typispreferred`, `typbyval` and `typalign`
 pub(super) fn of(ty: PgType) -> [Datum<'static>; 4] {
@@ -61,4 +62,22 @@ fn alignment(ty: PgType) -> &'static str {
         (PgType::Interval | PgType::Simple(Simple::TimeTz | Simple::Row(_)), _) | (_, 8) => "d",
         _ => "i",
     }
+}
+
+/// The rows of `pg_type` for the types that no column has.
+pub(super) fn pseudo_types() -> impl Iterator<Item = Vec<Datum<'static>>> {
+    let types = [
+        (705, "unknown", -2, 0, "p", "X", "c", "unknown"),
+        (2249, "record", -1, 2287, "x", "P", "d", "record_"),
+        (2278, "void", 4, 0, "p", "P", "i", "void_"),
+    ];
+    types.into_iter().map(|(id, name, length, array, storage, category, align, prefix)| {
+        let mut row = vec![oid(id), text(name), oid(PG_CATALOG_OID), oid(OWNER_OID)];
+        row.extend([Datum::Int(length), text("p"), oid(0), oid(0), oid(array), oid(0), text(",")]);
+        row.extend([oid(0), boolean(false), Datum::Int(-1), boolean(true), Datum::Null]);
+        row.extend([text(storage), text(category), boolean(false), boolean(length > 0)]);
+        row.push(text(align));
+        row.extend(["in", "out", "recv", "send"].map(|end| text(format!("{prefix}{end}"))));
+        row
+    })
 }

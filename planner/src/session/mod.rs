@@ -69,6 +69,8 @@ pub struct SessionValues {
     pub sequences: Option<Arc<dyn sequences::SequenceAccess>>,
     /// The session's notification channels.
     pub notify: Option<Arc<dyn notify::NotifyAccess>>,
+    /// The channels that the session listens on.
+    pub channels: Vec<String>,
     /// The sessions of the node.
     pub activity: Option<Arc<dyn activity::ActivityAccess>>,
     /// The node.
@@ -173,6 +175,7 @@ impl Session for SessionValues {
             }
             CANCEL | TERMINATE => activity::signal(self, call.name, args),
             RESET_STATEMENTS => activity::reset(self, call.name),
+            names::CHANNELS => Ok(crate::infoschema::texts(self.channels.iter().cloned())),
             NOTIFY => notify::call(self, args),
             name if names::OF_RELATIONS.contains(&name) => relations::call(self, name, args),
             name if names::OF_RIGHTS.contains(&name) => rights::call(self, name, args),

@@ -24,6 +24,8 @@ pub(crate) fn known(mut tokens: Tokens) -> Tokens {
             quantified_operator(&mut tokens, at);
         } else if is("qualify") {
             alias_named_qualify(&mut tokens, at);
+        } else if is("gist_trgm_ops") {
+            signature_length(&mut tokens, at);
         } else if is("using") {
             join_alias(&mut tokens, at);
         } else if (is("search") || is("cycle"))
@@ -60,7 +62,7 @@ fn lock_behind_limit(tokens: &mut [TokenWithSpan], at: usize) {
 fn quantified_operator(tokens: &mut Tokens, at: usize) {
     let is_quantified = ["any", "all", "some"].iter().any(|own| is_word(tokens.get(at + 6), own));
     if is_quantified
-        && is_word(tokens.get(at + 2), "pg_catalog")
+        && ["pg_catalog", "public"].iter().any(|schema| is_word(tokens.get(at + 2), schema))
         && tokens[at + 5].token == Token::RParen
     {
         let symbol = tokens[at + 4].clone();
@@ -78,6 +80,16 @@ fn alias_named_qualify(tokens: &mut Tokens, at: usize) {
     };
     if next.is_none_or(ends) || NEXT.iter().any(|word| is_word(next, word)) {
         tokens[at].token = Token::make_word("qualify", Some('"'));
+    }
+}
+
+/// Removes `(siglen = n)` after an operator class. It sizes signatures, which no index here has.
+fn signature_length(tokens: &mut Tokens, at: usize) {
+    if is_word(tokens.get(at + 2), "siglen")
+        && tokens[at + 1].token == Token::LParen
+        && tokens.get(at + 5).is_some_and(|last| last.token == Token::RParen)
+    {
+        tokens.drain(at + 1..=at + 5);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::any::TypeId;
 
 use quorate_types::watchdog;
-use sqlparser::ast::{CastKind, Expr};
+use sqlparser::ast::{BinaryOperator, CastKind, Expr};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -24,6 +24,36 @@ macro_rules! same {
             INNER.$answer()
         })*
     };
+}
+
+/// The operator that comes next, if `ANY`, `SOME` or `ALL` follows it and sqlparser would refuse
+/// that.
+fn operator_before_quantifier(parser: &Parser) -> Option<String> {
+    const ACCEPTED: &str = "= <> != < <= > >= ~ ~* !~ !~* ~~ ~~* !~~ !~~*";
+    let Token::Word(next) = &parser.peek_nth_token_ref(1).token else { return None };
+    if !matches!(next.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL)
+        || parser.peek_nth_token_ref(2).token != Token::LParen
+    {
+        return None;
+    }
+    let symbol = parser.peek_token_ref().token.to_string();
+    let is_operator = symbol.chars().all(|c| "+-*/<>=~!@#%^&|?".contains(c));
+    (is_operator && !ACCEPTED.split(' ').any(|known| known == symbol)).then_some(symbol)
+}
+
+/// Reads `symbol ANY (…)` or `symbol ALL (…)`.
+fn quantified(parser: &mut Parser, left: &Expr, symbol: String) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    let quantifier = parser.expect_one_of_keywords(&[Keyword::ANY, Keyword::SOME, Keyword::ALL])?;
+    let right = match parser.parse_prefix()? {
+        Expr::Nested(array) => array,
+        query => Box::new(query),
+    };
+    let (left, compare_op) = (Box::new(left.clone()), BinaryOperator::Custom(symbol));
+    Ok(match quantifier {
+        Keyword::ALL => Expr::AllOp { left, compare_op, right },
+        _ => Expr::AnyOp { left, compare_op, right, is_some: quantifier == Keyword::SOME },
+    })
 }
 
 /// Whether `((SELECT …) UNION …)` begins here, which sqlparser takes for a value in brackets.
@@ -138,6 +168,9 @@ impl Dialect for Postgres {
         expr: &Expr,
         _precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
+        if let Some(symbol) = operator_before_quantifier(parser) {
+            return Some(quantified(parser, expr, symbol));
+        }
         if is_isnull(parser) {
             parser.advance_token();
             return Some(Ok(Expr::IsNull(Box::new(expr.clone()))));

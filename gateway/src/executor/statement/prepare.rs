@@ -131,15 +131,42 @@ impl Executor {
             Some(place) => error.at(place + offset),
             None => error,
         };
-        let types = types.iter().map(|ty| type_named(ty).map(Some));
-        let types = types.collect::<Result<Vec<_>, _>>().map_err(moved)?;
+        let mut declared = Vec::new();
+        for ty in types {
+            declared.push(Some(self.type_of_parameter(ty).await?));
+        }
         let mut statements = parse(body).map_err(moved)?;
         let statement = match (statements.pop(), statements.is_empty()) {
             (Some(statement), true) if statement.kind == StatementKind::Plan => statement,
             _ => return Err(SqlError::syntax("only a query or a write can be prepared")),
         };
-        let named = self.prepare(statement, &types).await.map_err(moved)?;
+        let named = self.prepare(statement, &declared).await.map_err(moved)?;
         Ok(Some((name.clone(), named)))
+    }
+
+    /// The type that a `PREPARE` declares. The binder looks up one that a user has defined.
+    async fn type_of_parameter(&mut self, name: &str) -> Result<PgType, SqlError> {
+        let unknown = match type_named(name) {
+            Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT => error,
+            known => return known,
+        };
+        let Some(cast) = parse(&format!("SELECT $1::{name}"))?.pop() else { return Err(unknown) };
+        let cast = self.prepare(cast, &[]).await.map_err(|_| unknown.clone())?;
+        cast.columns.as_ref().and_then(|all| all.first()).map(|column| column.ty).ok_or(unknown)
+    }
+
+    /// Prepares the `EXPLAIN` of a prepared statement, with the same parameters.
+    ///
+    /// # Errors
+    /// Planning errors, and those of the options in `explain`.
+    pub async fn prepare_explained(
+        &mut self,
+        explain: &str,
+        prepared: &PreparedStatement,
+    ) -> Result<Arc<PreparedStatement>, SqlError> {
+        let types: Vec<_> = prepared.param_types().iter().copied().map(Some).collect();
+        let statement = parse(&format!("{explain} {}", prepared.statement.text))?.pop();
+        self.prepare(statement.ok_or_else(|| SqlError::internal("no EXPLAIN"))?, &types).await
     }
 
     /// Evaluates the arguments of an `EXECUTE`.

@@ -203,6 +203,7 @@ impl Executor {
                     .after_restarts(&open.txn, &open.schema.restarted),
                 )),
                 notify: Some(open.notifications.clone()),
+                channels: self.channels.names(),
                 activity: Some(self.gateway.cancels.clone()),
                 node: Some(self.gateway.cluster.clone()),
                 statistics: Some(self.gateway.planner().statistics().clone()),

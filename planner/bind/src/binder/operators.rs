@@ -70,7 +70,10 @@ fn as_operand(value: Expr, args: &mut Vec<Expr>) -> Expr {
 fn symbol_of(op: &BinaryOperator) -> String {
     match op {
         BinaryOperator::PGCustomBinaryOperator(parts) => match parts.as_slice() {
-            [schema, symbol] if schema.eq_ignore_ascii_case("pg_catalog") => symbol.clone(),
+            // The operators of extensions are in `public`.
+            [schema, symbol] if ["pg_catalog", "public"].contains(&&*schema.to_lowercase()) => {
+                symbol.clone()
+            }
             _ => parts.join("."),
         },
         other => other.to_string(),

@@ -112,6 +112,7 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
         "close" | "declare" | "fetch" | "move" => cursors::command(&first, &mut r)?,
         "listen" | "unlisten" | "notify" => channels::command(&first, &mut r)?,
         "deallocate" => deallocate(&mut r)?,
+        "explain" => return explained_execute(&mut r),
         "prepare" | "execute" => return named(&mut r, &first).map(Some),
         "comment" => StatementKind::Ddl(comments::comment(&mut r)?),
         "vacuum" | "analyze" | "analyse" => {
@@ -249,6 +250,23 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     Ok(user_types::statement("alter", r)?.map(StatementKind::Ddl))
 }
 
+/// Parses what follows `EXPLAIN`, if the statement is an `EXECUTE`.
+fn explained_execute(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
+    let start = r.at - 1;
+    if r.peek().is_some_and(|next| next.token == Token::LParen) {
+        let close = r.tokens[r.at..].iter().position(|token| token.token == Token::RParen);
+        r.at += close.map_or(0, |close| close + 1);
+    }
+    while r.take("analyze") || r.take("analyse") || r.take("verbose") {}
+    let explain = Some(text_of(r.text, &r.tokens[start..r.at]).into());
+    if !r.take("execute") {
+        return Ok(None);
+    }
+    let (name, args) = (r.name()?, r.list()?);
+    r.end()?;
+    Ok(Some(StatementKind::Execute { name, args, explain }))
+}
+
 /// Parses what follows `PREPARE` and `EXECUTE`.
 fn named(r: &mut Reader<'_>, verb: &str) -> SqlResult<StatementKind> {
     if verb == "prepare" && r.take("transaction") {
@@ -258,7 +276,7 @@ fn named(r: &mut Reader<'_>, verb: &str) -> SqlResult<StatementKind> {
     if verb == "execute" {
         let args = r.list()?;
         r.end()?;
-        return Ok(StatementKind::Execute { name, args });
+        return Ok(StatementKind::Execute { name, args, explain: None });
     }
     let types = r.list()?;
     if !r.take("as") || r.peek().is_none() {

@@ -13,6 +13,7 @@ use quorate_types::order::Comparator;
 use super::cost::{BATCH, BUILD, Cost, WORK, Want};
 use super::join_graph::{Condition, Graph, Set};
 use super::physical::Planner;
+use super::pushdown::parses_text;
 use super::pushdown::{push, reads_any};
 use super::{Lookup, Node, Plan};
 
@@ -127,9 +128,20 @@ impl Planner<'_> {
     pub(super) fn correlated(&mut self, input: Rel, conditions: Vec<Expr>, want: &Want) -> Plan {
         let own = input.defined();
         let outer: Cols = &conditions.iter().flat_map(Expr::columns).collect() - &own;
-        let (varying, fixed): (Vec<Expr>, Vec<Expr>) =
-            conditions.iter().cloned().partition(|one| reads_any(one, &outer) || one.is_volatile());
-        let (keys, rest) = hash_keys(&varying, &own);
+        let split = |conditions: &[Expr]| {
+            let varies = |one: &Expr| reads_any(one, &outer) || one.is_volatile();
+            let (varying, fixed): (Vec<Expr>, _) = conditions.iter().cloned().partition(varies);
+            (hash_keys(&varying, &own), fixed)
+        };
+        // A cast that may fail waits for the rows that the other keys find.
+        let (mut casts, safe): (Vec<Expr>, Vec<Expr>) =
+            conditions.iter().cloned().partition(|one| parses_text(one, &own));
+        let ((mut keys, mut rest), mut fixed) = split(&safe);
+        if keys.is_empty() {
+            ((keys, rest), fixed) = split(&conditions);
+        } else {
+            rest.append(&mut casts);
+        }
         if keys.is_empty() || input.is_volatile() {
             return self.plain_filter(input, conditions, want);
         }

@@ -16,15 +16,30 @@ pub(super) fn reads_any(expr: &Expr, columns: &Cols) -> bool {
     !expr.columns().is_disjoint(columns)
 }
 
-fn may_move(condition: &Expr) -> bool {
-    let is_costly = |part: &Expr| match &part.kind {
-        Kind::Subquery(own) => {
-            !matches!(own.kind, SubqueryKind::Scalar | SubqueryKind::Array)
-                || !own.outer_columns().is_empty()
+/// Whether a condition has a subquery that is more than one value for the whole statement.
+fn is_costly(condition: &Expr) -> bool {
+    condition.contains(&|part| match &part.kind {
+        Kind::Subquery(subquery) => {
+            !matches!(subquery.kind, SubqueryKind::Scalar | SubqueryKind::Array)
+                || !subquery.outer_columns().is_empty()
         }
         _ => false,
-    };
-    !condition.is_volatile() && !condition.contains(&is_costly)
+    })
+}
+
+fn may_move(condition: &Expr) -> bool {
+    !condition.is_volatile() && !is_costly(condition)
+}
+
+/// Whether a condition reads text of some columns as another type, which fails for some rows.
+/// Queries guard such a cast by other conditions.
+pub(super) fn parses_text(condition: &Expr, columns: &Cols) -> bool {
+    condition.contains(&|part| {
+        matches!(part.kind, Kind::Cast { .. })
+            && part.args[0].ty.is_string()
+            && !part.ty.is_string()
+            && reads_any(part, columns)
+    })
 }
 
 /// A condition over the expressions that some columns stand for; `None` if it cannot be.
@@ -159,8 +174,7 @@ fn passed(op: &Op, conditions: &mut Vec<Expr>, defined: &Cols) -> Vec<Vec<Expr>>
 
 /// Applies conditions here: the plain ones first, then those that are joins, then the others.
 fn stop(rel: Rel, conditions: Vec<Expr>) -> Rel {
-    let (costly, plain): (Vec<Expr>, Vec<Expr>) =
-        conditions.into_iter().partition(Expr::has_subquery);
+    let (costly, plain): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(is_costly);
     let is_constant = |own: &Expr| {
         let is_exists = |part: &Expr| match &part.kind {
             Kind::Subquery(own) => own.kind == SubqueryKind::Exists,
