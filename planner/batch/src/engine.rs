@@ -30,6 +30,9 @@ use crate::{lower, program, values};
 /// Temporary files of all statements together; beyond it they fail with `53200`.
 pub const SPILL_BYTES_MAX: u64 = 1 << 30;
 
+/// The rows of a batch, unless they are wide.
+pub const BATCH_ROWS: usize = 8192;
+
 /// The batch engine.
 #[derive(Debug, Clone, Copy)]
 pub struct DataFusion;
@@ -39,6 +42,7 @@ pub struct DataFusion;
 static STATE: LazyLock<SessionState> = LazyLock::new(|| {
     let mut config = SessionConfig::new()
         .with_target_partitions(1)
+        .with_batch_size(BATCH_ROWS)
         .with_create_default_catalog_and_schema(false);
     let options = config.options_mut();
     options.execution.planning_concurrency = 1;

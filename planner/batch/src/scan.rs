@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray as _, RecordBatch};
 use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
+use datafusion::common::DataFusionError;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
-use futures::stream;
+use futures::{TryStreamExt as _, stream};
 use quorate_catalog::kv::{KvTxn, ScanRequest, Span};
 use quorate_rows::actual::Meter;
 use quorate_rows::ops::pages::Pages;
 use quorate_types::error::SqlResult;
 
+use crate::engine::BATCH_ROWS;
 use crate::error::OrDf as _;
 use crate::program::Reader;
 use crate::values;
@@ -57,11 +59,22 @@ impl PartitionStream for TableScan {
         &self.schema
     }
 
-    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+    fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let start = (self.clone(), Pages::new(self.spans.clone()));
         let batches = stream::try_unfold(start, |(scan, mut pages)| async move {
-            Ok(scan.next(&mut pages).await.or_df()?.map(|batch| (batch, (scan, pages))))
+            Ok::<_, DataFusionError>(
+                scan.next(&mut pages).await.or_df()?.map(|batch| (batch, (scan, pages))),
+            )
         });
+        // A page is cut up only if wide rows have made the execution's batches smaller.
+        let rows = context.session_config().batch_size();
+        let rows = if rows < BATCH_ROWS { rows } else { usize::MAX };
+        let parts = move |page: RecordBatch| {
+            let starts = (0..page.num_rows()).step_by(rows);
+            let part = move |at: usize| page.slice(at, rows.min(page.num_rows() - at));
+            stream::iter(starts.map(part).map(Ok::<_, DataFusionError>))
+        };
+        let batches = batches.map_ok(parts).try_flatten();
         Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
     }
 }
