@@ -16,9 +16,11 @@
 //! 6. Differences of one cause are counted together ([`report`]).
 //!
 //! These tables are too small for most plans. So [`paths`] compares a larger one with its twin.
+//! [`scenarios`] adds foreign keys, modifiers, volatile calls, time zones and the batch engine.
 
 pub mod answer;
 pub mod example;
+mod grammar;
 pub mod maker;
 pub mod more_types;
 pub mod options;
@@ -27,6 +29,7 @@ pub mod paths;
 pub mod query;
 pub mod report;
 pub mod run;
+pub mod scenarios;
 pub mod schema;
 pub mod session;
 pub mod shrink;
@@ -39,6 +42,7 @@ pub mod write;
 
 use std::io;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use crate::cluster::Demo;
 use crate::postgres::Postgres;
@@ -63,16 +67,20 @@ pub fn main(args: &[String]) -> ExitCode {
     }
     let seed = options.seed.unwrap_or_else(fresh_seed);
     println!("seed {seed}");
-    if let Some(rounds) = options.paths {
-        return match compare_paths(&options, seed, rounds) {
+    let found = match (options.paths, options.scenarios) {
+        (Some(rounds), _) => Some(compare_paths(&options, seed, rounds)),
+        (None, rounds) => rounds.map(|rounds| compare_scenarios(&options, seed, rounds)),
+    };
+    if let Some(found) = found {
+        return match found {
             Ok(found) => {
-                found.differences.iter().for_each(|own| println!("{own}\n"));
-                let (count, covered, all) =
-                    (found.differences.len(), found.covered.len(), paths::PATHS.len());
-                println!(
-                    "seed {seed}, {} statements, {count} differ, {covered} of {all} paths",
-                    found.statements
-                );
+                found.differences.iter().for_each(|difference| println!("{difference}\n"));
+                let count = found.differences.len();
+                print!("seed {seed}, {} statements, {count} differ", found.statements);
+                if options.paths.is_some() {
+                    print!(", {} of {} paths", found.covered.len(), paths::PATHS.len());
+                }
+                println!();
                 ExitCode::from(u8::from(count > 0))
             }
             Err(error) => {
@@ -115,17 +123,35 @@ fn compare_paths(options: &Options, seed: u64, rounds: u64) -> io::Result<paths:
     ))
 }
 
-fn compare(options: &Options, seed: u64) -> io::Result<Report> {
+/// The URLs of Quorate and PostgreSQL, with the servers that were started for them.
+type Servers = ([Url; 2], Option<Demo>, Option<Postgres>);
+
+fn servers(options: &Options) -> io::Result<Servers> {
     let postgres = match options.postgres {
         Some(_) => None,
         None => Some(Postgres::start()?.ok_or_else(|| io::Error::other("no PostgreSQL"))?),
     };
-    let demo = match options.url {
-        Some(_) => None,
-        None => Some(Demo::start(&[])?),
-    };
+    let demo = options.url.is_none().then(|| Demo::start(&[])).transpose()?;
     let theirs = options.postgres.clone().or(postgres.as_ref().map(Postgres::url));
     let ours = options.url.clone().or(demo.as_ref().map(|demo| demo.url().to_owned()));
+    let [ours, theirs] = [ours, theirs].map(|url| Url::parse(&url.expect("given or started")));
+    Ok(([ours?, theirs?], demo, postgres))
+}
+
+fn compare_scenarios(options: &Options, seed: u64, rounds: u64) -> io::Result<paths::Findings> {
+    let (urls, _demo, _postgres) = servers(options)?;
+    let setup = scenarios::Setup {
+        seed,
+        rounds: options.round..options.round + rounds,
+        statements: 2_000,
+        slow_from: Some(Duration::from_secs(2)),
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(scenarios::compare(urls.each_ref(), &setup))
+}
+
+fn compare(options: &Options, seed: u64) -> io::Result<Report> {
+    let ([ours, theirs], _demo, _postgres) = servers(options)?;
     let setup = Setup {
         seed,
         first_round: options.round,
@@ -133,8 +159,8 @@ fn compare(options: &Options, seed: u64) -> io::Result<Report> {
         statements_max: options.count,
         jobs: options.jobs,
         harmful_only: options.harmful,
-        theirs: Url::parse(&theirs.expect("given or started"))?,
-        ours: Url::parse(&ours.expect("given or started"))?,
+        theirs,
+        ours,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let report = runtime.block_on(run::run(setup))?;

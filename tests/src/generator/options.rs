@@ -17,6 +17,8 @@ usage: compare [--seed N] [--seconds S] [--count K] [--url URL] [--postgres URL]
   --refusals       list what was refused, and what PostgreSQL leaves open
   --paths ROUNDS   compare access paths instead: a larger table with indexes and its twin without,
                    which is on the server of --postgres if that is given
+  --scenarios ROUNDS
+                   compare foreign keys, modifiers, volatile calls, time zones and large tables
   --help           this text
 Tables named t, l or r with an underscore and a number are dropped and made anew.";
 
@@ -45,6 +47,8 @@ pub struct Options {
     pub refusals: bool,
     /// The rounds in which access paths are compared instead.
     pub paths: Option<u64>,
+    /// The rounds in which scenarios are compared instead.
+    pub scenarios: Option<u64>,
     /// Whether only the usage is asked for.
     pub help: bool,
 }
@@ -63,6 +67,7 @@ impl Default for Options {
             harmful: false,
             refusals: false,
             paths: None,
+            scenarios: None,
             help: false,
         }
     }
@@ -93,6 +98,7 @@ impl Options {
                 "--jobs" => options.jobs = size(text())?.max(1),
                 "--out" => options.out = Some(text()?),
                 "--paths" => options.paths = Some(number(text())?),
+                "--scenarios" => options.scenarios = Some(number(text())?),
                 "--harmful" => options.harmful = true,
                 "--refusals" => options.refusals = true,
                 "--help" | "-h" => options.help = true,

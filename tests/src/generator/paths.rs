@@ -3,15 +3,13 @@
 //!
 //! The statements follow the grammar in `paths.txt`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::Rng;
 
-use super::answer::Answer;
+use super::grammar::{Grammar, must, outcome};
 use super::session::Session;
 use crate::wire::Url;
 
@@ -56,93 +54,8 @@ pub struct Findings {
     pub covered: BTreeSet<&'static str>,
 }
 
-struct Grammar {
-    rules: BTreeMap<&'static str, Vec<&'static str>>,
-    rng: StdRng,
-}
-
-/// The text with each word between two brackets replaced, if `value` knows it.
-fn replaced(
-    text: &str,
-    [open, close]: [char; 2],
-    mut value: impl FnMut(&str) -> Option<String>,
-) -> String {
-    let mut pieces = text.split(open);
-    let first = pieces.next().unwrap_or_default().to_owned();
-    pieces.fold(first, |out, piece| {
-        match piece.split_once(close).and_then(|(name, rest)| Some((value(name)?, rest))) {
-            Some((own, rest)) => out + &own + rest,
-            None => format!("{out}{open}{piece}"),
-        }
-    })
-}
-
-impl Grammar {
-    fn new(seed: u64) -> Self {
-        let rules = include_str!("paths.txt")
-            .split("\n[")
-            .skip(1)
-            .filter_map(|rule| rule.split_once("]\n"));
-        let rules = rules
-            .map(|(name, lines)| (name, lines.lines().filter(|own| !own.is_empty()).collect()));
-        Self { rules: rules.collect(), rng: StdRng::seed_from_u64(seed) }
-    }
-
-    fn expanded(&mut self, text: &str) -> String {
-        replaced(text, ['{', '}'], |name| {
-            let chosen = *self.rules.get(name)?.choose(&mut self.rng)?;
-            Some(if chosen == "~" { String::new() } else { self.expanded(chosen) })
-        })
-    }
-
-    fn with_values(&mut self, text: &str) -> String {
-        let rng = &mut self.rng;
-        replaced(text, ['<', '>'], |name| {
-            Some(match name {
-                "a" => rng.random_range(0..42).to_string(),
-                "b" => rng.random_range(0..5).to_string(),
-                "id" => rng.random_range(0..1250).to_string(),
-                "odd" => [7, 11, 13, 17, 19, 23].choose(rng)?.to_string(),
-                "s" => format!("{:02x}", rng.random::<u8>()),
-                "t" => format!(
-                    "2025-0{}-{:02} {:02}:00",
-                    rng.random_range(3..5),
-                    rng.random_range(1..31),
-                    rng.random_range(0..3) * 5
-                ),
-                "truth" => rng.random_bool(0.5).to_string(),
-                _ => return None,
-            })
-        })
-    }
-
-    fn statement(&mut self, text: &str) -> String {
-        let text = self.expanded(text);
-        self.with_values(&text)
-    }
-}
-
-/// The rows or the error of an answer. Without `ORDER BY` at the top, the order is open.
-fn outcome(sql: &str, mut answer: Answer) -> (Vec<Vec<Option<String>>>, String, String) {
-    let top = sql.rsplit_once(" ORDER BY ").map(|own| own.1);
-    if top.is_none_or(|rest| rest.matches(')').count() > rest.matches('(').count()) {
-        answer.rows.sort();
-    }
-    let code = answer.code().to_owned();
-    (answer.rows, answer.tag, code)
-}
-
 /// Two sessions that call their tables `p`, each in its own schema.
 struct Twins([Session; 2]);
-
-async fn must(session: &mut Session, sql: &str) -> io::Result<()> {
-    for part in sql.split("; ") {
-        if let Some((code, message)) = session.run(part).await?.error {
-            return Err(io::Error::other(format!("{part}: {code} {message}")));
-        }
-    }
-    Ok(())
-}
 
 impl Twins {
     /// Makes the tables, and returns the statements that made the one with indexes.
@@ -207,7 +120,7 @@ pub async fn compare(
     let (mut twins, mut findings) =
         (Twins(urls.map(|url| Session::new(url, Arc::default()))), Findings::default());
     for round in rounds {
-        let mut grammar = Grammar::new(seed ^ round << 32);
+        let mut grammar = Grammar::new(include_str!("paths.txt"), seed ^ round << 32);
         let (made, before) = (twins.create(&mut grammar, round).await?, findings.differences.len());
         // The first round has all indexes, and tries each kind of condition alone.
         for test in grammar.rules["test"].clone().into_iter().filter(|_| round == 0) {

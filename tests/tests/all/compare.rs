@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_tests::cluster::Demo;
 use quorate_tests::generator::run::{Setup, run};
 use quorate_tests::generator::verdict::Kind;
-use quorate_tests::generator::{fresh_seed, paths};
+use quorate_tests::generator::{fresh_seed, paths, scenarios};
 use quorate_tests::permit;
 use quorate_tests::postgres::Postgres;
 use quorate_tests::wire::Url;
@@ -35,6 +35,19 @@ async fn indexes_change_no_answer_on_any_access_path() {
     assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
     let missed: Vec<_> = paths::PATHS.iter().filter(|own| !found.covered.contains(*own)).collect();
     assert!(missed.is_empty(), "no plan had {missed:?}");
+}
+
+#[tokio::test]
+async fn foreign_keys_modifiers_volatile_calls_and_time_zones_agree_with_postgresql() {
+    let _permit = permit::heavy().await;
+    let Some(server) = Postgres::start().expect("PostgreSQL starts") else {
+        return;
+    };
+    let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
+    let urls = [demo.url(), &server.url()].map(|url| Url::parse(url).expect("it is a URL"));
+    let setup = scenarios::Setup { seed: SEED, rounds: 0..2, statements: 600, slow_from: None };
+    let found = scenarios::compare(urls.each_ref(), &setup).await.expect("both servers answer");
+    assert!(found.differences.is_empty(), "{}", found.differences.join("\n\n"));
 }
 
 #[tokio::test]

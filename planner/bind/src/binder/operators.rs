@@ -16,7 +16,7 @@ use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use super::expr::unnested;
 use super::query::Bound;
 use super::{Binder, error};
-use crate::tree::{CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
+use crate::tree::{Col, CompareOp, Expr, Kind, Scope, Subquery, SubqueryKind};
 
 const CITEXT: PgType = PgType::Simple(Simple::Citext);
 
@@ -466,8 +466,11 @@ impl Binder<'_> {
                 });
             }
         };
+        // As in PostgreSQL, a column of an outer query counts as a constant.
+        let items = self.exprs(list)?;
+        let is_outer = |col: &Col| self.facts[col.index()].level + 1 < self.levels.len();
         let (mut constants, mut others): (Vec<_>, Vec<_>) =
-            self.exprs(list)?.into_iter().partition(|item| item.columns().is_empty());
+            items.into_iter().partition(|item| item.columns().iter().all(is_outer));
         // Several constants take the type that they and the value have in common.
         let args: Vec<_> = [&value].into_iter().chain(&constants).map(Expr::as_arg).collect();
         let common = common_type("IN", &args)
