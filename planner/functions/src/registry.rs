@@ -62,7 +62,7 @@ pub enum Code {
     Row(Evaluator),
     /// This code, which returns any number of rows.
     Set(crate::call::Generator),
-    /// An expression that the planner puts in place of the call: `coalesce` becomes a `CASE`.
+    /// The binder turns the call into a node of its own, as it does for `coalesce`.
     Expanded,
     /// The executor, which has the session: `nextval`, `set_config`.
     Session,
