@@ -21,9 +21,9 @@ const ALIASES: &str = "UNICODE=UTF8 ISO88591=LATIN1 ISO88592=LATIN2 ISO88593=LAT
     ALT=WIN866 WIN=WIN1251 KOI8=KOI8R MSKANJI=SJIS SHIFTJIS=SJIS WIN932=SJIS WIN936=GBK \
     WIN949=UHC WIN950=BIG5";
 
-/// Whether an oid is in the range of PostgreSQL's own objects.
+/// Whether an oid is in the range of PostgreSQL's own objects and those of extensions.
 pub fn is_built_in(oid: i64) -> bool {
-    (1..16_384).contains(&oid)
+    (1..100_000).contains(&oid)
 }
 
 pub(crate) fn define(all: &mut Registry) {
@@ -70,7 +70,7 @@ pub(crate) fn define(all: &mut Registry) {
         |_, args| Ok(if is_built_in(args[0].int()?) { Datum::Bool(true) } else { Datum::Null }),
     );
     all.constant("pg_statistics_obj_is_visible(...) bool", Datum::Null);
-    all.add("pg_is_wal_replay_paused() bool", |_, _| {
+    all.add("pg_is_wal_replay_paused() bool volatile", |_, _| {
         Err(SqlError::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "recovery is not in progress",

@@ -33,7 +33,8 @@ const KINDS: [Kind; 6] = [
         is_public: |named| match named {
             Named::Oid(oid) => is_built_in((*oid).into()).then_some(true),
             Named::Text(signature) => {
-                let name = signature.split_once('(')?.0.trim().to_lowercase();
+                // A `regprocedure` arrives without its arguments.
+                let name = signature.split('(').next()?.trim().replace('"', "").to_lowercase();
                 procedure::exists(name.trim_start_matches("pg_catalog.")).then_some(true)
             }
         },

@@ -72,13 +72,17 @@ fn quantified_operator(tokens: &mut Tokens, at: usize) {
 
 /// Quotes `qualify` where no condition follows it: PostgreSQL does not reserve the word.
 fn alias_named_qualify(tokens: &mut Tokens, at: usize) {
-    const NEXT: [&str; 9] =
-        ["where", "on", "join", "inner", "cross", "group", "order", "limit", "from"];
+    const NEXT: &str = "where on using join inner cross full natural group having order limit \
+        offset union intersect except from";
     let next = tokens.get(at + 1);
+    let is_outer_join = ["join", "outer"].iter().any(|word| is_word(tokens.get(at + 2), word));
     let ends = |next: &TokenWithSpan| {
         matches!(next.token, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF)
     };
-    if next.is_none_or(ends) || NEXT.iter().any(|word| is_word(next, word)) {
+    if next.is_none_or(ends)
+        || NEXT.split_whitespace().any(|word| is_word(next, word))
+        || is_outer_join
+    {
         tokens[at].token = Token::make_word("qualify", Some('"'));
     }
 }

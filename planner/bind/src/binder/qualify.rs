@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use quorate_syntax::names::folded;
 use quorate_syntax::walk;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::ast::{self, SelectItem, VisitorMut};
 
 use super::Binder;
@@ -54,9 +54,14 @@ impl Binder<'_> {
         condition: &ast::Expr,
         list: &[SelectItem],
     ) -> SqlResult<Expr> {
-        let mut condition = condition.clone();
-        let _ = walk::visit_mut(&mut condition, &mut Aliases { list, depth: 0 });
+        let mut expanded = condition.clone();
+        let _ = walk::visit_mut(&mut expanded, &mut Aliases { list, depth: 0 });
         let place = Place { name: "QUALIFY", has_sets: false, ..Place::SELECT };
-        self.in_place(place, |binder| binder.condition(&condition, "QUALIFY"))
+        let bound = self.in_place(place, |binder| binder.condition(&expanded, "QUALIFY"))?;
+        // The condition would test another value than the one that the row shows.
+        if bound.is_volatile() && expanded != *condition {
+            return Err(SqlError::unsupported("an alias in a volatile QUALIFY condition"));
+        }
+        Ok(bound)
     }
 }

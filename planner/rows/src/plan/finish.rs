@@ -21,7 +21,7 @@ use crate::write::{Target, strength_of};
 /// The deepest plan that the batch engine runs. Its operators take much stack.
 const BATCH_DEPTH_MAX: usize = 200;
 /// The estimated rows up to which a subtree is kept in memory instead of being computed again.
-const KEPT_ROWS_MAX: f64 = 1e6;
+const KEPT_ROWS_MAX: f64 = 1e5;
 /// The scans for which one operator reads ahead.
 const AHEADS_MAX: usize = 16;
 
@@ -209,14 +209,19 @@ impl Planner<'_> {
     /// again for each outer row, although it reads no outer column.
     #[recursive::recursive]
     fn keep_independent(&self, plan: &mut Plan, is_repeated: bool) {
-        let is_repeated = is_repeated && !plan.outer_columns().is_empty();
-        let (is_join, is_kept) =
-            (matches!(plan.node, Node::Op(Op::Join(..))), matches!(plan.node, Node::Hashed { .. }));
+        // These operators are not kept, since they must not see rows that nobody asks for.
+        let is_lazy =
+            matches!(plan.node, Node::Op(Op::Compute(_) | Op::Filter(_) | Op::Limit { .. }));
+        let is_kept = matches!(plan.node, Node::Hashed { .. });
+        let is_repeated = is_repeated && !is_kept && (is_lazy || !plan.outer_columns().is_empty());
+        let is_join = matches!(plan.node, Node::Op(Op::Join(..)));
         for (place, input) in plan.inputs.iter_mut().enumerate() {
             if is_repeated
-                && !is_kept
                 && input.rows <= KEPT_ROWS_MAX
-                && reads_all_first(input)
+                && matches!(
+                    input.node,
+                    Node::Op(Op::Aggregate { .. } | Op::Sort(_) | Op::Window(..))
+                )
                 && input.outer_columns().is_empty()
                 && self.is_pure(input)
             {
@@ -309,17 +314,6 @@ fn sides_of(test: Expr) -> (Vec<Expr>, Vec<Expr>) {
         return (Vec::new(), vec![test]);
     }
     test.conjuncts().into_iter().map(|mut part| (part.args.remove(0), part.args.remove(0))).unzip()
-}
-
-/// Whether a plan reads its whole input before it returns a row.
-fn reads_all_first(mut plan: &Plan) -> bool {
-    while let Node::Op(Op::Compute(_) | Op::Filter(_) | Op::Limit { .. }) = &plan.node {
-        plan = &plan.inputs[0];
-    }
-    matches!(
-        plan.node,
-        Node::Op(Op::Aggregate { .. } | Op::Sort(_) | Op::Window(..) | Op::Distinct(_))
-    )
 }
 
 /// Whether a correlated plan holds rows from one run to the next. The batch engine would compute

@@ -128,20 +128,15 @@ impl Planner<'_> {
     pub(super) fn correlated(&mut self, input: Rel, conditions: Vec<Expr>, want: &Want) -> Plan {
         let own = input.defined();
         let outer: Cols = &conditions.iter().flat_map(Expr::columns).collect() - &own;
-        let split = |conditions: &[Expr]| {
-            let varies = |one: &Expr| reads_any(one, &outer) || one.is_volatile();
-            let (varying, fixed): (Vec<Expr>, _) = conditions.iter().cloned().partition(varies);
-            (hash_keys(&varying, &own), fixed)
+        let (varying, fixed): (Vec<Expr>, Vec<Expr>) =
+            conditions.iter().cloned().partition(|one| reads_any(one, &outer) || one.is_volatile());
+        // A cast that may fail is no key if there are others. It waits for the rows that they find.
+        let safe: Vec<Expr> =
+            varying.iter().filter(|one| !parses_text(one, &own)).cloned().collect();
+        let (keys, rest) = match hash_keys(&safe, &own) {
+            (keys, _) if !keys.is_empty() && safe.len() < varying.len() => (keys, varying),
+            _ => hash_keys(&varying, &own),
         };
-        // A cast that may fail waits for the rows that the other keys find.
-        let (mut casts, safe): (Vec<Expr>, Vec<Expr>) =
-            conditions.iter().cloned().partition(|one| parses_text(one, &own));
-        let ((mut keys, mut rest), mut fixed) = split(&safe);
-        if keys.is_empty() {
-            ((keys, rest), fixed) = split(&conditions);
-        } else {
-            rest.append(&mut casts);
-        }
         if keys.is_empty() || input.is_volatile() {
             return self.plain_filter(input, conditions, want);
         }

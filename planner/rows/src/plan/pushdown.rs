@@ -193,7 +193,10 @@ fn stop(rel: Rel, conditions: Vec<Expr>) -> Rel {
         plain.into_iter().partition(Expr::is_volatile);
     rest.extend(volatile);
     // As in PostgreSQL, the conditions with the fewest calls are tested first.
-    plain.sort_by_cached_key(calls_in);
+    plain.sort_by_cached_key(|condition| {
+        let is_last = condition.has_subquery() && parses_text(condition, &condition.columns());
+        (is_last, calls_in(condition))
+    });
     if joins.is_empty() {
         plain.append(&mut rest);
     }
