@@ -321,6 +321,9 @@ impl SessionSettings {
         if local && !in_transaction {
             return Ok(());
         }
+        if name == "session_authorization" {
+            self.set(defs::ROLE, Some(defs::NO_ROLE), local, in_transaction)?;
+        }
         if in_transaction {
             let before = self.values.get(&name).cloned();
             Arc::make_mut(&mut self.undo).entry(name.clone()).or_insert(before);
