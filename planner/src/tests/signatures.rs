@@ -33,6 +33,8 @@ const OWN: &[&str] = &[
 const DIFFERENT: &[&str] = &[
     // PostgreSQL's own cube root is one digit off.
     "cbrt(",
+    // The catalog does not list most built-in objects, so a type's oid passes for one of them.
+    "_is_visible(",
     // PostgreSQL shows 16383 digits of a zero, 2000 are shown here.
     "(0.0, 2147483647)",
     // `position` of bytes becomes `strpos`, which PostgreSQL has only for text.

@@ -12,8 +12,8 @@ fn other_spellings_mean_the_same() {
     for (text, same) in [
         ("SELECT 'a'::text COLLATE \"C\" < 'b'", "SELECT 'a'::TEXT < 'b'"),
         ("SELECT a COLLATE pg_catalog.\"default\" FROM t", "SELECT a FROM t"),
-        ("SELECT a FROM ONLY t", "SELECT a FROM t"),
-        ("SELECT a FROM t, ONLY u", "SELECT a FROM t, u"),
+        ("SELECT a FROM ONLY t", "SELECT a FROM t WITH (quorate_only)"),
+        ("SELECT a FROM t, ONLY u", "SELECT a FROM t, u WITH (quorate_only)"),
         ("SELECT a FROM t ORDER BY a USING >", "SELECT a FROM t ORDER BY a DESC"),
         ("SELECT a FROM t JOIN u USING (a)", "SELECT a FROM t JOIN u USING(a)"),
         ("SELECT 5 BETWEEN SYMMETRIC 6 AND 1", "SELECT 5 BETWEEN pg_symmetric(6) AND 1"),

@@ -112,7 +112,7 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
         "close" | "declare" | "fetch" | "move" => cursors::command(&first, &mut r)?,
         "listen" | "unlisten" | "notify" => channels::command(&first, &mut r)?,
         "deallocate" => deallocate(&mut r)?,
-        "explain" => return explained_execute(&mut r),
+        "explain" if let Some(execute) = explained_execute(&mut r)? => execute,
         "prepare" | "execute" => return named(&mut r, &first).map(Some),
         "comment" => StatementKind::Ddl(comments::comment(&mut r)?),
         "vacuum" | "analyze" | "analyse" => {
@@ -260,10 +260,10 @@ fn explained_execute(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     while r.take("analyze") || r.take("analyse") || r.take("verbose") {}
     let explain = Some(text_of(r.text, &r.tokens[start..r.at]).into());
     if !r.take("execute") {
+        r.at = start + 1;
         return Ok(None);
     }
     let (name, args) = (r.name()?, r.list()?);
-    r.end()?;
     Ok(Some(StatementKind::Execute { name, args, explain }))
 }
 
