@@ -3,6 +3,7 @@
 use quorate_catalog::ObjectId;
 use quorate_catalog::named::is_temporary;
 use quorate_functions::fixed::is_built_in;
+use quorate_functions::registry::REGISTRY;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name;
 use quorate_types::keyenc::Datum;
@@ -35,7 +36,9 @@ const KINDS: [Kind; 6] = [
             Named::Text(signature) => {
                 // A `regprocedure` arrives without its arguments.
                 let name = signature.split('(').next()?.trim().replace('"', "").to_lowercase();
-                procedure::exists(name.trim_start_matches("pg_catalog.")).then_some(true)
+                let name = name.trim_start_matches("pg_catalog.").trim_start_matches("public.");
+                // Only the registry has the functions of extensions.
+                (procedure::exists(name) || !REGISTRY.named(name).is_empty()).then_some(true)
             }
         },
     },
