@@ -13,7 +13,7 @@ use crate::tree::Expr;
 
 /// Replaces the aliases of a select list by their expressions, outside subqueries.
 struct Aliases<'q> {
-    list: &'q [SelectItem],
+    aliases: Vec<(String, &'q ast::Expr)>,
     depth: usize,
 }
 
@@ -34,13 +34,7 @@ impl VisitorMut for Aliases<'_> {
         let (ast::Expr::Identifier(name), 0) = (&*part, self.depth) else {
             return ControlFlow::Continue(());
         };
-        let aliased = self.list.iter().find_map(|item| match item {
-            SelectItem::ExprWithAlias { expr, alias } if folded(alias) == folded(name) => {
-                Some(expr)
-            }
-            _ => None,
-        });
-        if let Some(expr) = aliased {
+        if let Some(&(_, expr)) = self.aliases.iter().find(|(alias, _)| *alias == folded(name)) {
             *part = expr.clone();
         }
         ControlFlow::Continue(())
@@ -48,14 +42,20 @@ impl VisitorMut for Aliases<'_> {
 }
 
 impl Binder<'_> {
-    /// Binds the condition. An alias of the select list comes before a column of the same name.
+    /// Binds the condition. A column comes before an alias of the same name, as in `GROUP BY`.
     pub(super) fn qualify(
         &mut self,
         condition: &ast::Expr,
         list: &[SelectItem],
     ) -> SqlResult<Expr> {
-        let mut expanded = condition.clone();
-        let _ = walk::visit_mut(&mut expanded, &mut Aliases { list, depth: 0 });
+        let aliases = list.iter().filter_map(|item| match item {
+            SelectItem::ExprWithAlias { expr, alias } => Some((folded(alias), expr)),
+            _ => None,
+        });
+        let level = self.level();
+        let aliases = aliases.filter(|(name, _)| matches!(Self::column_in(level, name), Ok(None)));
+        let (aliases, mut expanded) = (aliases.collect(), condition.clone());
+        let _ = walk::visit_mut(&mut expanded, &mut Aliases { aliases, depth: 0 });
         let place = Place { name: "QUALIFY", has_sets: false, ..Place::SELECT };
         let bound = self.in_place(place, |binder| binder.condition(&expanded, "QUALIFY"))?;
         // The condition would test another value than the one that the row shows.
