@@ -22,6 +22,9 @@ const WAIT_LIMIT: Duration = Duration::from_secs(5);
 /// How often the server is asked which sessions wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How often a scenario is run when changes of leader disturb it.
+const ATTEMPTS_MAX: usize = 3;
+
 const BLOCKS: &str = "blocks";
 
 /// A server, and how to reach it.
@@ -55,7 +58,40 @@ enum Session {
     Busy { label: Option<String>, sql: String, task: JoinHandle<(WireClient, io::Result<Reply>)> },
 }
 
-/// Runs every scenario at every level.
+/// The ranges of a cluster and their leaders, when they were last read.
+///
+/// The scripts describe a range that keeps its leader. A new leader cannot use the clock readings
+/// that a transaction has collected (rule R3), so it refuses reads that the old one would serve.
+#[derive(Debug, Default, PartialEq)]
+struct Leaders(Vec<(String, String)>);
+
+impl Leaders {
+    async fn read(server: &Server, observer: &mut WireClient) -> io::Result<Self> {
+        if server.engine == Engine::Postgres {
+            return Ok(Self::default());
+        }
+        // A line is `range|start|end|leader|replicas|bytes|requests`.
+        let leader = |line: &String| {
+            Some((line.split('|').next()?.to_owned(), line.rsplit('|').nth(3)?.to_owned()))
+        };
+        Ok(Self(ask(observer, "SHOW RANGES").await?.iter().filter_map(leader).collect()))
+    }
+
+    /// Whether a change of leader can have caused the failure with this transcript.
+    async fn explain(
+        &mut self,
+        transcript: &str,
+        server: &Server,
+        observer: &mut WireClient,
+    ) -> io::Result<bool> {
+        let before = std::mem::replace(self, Self::read(server, observer).await?);
+        // `SHOW RANGES` does not reveal that a node was elected again.
+        Ok(before != *self || transcript.contains("clock uncertainty window"))
+    }
+}
+
+/// Runs every scenario at every level. A run that differs from its script after a change of leader
+/// is repeated, unless it showed an anomaly that its level must prevent.
 ///
 /// # Errors
 /// A connection cannot be opened.
@@ -66,15 +102,31 @@ pub async fn run_all(server: &Server, scripts: &[Script]) -> io::Result<Findings
     for sql in table.into_iter().chain(server.layout.iter().map(String::as_str)) {
         ask(&mut observer, sql).await?;
     }
+    let mut leaders = Leaders::read(server, &mut observer).await?;
     let mut findings = Findings::default();
     for script in scripts {
         for scenario in &script.scenarios {
             let for_this = |section: &&Section| section.only.is_none_or(|e| e == server.engine);
             for section in scenario.sections.iter().filter(for_this) {
                 for level in &section.levels {
-                    let run = Run::begin(server, section, level, observer).await?;
-                    let (failure, permitted, back) = run.finish(scenario, section).await?;
-                    observer = back;
+                    let mut attempt = 1;
+                    let (failure, permitted) = loop {
+                        let run = Run::begin(server, section, level, observer).await?;
+                        let (failure, permitted, back) = run.finish(scenario, section).await?;
+                        observer = back;
+                        match &failure {
+                            Some(transcript)
+                                if attempt < ATTEMPTS_MAX
+                                    && !is_forbidden(permitted, section, server.engine)
+                                    && leaders
+                                        .explain(transcript, server, &mut observer)
+                                        .await? =>
+                            {
+                                attempt += 1;
+                            }
+                            _ => break (failure, permitted),
+                        }
+                    };
                     findings.ran += 1;
                     let place = format!("{}: {}, {level}", script.file, scenario.title);
                     findings.take(script, scenario, level, permitted);
@@ -396,6 +448,13 @@ fn said(expected: &Expected, engine: Engine) -> Option<Verdict> {
         [line] if line.starts_with("permitted because ") => Some(Verdict::Permitted),
         _ => None,
     }
+}
+
+/// Whether a run showed an anomaly that its script calls prevented.
+fn is_forbidden(seen: Verdict, section: &Section, engine: Engine) -> bool {
+    let mut verdicts = section.steps.iter().filter(|step| matches!(step.action, Action::Verdict));
+    seen == Verdict::Permitted
+        && verdicts.any(|step| said(&step.expected, engine) == Some(Verdict::Prevented))
 }
 
 /// What is wrong with the verdict that a script states, given what was seen.
