@@ -33,6 +33,10 @@ impl NodeAccess for Cluster {
             Ok(bytes)
         })
     }
+
+    fn require_format(self: Arc<Self>, format: u32) -> BoxFuture<'static, Result<(), SqlError>> {
+        Box::pin(async move { self.check_format(format).await })
+    }
 }
 
 impl Cluster {

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray as _, Datum as ArrowDatum, Scalar};
 use datafusion::arrow::compute::kernels::numeric;
-use datafusion::arrow::datatypes::{DataType, Decimal128Type};
+use datafusion::arrow::datatypes::Decimal128Type;
 use datafusion::arrow::error::ArrowError;
 use quorate_types::PgType;
+use quorate_types::numeric::DECIMAL_NAN;
 
 type Kernel = fn(&dyn ArrowDatum, &dyn ArrowDatum) -> Result<ArrayRef, ArrowError>;
 
@@ -24,8 +25,9 @@ pub fn named(name: &str) -> Option<Kernel> {
 /// the function itself then reports.
 pub fn vectorized(name: &str, arrays: &[ArrayRef], ret: PgType, rows: usize) -> Option<ArrayRef> {
     let (kernel, [a, b]) = (named(name)?, arrays) else { return None };
-    let is_exact = |own: &ArrayRef| {
-        own.data_type().is_signed_integer() || matches!(own.data_type(), DataType::Decimal128(..))
+    let is_exact = |array: &ArrayRef| match array.as_primitive_opt::<Decimal128Type>() {
+        Some(decimals) => !decimals.values().contains(&DECIMAL_NAN),
+        None => array.data_type().is_signed_integer(),
     };
     let done = match (a.len() == rows, b.len() == rows) {
         _ if !is_exact(a) || !is_exact(b) => return None,

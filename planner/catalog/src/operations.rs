@@ -492,6 +492,9 @@ const INVOKER_FORMAT: u32 = 13;
 /// The first format with definitions that refer to objects by id, and settings for a database.
 pub const BOUND_FORMAT: u32 = 14;
 
+/// The first format with resolved definitions, and with NaN in a `numeric` that has a precision.
+pub const RESOLVED_FORMAT: u32 = 17;
+
 /// The format from which on inverted indexes are built. Before it they are only recorded.
 pub const INVERTED_FORMAT: u32 = 15;
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use quorate_types::datetime::{self, DAY, Interval, SECOND};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum, owned};
-use quorate_types::numeric::{Numeric, division_by_zero, key_of, out_of_range};
+use quorate_types::numeric::{DECIMAL_NAN, Numeric, division_by_zero, key_of, out_of_range};
 use quorate_types::{PgType, text, zone};
 
 use crate::call::Call;
@@ -290,7 +290,7 @@ fn negate(call: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
         }
         Datum::Float8(a) => Datum::Float8(-a),
         Datum::Float4(a) => Datum::Float4(-a),
-        Datum::Decimal(a) => Datum::Decimal(-a),
+        Datum::Decimal(a) if *a != DECIMAL_NAN => Datum::Decimal(-a),
         Datum::Interval(a) => Datum::Interval(opposite(*a)?),
         other => of_number(number(other, call.types[0])?.neg(), call.ret)?,
     })

@@ -68,6 +68,9 @@ pub trait Session: Debug + Send + Sync {
 
     /// The transaction's deferred checks. Without them, every constraint is checked at once.
     fn deferred(&self) -> Option<&Deferred>;
+
+    /// Fails with `55000` unless all nodes support a format.
+    fn require_format(&self, format: u32) -> BoxFuture<'static, SqlResult<()>>;
 }
 
 /// Which executor runs the subtrees that both can run.

@@ -8,7 +8,7 @@ use quorate_txn::keys::prefix_end;
 use quorate_types::datetime::{DAY, SECOND};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::{self, Datum};
-use quorate_types::numeric::Numeric;
+use quorate_types::numeric::{DECIMAL_NAN, Numeric};
 use quorate_types::order::Comparator;
 use quorate_types::value::exact;
 use quorate_types::{PgType, zone};
@@ -57,7 +57,13 @@ fn nearest<'v>(
             let order = wanted.compare(&exact(&own, to)?);
             (Some(own), order)
         }
-        None => (None, wanted.compare(&Numeric::ZERO)),
+        None => match (wanted.compare(&Numeric::ZERO), to) {
+            // NaN is above every number.
+            (Ordering::Greater, PgType::Numeric(Some(_))) => {
+                (Some(Datum::Decimal(DECIMAL_NAN)), Ordering::Less)
+            }
+            (side, _) => (None, side),
+        },
     })
 }
 

@@ -19,6 +19,7 @@ mod statistics;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::named::Path;
@@ -123,6 +124,13 @@ fn rows<T>(all: &[T], table: &SystemTable, value: impl Fn(&T, &str) -> Datum<'st
 }
 
 impl Session for SessionValues {
+    fn require_format(&self, format: u32) -> BoxFuture<'static, SqlResult<()>> {
+        match self.node.clone() {
+            Some(node) => node.require_format(format),
+            None => Box::pin(std::future::ready(Ok(()))),
+        }
+    }
+
     fn value(&self, which: SessionValue) -> Datum<'static> {
         let local = || self.style.zone.local(self.txn_time_us);
         match which {

@@ -25,6 +25,9 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
 
     /// The bytes that one replica stores for some spans of keys.
     fn bytes_in(self: Arc<Self>, spans: Vec<Span>) -> BoxFuture<'static, SqlResult<u64>>;
+
+    /// Fails with `55000` unless all nodes support a format.
+    fn require_format(self: Arc<Self>, format: u32) -> BoxFuture<'static, SqlResult<()>>;
 }
 
 /// The two ends of a connection; `None` for a session without one.

@@ -15,6 +15,10 @@ use crate::error::{SqlError, SqlResult, SqlState};
 /// Decimal digits a value may have.
 pub const DIGITS_MAX: usize = 76;
 
+/// The mantissa that stands for NaN in a `numeric(p,s)`. It is above all that have 38 digits, so it
+/// sorts last.
+pub const DECIMAL_NAN: i128 = i128::MAX;
+
 /// Significant digits a quotient has at least (PostgreSQL's `NUMERIC_MIN_SIG_DIGITS`).
 const QUOTIENT_DIGITS_MIN: i32 = 16;
 
@@ -81,6 +85,9 @@ impl Numeric {
 
     /// `mantissa / 10^scale`.
     pub fn of_decimal(mantissa: i128, scale: i8) -> Self {
+        if mantissa == DECIMAL_NAN {
+            return NaN;
+        }
         Finite { mantissa: i256::from_i128(mantissa), scale: u16::try_from(scale).unwrap_or(0) }
     }
 
@@ -181,7 +188,7 @@ impl Numeric {
         let digits = u16::try_from(scale).unwrap_or(0);
         let Some(mantissa) = self.mantissa_at(digits)? else {
             if self == NaN {
-                return Err(SqlError::unsupported("NaN in a numeric with a precision"));
+                return Ok(DECIMAL_NAN);
             }
             return Err(overflow(precision, scale).with_detail(format!(
                 "A field with precision {precision}, scale {scale} cannot hold an infinite value."
@@ -655,6 +662,9 @@ fn write_digits(negative: bool, digits: &str, scale: u16, out: &mut Vec<u8>) {
 
 /// Writes a `numeric(p,s)` from an Arrow decimal.
 pub fn write_decimal(mantissa: i128, scale: i8, out: &mut Vec<u8>) {
+    if mantissa == DECIMAL_NAN {
+        return NaN.write(out);
+    }
     let digits = mantissa.unsigned_abs().to_string();
     write_digits(mantissa < 0, &digits, u16::try_from(scale).unwrap_or(0), out);
 }

@@ -4,7 +4,7 @@ use quorate_types::PgType;
 use quorate_types::datetime::Interval;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::numeric::{Numeric, out_of_range};
+use quorate_types::numeric::{DECIMAL_NAN, Numeric, out_of_range};
 
 use super::Accumulator;
 use crate::call::Call;
@@ -53,15 +53,18 @@ impl Sum {
     fn add_small(&mut self, value: i128) -> SqlResult<()> {
         self.exact = Some(match self.exact {
             None => Exact::Small(value),
-            Some(Exact::Small(sum)) => match sum.checked_add(value) {
-                Some(sum) => Exact::Small(sum),
-                None => {
-                    let (a, b) = (sum, value);
-                    let scale = self.scale();
-                    let sum = Numeric::of_decimal(a, scale).add(&Numeric::of_decimal(b, scale))?;
-                    Exact::Large(sum)
+            Some(Exact::Small(sum)) => {
+                match sum.checked_add(value).filter(|sum| *sum != DECIMAL_NAN) {
+                    Some(sum) => Exact::Small(sum),
+                    None => {
+                        let (a, b) = (sum, value);
+                        let scale = self.scale();
+                        let sum =
+                            Numeric::of_decimal(a, scale).add(&Numeric::of_decimal(b, scale))?;
+                        Exact::Large(sum)
+                    }
                 }
-            },
+            }
             Some(Exact::Large(sum)) => {
                 Exact::Large(sum.add(&Numeric::of_decimal(value, self.scale()))?)
             }
@@ -124,7 +127,7 @@ impl Accumulator for Sum {
         self.count += 1;
         match &args[0] {
             Datum::Int(value) => self.add_small(i128::from(*value)),
-            Datum::Decimal(value) => self.add_small(*value),
+            Datum::Decimal(value) if *value != DECIMAL_NAN => self.add_small(*value),
             Datum::Float8(value) => self.add_float(*value),
             Datum::Float4(value) => self.add_float(f64::from(*value)),
             other => self.add_number(number(other, self.ty)?),
@@ -135,7 +138,7 @@ impl Accumulator for Sum {
     fn remove(&mut self, args: &[Datum<'_>]) -> SqlResult<bool> {
         let total = match args[0] {
             Datum::Int(value) => i128::from(value),
-            Datum::Decimal(value) => value,
+            Datum::Decimal(value) if value != DECIMAL_NAN => value,
             _ => return Ok(false),
         };
         self.add_total(-total, -1).map(|()| true)

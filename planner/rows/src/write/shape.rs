@@ -5,8 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_bind::tree::{CheckKind, RowShape};
 use quorate_catalog::TableDef;
+use quorate_catalog::operations::RESOLVED_FORMAT;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::numeric::DECIMAL_NAN;
 use quorate_types::text::to_text;
 
 use crate::eval::Program;
@@ -81,6 +83,10 @@ impl Shape {
     /// Refuses a row that violates `NOT NULL` or a `CHECK`.
     pub async fn check(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<()> {
         check_not_null(&self.def, row)?;
+        if row.iter().any(|value| matches!(value, Datum::Decimal(DECIMAL_NAN))) {
+            // An older node would read it as a number.
+            frame.run()?.session.require_format(RESOLVED_FORMAT).await?;
+        }
         if self.checks.is_empty() {
             return Ok(());
         }
