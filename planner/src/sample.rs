@@ -6,15 +6,13 @@ use quorate_batch::sample::Sampler;
 use quorate_bind::Definition;
 use quorate_bind::tree::RowShape;
 use quorate_catalog::kv::KvTxn;
-use quorate_catalog::named::public_alone;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_rows::statistics::{Gatherer, TableStatistics};
 use quorate_rows::{Run, supervised};
 use quorate_types::error::SqlResult;
 use quorate_types::{FormatSettings, style};
 
-use crate::ddl::Build;
-use crate::ddl::backfill::{compiled, shape_of};
+use crate::ddl::backfill::{compiled, index_shape};
 use crate::session::SessionValues;
 
 /// A sample that is being gathered.
@@ -33,7 +31,7 @@ impl Sample {
     pub fn new(table: &Arc<TableDef>, catalog: &Arc<CatalogSnapshot>) -> SqlResult<Self> {
         Ok(Self {
             catalog: Arc::clone(catalog),
-            shape: shape_of(&Build { catalog, path: &public_alone(), database: "" }, table)?,
+            shape: index_shape(catalog, table)?,
             sampler: Sampler::new(table)?,
             gatherer: Gatherer::new(table),
         })

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn, tokens};
-use quorate_planner::catalog::{ObjectId, TableDef};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
 use quorate_planner::plan::Planner;
@@ -43,6 +43,8 @@ pub(super) struct Import {
     /// Versions after this timestamp are skipped.
     pub(super) timestamp: Timestamp,
     pub(super) marker: RestoreMarker,
+    /// The whole catalog as it will be after the restore, in which index expressions are bound.
+    catalog: Arc<CatalogSnapshot>,
     /// The number of table rows written.
     written: AtomicU64,
 }
@@ -124,8 +126,8 @@ impl Restores {
         check_names(&catalog, &definitions)?;
         let before: Vec<ObjectId> = tables.iter().map(|table| table.definition.id).collect();
         let other_ids = first + count.max(1);
-        refer_to_new(&mut definitions, &before, first);
         let others = others.settle(&catalog, other_ids, &before, &mut definitions)?;
+        let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;
         let import = Arc::new(Import {
@@ -134,6 +136,7 @@ impl Restores {
             folder,
             timestamp,
             marker,
+            catalog,
             written: AtomicU64::new(0),
         });
         import.split(&tables, &definitions).await?;
@@ -173,23 +176,6 @@ impl Restores {
             }
         }
         Ok(())
-    }
-}
-
-/// Points foreign keys and partitions at the restored tables, whose ids begin with `first`.
-fn refer_to_new(definitions: &mut [TableDef], before: &[ObjectId], first: u64) {
-    for table in definitions {
-        // Drop references to tables that are not restored.
-        table.foreign_keys.retain(|key| before.contains(&key.parent));
-        for key in &mut table.foreign_keys {
-            let at = before.iter().position(|id| *id == key.parent).unwrap_or(0);
-            key.parent = ObjectId(first + at as u64);
-        }
-        table.partition_of = table.partition_of.take().and_then(|mut of| {
-            let at = before.iter().position(|id| *id == of.parent)?;
-            of.parent = ObjectId(first + at as u64);
-            Some(of)
-        });
     }
 }
 
@@ -296,7 +282,7 @@ impl Import {
         rows: &[(Bytes, Bytes)],
     ) -> Result<(), SqlError> {
         let prefix = table.prefix();
-        let (catalog, _) = self.restores.catalog.current().beside(&table.name);
+        let (catalog, _) = self.catalog.beside(&table.name);
         let backfill = self.restores.planner.backfill(table, &catalog)?;
         let txn: Arc<dyn KvTxn> = Arc::new(Txn::begin(self.restores.kv.clone(), true));
         let mut left = rows;

@@ -27,6 +27,7 @@ use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
 use quorate_planner::catalog::foreign_keys;
 use quorate_planner::catalog::grants::settle;
+use quorate_planner::catalog::indexes::NewIndex;
 use quorate_planner::catalog::operations::BOUND_FORMAT;
 use quorate_planner::catalog::operations::ROUNDED_FORMAT;
 use quorate_planner::catalog::references;
@@ -129,9 +130,10 @@ impl SchemaChanger {
         role: ObjectId,
     ) -> Result<Vec<SqlError>, SqlError> {
         let mut op = op;
-        if let DdlOp::CreateIndex(new) = &mut op {
+        if let DdlOp::CreateIndex(NewIndex { online, .. }) | DdlOp::Rebuild { online, .. } = &mut op
+        {
             // With nodes of older releases, the build must block writers.
-            new.online = self.cluster.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
+            *online = self.cluster.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
         }
         if let DdlOp::DropIndex { names, .. } = &op {
             self.withdraw(&op, DdlOp::Withdraw(names.clone()), home, role).await?;

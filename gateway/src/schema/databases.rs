@@ -44,11 +44,7 @@ impl SchemaChanger {
         let storage_since = self.kv.clock().now();
         let new = |table: &TableDef| {
             let id = ids.get(&table.id).copied().unwrap_or(table.id);
-            let mut new = TableDef { id, storage_id: id, storage_since, ..table.clone() };
-            for key in &mut new.foreign_keys {
-                key.parent = ids.get(&key.parent).copied().unwrap_or(key.parent);
-            }
-            new
+            TableDef { id, storage_id: id, storage_since, ..table.clone() }
         };
         let mut tables: Vec<TableDef> = before.iter().map(new).collect();
         let old_ids: Vec<ObjectId> = before.iter().map(|table| table.id).collect();

@@ -4,16 +4,18 @@
 use std::collections::BTreeMap;
 
 use quorate_kvclient::Txn;
+use quorate_planner::catalog::after::after;
 use quorate_planner::catalog::defs::{Reads, SchemaDef, ViewDef};
+use quorate_planner::catalog::expressions::mentions;
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::references::renumbered;
 use quorate_planner::catalog::roles::DatabaseSetting;
 use quorate_planner::catalog::roles::{
     AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings,
 };
-use quorate_planner::catalog::sequences::asks;
+use quorate_planner::catalog::type_ddl::Counterparts;
 use quorate_planner::catalog::{
-    CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, TypeDef, codec,
+    CatalogChange, CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, TypeDef, codec,
 };
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
@@ -106,6 +108,23 @@ fn database_settings(
     (new.settings.len() > known).then_some(new)
 }
 
+/// The relations of a query under their new ids.
+fn moved(reads: &Reads, ids: &BTreeMap<ObjectId, ObjectId>) -> Reads {
+    reads.iter().filter_map(|(id, size)| Some((*ids.get(id)?, *size))).collect()
+}
+
+/// Points a table at the copies of other objects, and drops references to those without one.
+fn refer_to_new(table: &mut TableDef, types: &Counterparts, ids: &BTreeMap<ObjectId, ObjectId>) {
+    let renumber = |id: &mut ObjectId| ids.get(id).map(|new| *id = *new).is_some();
+    table.columns.iter_mut().chain(&mut table.computed).for_each(|column| types.apply(column));
+    table.foreign_keys.retain_mut(|key| renumber(&mut key.parent));
+    table.partition_of.take_if(|of| !renumber(&mut of.parent));
+    if let Some(query) = &mut table.materialized {
+        query.reads = moved(&query.reads, ids);
+        query.references = renumbered(&query.references, |id| ids.get(&id).copied());
+    }
+}
+
 impl Definitions {
     /// Whether there are no definitions.
     pub fn is_empty(&self) -> bool {
@@ -120,14 +139,6 @@ impl Definitions {
 
     /// Keeps only the definitions that these tables need.
     pub fn only_for(&mut self, tables: &[&TableDef]) {
-        let columns = || tables.iter().flat_map(|table| &table.columns);
-        self.types.retain(|def| columns().any(|column| def.is_of(column)));
-        self.sequences.retain(|sequence| {
-            let def = &sequence.definition;
-            let owned = |table: &&TableDef| def.owner.is_some_and(|(of, _)| of == table.id);
-            let defaults = || columns().filter_map(|column| column.default.as_ref());
-            tables.iter().any(owned) || defaults().any(|default| asks(&default.sql, &def.name))
-        });
         // Keep the views that depend only on these tables and on such views.
         let mut there: Vec<ObjectId> = tables.iter().map(|table| table.id).collect();
         loop {
@@ -140,6 +151,7 @@ impl Definitions {
             there.extend(new);
         }
         self.views.retain(|view| there.contains(&view.id));
+        self.keep_named_by(tables);
         let types = self.types.iter().map(|def| &def.name);
         let sequences = self.sequences.iter().map(|own| &own.definition.name);
         let others = types.chain(sequences).chain(self.views.iter().map(|view| &view.name));
@@ -155,6 +167,46 @@ impl Definitions {
         self.roles.retain(|role| named.contains(&role.id));
         self.disarm_roles();
         self.system = SystemSettings::default();
+    }
+
+    /// Keeps only the types and sequences that these tables and the views use, at any depth.
+    fn keep_named_by(&mut self, tables: &[&TableDef]) {
+        let of_views = self.views.iter().flat_map(|view| &view.columns);
+        let of_tables = tables.iter().flat_map(|table| table.columns.iter().chain(&table.computed));
+        let columns: Vec<_> = of_tables.chain(of_views).collect();
+        let mut texts: Vec<&str> = tables.iter().flat_map(|table| table.texts()).collect();
+        texts.extend(self.views.iter().map(|view| view.sql.as_str()));
+        let mut kept: Vec<&TypeDef> = Vec::new();
+        while let Some(def) = self.types.iter().filter(|def| !kept.contains(def)).find(|def| {
+            columns.iter().any(|column| def.is_of(column))
+                || kept.iter().any(|other| def.is_in(other.ty()))
+                || texts.iter().any(|sql| mentions(sql, &def.name))
+        }) {
+            texts.extend(def.texts());
+            kept.push(def);
+        }
+        self.sequences.retain(|SequenceBackup { definition, .. }| {
+            let owns = |table: &&TableDef| definition.owner.is_some_and(|(of, _)| of == table.id);
+            tables.iter().any(owns) || texts.iter().any(|sql| mentions(sql, &definition.name))
+        });
+        let kept: Vec<ObjectId> = kept.iter().map(|def| def.id).collect();
+        self.types.retain(|def| kept.contains(&def.id));
+    }
+
+    /// The catalog as it will be with these definitions and tables.
+    ///
+    /// # Errors
+    /// A definition cannot be encoded.
+    pub fn added_to(
+        &self,
+        catalog: &CatalogSnapshot,
+        tables: &[TableDef],
+    ) -> Result<CatalogSnapshot, SqlError> {
+        let mut change = CatalogChange { writes: self.writes()?, ..CatalogChange::default() };
+        for table in tables {
+            change.writes.push(codec::put_table(table)?);
+        }
+        after(catalog, &change)
     }
 
     /// The number of ids that a restore needs for these definitions.
@@ -178,52 +230,29 @@ impl Definitions {
     ) -> Result<Self, SqlError> {
         let mut ids = first..;
         let mut new = Self { schemas: self.missing_schemas(catalog, &mut ids), ..Self::default() };
-        let settled = self.settle_types(catalog, &mut ids, tables, &mut new)?;
-        for sequence in &self.sequences {
-            let mut own = sequence.clone();
-            if catalog.is_taken(&own.definition.name) {
-                let message = format!("relation \"{}\" already exists", own.definition.name);
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-            }
-            own.definition.id = ObjectId(ids.next().unwrap_or(first));
-            own.definition.owner = own.definition.owner.and_then(|(table, column)| {
-                let at = before.iter().position(|id| *id == table)?;
-                Some((tables[at].id, column))
-            });
-            new.sequences.push(own);
-        }
+        let types = self.settle_types(catalog, &mut ids, &mut new)?;
         let mut now: BTreeMap<ObjectId, ObjectId> =
             before.iter().copied().zip(tables.iter().map(|table| table.id)).collect();
+        now.extend(self.types.iter().map(|def| (def.id, types.0[&def.id.oid()].id)));
+        let sequences = self.sequences.iter().map(|sequence| sequence.definition.id);
+        let others = sequences.chain(self.views.iter().map(|view| view.id));
+        now.extend(others.zip(ids.by_ref().map(ObjectId)));
+        for sequence in &self.sequences {
+            let mut copy = sequence.clone();
+            let owner = sequence.definition.owner;
+            copy.definition.id = now[&sequence.definition.id];
+            copy.definition.owner = owner.and_then(|(of, column)| Some((*now.get(&of)?, column)));
+            new.sequences.push(copy);
+        }
         for view in &self.views {
-            if catalog.is_taken(&view.name) {
-                let message = format!("relation \"{}\" already exists", view.name);
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-            }
-            now.insert(view.id, ObjectId(ids.next().unwrap_or(first)));
+            let mut view = ViewDef { id: now[&view.id], ..view.clone() };
+            view.columns.iter_mut().for_each(|column| types.apply(column));
+            view.reads = moved(&view.reads, &now);
+            view.references = renumbered(&view.references, |id| now.get(&id).copied());
+            new.views.push(view);
         }
-        let moved = |reads: &Reads| -> Reads {
-            reads.iter().filter_map(|(id, limit)| Some((*now.get(id)?, *limit))).collect()
-        };
-        for view in &self.views {
-            let (id, reads) = (now[&view.id], moved(&view.reads));
-            new.views.push(ViewDef { id, reads, ..view.clone() });
-        }
-        for own in tables.iter_mut().filter_map(|table| table.materialized.as_mut()) {
-            own.reads = moved(&own.reads);
-        }
-        let types = self.types.iter().map(|def| def.id).zip(settled.iter().map(|def| def.id));
-        let sequences = self.sequences.iter().map(|own| own.definition.id);
-        let sequences = sequences.zip(new.sequences.iter().map(|own| own.definition.id));
-        now.extend(types.chain(sequences));
-        let materialized = tables.iter_mut().filter_map(|table| table.materialized.as_mut());
-        for own in new
-            .views
-            .iter_mut()
-            .map(|view| &mut view.references)
-            .chain(materialized.map(|own| &mut own.references))
-        {
-            *own = renumbered(own, |id| now.get(&id).copied());
-        }
+        tables.iter_mut().for_each(|table| refer_to_new(table, &types, &now));
+        new.check_names(catalog)?;
         for def in &self.schemas {
             let there = catalog.schema(&def.name).map(|def| def.id);
             let made = || new.schemas.iter().find(|own| own.name == def.name).map(|own| own.id);
@@ -238,32 +267,31 @@ impl Definitions {
         &self,
         catalog: &CatalogSnapshot,
         ids: &mut impl Iterator<Item = u64>,
-        tables: &mut [TableDef],
         new: &mut Self,
-    ) -> Result<Vec<TypeDef>, SqlError> {
-        let mut settled: Vec<TypeDef> = Vec::with_capacity(self.types.len());
-        for def in &self.types {
+    ) -> Result<Counterparts, SqlError> {
+        // A type comes after those that it is made of, so it has more parts than each of them.
+        let mut ordered: Vec<&TypeDef> = self.types.iter().collect();
+        ordered.sort_by_cached_key(|def| {
+            self.types.iter().filter(|part| part.id != def.id && part.is_in(def.ty())).count()
+        });
+        let mut settled = Counterparts::default();
+        for def in ordered {
+            // The second id is that of its arrays.
             let (id, _) = (ids.next().unwrap_or(u64::MAX), ids.next());
-            let mut own = def.clone();
-            // The types it consists of may have new ids too.
-            for (old, now) in self.types.iter().zip(&settled) {
-                own = own.made_of(old, now);
-            }
-            let own = match catalog.user_type(&def.name) {
-                Some(there) if **there == own.with_id(there.id) => TypeDef::clone(there),
+            let wanted = settled.definition(def);
+            let counterpart = match catalog.user_type(&def.name) {
+                Some(there) if **there == wanted.with_id(there.id) => TypeDef::clone(there),
                 Some(_) => {
                     let message = format!("type \"{}\" already exists", def.name);
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
                         .with_detail("It is not the one of the backup."));
                 }
                 None => {
-                    let own = own.with_id(ObjectId(id));
-                    new.types.push(own.clone());
-                    own
+                    new.types.push(wanted.with_id(ObjectId(id)));
+                    wanted.with_id(ObjectId(id))
                 }
             };
-            tables.iter_mut().for_each(|table| table.replace_type(def, &own));
-            settled.push(own);
+            settled.0.insert(def.id.oid(), counterpart);
         }
         Ok(settled)
     }

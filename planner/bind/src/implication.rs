@@ -11,7 +11,7 @@ use crate::tree::{CompareOp, Expr, Kind};
 pub fn bare(mut expr: Expr) -> Expr {
     expr.args = expr.args.into_iter().map(bare).collect();
     match &expr.kind {
-        Kind::Collate(_) => expr.args.remove(0),
+        Kind::Collate(_) | Kind::Settings(_) => expr.args.remove(0),
         Kind::Cast { .. } if keeps_value(expr.args[0].ty, expr.ty) => expr.args.remove(0),
         _ => expr,
     }

@@ -13,6 +13,7 @@ mod internal;
 mod kind;
 mod statement;
 
+pub mod settings;
 pub mod tree;
 
 pub use binder::{Binder, Context, Definition, Purpose, Referring, SystemTables};

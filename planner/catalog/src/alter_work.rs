@@ -84,6 +84,7 @@ pub(super) fn finish(
             let found = found.filter(|own| own.state != IndexState::Withdrawn && own.has_entries());
             let found = found.ok_or_else(taken_back)?;
             (found.state, found.noted) = (IndexState::Public, None);
+            crate::rebuilds::exchange(&mut table, index);
         }
         Work::Table(_) => {
             let before = table.before.take();

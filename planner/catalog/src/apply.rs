@@ -36,6 +36,9 @@ impl DdlOp {
                 }
             }
             DdlOp::CreateIndex(new) => new.create(catalog, &mut change)?,
+            DdlOp::Rebuild { index, online } => {
+                crate::rebuilds::begin(catalog, index, *online, &mut change)?;
+            }
             DdlOp::Advance(work) => alter_work::advance(catalog, *work, &mut change)?,
             DdlOp::Finish(work) => alter_work::finish(catalog, *work, now, &mut change)?,
             DdlOp::Hold(table) => alter_work::hold(catalog, *table, &mut change)?,

@@ -286,7 +286,17 @@ pub struct IndexDef {
     /// Set for an index whose entries are those of [`crate::row::inverted`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inverted: Option<Method>,
+    /// Set for the copy that `REINDEX` builds: the index whose place it takes. It is also set for
+    /// that index afterwards, until it is dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<IndexId>,
+    /// What the index's oid is derived from, if that is not its id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oid_number: Option<u32>,
 }
+
+/// The oids that are reserved for the indexes of a table.
+pub(crate) const INDEX_OIDS: u32 = 64;
 
 impl IndexDef {
     /// Whether the index is in the middle of being built or dropped.
@@ -317,7 +327,14 @@ impl IndexDef {
             hash: false,
             noted: None,
             inverted: None,
+            replaces: None,
+            oid_number: None,
         }
+    }
+
+    /// The place of the index's oid among those of its table.
+    pub(crate) fn number(&self) -> u32 {
+        self.oid_number.unwrap_or(self.id.0)
     }
 
     /// Whether the index has an entry for every row, by which rows are found.
@@ -604,9 +621,8 @@ impl TableDef {
     /// `pg_class.oid` of an index.
     pub fn index_oid(&self, index: &IndexDef) -> u32 {
         const FIRST: u32 = 1 << 31;
-        const FOR_EACH_TABLE: u32 = 64;
-        let base = u32::try_from(self.id.0).unwrap_or(u32::MAX).saturating_mul(FOR_EACH_TABLE);
-        FIRST.saturating_add(base).saturating_add(index.id.0)
+        let base = u32::try_from(self.id.0).unwrap_or(u32::MAX).saturating_mul(INDEX_OIDS);
+        FIRST.saturating_add(base).saturating_add(index.number())
     }
 
     /// An index by id.

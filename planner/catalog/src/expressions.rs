@@ -6,13 +6,14 @@ use quorate_syntax::dialect::Postgres;
 use quorate_syntax::names::folded;
 use quorate_syntax::print::ToSql;
 pub use quorate_syntax::print::quoted;
-use quorate_syntax::tokens::parser_error;
+use quorate_syntax::tokens::{parser_error, tokenize};
 use quorate_syntax::walk;
 use quorate_types::error::SqlResult;
 use sqlparser::ast::{
     AccessExpr, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value,
 };
 use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Parses a stored expression.
 pub fn parse(sql: &str) -> SqlResult<Expr> {
@@ -160,6 +161,20 @@ pub(crate) fn without_text_casts(sql: &str) -> SqlResult<String> {
 pub(super) fn may_contain(sql: &str, value: &str) -> bool {
     let sql = sql.to_lowercase();
     value.to_lowercase().split(['\'', '"']).all(|piece| sql.contains(piece))
+}
+
+/// Whether SQL text has an object's name as a word or in a string. This needs no catalog, so it may
+/// also be true for a column of that name, or an object in another schema.
+pub fn mentions(sql: &str, object: &str) -> bool {
+    let name = quorate_types::full_name::local(object);
+    let is_name = |token: TokenWithSpan| match token.token {
+        Token::Word(word) => folded(&word.to_ident(token.span)) == name,
+        Token::SingleQuotedString(text) => {
+            parts_of_name(&text).is_ok_and(|parts| parts.last().is_some_and(|last| last == name))
+        }
+        _ => false,
+    };
+    may_contain(sql, name) && tokenize(sql).is_ok_and(|tokens| tokens.into_iter().any(is_name))
 }
 
 /// The parts of the name that SQL text has.

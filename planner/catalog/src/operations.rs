@@ -288,6 +288,13 @@ pub enum DdlOp {
     },
     /// `CREATE INDEX`
     CreateIndex(NewIndex),
+    /// `REINDEX` of one index that has entries.
+    Rebuild {
+        /// The index.
+        index: String,
+        /// Others write to the table meanwhile (rule D1).
+        online: bool,
+    },
     /// `CREATE VIEW`, `CREATE TABLE AS` and so on
     CreateOf(NewRelation),
     /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
@@ -642,6 +649,7 @@ impl DdlOp {
             DdlOp::Refresh { .. } => "REFRESH MATERIALIZED VIEW",
             DdlOp::CreateIndex(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => "CREATE INDEX",
             DdlOp::DropIndex { .. } | DdlOp::Withdraw(_) | DdlOp::TakeBack(_) => "DROP INDEX",
+            DdlOp::Rebuild { .. } => "REINDEX",
             DdlOp::Truncate { .. } => "TRUNCATE TABLE",
             DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
             DdlOp::Hold(_) | DdlOp::Load(_) => "ALTER TABLE",

@@ -29,6 +29,20 @@ fn shape(table: &TableDef, index: &IndexDef) -> (Vec<String>, Option<String>) {
     (parts, index.predicate.map(text))
 }
 
+/// Whether an index of a partition is the one that belongs to an index of its parent.
+pub fn is_copy_of(
+    (table, index): (&TableDef, &IndexDef),
+    (parent, original): (&TableDef, &IndexDef),
+) -> bool {
+    let traits = |table: &TableDef, index: &IndexDef| {
+        let order: Vec<_> = index.columns.iter().map(|part| name(table, part.column)).collect();
+        let noted = index.noted.as_ref().map(|noted| noted.sql.clone());
+        let kind = (index.is_declared_unique(), table.is_primary_key(index));
+        (order, shape(table, index).1, kind, index.method().to_owned(), noted)
+    };
+    traits(table, index) == traits(parent, original)
+}
+
 /// Whether an index of a partition refuses all rows that a key of its parent refuses.
 pub(super) fn enforces(
     (table, own): (&TableDef, &IndexDef),

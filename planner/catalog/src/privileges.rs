@@ -488,6 +488,7 @@ impl DdlOp {
                 all.iter().try_for_each(|name| checked.truncates(name, &all))
             }
             Self::CreateIndex(new) => checked.owns(Sort::Table, &new.table),
+            Self::Rebuild { index, .. } => checked.owns_index(index),
             Self::SetOptions { table, .. } => checked.owns(Sort::Table, table),
             Self::AlterTable { table, alterations, .. }
             | Self::AlterRelation { name: table, alterations, .. } => {

@@ -1,5 +1,7 @@
 //! `CREATE` and `DROP` of types that users make, and which columns are of them.
 
+use std::collections::BTreeMap;
+
 use quorate_types::array::{array_of, element_of};
 use quorate_types::enums::Side;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -156,10 +158,50 @@ impl TypeDef {
     }
 
     /// Whether a type is this one, or made of it.
-    fn is_in(&self, ty: PgType) -> bool {
+    pub fn is_in(&self, ty: PgType) -> bool {
         let ty = element_of(ty).unwrap_or(ty);
         let in_fields = |row: RowType| row.types().any(|field| self.is_in(field));
         ty.oid() == self.id.oid() || RowType::in_type(ty).is_some_and(in_fields)
+    }
+}
+
+/// The counterparts of user-defined types in another catalog, by their oids in the first.
+#[derive(Debug, Default)]
+pub struct Counterparts(pub BTreeMap<u32, TypeDef>);
+
+impl Counterparts {
+    /// The counterpart of a type. All parts are replaced at once, because a new oid may equal the
+    /// old one of another type.
+    pub fn of(&self, ty: PgType) -> PgType {
+        match (element_of(ty), RowType::in_type(ty)) {
+            (Some(element), _) => array_of(self.of(element)).unwrap_or(ty),
+            _ if let Some(def) = self.0.get(&ty.oid()) => def.ty(),
+            (_, Some(row)) => {
+                let mut def = row.def().clone();
+                def.fields.iter_mut().for_each(|(_, field)| *field = self.of(*field));
+                RowType::of(def).ty()
+            }
+            _ => ty,
+        }
+    }
+
+    /// A definition over the counterparts of the types that it is made of.
+    pub fn definition(&self, def: &TypeDef) -> TypeDef {
+        let mut def = def.clone();
+        match &mut def.kind {
+            TypeKind::Domain(domain) => domain.ty = self.of(domain.ty),
+            TypeKind::Composite(row) => *row = RowType::in_type(self.of(row.ty())).unwrap_or(*row),
+            TypeKind::Enum(_) => {}
+        }
+        def
+    }
+
+    /// Gives a column the counterparts of its type and its domain.
+    pub fn apply(&self, column: &mut ColumnDef) {
+        column.ty = self.of(column.ty);
+        if let Some(domain) = column.domain.as_ref().and_then(|used| self.0.get(&used.oid)) {
+            column.domain = domain.domain();
+        }
     }
 }
 

@@ -48,11 +48,12 @@ impl Decoder {
     }
 }
 
-pub(crate) fn shape_of(
-    build: &Build<'_>,
+/// The expressions of a table's indexes.
+pub(crate) fn index_shape(
+    catalog: &Arc<CatalogSnapshot>,
     table: &Arc<TableDef>,
 ) -> SqlResult<Definition<RowShape>> {
-    style::with(FormatSettings::default(), || build.plain().table(table))
+    Build { catalog, path: &public_alone(), database: "" }.plain().indexes(table)
 }
 
 pub(crate) fn compiled(shape: &Definition<RowShape>, run: &Run) -> SqlResult<(Detached, Shape)> {
@@ -80,7 +81,7 @@ impl Planner {
         table: &Arc<TableDef>,
         catalog: &Arc<CatalogSnapshot>,
     ) -> SqlResult<Backfill> {
-        let shape = shape_of(&Build { catalog, path: &public_alone(), database: "" }, table)?;
+        let shape = index_shape(catalog, table)?;
         Ok(Backfill { catalog: Arc::clone(catalog), decoder: Decoder::new(table)?, shape })
     }
 
@@ -210,7 +211,8 @@ impl Copying {
             .plain()
             .over_row(before, &exprs, "transform expressions")
             .map_err(|error| unlike(error, &list))?;
-        let (shape, finished) = (shape_of(build, finished)?, Target::detached(finished)?);
+        let shape = style::with(FormatSettings::default(), || build.plain().table(finished));
+        let (shape, finished) = (shape?, Target::detached(finished)?);
         Ok(Self {
             catalog: Arc::clone(build.catalog),
             decoder: Decoder::new(before)?,

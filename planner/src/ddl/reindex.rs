@@ -1,22 +1,23 @@
-//! `REINDEX` builds the indexes that an earlier release has only recorded. Other indexes are kept
-//! by transactions, and need no rebuilding.
+//! The schema changes that a `REINDEX` consists of.
 
 use std::sync::Arc;
 
 use quorate_bind::commands::Reindex;
 use quorate_bind::{StatementKind, parse};
 use quorate_catalog::indexes::NewIndex;
-use quorate_catalog::{CatalogSnapshot, DdlOp, IndexDef, TableDef};
+use quorate_catalog::partition_keys::is_copy_of;
+use quorate_catalog::rebuilds::replaced;
+use quorate_catalog::{CatalogSnapshot, DdlOp, IndexDef, ObjectId, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{local, parts};
 
-/// The statements that build the recorded indexes among those that a `REINDEX` names, each with its
-/// table. They are not settled yet.
+/// The changes that build the indexes that a `REINDEX` names, each with its table. They are not
+/// settled yet. A primary key holds the rows themselves, and needs none.
 ///
 /// # Errors
 /// `42P01` or `3F000` for a name that does not exist.
 pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<TableDef>, DdlOp)>> {
-    let mut definition = None;
+    let mut named = None;
     let tables = match of {
         Reindex::Index(name) | Reindex::Table(name)
             if !catalog.is_taken(name) && local(name).starts_with("pg_") =>
@@ -29,7 +30,7 @@ pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<Tab
                 let message = format!("\"{name}\" is not an index");
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             };
-            definition = Some(index.noted.as_ref().map(|own| &own.sql));
+            named = Some((table, index));
             catalog.with_partitions(table)
         }
         Reindex::Table(name) => catalog.with_partitions(catalog.expect_table(name)?),
@@ -43,17 +44,30 @@ pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<Tab
         Reindex::Database => catalog.tables().cloned().collect(),
         Reindex::System => Vec::new(),
     };
-    let is_named = |index: &&IndexDef| {
-        let own = index.noted.as_ref().map(|own| &own.sql);
-        !index.has_entries() && definition.is_none_or(|wanted| wanted == own)
-    };
     let mut all = Vec::new();
     for table in tables {
-        for index in table.indexes.iter().filter(is_named) {
-            all.push((Arc::clone(&table), DdlOp::CreateIndex(statement(&table, index)?)));
+        let is_named = |index: &&IndexDef| {
+            named.is_none_or(|(parent, wanted)| match parent.id == table.id {
+                true => index.id == wanted.id,
+                false => is_copy_of((&table, index), (parent, wanted)),
+            })
+        };
+        let secondary = table.indexes[1..].iter().filter(|index| index.replaces.is_none());
+        for index in secondary.filter(is_named) {
+            let op = match index.has_entries() {
+                true => DdlOp::Rebuild { index: index.name.clone(), online: false },
+                false => DdlOp::CreateIndex(statement(&table, index)?),
+            };
+            all.push((Arc::clone(&table), op));
         }
     }
     Ok(all)
+}
+
+/// The change that drops what the rebuild of an index has replaced.
+pub fn clean_up(catalog: &CatalogSnapshot, table: ObjectId) -> Option<DdlOp> {
+    let names = replaced(catalog.table_by_id(table)?);
+    (!names.is_empty()).then_some(DdlOp::DropIndex { names, if_exists: true })
 }
 
 /// The statement that recorded an index, with the names that its columns have now.

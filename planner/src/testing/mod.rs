@@ -148,8 +148,11 @@ impl MemDb {
     }
 
     async fn reindex(&self, asked: &Reindex) -> SqlResult<Answer> {
-        for (_, op) in reindex::builds(asked, &*self.catalog()?)? {
+        for (table, op) in reindex::builds(asked, &*self.catalog()?)? {
             self.change(&op).await?;
+            if let Some(op) = reindex::clean_up(&*self.catalog()?, table.id) {
+                self.change(&op).await?;
+            }
         }
         Ok(command("REINDEX"))
     }

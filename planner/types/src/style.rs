@@ -168,6 +168,21 @@ pub enum IntervalStyle {
     Iso8601,
 }
 
+impl IntervalStyle {
+    const ALL: [Self; 4] =
+        [Self::Postgres, Self::PostgresVerbose, Self::SqlStandard, Self::Iso8601];
+
+    /// The value of the setting.
+    pub fn name(self) -> &'static str {
+        ["postgres", "postgres_verbose", "sql_standard", "iso_8601"][self as usize]
+    }
+
+    /// The style for a value of the setting.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|style| style.name() == name)
+    }
+}
+
 thread_local! {
     static CURRENT: Cell<Option<FormatSettings>> = const { Cell::new(None) };
 }

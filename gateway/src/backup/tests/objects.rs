@@ -220,3 +220,46 @@ async fn composite_types_and_hash_partitions_come_back() {
     to.ok("INSERT INTO h VALUES (7)").await;
     assert_eq!(to.ok("SELECT b FROM h0").await, ["7"]);
 }
+
+const NAMED_TYPES: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok'); CREATE TYPE tone AS ENUM ('lo');
+    CREATE TYPE pair AS (m mood, t tone); CREATE TYPE only_named AS ENUM ('a', 'b');
+    CREATE TYPE unused AS ENUM ('x'); CREATE SEQUENCE ticket;
+    CREATE DOMAIN cheer AS mood CHECK (VALUE <> 'sad'::mood);
+    CREATE TABLE t (id int PRIMARY KEY DEFAULT nextval('ticket'), m mood CHECK (m <> 'sad'::mood),
+        c cheer, p pair, tones tone[], x text CHECK (x::only_named <> 'b'));
+    CREATE INDEX ON t (id) WHERE m = 'ok'::mood;
+    CREATE VIEW v AS SELECT m, c, p, tones FROM t;
+    INSERT INTO t VALUES (DEFAULT, 'ok', 'ok', '(sad,lo)', '{lo}', 'a')";
+
+/// The ids that the target allocates overlap those of the backup in another way each time.
+#[tokio::test]
+async fn expressions_that_name_types_are_restored_whatever_ids_the_types_get() {
+    let (from, (_folder, url)) = (cluster(), place());
+    from.ok(NAMED_TYPES).await;
+    from.ok(&format!("BACKUP INTO {url}")).await;
+    let whole = (58..66).map(|taken| (taken, "RESTORE"));
+    for (taken, restore) in whole.chain([(1, "RESTORE TABLE t")]) {
+        let to = cluster();
+        to.gateway.cluster.allocate_ids(taken).await.unwrap();
+        to.ok(&format!("{restore} FROM {url}")).await;
+        to.ok("ALTER TYPE mood ADD VALUE 'glad'").await;
+        to.ok("INSERT INTO t (m, c) VALUES ('glad', 'glad')").await;
+        let rows = to.ok("SELECT * FROM v ORDER BY m").await;
+        assert_eq!(rows, ["ok|ok|(sad,lo)|{lo}", "glad|glad||"]);
+        assert_eq!(to.ok("SELECT id FROM t WHERE m = 'ok' AND id = 1").await, ["1"]);
+        let refused = to.refused("INSERT INTO t (x) VALUES ('b')").await;
+        assert_eq!(refused.sqlstate, SqlState::CHECK_VIOLATION);
+        assert_eq!(to.run("SELECT 'x'::unused").await.is_ok(), restore == "RESTORE");
+    }
+}
+
+#[tokio::test]
+async fn the_partitions_of_a_copied_database_belong_to_the_copied_table() {
+    let cluster = cluster();
+    cluster
+        .ok("CREATE TABLE p (a int) PARTITION BY LIST (a);
+            CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1); INSERT INTO p VALUES (1)")
+        .await;
+    cluster.ok("CREATE DATABASE copy TEMPLATE quorate").await;
+    assert_eq!(cluster.run_in("copy", "SELECT a FROM p").await.unwrap(), ["1"]);
+}

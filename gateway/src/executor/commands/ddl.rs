@@ -83,6 +83,9 @@ impl Executor {
                     || self.gateway.planner().settle_ddl(&op, &catalog, &self.planner_settings);
                 let op = self.client.watched(settle)?;
                 self.ddl(&op).await?;
+                if let Some(op) = reindex::clean_up(&self.txn.catalog(), table.id) {
+                    self.ddl(&op).await?;
+                }
             }
         }
         Ok(tag("REINDEX"))

@@ -18,10 +18,7 @@ use quorate_planner::types::style::{DateStyle, IntervalStyle};
 use quorate_planner::types::{FormatSettings, Zone};
 
 use cache::CachedSettings;
-use defs::{
-    INTERVAL_STYLES, Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed,
-    counted,
-};
+use defs::{Kind, MESSAGE_LEVELS, SettingDef, TABLE, TEXT_BYTES_MAX, cannot_be_changed, counted};
 
 /// The settings that apply to a single transaction.
 const PER_TRANSACTION: &[&str] = &[
@@ -354,13 +351,7 @@ impl SessionSettings {
 
     fn update_derived(&mut self) {
         let of = |name: &str| self.get(name).unwrap_or_default();
-        let intervals = match INTERVAL_STYLES.iter().position(|style| *style == of("IntervalStyle"))
-        {
-            Some(1) => IntervalStyle::PostgresVerbose,
-            Some(2) => IntervalStyle::SqlStandard,
-            Some(3) => IntervalStyle::Iso8601,
-            _ => IntervalStyle::Postgres,
-        };
+        let intervals = IntervalStyle::named(&of("IntervalStyle")).unwrap_or_default();
         let style = FormatSettings {
             zone: Zone::of_setting(&of("TimeZone")).unwrap_or_default(),
             dates: DateStyle::default().changed_by(&of("DateStyle")).unwrap_or_default(),

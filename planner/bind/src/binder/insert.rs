@@ -19,7 +19,7 @@ use super::modify::{Writing, generated_always, place_of};
 use super::parts::Insert;
 use super::query::Tail;
 use super::{Binder, error};
-use crate::implication::is_implied;
+use crate::implication::{bare, is_implied};
 use crate::tree::{
     Action, Body, Bound, Col, Cols, Command, Conflict, Effect, Expr, Modify, Op, Rel, RowShape,
 };
@@ -327,7 +327,7 @@ impl Binder<'_> {
             binder.level().items.push(item);
             let given =
                 condition.map(|sql| binder.condition(&expression(&sql)?, "WHERE")).transpose()?;
-            Ok((binder.exprs(&parts)?, given.map(Expr::conjuncts).unwrap_or_default()))
+            Ok((binder.exprs(&parts)?, given.map(bare).map(Expr::conjuncts).unwrap_or_default()))
         })?;
         let read: Cols = wanted.iter().chain(&given).flat_map(Expr::columns).collect();
         let columns = def.columns.iter().zip(&leaf.row).filter(|(_, col)| read.contains(col));
@@ -341,19 +341,15 @@ impl Binder<'_> {
             })
         };
         let fits = |index: &&IndexDef| {
-            let own: Vec<Expr> = index
-                .columns
-                .iter()
-                .filter_map(|own| part(own.column))
-                .map(crate::implication::bare)
-                .collect();
-            let wanted: Vec<Expr> = wanted.iter().cloned().map(crate::implication::bare).collect();
+            let own: Vec<Expr> =
+                index.columns.iter().filter_map(|own| part(own.column)).map(bare).collect();
+            let wanted: Vec<Expr> = wanted.iter().cloned().map(bare).collect();
             own.iter().all(|part| wanted.contains(part))
                 && wanted.iter().all(|part| own.contains(part))
                 && index
                     .predicate
                     .and_then(part)
-                    .is_none_or(|predicate| is_implied(&predicate, &given))
+                    .is_none_or(|predicate| is_implied(&bare(predicate), &given))
         };
         let found: Vec<&IndexDef> = unique_indexes(def).filter(fits).collect();
         if found.iter().any(|index| index.deferred.is_some()) {

@@ -8,10 +8,10 @@ use quorate_catalog::privileges::{Need, SECRET_TABLES};
 use quorate_catalog::roles::Rights;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, TableDef};
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
 use quorate_types::keyenc::Datum;
+use quorate_types::{PgType, style};
 
 use quorate_catalog::references::Form;
 use quorate_syntax::byte_at;
@@ -23,6 +23,7 @@ use super::expr::name_parts;
 use super::items::{Attribute, Item, Stored, StoredRow};
 use super::references::offset_of;
 use super::{Binder, error};
+use crate::settings::as_seen_with;
 use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, SetOperator, SystemTable, Table};
 
 /// Views within views that a statement may read.
@@ -327,8 +328,9 @@ impl<'a> Binder<'a> {
             // Other indexes may be younger than what is read.
             Arc::make_mut(&mut def).indexes.retain(|index| index.id == IndexId::PRIMARY);
         }
-        let parts =
-            def.computed.iter().map(|part| part.id).zip(self.index_parts(&def, columns)?).collect();
+        let parts = self.index_parts(&def, columns)?.into_iter();
+        let parts = parts.map(|part| as_seen_with(part, &style::current()));
+        let parts = def.computed.iter().map(|part| part.id).zip(parts).collect();
         let own = Expr::constant(Datum::Int(def.id.oid().into()), PgType::Oid);
         let table = Table {
             def,

@@ -6,10 +6,12 @@ use quorate_catalog::{ColumnDef, TableDef};
 use quorate_syntax::tree::expression;
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::local;
+use quorate_types::{FormatSettings, style};
 use sqlparser::ast;
 
 use super::Binder;
 use super::items::{Attribute, Item, Place};
+use crate::settings::fixed;
 use crate::tree::{Check, CheckKind, Col, ColumnInfo, Expr, Kind, RowShape};
 use quorate_functions::session::{NEXT_IDENTITY, NEXTVAL};
 
@@ -41,6 +43,19 @@ impl Binder<'_> {
                 binder.level().items.extend(item);
                 bind(binder, &expr)
             })
+        })
+    }
+
+    /// Runs `bind` on a stored expression that every session must evaluate alike.
+    fn fixed_expr(
+        &mut self,
+        (sql, place): (&str, &'static str),
+        item: Option<Item>,
+        bind: impl FnOnce(&mut Self, &ast::Expr) -> SqlResult<Expr>,
+    ) -> SqlResult<Expr> {
+        self.stored_expr((sql, place), item, |binder, expr| {
+            let settings = FormatSettings::default();
+            style::with(settings, || bind(binder, expr)).map(|value| fixed(value, settings))
         })
     }
 
@@ -88,7 +103,7 @@ impl Binder<'_> {
     pub(super) fn index_parts(&mut self, def: &TableDef, row: &[Col]) -> SqlResult<Vec<Expr>> {
         let part = |part: &ColumnDef| {
             let sql = (part.generated.as_deref().unwrap_or("NULL"), "index expressions");
-            self.stored_expr(sql, self.row_item(def, row), |binder, expr| {
+            self.fixed_expr(sql, self.row_item(def, row), |binder, expr| {
                 binder.value_for(expr, part)
             })
         };
@@ -105,7 +120,7 @@ impl Binder<'_> {
                 let value = |binder: &mut Self, expr: &ast::Expr| binder.value_for(expr, column);
                 generated.push((
                     place,
-                    self.stored_expr((sql, "column generation expressions"), item, value)?,
+                    self.fixed_expr((sql, "column generation expressions"), item, value)?,
                 ));
             }
             for (domain, check) in column
@@ -135,11 +150,9 @@ impl Binder<'_> {
         }
         let bound = self.context.catalog.partition_condition(def);
         let bound = bound.map(|sql| {
-            self.stored_expr(
-                (&sql, "partition bounds"),
-                self.row_item(def, &row),
-                |binder, expr| binder.condition(expr, "CHECK"),
-            )
+            self.fixed_expr((&sql, "partition bounds"), self.row_item(def, &row), |binder, expr| {
+                binder.condition(expr, "CHECK")
+            })
         });
         let (bound, parts) = (bound.transpose()?, self.index_parts(def, &row)?);
         Ok(RowShape { def: Arc::clone(def), row, generated, checks, parts, bound })
@@ -152,6 +165,13 @@ impl Binder<'_> {
     /// Binds the expressions of a table's definition.
     pub fn table(mut self, def: &Arc<TableDef>) -> SqlResult<Definition<RowShape>> {
         self.row_shape(def).map(|shape| self.definition(shape))
+    }
+
+    /// Binds only the expressions of a table's indexes.
+    pub fn indexes(mut self, def: &Arc<TableDef>) -> SqlResult<Definition<RowShape>> {
+        let (def, row) = (Arc::clone(def), self.row_columns(def, local(&def.name)));
+        let (parts, generated, checks) = (self.index_parts(&def, &row)?, Vec::new(), Vec::new());
+        Ok(self.definition(RowShape { def, row, generated, checks, parts, bound: None }))
     }
 
     /// Binds the default of a column.

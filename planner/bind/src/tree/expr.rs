@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use quorate_functions::call::Arg;
 use quorate_functions::registry::{self, Code, Volatility};
 use quorate_functions::session::SessionValue;
-use quorate_types::PgType;
 use quorate_types::keyenc::Datum;
+use quorate_types::{FormatSettings, PgType};
 
 use super::{Col, Cols, Rel};
 
@@ -87,6 +87,8 @@ pub enum Kind {
     Let(Scope),
     /// An argument of the nearest enclosing `Let` of this scope.
     Operand(Scope, usize),
+    /// The argument, evaluated with these settings instead of the session's.
+    Settings(Box<FormatSettings>),
     /// A subquery.
     Subquery(Box<Subquery>),
     /// The place of a literal in its text. It is the argument of a constant that has no type yet,

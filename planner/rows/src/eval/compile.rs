@@ -4,7 +4,7 @@ use quorate_bind::tree::{self, Col, Expr, Scope};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
-use quorate_types::{PgType, RowType, watchdog};
+use quorate_types::{PgType, RowType, style, watchdog};
 
 use super::elements::SomeElement;
 use super::members::Members;
@@ -153,6 +153,11 @@ impl Builder<'_> {
                 let slots = self.values(values, program)?;
                 return self
                     .with_operands(*scope, slots, |builder| builder.emit(body, to, program));
+            }
+            (K::Settings(settings), [value]) => {
+                let mut inner = Program::default();
+                style::with(**settings, || self.emit(value, to, &mut inner))?;
+                Kind::Settings(Box::new((**settings, inner)))
             }
             (K::SomeElement, [array, test]) => {
                 let array = (self.value(array, program)?, array.ty);

@@ -20,7 +20,7 @@ use quorate_functions::registry::Code;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
-use quorate_types::{PgType, RowType, watchdog};
+use quorate_types::{FormatSettings, PgType, RowType, style, watchdog};
 
 use crate::ops::Reset;
 use crate::{Frame, Reply, Slot};
@@ -60,6 +60,8 @@ enum Kind {
     Row(RowType, Box<[Slot]>),
     Field(RowType, usize, Slot),
     Subquery(Box<Subplan>),
+    /// Runs a program with other settings.
+    Settings(Box<(FormatSettings, Program)>),
     /// Adds an operand to the `AND` or `OR` so far, and jumps if it has the value that decides.
     Connect {
         operand: Slot,
@@ -221,6 +223,9 @@ impl Program {
                     _ => {}
                 },
                 Kind::Subquery(subplan) => ready!(subplan.poll(to, frame, cx))?,
+                Kind::Settings(inner) => {
+                    ready!(style::with(inner.0, || inner.1.poll(frame, cx)))?;
+                }
                 Kind::SomeElement(each) => ready!(each.poll(to, frame, cx))?,
                 Kind::Call(invocation) => frame[to] = ready!(invocation.poll(frame, cx))?,
                 Kind::Members(members) => frame[to] = members.test(frame)?,
@@ -254,6 +259,7 @@ impl Program {
                 Kind::Call(invocation) => invocation.waiting = None,
                 Kind::Subquery(subplan) => subplan.reset(how),
                 Kind::SomeElement(each) => each.reset(how),
+                Kind::Settings(inner) => inner.1.reset(how),
                 Kind::Members(members) if how == Reset::Release => members.release(),
                 _ => {}
             }

@@ -126,6 +126,7 @@ impl<'p> Names<'p> {
             Kind::Field(place) => format!("({}).f{}", args[0], place + 1),
             Kind::Let(_) => call("LET"),
             Kind::Operand(_, place) => format!("operand{}", place + 1),
+            Kind::Settings(_) => call(quorate_bind::settings::WITH_SETTINGS),
             Kind::Subquery(_) | Kind::Written(_) => call("unplanned"),
             Kind::Planned(place, outer) => {
                 let is_hashed = !self.planned.subplans[*place].probes.is_empty();

@@ -7,7 +7,7 @@ use quorate_functions::registry::{Code, Volatility};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::Comparator;
-use quorate_types::{PgType, watchdog};
+use quorate_types::{PgType, style, watchdog};
 
 use super::questions::{is_fixed, is_variable};
 use crate::eval;
@@ -120,6 +120,10 @@ pub fn simplify(expr: &mut Expr) -> SqlResult<()> {
     let simpler = match &mut expr.kind {
         Kind::And | Kind::Or => Some(connective(expr)?),
         Kind::Case => case(expr)?,
+        Kind::Settings(settings) => {
+            style::with(**settings, || simplify(&mut expr.args[0]))?;
+            None
+        }
         Kind::Coalesce => coalesce(expr)?,
         kind => {
             if let Kind::Subquery(own) = kind {

@@ -1,0 +1,203 @@
+//! The settings on which the value of an expression depends.
+//!
+//! Every writer must compute an index or a generated column alike. Such an expression is evaluated
+//! with the settings of its definition, which SQL text states as
+//! `with_settings(expression, 'TimeZone=Asia/Tokyo')`. Settings that it does not name have their
+//! built-in defaults.
+
+use std::collections::BTreeSet;
+
+use quorate_functions::registry::Volatility;
+use quorate_types::array::element_of;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::fulltext::config::Config;
+use quorate_types::simple::range::Subtype;
+use quorate_types::style::{DateStyle, IntervalStyle};
+use quorate_types::zone::Zone;
+use quorate_types::{FormatSettings, PgType, RowType, Simple};
+
+use crate::tree::{Expr, Kind};
+
+/// The construct that attaches settings to a stored expression.
+pub const WITH_SETTINGS: &str = "with_settings";
+
+/// A setting that can change the result of a function or a cast.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the variants are the settings of the same names")]
+pub enum Setting {
+    TimeZone,
+    DateStyle,
+    IntervalStyle,
+    TextSearchConfig,
+    SimilarityThresholds,
+    ExtraFloatDigits,
+    ByteaOutput,
+}
+
+/// A set of settings.
+pub type Settings = BTreeSet<Setting>;
+
+impl Setting {
+    /// Whether a definition records the session's value. PostgreSQL counts the text of a float or a
+    /// `bytea` as immutable, so that is always the default one.
+    pub fn is_recorded(self) -> bool {
+        !matches!(self, Self::ExtraFloatDigits | Self::ByteaOutput)
+    }
+
+    /// The setting as `name=value`.
+    pub fn shown(self, style: &FormatSettings) -> String {
+        match self {
+            Self::TimeZone => format!("TimeZone={}", style.zone.name()),
+            Self::DateStyle => format!("DateStyle={}", style.dates.shown()),
+            Self::IntervalStyle => format!("IntervalStyle={}", style.intervals.name()),
+            Self::TextSearchConfig => format!("default_text_search_config={}", style.words.name()),
+            Self::SimilarityThresholds => {
+                let thresholds = style.similarities.map(|n| (f64::from(n) / 1e6).to_string());
+                format!("pg_trgm.thresholds={}", thresholds.join(","))
+            }
+            Self::ExtraFloatDigits => format!("extra_float_digits={}", style.float_digits),
+            Self::ByteaOutput => {
+                format!("bytea_output={}", if style.escapes_bytea { "escape" } else { "hex" })
+            }
+        }
+    }
+}
+
+/// Applies a recorded setting, written as [`Setting::shown`] writes it.
+///
+/// # Errors
+/// `22023`
+pub fn assign(style: &mut FormatSettings, assignment: &str) -> SqlResult<()> {
+    let mut assigned = || {
+        let (name, value) = assignment.split_once('=')?;
+        match name.to_lowercase().as_str() {
+            "timezone" => style.zone = Zone::of_setting(value)?,
+            "datestyle" => style.dates = DateStyle::default().changed_by(value).ok()?,
+            "intervalstyle" => style.intervals = IntervalStyle::named(value)?,
+            "default_text_search_config" => style.words = Config::named(value)?,
+            "pg_trgm.thresholds" => {
+                let millionths =
+                    |text: &str| Some((text.parse::<f64>().ok()? * 1e6).round() as u32);
+                let all: Vec<u32> = value.split(',').map(millionths).collect::<Option<_>>()?;
+                style.similarities = all.try_into().ok()?;
+            }
+            _ => return None,
+        }
+        Some(())
+    };
+    assigned().ok_or_else(|| {
+        let message = format!("invalid setting in {WITH_SETTINGS}: \"{assignment}\"");
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+    })
+}
+
+/// The settings that the text of a type's values depends on.
+fn of_text(ty: PgType) -> Settings {
+    let ty = element_of(ty).unwrap_or(ty).plain();
+    if let Some(row) = RowType::in_type(ty) {
+        return row.types().flat_map(of_text).collect();
+    }
+    match ty {
+        PgType::TimestampTz => [Setting::TimeZone, Setting::DateStyle].into(),
+        PgType::Date | PgType::Timestamp => [Setting::DateStyle].into(),
+        PgType::Interval => [Setting::IntervalStyle].into(),
+        PgType::Float4 | PgType::Float8 => [Setting::ExtraFloatDigits].into(),
+        PgType::Bytea => [Setting::ByteaOutput].into(),
+        PgType::Simple(Simple::Range(of) | Simple::Multirange(of)) => of_text(Subtype::ty(of)),
+        _ => Settings::new(),
+    }
+}
+
+fn is_zoned(ty: PgType) -> bool {
+    let ty = element_of(ty).unwrap_or(ty).plain();
+    matches!(ty, PgType::TimestampTz | PgType::Simple(Simple::TimeTz))
+        || RowType::in_type(ty).is_some_and(|row| row.types().any(is_zoned))
+}
+
+fn of_cast(from: PgType, to: PgType) -> Settings {
+    let is_text = |ty: PgType| quorate_functions::cast::is_text(element_of(ty).unwrap_or(ty));
+    let base = |ty: PgType| element_of(ty).unwrap_or(ty).plain();
+    let mut all = match (is_text(from), is_text(to)) {
+        (false, true) => return of_text(from),
+        (true, false) => of_text(to).into_iter().filter(|read| read.is_recorded()).collect(),
+        _ => Settings::new(),
+    };
+    let drops_offset = base(from) == PgType::Simple(Simple::TimeTz);
+    if (is_zoned(from) || is_zoned(to)) && base(from) != base(to) && !drops_offset {
+        all.insert(Setting::TimeZone);
+    }
+    all
+}
+
+fn of_call(name: &str, is_stable: bool, args: &[Expr], result: PgType) -> Settings {
+    let is_json = matches!(result, PgType::Json | PgType::Jsonb);
+    let mut all = Settings::new();
+    if is_json || quorate_functions::cast::is_text(result) {
+        all.extend(args.iter().flat_map(|arg| of_text(arg.ty)));
+        // These functions have a format of their own.
+        let has_format = is_json || name == "to_char";
+        all.retain(|read| {
+            *read == Setting::TimeZone && is_stable
+                || !has_format && (is_stable || !read.is_recorded())
+        });
+    }
+    // PostgreSQL calls `age` immutable, but it counts the days of the session's zone.
+    let lacks_config =
+        name.starts_with("json") && name.ends_with("_to_tsvector") && args.len() == 2;
+    if !is_stable && name != "age" && !lacks_config {
+        return all;
+    }
+    let is_epoch = args.first().is_some_and(|unit| unit.as_arg().text() == Some("epoch"));
+    let ignores_zone = match name {
+        "pg_sub" => args.iter().all(|arg| is_zoned(arg.ty)),
+        "extract" | "date_part" => is_epoch,
+        "date_trunc" => args.len() == 3,
+        "make_timestamptz" => args.len() == 7,
+        _ => false,
+    };
+    let has_zone = is_zoned(result) || args.iter().any(|arg| is_zoned(arg.ty));
+    if has_zone && !ignores_zone || name.ends_with("_tz") {
+        all.insert(Setting::TimeZone);
+    }
+    if ["tsvector", "tsquery", "pg_ts_", "ts_headline"].iter().any(|part| name.contains(part)) {
+        all.insert(Setting::TextSearchConfig);
+    }
+    if name.contains("similar") || name == "show_limit" {
+        all.insert(Setting::SimilarityThresholds);
+    }
+    all
+}
+
+/// The settings on which the value of an expression may depend.
+#[recursive::recursive]
+pub fn read_by(expr: &Expr) -> Settings {
+    let mut all = match &expr.kind {
+        Kind::Cast { .. } => of_cast(expr.args[0].ty, expr.ty),
+        Kind::Call(function) | Kind::Variadic(function) => match function.0.name {
+            // These functions are casts.
+            "pg_cast" | "pg_assign" | "date" | "text" | "timestamptz" | "bpchar" | "name" => {
+                of_cast(expr.args[0].ty, expr.ty)
+            }
+            name => of_call(name, function.0.volatility == Volatility::Stable, &expr.args, expr.ty),
+        },
+        _ => Settings::new(),
+    };
+    all.extend(expr.args.iter().flat_map(read_by));
+    all
+}
+
+/// An expression that has the same value in every session: the one that it has with `style`.
+pub fn fixed(expr: Expr, style: FormatSettings) -> Expr {
+    match read_by(&expr).is_empty() {
+        true => expr,
+        false => Expr::new(Kind::Settings(Box::new(style)), expr.ty, vec![expr]),
+    }
+}
+
+/// A stored expression as a session with `style` would write it. If the settings differ, the result
+/// equals no expression of a query.
+pub fn as_seen_with(mut expr: Expr, style: &FormatSettings) -> Expr {
+    let agrees = matches!(&expr.kind, Kind::Settings(stored)
+        if read_by(&expr).iter().all(|setting| setting.shown(stored) == setting.shown(style)));
+    if agrees { expr.args.remove(0) } else { expr }
+}
