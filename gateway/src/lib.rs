@@ -165,12 +165,23 @@ impl Gateway {
     pub async fn run_maintenance(self: Arc<Self>) {
         let (mut orphans, mut restores) = (Orphans::new(), DeadRestores::new());
         let (mut sessions, mut scheduler) = (BTreeMap::new(), self.scheduler());
+        let mut upgrading = None;
         while Arc::strong_count(&self) > 1 {
             runtime::pause(MAINTENANCE_INTERVAL).await;
             self.schema.check_abandoned(&mut orphans).await;
             self.schema.check_dead_sessions(&mut sessions).await;
             self.markers.check_dead_restores(&mut restores).await;
             scheduler.check().await;
+            // Rebuilding an index takes long, and must not delay the other checks.
+            upgrading.take_if(|task: &mut tokio::task::JoinHandle<()>| task.is_finished());
+            let schema = self.schema.clone();
+            upgrading.get_or_insert_with(|| {
+                runtime::spawn(async move {
+                    if let Err(error) = schema.upgrade().await {
+                        tracing::debug!(%error, "earlier definitions are converted later");
+                    }
+                })
+            });
         }
     }
 

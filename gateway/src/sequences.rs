@@ -236,7 +236,8 @@ impl Access {
     /// Finds a sequence on which the role has one of these rights.
     fn find_for(&self, name: SequenceName<'_>, wanted: Rights) -> Result<&SequenceDef, SqlError> {
         let def = self.find(name)?;
-        if matches!(name, SequenceName::Text(_)) && !self.catalog.access().is_superuser(self.role) {
+        if matches!(name, SequenceName::Text(..)) && !self.catalog.access().is_superuser(self.role)
+        {
             check_schema(&self.catalog, self.role, &def.name)?;
         }
         // A `REVOKE` applies at once. The newest catalog lacks sequences that the transaction
@@ -271,8 +272,8 @@ impl Access {
                     }
                 })
             }
-            SequenceName::Text(text) => {
-                let name = object_named(text)?;
+            SequenceName::Text(text, names) => {
+                let name = object_named(text, names)?;
                 self.catalog.sequence(&name).ok_or_else(|| match self.catalog.is_taken(&name) {
                     true => not_a_sequence(&name),
                     false => undefined(text),

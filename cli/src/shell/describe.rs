@@ -319,7 +319,7 @@ impl Session {
         match self.collect(sql).await? {
             Ok(rows) => Ok(Some(rows)),
             Err(error) => {
-                self.complain(&error.show(sql))?;
+                self.report(&error, sql)?;
                 Ok(None)
             }
         }

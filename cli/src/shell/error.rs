@@ -74,6 +74,20 @@ pub struct ServerMessage {
 }
 
 impl ServerMessage {
+    /// The message at a level of psql's variable `VERBOSITY`.
+    pub fn show_at(&self, verbosity: &str, sql: &str) -> String {
+        let Self { severity, code, message, .. } = self;
+        match (verbosity.to_lowercase().as_str(), self.position) {
+            ("sqlstate", _) => format!("{severity}:  {code}\n"),
+            ("terse", Some(at)) => format!("{severity}:  {message} at character {at}\n"),
+            ("terse", None) => format!("{severity}:  {message}\n"),
+            ("verbose", _) => {
+                Self { message: format!("{code}: {message}"), ..self.clone() }.show(sql)
+            }
+            _ => self.show(sql),
+        }
+    }
+
     /// The message as psql shows it; `sql` is the text that was sent.
     pub fn show(&self, sql: &str) -> String {
         let mut text = format!("{}:  {}\n", self.severity, self.message);
@@ -152,6 +166,15 @@ mod tests {
         assert_eq!(shown, expected);
         let shown = error(11).show("select\n  äx\nfrom t");
         assert!(shown.contains("LINE 2:   äx\n           ^\n"), "{shown}");
+    }
+
+    #[test]
+    fn the_verbosity_decides_what_is_shown() {
+        let shown = |verbosity| error(8).show_at(verbosity, "select x");
+        assert_eq!(shown("sqlstate"), "ERROR:  42703\n");
+        assert_eq!(shown("terse"), "ERROR:  column \"x\" does not exist at character 8\n");
+        assert!(shown("verbose").starts_with("ERROR:  42703: column \"x\" does not exist\nLINE"));
+        assert_eq!(shown("default"), error(8).show("select x"));
     }
 
     #[test]

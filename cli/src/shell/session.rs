@@ -162,6 +162,12 @@ impl Session {
         out.write_all(bytes).and_then(|()| out.flush()).map_err(ShellError::Output)
     }
 
+    /// Prints a message of the server; `sql` is the text that was sent.
+    pub fn report(&mut self, message: &ServerMessage, sql: &str) -> Result<(), ShellError> {
+        let verbosity = self.variables.get("VERBOSITY").map_or("", String::as_str);
+        self.complain(&message.show_at(verbosity, sql))
+    }
+
     /// Prints to the errors, with the place in the script if one runs.
     pub fn complain(&mut self, text: &str) -> Result<(), ShellError> {
         let place = match self.scripts.last() {
@@ -230,9 +236,9 @@ impl Session {
                     success = Success::No;
                     // What came before the error is lost in psql, too.
                     table = None;
-                    self.complain(&error.show(sql))?;
+                    self.report(&error, sql)?;
                 }
-                Answer::Notice(notice) => self.complain(&notice.show(sql))?,
+                Answer::Notice(notice) => self.report(&notice, sql)?,
                 Answer::Empty => {}
                 Answer::Ready if self.cancelled && !self.interactive => {
                     return Ok(Success::End(CODE_INTERRUPTED));
@@ -325,7 +331,7 @@ impl Session {
         let (names, mut rows) = match self.fetch(sql).await? {
             Ok(found) => found,
             Err(error) => {
-                self.complain(&error.show(sql))?;
+                self.report(&error, sql)?;
                 return Ok(Success::No);
             }
         };

@@ -125,8 +125,7 @@ impl Restores {
         let catalog = self.catalog.refresh().await?;
         check_names(&catalog, &definitions)?;
         let before: Vec<ObjectId> = tables.iter().map(|table| table.definition.id).collect();
-        let other_ids = first + count.max(1);
-        let others = others.settle(&catalog, other_ids, &before, &mut definitions)?;
+        let others = others.settle(&catalog, first + count.max(1), &before, &mut definitions)?;
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         let marker = RestoreMarker::new(first, count);
         let restoring = self.markers.create(&marker).await?;
@@ -160,6 +159,8 @@ impl Restores {
             restores.reveal(marker, definitions, others).await
         });
         warnings.extend(revealed.await.map_err(|e| SqlError::internal(e.to_string()))??);
+        // A backup of an earlier release has its definitions as they were written.
+        warnings.extend(self.schema.upgrade().await.unwrap_or_else(|error| vec![error]));
         // The tables are restored even if their statistics or a schedule fail.
         warnings.extend(self.restore_statistics(&tables, first).await.err());
         for schedule in schedules {

@@ -94,6 +94,18 @@ impl Cluster {
         Ok(self.report().await?.format >= format)
     }
 
+    /// Whether every node answers that its release knows a format.
+    pub(crate) async fn will_have_format(&self, format: u32) -> bool {
+        let Ok(nodes) = self.members().await else { return false };
+        let knows = async |node| {
+            let body = node_request::Body::Status(pb::StatusRequest::default());
+            let reply = self.kv.sender().call(node, Vec::new(), Some(body), BARRIER_TIMEOUT).await;
+            matches!(reply.ok().and_then(|reply| reply.node?.body),
+                Some(node_response::Body::Status(status)) if status.newest_format >= format)
+        };
+        !futures::future::join_all(nodes.into_iter().map(knows)).await.contains(&false)
+    }
+
     /// Waits briefly for a format: a new cluster adopts the newest one within its first seconds.
     ///
     /// # Errors

@@ -7,7 +7,6 @@ use pgwire::messages::PgWireFrontendMessage;
 use quorate_planner::error::SqlError;
 
 use super::wire::{Phase, Wire, WireError};
-use crate::executor::Status;
 use crate::notifications::Listener;
 use crate::session::portals::{Binding, Failure, violation};
 use crate::session::{Request, Session, ended_by_another, ends_session, node_stops, passed};
@@ -45,8 +44,6 @@ impl Connection {
 
     /// Serves until the client disconnects, violates the protocol, or the node stops.
     pub async fn serve(&mut self) -> Result<(), WireError> {
-        self.wire.put(&super::reply::ready(Status::Idle))?;
-        self.wire.flush().await?;
         loop {
             if self.stopping.has_reached(Stage::Ending) {
                 return self.terminate(&node_stops()).await;

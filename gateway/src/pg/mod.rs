@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::Gateway;
 use crate::config::{ACCEPT_RETRY_PAUSE, CLOSE_TIMEOUT, STARTUP_TIMEOUT};
-use crate::executor::{Hello, Notice};
+use crate::executor::{Hello, Notice, Status};
 use crate::monitor::audit::Event;
 use crate::monitor::cancel::Registration;
 use crate::session::Session;
@@ -179,6 +179,15 @@ async fn serve_one(
     );
     if gateway.is_open() && address.is_some_and(|from| !from.ip().is_loopback()) {
         wire.put(&reply::message(Answer::Notice(&open_to_all())))?;
+    }
+    wire.put(&reply::ready(Status::Idle))?;
+    wire.flush().await?;
+    // The client is connected by now, so the wait does not count towards its connect timeout.
+    let mut watched = stopping.clone();
+    tokio::select! {
+        biased;
+        () = gateway.schema.await_upgrade() => {}
+        () = watched.reached(Stage::Draining) => {}
     }
     serve_session(Connection::new(wire, session, stopping.clone()), registration, stopping).await
 }

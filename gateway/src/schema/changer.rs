@@ -28,10 +28,9 @@ use quorate_planner::catalog::databases::{DatabaseName, DatabaseOp, kept_in};
 use quorate_planner::catalog::foreign_keys;
 use quorate_planner::catalog::grants::settle;
 use quorate_planner::catalog::indexes::NewIndex;
-use quorate_planner::catalog::operations::BOUND_FORMAT;
 use quorate_planner::catalog::operations::ROUNDED_FORMAT;
-use quorate_planner::catalog::references;
 use quorate_planner::catalog::roles::FIRST;
+use quorate_planner::catalog::text_formats::format_of_text;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, ObjectId, Work};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
@@ -42,6 +41,7 @@ use super::backfill::Backfiller;
 use super::barrier::Barrier;
 use super::builds::Builds;
 use super::catalog::{CatalogStore, read};
+use super::upgrade::Upgrade;
 use crate::cluster::Cluster;
 use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
 use crate::jobs::Jobs;
@@ -81,6 +81,7 @@ pub struct SchemaChanger {
     pub(super) jobs: Arc<Jobs>,
     pub(super) sequences: Arc<Sequences>,
     pub(super) backfiller: Arc<Backfiller>,
+    pub(super) upgrade: Upgrade,
 }
 
 impl SchemaChanger {
@@ -102,6 +103,7 @@ impl SchemaChanger {
             jobs: jobs.clone(),
             sequences: sequences.clone(),
             backfiller: Backfiller::new(kv, catalog, planner, sequences),
+            upgrade: Upgrade::default(),
         })
     }
 
@@ -282,11 +284,13 @@ impl SchemaChanger {
         if let Some(format) = change.format_of_keys() {
             self.cluster.check_format(format).await?;
         }
+        // A rename or a conversion prints texts again that every node has been able to bind.
+        let texts = if op.writes_texts() { change.new_texts(catalog) } else { Vec::new() };
+        if let Some(format @ 1..) = texts.iter().map(|sql| format_of_text(sql)).max() {
+            self.cluster.check_format(format).await?;
+        }
         if foreign_keys::stores_converting_key(catalog, &change) {
             self.cluster.check_format(foreign_keys::CONVERTING_FORMAT).await?;
-        }
-        if references::are_stored(&change) && !self.cluster.has_format(BOUND_FORMAT).await? {
-            references::forget(&mut change)?;
         }
         settle(catalog, op.maker(catalog, role)?, &mut change)?;
         change.writes = kept_in(catalog.home(), change.writes)?;

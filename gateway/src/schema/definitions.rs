@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 
 use quorate_kvclient::Txn;
 use quorate_planner::catalog::after::after;
-use quorate_planner::catalog::defs::{Reads, SchemaDef, ViewDef};
+use quorate_planner::catalog::defs::{Reads, SchemaDef, Uses, ViewDef};
 use quorate_planner::catalog::expressions::mentions;
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::references::renumbered;
 use quorate_planner::catalog::roles::DatabaseSetting;
 use quorate_planner::catalog::roles::{
     AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings,
 };
 use quorate_planner::catalog::type_ddl::Counterparts;
 use quorate_planner::catalog::{
-    CatalogChange, CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, TypeDef, codec,
+    CatalogChange, CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, TypeDef,
+    TypeKind, codec,
 };
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
@@ -108,9 +108,27 @@ fn database_settings(
     (new.settings.len() > known).then_some(new)
 }
 
+/// Whether the target has the type of a backup. The texts of a domain from an earlier release
+/// cannot be compared with resolved ones, so only the names of its checks count.
+fn is_same_type(there: &TypeDef, wanted: &TypeDef) -> bool {
+    let without_texts = |def: &TypeDef| {
+        let TypeKind::Domain(domain) = &def.kind else { return None };
+        let checks: Vec<String> = domain.checks.iter().map(|check| check.name.clone()).collect();
+        Some((domain.ty, domain.nullable, domain.default.is_some(), checks))
+    };
+    there == wanted || !wanted.is_resolved() && without_texts(there) == without_texts(wanted)
+}
+
 /// The relations of a query under their new ids.
 fn moved(reads: &Reads, ids: &BTreeMap<ObjectId, ObjectId>) -> Reads {
     reads.iter().filter_map(|(id, size)| Some((*ids.get(id)?, *size))).collect()
+}
+
+/// What a query needs, under the new ids of its relations.
+fn renumbered(uses: &Uses, ids: &BTreeMap<ObjectId, ObjectId>) -> Uses {
+    let columns = uses.columns.iter().filter_map(|(id, column)| Some((*ids.get(id)?, *column)));
+    let keys = uses.keys.iter().filter_map(|id| ids.get(id).copied());
+    Uses { columns: columns.collect(), keys: keys.collect() }
 }
 
 /// Points a table at the copies of other objects, and drops references to those without one.
@@ -121,7 +139,7 @@ fn refer_to_new(table: &mut TableDef, types: &Counterparts, ids: &BTreeMap<Objec
     table.partition_of.take_if(|of| !renumber(&mut of.parent));
     if let Some(query) = &mut table.materialized {
         query.reads = moved(&query.reads, ids);
-        query.references = renumbered(&query.references, |id| ids.get(&id).copied());
+        query.uses = query.uses.as_ref().map(|uses| renumbered(uses, ids));
     }
 }
 
@@ -248,7 +266,7 @@ impl Definitions {
             let mut view = ViewDef { id: now[&view.id], ..view.clone() };
             view.columns.iter_mut().for_each(|column| types.apply(column));
             view.reads = moved(&view.reads, &now);
-            view.references = renumbered(&view.references, |id| now.get(&id).copied());
+            view.uses = view.uses.map(|uses| renumbered(&uses, &now));
             new.views.push(view);
         }
         tables.iter_mut().for_each(|table| refer_to_new(table, &types, &now));
@@ -280,7 +298,9 @@ impl Definitions {
             let (id, _) = (ids.next().unwrap_or(u64::MAX), ids.next());
             let wanted = settled.definition(def);
             let counterpart = match catalog.user_type(&def.name) {
-                Some(there) if **there == wanted.with_id(there.id) => TypeDef::clone(there),
+                Some(there) if is_same_type(there, &wanted.with_id(there.id)) => {
+                    TypeDef::clone(there)
+                }
                 Some(_) => {
                     let message = format!("type \"{}\" already exists", def.name);
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)

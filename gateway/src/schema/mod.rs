@@ -9,6 +9,7 @@
 //! * [`builds`]: the work in progress on this gateway; [`abandoned`]: resumes or rolls back the
 //!   work of dead gateways.
 //! * [`definitions`]: copies the objects other than tables, for backups and new databases.
+//! * [`upgrade`]: converts the definitions of earlier releases.
 
 pub mod abandoned;
 mod backfill;
@@ -25,3 +26,4 @@ pub(crate) mod key_names;
 pub(crate) mod password;
 #[cfg(test)]
 mod tests;
+pub mod upgrade;

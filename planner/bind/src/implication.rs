@@ -11,10 +11,12 @@ use crate::tree::{CompareOp, Expr, Kind};
 pub fn bare(mut expr: Expr) -> Expr {
     expr.args = expr.args.into_iter().map(bare).collect();
     match &expr.kind {
-        Kind::Collate(_) | Kind::Settings(_) => expr.args.remove(0),
-        Kind::Cast { .. } if keeps_value(expr.args[0].ty, expr.ty) => expr.args.remove(0),
-        _ => expr,
+        Kind::Collate(_) | Kind::Settings(_) => return expr.args.remove(0),
+        Kind::Cast { .. } if keeps_value(expr.args[0].ty, expr.ty) => return expr.args.remove(0),
+        Kind::Const(_) => expr.args.clear(),
+        _ => {}
     }
+    expr
 }
 
 /// Whether `wanted` is true for every row for which all of `given` are.

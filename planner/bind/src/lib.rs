@@ -11,11 +11,13 @@ pub mod copy;
 pub mod implication;
 mod internal;
 mod kind;
+mod places;
 mod statement;
 
+pub mod resolve;
 pub mod settings;
 pub mod tree;
 
-pub use binder::{Binder, Context, Definition, Purpose, Referring, SystemTables};
+pub use binder::{Binder, Context, Definition, Purpose, Referring, SystemTables, Violation};
 pub use kind::StatementKind;
-pub use statement::{Statement, parse, parse_generated};
+pub use statement::{Statement, parse};

@@ -7,6 +7,8 @@
 
 use std::collections::BTreeSet;
 
+pub use quorate_catalog::expressions::WITH_SETTINGS;
+use quorate_catalog::expressions::with_settings_parts;
 use quorate_functions::registry::Volatility;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -15,11 +17,9 @@ use quorate_types::simple::range::Subtype;
 use quorate_types::style::{DateStyle, IntervalStyle};
 use quorate_types::zone::Zone;
 use quorate_types::{FormatSettings, PgType, RowType, Simple};
+use sqlparser::ast;
 
 use crate::tree::{Expr, Kind};
-
-/// The construct that attaches settings to a stored expression.
-pub const WITH_SETTINGS: &str = "with_settings";
 
 /// A setting that can change the result of a function or a cast.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,6 +91,24 @@ pub fn assign(style: &mut FormatSettings, assignment: &str) -> SqlResult<()> {
     })
 }
 
+/// The expression within a [`WITH_SETTINGS`], and the settings that it states.
+///
+/// # Errors
+/// `22023` for an unknown setting or value.
+pub(crate) fn split(expr: &ast::Expr) -> SqlResult<(&ast::Expr, Option<FormatSettings>)> {
+    let Some((inner, assignments)) = with_settings_parts(expr) else { return Ok((expr, None)) };
+    let mut style = FormatSettings::default();
+    assignments.into_iter().try_for_each(|assignment| assign(&mut style, assignment))?;
+    Ok((inner, Some(style)))
+}
+
+/// The settings that decide how a text is read as a value of a type.
+pub(crate) fn of_input(ty: PgType) -> Settings {
+    let mut all: Settings = of_text(ty).into_iter().filter(|read| read.is_recorded()).collect();
+    all.extend(is_zoned(ty).then_some(Setting::TimeZone));
+    all
+}
+
 /// The settings that the text of a type's values depends on.
 fn of_text(ty: PgType) -> Settings {
     let ty = element_of(ty).unwrap_or(ty).plain();
@@ -119,7 +137,7 @@ fn of_cast(from: PgType, to: PgType) -> Settings {
     let base = |ty: PgType| element_of(ty).unwrap_or(ty).plain();
     let mut all = match (is_text(from), is_text(to)) {
         (false, true) => return of_text(from),
-        (true, false) => of_text(to).into_iter().filter(|read| read.is_recorded()).collect(),
+        (true, false) => of_input(to),
         _ => Settings::new(),
     };
     let drops_offset = base(from) == PgType::Simple(Simple::TimeTz);
@@ -172,6 +190,7 @@ fn of_call(name: &str, is_stable: bool, args: &[Expr], result: PgType) -> Settin
 #[recursive::recursive]
 pub fn read_by(expr: &Expr) -> Settings {
     let mut all = match &expr.kind {
+        Kind::Settings(_) => return Settings::new(),
         Kind::Cast { .. } => of_cast(expr.args[0].ty, expr.ty),
         Kind::Call(function) | Kind::Variadic(function) => match function.0.name {
             // These functions are casts.
@@ -186,6 +205,22 @@ pub fn read_by(expr: &Expr) -> Settings {
     all
 }
 
+/// Whether an earlier release may have given an expression another value. Those releases used each
+/// session's settings, and their results for inexact numbers, `citext` and others were corrected.
+#[recursive::recursive]
+pub fn may_have_differed(expr: &Expr) -> bool {
+    use PgType::{Bool, Enum, Json, Jsonb, Text, Uuid, Varchar};
+    let ty = element_of(expr.ty).unwrap_or(expr.ty);
+    let is_plain = ty.is_integer()
+        || matches!(ty, Bool | Text | Varchar(_) | Uuid | Json | Jsonb | Enum(_))
+        || matches!(ty, PgType::Simple(Simple::TsVector | Simple::RegConfig));
+    match (&expr.kind, expr.args.as_slice()) {
+        (Kind::Settings(_), _) => true,
+        (Kind::IsNull, [value]) if value.as_column().is_some() => false,
+        _ => !is_plain || expr.args.iter().any(may_have_differed),
+    }
+}
+
 /// An expression that has the same value in every session: the one that it has with `style`.
 pub fn fixed(expr: Expr, style: FormatSettings) -> Expr {
     match read_by(&expr).is_empty() {
@@ -197,7 +232,7 @@ pub fn fixed(expr: Expr, style: FormatSettings) -> Expr {
 /// A stored expression as a session with `style` would write it. If the settings differ, the result
 /// equals no expression of a query.
 pub fn as_seen_with(mut expr: Expr, style: &FormatSettings) -> Expr {
-    let agrees = matches!(&expr.kind, Kind::Settings(stored)
-        if read_by(&expr).iter().all(|setting| setting.shown(stored) == setting.shown(style)));
+    let Kind::Settings(stored) = &expr.kind else { return expr };
+    let agrees = read_by(&expr.args[0]).iter().all(|it| it.shown(stored) == it.shown(style));
     if agrees { expr.args.remove(0) } else { expr }
 }

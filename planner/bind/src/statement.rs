@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::named::{Path, public_alone, with_names_of};
+use quorate_catalog::named::{Names, Path, public_alone};
 use quorate_catalog::{CatalogSnapshot, DdlOp, create_domain, ddl_op};
 use quorate_syntax::asof::{self, AsOf};
 use quorate_syntax::fingerprint::{self, Literal};
 use quorate_syntax::tree::tree;
-use quorate_syntax::{chains, ddl_spelling, locate, reader, spelling, tokens};
+use quorate_syntax::{chains, ddl_spelling, locate, spelling, tokens};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::TokenWithSpan;
@@ -40,34 +40,41 @@ pub struct Statement {
 
 /// The statements of a text. A text of only white space is one [`StatementKind::Empty`].
 pub fn parse(text: &str) -> SqlResult<Vec<Statement>> {
+    parse_with(text, Names::UNKNOWN)
+}
+
+fn parse_with(text: &str, names: Names<'_>) -> SqlResult<Vec<Statement>> {
     let tokens = tokens::tokenize(text)?;
     internal::refuse(&tokens)?;
-    statements(tokens, text)
+    statements(tokens, text, names)
 }
 
-/// Parses a text that the planner has generated, which may call internal functions.
-pub fn parse_generated(text: &str) -> SqlResult<Vec<Statement>> {
-    statements(tokens::tokenize(text)?, text)
-}
-
-fn statements(mut all: Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Statement>> {
+fn statements(
+    mut all: Vec<TokenWithSpan>,
+    text: &str,
+    names: Names<'_>,
+) -> SqlResult<Vec<Statement>> {
     let whole: Arc<str> = text.into();
     let notices = tokens::cut_names(&mut all);
     let mut out = Vec::new();
     for part in tokens::split(all) {
-        out.push(statement(&whole, part)?);
+        out.push(statement(&whole, part, names)?);
     }
     if out.is_empty() {
-        out.push(statement(&whole, Vec::new())?);
+        out.push(statement(&whole, Vec::new(), names)?);
     }
     out[0].notices = notices;
     Ok(out)
 }
 
-fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Statement> {
+fn statement(
+    whole: &Arc<str>,
+    mut tokens: Vec<TokenWithSpan>,
+    names: Names<'_>,
+) -> SqlResult<Statement> {
     chains::check(&tokens)?;
     let text: Arc<str> = tokens::text_of(whole, &tokens).into();
-    let kind = commands::command(&tokens, whole)?.unwrap_or(StatementKind::Plan);
+    let kind = commands::command(&tokens, whole, names)?.unwrap_or(StatementKind::Plan);
     let text = match &kind {
         // Other sessions can see the statement's text, so remove the password.
         StatementKind::Ddl(DdlOp::Role(op)) if op.has_password() => {
@@ -93,8 +100,8 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
     };
     if statement.kind == StatementKind::Plan {
         if commands::is_ddl(&tokens) {
-            let parse = |tokens: &[TokenWithSpan]| ddl(tokens, whole);
-            let mut r = reader::Reader::new(&tokens, whole);
+            let parse = |tokens: &[TokenWithSpan]| ddl(tokens, whole, names);
+            let mut r = commands::Reader::with_names(&tokens, whole, names);
             let altered = r.take("alter").then(|| alterations::statement(&mut r, &parse));
             let op = match altered.transpose()?.flatten() {
                 None => parse(&tokens)?,
@@ -115,14 +122,14 @@ fn statement(whole: &Arc<str>, mut tokens: Vec<TokenWithSpan>) -> SqlResult<Stat
 }
 
 /// DDL that sqlparser reads, once what it lacks is taken out; `None` if it is none of ours.
-fn ddl(tokens: &[TokenWithSpan], whole: &str) -> SqlResult<Option<DdlOp>> {
+fn ddl(tokens: &[TokenWithSpan], whole: &str, names: Names<'_>) -> SqlResult<Option<DdlOp>> {
     let mut tokens = ddl_spelling::known(tokens, whole)?;
-    let identities = sequences::take_identities(&mut tokens, whole)?;
-    let likes = likes::take(&mut tokens, whole)?;
+    let identities = sequences::take_identities(&mut tokens, whole, names)?;
+    let likes = likes::take(&mut tokens, whole, names)?;
     if let Some(rest) = commands::after_create_domain(&tokens) {
-        return create_domain(spelling::known(rest)?).map(Some);
+        return create_domain(spelling::known(rest)?, names).map(Some);
     }
-    let Some(mut op) = ddl_op(&tree(&tokens, whole)?)? else { return Ok(None) };
+    let Some(mut op) = ddl_op(&tree(&tokens, whole)?, names)? else { return Ok(None) };
     op.identity_options().into_iter().zip(identities).for_each(|(own, given)| *own = given);
     if let DdlOp::CreateTable { likes: own, .. } = &mut op {
         own.extend(likes);
@@ -160,7 +167,7 @@ impl Statement {
     /// # Errors
     /// `3F000` for a schema that does not exist.
     pub fn looked_up(self, catalog: &Arc<CatalogSnapshot>, path: &Path) -> SqlResult<Self> {
-        let names = matches!(
+        let has_names = matches!(
             self.kind,
             StatementKind::Ddl(_)
                 | StatementKind::Copy(_)
@@ -174,10 +181,10 @@ impl Statement {
         let plain = *path == public_alone() && !self.text.contains('.');
         // Roles are in no schema, and their passwords not in the text.
         let of_role = matches!(self.kind, StatementKind::Ddl(DdlOp::Role(_)));
-        if !names || plain || of_role {
+        if !has_names || plain || of_role {
             return Ok(self);
         }
-        let mut again = with_names_of(catalog, path, || parse(&self.text))?;
+        let mut again = parse_with(&self.text, Names::new(catalog, path))?;
         Ok(Self { notices: self.notices, whole: self.whole, ..again.swap_remove(0) })
     }
 }

@@ -19,14 +19,14 @@ use crate::ddl_parse::{
     Keys, default_of, folded, new_column, new_object_name, object_name, pg_type,
 };
 use crate::defs::DefaultExpr;
-use crate::named::{created, looked_up};
+use crate::named::Names;
 use crate::operations::{Alteration, DdlOp, NewSequence, NewType};
 use crate::type_ddl::{NewKind, TypeAlteration};
 
 /// A type as a definition names it.
-pub(super) fn new_type(ty: &DataType) -> SqlResult<NewType> {
+pub(super) fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
     let name_of = |ty: &DataType| match ty {
-        DataType::Custom(name, modifiers) if modifiers.is_empty() => object_name(name).ok(),
+        DataType::Custom(name, modifiers) if modifiers.is_empty() => object_name(name, names).ok(),
         _ => None,
     };
     let (element, array) = match ty {
@@ -34,11 +34,11 @@ pub(super) fn new_type(ty: &DataType) -> SqlResult<NewType> {
         ty => (ty, false),
     };
     // A domain, which a cast may not name.
-    let is_own = |name: &String| looked_up(|catalog, _| catalog.user_type(name).is_some());
-    if let Some(name) = name_of(element).filter(|name| is_own(name).unwrap_or(false)) {
+    let is_users = |name: &String| names.catalog().map(|catalog| catalog.user_type(name).is_some());
+    if let Some(name) = name_of(element).filter(|name| is_users(name).unwrap_or(false)) {
         return Ok(NewType::Named { name, array });
     }
-    match pg_type(ty) {
+    match pg_type(ty, names) {
         Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT => match name_of(element) {
             Some(name) => Ok(NewType::Named { name, array }),
             None => Err(error),
@@ -53,18 +53,18 @@ fn last_name(name: &ast::ObjectName) -> String {
 }
 
 /// The operation of an `ALTER` or of a statement on types; `None` if it is another one.
-pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
+pub(super) fn ddl_op(statement: &Statement, names: Names<'_>) -> SqlResult<Option<DdlOp>> {
     Ok(Some(match statement {
-        Statement::AlterTable(alter) => alter_table(alter)?,
+        Statement::AlterTable(alter) => alter_table(alter, names)?,
         Statement::CreateType { name, representation } => DdlOp::CreateType {
-            name: new_object_name(name)?,
-            kind: kind_of(representation.as_ref())?,
+            name: new_object_name(name, names)?,
+            kind: kind_of(representation.as_ref(), names)?,
         },
         Statement::AlterType(ast::AlterType { name, operation }) => {
             let alteration = match operation {
                 AlterTypeOperation::Rename(to) => TypeAlteration::Rename(folded(&to.new_name)),
-                AlterTypeOperation::RenameValue(names) => {
-                    TypeAlteration::RenameLabel(names.from.value.clone(), names.to.value.clone())
+                AlterTypeOperation::RenameValue(pair) => {
+                    TypeAlteration::RenameLabel(pair.from.value.clone(), pair.to.value.clone())
                 }
                 AlterTypeOperation::AddValue(add) => TypeAlteration::AddLabel {
                     label: add.value.value.clone(),
@@ -79,7 +79,7 @@ pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
                     }),
                 },
             };
-            DdlOp::AlterType { name: object_name(name)?, alteration, domain: false }
+            DdlOp::AlterType { name: object_name(name, names)?, alteration, domain: false }
         }
         _ => return Ok(None),
     }))
@@ -87,7 +87,7 @@ pub(super) fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
 
 /// `CREATE DOMAIN`, from the tokens after these words: what follows the name is what a column has,
 /// with an `AS` between.
-pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
+pub fn create_domain(mut tokens: Vec<TokenWithSpan>, names: Names<'_>) -> SqlResult<DdlOp> {
     let word = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) if word.quote_style.is_none() => word.value.to_lowercase(),
         _ => String::new(),
@@ -123,13 +123,13 @@ pub fn create_domain(mut tokens: Vec<TokenWithSpan>) -> SqlResult<DdlOp> {
             other => return Err(SqlError::unsupported(format_args!("{other} of a domain"))),
         }
     }
-    let ty = new_type(&column.data_type)?;
+    let ty = new_type(&column.data_type, names)?;
     let kind = NewKind::Domain { ty, nullable, default, checks };
     let parts: Vec<String> = schema.into_iter().chain([folded(&column.name)]).collect();
-    Ok(DdlOp::CreateType { name: created(&parts)?, kind })
+    Ok(DdlOp::CreateType { name: names.created(&parts)?, kind })
 }
 
-fn alter_table(alter: &ast::AlterTable) -> SqlResult<DdlOp> {
+fn alter_table(alter: &ast::AlterTable, names: Names<'_>) -> SqlResult<DdlOp> {
     #[rustfmt::skip]
     let ast::AlterTable {
         name, if_exists, only, operations, location: None, on_cluster: None, table_type: None,
@@ -137,10 +137,10 @@ fn alter_table(alter: &ast::AlterTable) -> SqlResult<DdlOp> {
     } = alter else {
         return Err(SqlError::unsupported("this form of ALTER TABLE"));
     };
-    let table = object_name(name)?;
+    let table = object_name(name, names)?;
     let mut alterations: Vec<_> = only.then_some(Alteration::Only).into_iter().collect();
     for operation in operations {
-        alteration(&table, operation, &mut alterations)?;
+        alteration(&table, operation, &mut alterations, names)?;
     }
     Ok(DdlOp::AlterTable { table, if_exists: *if_exists, alterations })
 }
@@ -149,13 +149,14 @@ fn alteration(
     table: &str,
     operation: &AlterTableOperation,
     out: &mut Vec<Alteration>,
+    names: Names<'_>,
 ) -> SqlResult<()> {
     use AlterTableOperation as Op;
     let cascades = |how: &Option<_>| *how == Some(ast::DropBehavior::Cascade);
     out.push(match operation {
         Op::AddColumn { if_not_exists, column_def, column_position: None, column_keyword: _ } => {
             let mut keys = Keys::of(table);
-            let column = new_column(column_def, &mut keys)?;
+            let column = new_column(column_def, &mut keys, names)?;
             let if_not_exists = *if_not_exists;
             let (value, computed) = (None, false);
             let unique = keys.uniques.len() + usize::from(keys.primary.is_some());
@@ -195,7 +196,7 @@ fn alteration(
             }
             TableConstraint::UniqueUsingIndex(key) => Alteration::UseIndex(use_index(key, false)?),
             TableConstraint::ForeignKey(key) => {
-                Alteration::AddForeignKey(foreign_key(key, None)?, *not_valid)
+                Alteration::AddForeignKey(foreign_key(key, None, names)?, *not_valid)
             }
             other => return Err(SqlError::unsupported(format_args!("the constraint {other}"))),
         },
@@ -204,7 +205,7 @@ fn alteration(
             let cascade = cascades(drop_behavior);
             Alteration::DropConstraint { name: folded(name), if_exists: *if_exists, cascade }
         }
-        Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op)?,
+        Op::AlterColumn { column_name, op } => alter_column(folded(column_name), op, names)?,
         // There is no logical replication.
         Op::ReplicaIdentity { identity: _ } => Alteration::Nothing,
         other => return Err(SqlError::unsupported(format_args!("ALTER TABLE … {other}"))),
@@ -212,16 +213,20 @@ fn alteration(
     Ok(())
 }
 
-fn alter_column(column: String, op: &AlterColumnOperation) -> SqlResult<Alteration> {
+fn alter_column(
+    column: String,
+    op: &AlterColumnOperation,
+    names: Names<'_>,
+) -> SqlResult<Alteration> {
     Ok(match op {
         AlterColumnOperation::SetNotNull => Alteration::SetNullable(column, false),
         AlterColumnOperation::DropNotNull => Alteration::SetNullable(column, true),
         AlterColumnOperation::SetDefault { value } => {
-            Alteration::SetDefault(column, Some(default_of(value)))
+            Alteration::SetDefault(column, Some(default_of(value, names)))
         }
         AlterColumnOperation::DropDefault => Alteration::SetDefault(column, None),
         AlterColumnOperation::SetDataType { data_type, using, had_set: _ } => {
-            let ty = new_type(data_type)?;
+            let ty = new_type(data_type, names)?;
             Alteration::SetType(column, ty, using.as_ref().map(ToSql::to_sql))
         }
         // The options of the sequence are read before the parser runs.
@@ -234,7 +239,10 @@ fn alter_column(column: String, op: &AlterColumnOperation) -> SqlResult<Alterati
 }
 
 /// What `CREATE TYPE` makes.
-fn kind_of(representation: Option<&UserDefinedTypeRepresentation>) -> SqlResult<NewKind> {
+fn kind_of(
+    representation: Option<&UserDefinedTypeRepresentation>,
+    names: Names<'_>,
+) -> SqlResult<NewKind> {
     match representation {
         Some(UserDefinedTypeRepresentation::Enum { labels }) => {
             Ok(NewKind::Enum(labels.iter().map(|label| label.value.clone()).collect()))
@@ -244,7 +252,7 @@ fn kind_of(representation: Option<&UserDefinedTypeRepresentation>) -> SqlResult<
                 let ast::UserDefinedTypeCompositeAttributeDef { name, data_type, collation } =
                     attribute;
                 refuse_present(&[(collation.is_some(), "COLLATE on a field")])?;
-                Ok((folded(name), new_type(data_type)?))
+                Ok((folded(name), new_type(data_type, names)?))
             });
             fields.collect::<SqlResult<_>>().map(NewKind::Composite)
         }

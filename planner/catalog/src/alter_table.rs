@@ -12,14 +12,16 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{beside, local};
 use quorate_types::{DIGITS_MAX, PgType};
 
+use crate::bounds::key_sql;
 use crate::change::{CatalogChange, Work};
 use crate::ddl::{add_hidden_key, changed, column_def, count_by, short_name};
 use crate::defs::{ColumnDef, ColumnId, IndexDef, IndexId, IndexState, ObjectId, TableDef};
-use crate::expressions::{columns_of, with_column_renamed};
+use crate::expressions::{columns_of, parse, with_column_renamed};
 use crate::foreign_keys::{self, NewForeignKey};
 use crate::indexes::{add_constraint, check_type};
 use crate::operations::{Alteration, NewCheck, NewColumn, NewKey, NewSequence, NewType};
 use crate::snapshot::CatalogSnapshot;
+use crate::texts::Role;
 use crate::{partition_keys, partitions, schemas, sequences};
 
 /// `ALTER TABLE`
@@ -114,7 +116,7 @@ pub(super) fn gone_indexes(before: &TableDef, now: &TableDef) -> Vec<crate::kv::
 fn must_copy(before: &TableDef, now: &TableDef) -> bool {
     let generated = |column: &&ColumnDef| {
         let old = before.column(column.id).and_then(|old| old.generated.as_ref());
-        column.generated.is_some() && column.generated.as_ref() != old
+        column.generated.is_some() && old.is_none()
     };
     let key = |table: &TableDef| -> Vec<ColumnId> {
         table.primary().columns.iter().map(|part| part.column).collect()
@@ -217,6 +219,10 @@ impl Alteration {
                 drop_identity(catalog, table, name, *if_exists, change)
             }
             Self::SetIdentity(name, new) => set_identity(catalog, table, name, new, change),
+            Self::Rewrite(old, new) => table.rewrite(&mut |sql, role| {
+                let is_it = sql == old && !matches!(role, Role::Default(_) | Role::DomainCheck(_));
+                Ok(is_it.then(|| new.clone()))
+            }),
             Self::RetypeExpression(id, ty) => {
                 check_type(*ty)?;
                 table.computed.iter_mut().filter(|own| own.id == *id).for_each(|own| own.ty = *ty);
@@ -527,9 +533,11 @@ fn rename_column(table: &mut TableDef, from: &str, to: &str) -> SqlResult<()> {
     }
     to.clone_into(&mut table.columns[at].name);
     let generated = table.columns.iter_mut().filter_map(|column| column.generated.as_mut());
-    let keys = table.partitioning.iter_mut().flat_map(|by| &mut by.keys);
-    for sql in table.checks.iter_mut().map(|check| &mut check.sql).chain(generated).chain(keys) {
+    for sql in table.checks.iter_mut().map(|check| &mut check.sql).chain(generated) {
         *sql = with_column_renamed(sql, from, to)?;
+    }
+    for key in table.partitioning.iter_mut().flat_map(|by| &mut by.keys) {
+        *key = key_sql(&parse(&with_column_renamed(key, from, to)?)?);
     }
     for part in &mut table.computed {
         let sql = with_column_renamed(&part.name, from, to)?;

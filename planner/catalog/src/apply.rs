@@ -28,16 +28,16 @@ impl DdlOp {
                 create_table(catalog, self, ids, now, &mut change)?;
             }
             DdlOp::DropTable { names, if_exists, cascade } => {
-                let ids = names.iter().filter_map(|name| catalog.table(name)).map(|table| table.id);
-                views::before_drop(catalog, &ids.collect::<Vec<_>>(), *cascade, &mut change)?;
                 foreign_keys::before_drop(catalog, names, *cascade, &mut change)?;
                 for name in names {
                     drop_table(catalog, name, *if_exists, &mut change)?;
                 }
             }
             DdlOp::CreateIndex(new) => new.create(catalog, &mut change)?,
-            DdlOp::Rebuild { index, online } => {
-                crate::rebuilds::begin(catalog, index, *online, &mut change)?;
+            // Converting needs the binder, so the planner adds it.
+            DdlOp::Convert => {}
+            DdlOp::Rebuild { index, online, if_stale } => {
+                crate::rebuilds::begin(catalog, index, (*online, *if_stale), &mut change)?;
             }
             DdlOp::Advance(work) => alter_work::advance(catalog, *work, &mut change)?,
             DdlOp::Finish(work) => alter_work::finish(catalog, *work, now, &mut change)?,
@@ -54,12 +54,7 @@ impl DdlOp {
             DdlOp::Truncate { names, only, restart, cascade } => {
                 refuse_partitioned(catalog, only)?;
                 let names = foreign_keys::truncated(catalog, names, *cascade, &mut change)?;
-                for name in &names {
-                    if let Some(table) = catalog.table(name).filter(|_| *restart) {
-                        restart_sequences(catalog, table.id, &mut change);
-                    }
-                    truncate(catalog, name, (ObjectId(ids()), now), &mut change)?;
-                }
+                truncate_all(catalog, &names, *restart, (ids, now), &mut change)?;
             }
             DdlOp::SetOptions { table, if_exists, options } => {
                 set_options(catalog, table, *if_exists, options, &mut change)?;
@@ -82,6 +77,7 @@ impl DdlOp {
         if let Some((name, _)) = self.temporary().filter(|_| !change.writes.is_empty()) {
             schemas::for_temporary(catalog, name, ObjectId(ids()), &mut change)?;
         }
+        self.drop_dependents(catalog, &mut change)?;
         self.leave_altered_alone(catalog, &change)?;
         if !change.writes.is_empty() && self.changes_meaning() {
             change.version = catalog.version() + 1;
@@ -135,13 +131,13 @@ impl DdlOp {
             DdlOp::AlterSequence { name, if_exists, options } => {
                 sequences::alter(catalog, name, *if_exists, options, change)?;
             }
-            DdlOp::DropSequence { names, if_exists, cascade } => {
+            DdlOp::DropSequence { names, if_exists, .. } => {
                 for name in names {
-                    sequences::drop(catalog, name, *if_exists, *cascade, change)?;
+                    sequences::drop(catalog, name, *if_exists, change)?;
                 }
             }
-            DdlOp::DropView { names, if_exists, cascade, materialized } => {
-                views::drop(catalog, names, (*if_exists, *cascade, *materialized), change)?;
+            DdlOp::DropView { names, if_exists, materialized, .. } => {
+                views::drop(catalog, names, (*if_exists, *materialized), change)?;
             }
             DdlOp::Withdraw(names) => alter_work::withdraw(catalog, names, change)?,
             DdlOp::Schema(op) => op.apply(catalog, ObjectId(ids()), change)?,
@@ -155,6 +151,22 @@ impl DdlOp {
         }
         Ok(())
     }
+}
+
+fn truncate_all(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    restart: bool,
+    (ids, now): (&mut dyn FnMut() -> u64, Timestamp),
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    for name in names {
+        if let Some(table) = catalog.table(name).filter(|_| restart) {
+            restart_sequences(catalog, table.id, change);
+        }
+        truncate(catalog, name, (ObjectId(ids()), now), change)?;
+    }
+    Ok(())
 }
 
 /// `TRUNCATE ONLY` must not empty the partitions of a table.

@@ -1,11 +1,9 @@
 //! Partitioning strategies and partition bounds.
 
-use quorate_syntax::print::ToSql;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::sql;
 use serde::{Deserialize, Serialize};
 
-use crate::expressions::{columns_of, quoted};
+use crate::expressions::{columns_of, printed, quoted};
 
 /// A partitioning strategy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -203,20 +201,6 @@ impl Bound {
 }
 
 impl Partitioning {
-    /// `RANGE (a, b)`
-    pub fn sql(&self) -> String {
-        format!("{} ({})", self.strategy.word(), self.shown_keys())
-    }
-
-    /// The keys as people write them.
-    pub fn shown_keys(&self) -> String {
-        let shown = |key: &String| {
-            let name = key.strip_prefix('"').and_then(|key| key.strip_suffix('"'));
-            name.map_or_else(|| key.clone(), |name| sql(&name.replace("\"\"", "\"")))
-        };
-        self.keys.iter().map(shown).collect::<Vec<_>>().join(", ")
-    }
-
     /// The columns that it reads.
     pub fn columns(&self) -> Vec<String> {
         self.keys.iter().flat_map(|key| columns_of(key)).collect()
@@ -224,12 +208,11 @@ impl Partitioning {
 }
 
 /// A column or an expression as a key.
-pub(super) fn key_sql(expr: &sqlparser::ast::Expr) -> String {
+pub fn key_sql(expr: &sqlparser::ast::Expr) -> String {
     use sqlparser::ast::Expr;
-    match expr {
+    match quorate_syntax::deparse::unnested(expr) {
         Expr::Identifier(name) => quoted(&quorate_syntax::names::folded(name)),
-        Expr::Nested(inner) => format!("({inner})", inner = inner.to_sql()),
-        other => other.to_sql(),
+        other => printed(other),
     }
 }
 

@@ -272,7 +272,10 @@ pub fn decode_table(value: &[u8]) -> SqlResult<TableDef> {
 
 /// Decodes a table's definition and checks the invariants of [`TableDef`].
 fn sound_table(value: &[u8]) -> SqlResult<TableDef> {
-    let table = decode_table(value)?;
+    let mut table = decode_table(value)?;
+    // There is nothing to convert in such a table of an earlier release.
+    let has_domain = table.columns.iter().any(|column| column.domain.is_some());
+    table.resolved |= !has_domain && table.texts().next().is_none();
     table.check().map_err(|why| {
         SqlError::corrupt(format!("the catalog is damaged: table {}: {why}", table.name))
     })?;

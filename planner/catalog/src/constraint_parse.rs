@@ -10,6 +10,7 @@ use crate::ddl_parse::{folded, object_name};
 use crate::defs::Action;
 use crate::expressions::columns_in;
 use crate::foreign_keys::NewForeignKey;
+use crate::named::Names;
 use crate::operations::{NewCheck, NewKey};
 use crate::use_index::UseIndex;
 
@@ -42,6 +43,7 @@ pub(super) fn new_check(
 pub(super) fn foreign_key(
     key: &ast::ForeignKeyConstraint,
     column: Option<&str>,
+    names: Names<'_>,
 ) -> SqlResult<NewForeignKey> {
     #[rustfmt::skip]
     let ast::ForeignKeyConstraint {
@@ -63,7 +65,7 @@ pub(super) fn foreign_key(
     Ok(NewForeignKey {
         name: name.as_ref().map(folded),
         columns: column.map_or_else(|| listed.collect(), |column| vec![column.to_owned()]),
-        parent: object_name(foreign_table)?,
+        parent: object_name(foreign_table, names)?,
         parent_columns: referred_columns.iter().map(folded).collect(),
         on_delete: action(on_delete),
         on_update: action(on_update),

@@ -114,7 +114,8 @@ pub(super) fn table_of(catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<Tab
         .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped"))
 }
 
-pub(super) fn changed(mut table: TableDef, change: &mut CatalogChange) -> SqlResult<()> {
+/// Adds the next version of a table to a change.
+pub fn changed(mut table: TableDef, change: &mut CatalogChange) -> SqlResult<()> {
     // Ids are never reused, but oids must stay below those of the next table.
     for place in 0..table.indexes.len() {
         let is_free = |number: &u32| table.indexes.iter().all(|index| index.number() != *number);
@@ -201,6 +202,7 @@ pub(super) fn new_table(
         partition_of: None,
         materialized: None,
         fills: Vec::new(),
+        resolved: true,
     };
     match primary_key {
         Some(key) => {

@@ -27,7 +27,7 @@ use crate::expressions::rename_sequences;
 use crate::foreign_keys::NewForeignKey;
 use crate::index_parse;
 use crate::like::{Including, Like};
-use crate::named::{self, looked_up};
+use crate::named::Names;
 use crate::operations::{DdlOp, NewCheck, NewColumn, NewKey, NewSequence};
 use crate::options::{OnCommit, TableOptions};
 use crate::user_types::{cast_target, undefined_type};
@@ -48,44 +48,45 @@ fn parts(name: &ObjectName) -> SqlResult<Vec<String>> {
 ///
 /// # Errors
 /// `3F000` for a schema that does not exist.
-pub fn object_name(name: &ObjectName) -> SqlResult<String> {
-    named::existing(&parts(name)?)
+pub fn object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<String> {
+    names.existing(&parts(name)?)
 }
 
 /// The full name of an object that is to be made.
 ///
 /// # Errors
-/// As [`named::created`].
-pub(super) fn new_object_name(name: &ObjectName) -> SqlResult<String> {
-    named::created(&parts(name)?)
+/// As [`Names::created`].
+pub(super) fn new_object_name(name: &ObjectName, names: Names<'_>) -> SqlResult<String> {
+    names.created(&parts(name)?)
 }
 
 /// The names of objects to drop. With `IF EXISTS` a missing schema is no error: nothing is found in
 /// it.
-fn dropped(names: &[ObjectName], if_exists: bool) -> SqlResult<Vec<String>> {
-    let name = |name: &ObjectName| match object_name(name) {
+fn dropped(objects: &[ObjectName], if_exists: bool, names: Names<'_>) -> SqlResult<Vec<String>> {
+    let name = |name: &ObjectName| match object_name(name, names) {
         Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => {
             Ok(name.to_sql())
         }
         other => other,
     };
-    names.iter().map(name).collect()
+    objects.iter().map(name).collect()
 }
 
 /// The full name of an object that a text names.
-pub fn object_named(text: &str) -> SqlResult<String> {
+pub fn object_named(text: &str, names: Names<'_>) -> SqlResult<String> {
     object_name(
         &Parser::new(&Postgres)
             .try_with_sql(text)
             .map_err(parser_error)?
             .parse_object_name(false)
             .map_err(parser_error)?,
+        names,
     )
 }
 
 /// A type from its syntax; `42704` for types Quorate does not know, `0A000` for known ones it
 /// does not have.
-pub fn pg_type(ty: &DataType) -> SqlResult<PgType> {
+pub fn pg_type(ty: &DataType, names: Names<'_>) -> SqlResult<PgType> {
     let (name, modifiers): (&str, Vec<i64>) = match ty {
         DataType::Boolean | DataType::Bool => ("bool", vec![]),
         DataType::SmallInt(None) | DataType::Int2(None) => ("int2", vec![]),
@@ -136,16 +137,17 @@ pub fn pg_type(ty: &DataType) -> SqlResult<PgType> {
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
             // However many brackets there are, it is the same type.
             if let DataType::Custom(name, _) = &**element
-                && object_name(name).is_ok_and(|name| crate::user_types::has_constraints(&name))
+                && object_name(name, names)
+                    .is_ok_and(|name| crate::user_types::has_constraints(&name, names))
             {
                 return Err(SqlError::unsupported("an array of a domain"));
             }
-            return match pg_type(element)? {
+            return match pg_type(element, names)? {
                 array @ PgType::Array(_) => Ok(array),
                 element => array_of(element),
             };
         }
-        DataType::Custom(name, modifiers) => return custom(name, modifiers),
+        DataType::Custom(name, modifiers) => return custom(name, modifiers, names),
         other => return Err(SqlError::unsupported(format_args!("the type {other}"))),
     };
     PgType::with_modifiers(name, &modifiers)?
@@ -153,36 +155,35 @@ pub fn pg_type(ty: &DataType) -> SqlResult<PgType> {
 }
 
 /// A type by its name in SQL.
-pub fn type_named(text: &str) -> SqlResult<PgType> {
+pub fn type_named(text: &str, names: Names<'_>) -> SqlResult<PgType> {
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
     let ty = parser.parse_data_type().map_err(parser_error)?;
     if parser.peek_token().token != Token::EOF {
         return Err(SqlError::syntax(format!("syntax error at or near \"{text}\"")));
     }
-    pg_type(&ty)
+    pg_type(&ty, names)
 }
 
 /// The oid of a type by its name in SQL, that of a domain included.
 ///
 /// # Errors
 /// `42704` if there is none.
-pub fn type_oid(text: &str) -> SqlResult<u32> {
+pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
     if let DataType::Custom(name, modifiers) = parser.parse_data_type().map_err(parser_error)?
         && modifiers.is_empty()
         && parser.peek_token().token == Token::EOF
         && (name.0.len() > 1 || PgType::by_name(&name.to_string().to_lowercase()).is_none())
     {
-        let full = object_name(&name)?;
-        let own = looked_up(|catalog, _| catalog.user_type(&full).map(|def| def.id.oid()));
-        if let Some(Some(oid)) = own {
-            return Ok(oid);
+        let full = object_name(&name, names)?;
+        if let Some(def) = names.catalog().and_then(|catalog| catalog.user_type(&full)) {
+            return Ok(def.id.oid());
         }
     }
-    type_named(text).map(|ty| ty.oid())
+    type_named(text, names).map(|ty| ty.oid())
 }
 
-fn custom(name: &ObjectName, modifiers: &[String]) -> SqlResult<PgType> {
+fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
     // Users may make types of these names.
     const LACKING: &str = "box circle line lseg path polygon cid tid xid xid8 pg_lsn pg_snapshot";
@@ -208,9 +209,9 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> SqlResult<PgType> {
     if KNOWN.contains(&last.as_str()) {
         return Err(SqlError::unsupported(format_args!("the type {last}")));
     }
-    let name = object_name(name)?;
-    let is_row = looked_up(|catalog, _| catalog.row_type(&name).is_some());
-    match cast_target(&name) {
+    let name = object_name(name, names)?;
+    let is_row = names.catalog().map(|catalog| catalog.row_type(&name).is_some());
+    match cast_target(&name, names) {
         Some(found) if modifiers.is_empty() => Ok(found),
         _ if is_row == Some(true) => Err(SqlError::unsupported("the type of a table's rows")),
         _ => Err(undefined()),
@@ -237,34 +238,37 @@ fn length(length: &Option<CharacterLength>) -> SqlResult<Vec<i64>> {
 }
 
 /// The DDL operation of a statement; `None` if it is no DDL of ours.
-pub fn ddl_op(statement: &Statement) -> SqlResult<Option<DdlOp>> {
+pub fn ddl_op(statement: &Statement, names: Names<'_>) -> SqlResult<Option<DdlOp>> {
     Ok(Some(match statement {
-        Statement::CreateTable(create) => create_table(create)?,
-        Statement::CreateIndex(create) => DdlOp::CreateIndex(index_parse::new_index(create)?),
+        Statement::CreateTable(create) => create_table(create, names)?,
+        Statement::CreateIndex(create) => {
+            DdlOp::CreateIndex(index_parse::new_index(create, names)?)
+        }
         // Dropped rows are never kept, which is what `PURGE` asks for. An index's name is unique
         // without its table.
         #[rustfmt::skip]
         Statement::Drop {
-            object_type, if_exists, names, cascade, temporary, restrict: _, purge: _, table: _,
+            object_type, if_exists, names: objects, cascade, temporary, restrict: _, purge: _,
+            table: _,
         } => {
             let (if_exists, cascade) = (*if_exists, *cascade);
             match object_type {
                 _ if *temporary => return Err(SqlError::unsupported("DROP TEMPORARY")),
                 ObjectType::Table => {
-                    DdlOp::DropTable { names: dropped(names, if_exists)?, if_exists, cascade }
+                    DdlOp::DropTable { names: dropped(objects, if_exists, names)?, if_exists, cascade }
                 }
                 ObjectType::Index => {
-                    DdlOp::DropIndex { names: dropped(names, if_exists)?, if_exists }
+                    DdlOp::DropIndex { names: dropped(objects, if_exists, names)?, if_exists }
                 }
                 other => return Err(SqlError::unsupported(format_args!("DROP {other}"))),
             }
         }
-        Statement::Truncate(statement) => truncate(statement)?,
-        other => return alter_parse::ddl_op(other),
+        Statement::Truncate(statement) => truncate(statement, names)?,
+        other => return alter_parse::ddl_op(other, names),
     }))
 }
 
-fn truncate(truncate: &ast::Truncate) -> SqlResult<DdlOp> {
+fn truncate(truncate: &ast::Truncate, names: Names<'_>) -> SqlResult<DdlOp> {
     // A missing table is an error even with `IF EXISTS`, which PostgreSQL lacks.
     #[rustfmt::skip]
     let ast::Truncate {
@@ -272,15 +276,15 @@ fn truncate(truncate: &ast::Truncate) -> SqlResult<DdlOp> {
     } = truncate else {
         return Err(SqlError::syntax("TRUNCATE takes only tables"));
     };
-    let (mut names, mut only) = (Vec::new(), Vec::new());
+    let (mut tables, mut only) = (Vec::new(), Vec::new());
     for ast::TruncateTableTarget { name, only: is_only, has_asterisk: _ } in table_names {
-        let name = object_name(name)?;
+        let name = object_name(name, names)?;
         only.extend(is_only.then(|| name.clone()));
-        names.push(name);
+        tables.push(name);
     }
     let restart = *identity == Some(ast::TruncateIdentityOption::Restart);
     Ok(DdlOp::Truncate {
-        names,
+        names: tables,
         only,
         restart,
         cascade: *cascade == Some(ast::CascadeOption::Cascade),
@@ -321,11 +325,11 @@ fn check_form(create: &ast::CreateTable) -> SqlResult<()> {
     ])
 }
 
-fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
+fn create_table(create: &ast::CreateTable, names: Names<'_>) -> SqlResult<DdlOp> {
     check_form(create)?;
     let name = match create.temporary {
-        true => named::created_temporary(&parts(&create.name)?)?,
-        false => new_object_name(&create.name)?,
+        true => names.created_temporary(&parts(&create.name)?)?,
+        false => new_object_name(&create.name, names)?,
     };
     let on_commit = match create.on_commit {
         None | Some(ast::OnCommit::PreserveRows) => None,
@@ -339,7 +343,7 @@ fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
     let mut columns = Vec::new();
     let mut keys = Keys::of(&name);
     for column in &create.columns {
-        columns.push(new_column(column, &mut keys)?);
+        columns.push(new_column(column, &mut keys, names)?);
     }
     for constraint in &create.constraints {
         match constraint {
@@ -349,7 +353,7 @@ fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
             TableConstraint::Unique(key) => {
                 keys.uniques.push(unique_key(key)?);
             }
-            TableConstraint::ForeignKey(key) => keys.foreign.push(foreign_key(key, None)?),
+            TableConstraint::ForeignKey(key) => keys.foreign.push(foreign_key(key, None, names)?),
             TableConstraint::Check(check) => {
                 keys.checks.push(new_check(None, check)?);
             }
@@ -360,7 +364,7 @@ fn create_table(create: &ast::CreateTable) -> SqlResult<DdlOp> {
     let mut likes = Vec::new();
     let partition_of = match (&create.partition_of, &create.for_values) {
         (Some(parent), Some(bound)) => {
-            let source = object_name(parent)?;
+            let source = object_name(parent, names)?;
             // Rows get identities from the table.
             let including = Including { identity: false, comments: false, ..Including::ALL };
             likes.push(Like { source: source.clone(), at: 0, including });
@@ -503,11 +507,11 @@ impl Keys {
 }
 
 /// A default expression, with sequence names qualified by their schema.
-pub(super) fn default_of(expr: &ast::Expr) -> DefaultExpr {
+pub(super) fn default_of(expr: &ast::Expr, names: Names<'_>) -> DefaultExpr {
     let mut expr = expr.clone();
     rename_sequences(&mut expr, |text| {
-        let name = object_named(text).ok()?;
-        let is_there = named::looked_up(|catalog, _| catalog.sequence(&name).is_some());
+        let name = object_named(text, names).ok()?;
+        let is_there = names.catalog().map(|catalog| catalog.sequence(&name).is_some());
         let elsewhere = full_name::parts(&name).0 != full_name::PUBLIC && is_there == Some(true);
         elsewhere.then(|| full_name::sql(&name))
     });
@@ -549,13 +553,17 @@ fn serial(ty: &DataType) -> Option<PgType> {
     }
 }
 
-pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<NewColumn> {
+pub(super) fn new_column(
+    column: &ast::ColumnDef,
+    keys: &mut Keys,
+    names: Names<'_>,
+) -> SqlResult<NewColumn> {
     let ast::ColumnDef { name, data_type, options } = column;
     let (name, serial) = (folded(name), serial(data_type));
     let mut new = NewColumn {
         ty: match serial {
             Some(ty) => ty.into(),
-            None => new_type(data_type)?,
+            None => new_type(data_type, names)?,
         },
         nullable: true,
         default: None,
@@ -569,7 +577,7 @@ pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<
             ColumnOption::Null => {}
             ColumnOption::NotNull => new.nullable = false,
             ColumnOption::Default(expr) => {
-                new.default = Some(default_of(expr));
+                new.default = Some(default_of(expr, names));
             }
             ColumnOption::PrimaryKey(key) => {
                 let columns = vec![name.clone()];
@@ -598,7 +606,7 @@ pub(super) fn new_column(column: &ast::ColumnDef, keys: &mut Keys) -> SqlResult<
                 }
             }
             ColumnOption::ForeignKey(key) => {
-                let mut key = foreign_key(key, Some(&name))?;
+                let mut key = foreign_key(key, Some(&name), names)?;
                 key.name = constraint.or(key.name);
                 keys.foreign.push(key);
             }

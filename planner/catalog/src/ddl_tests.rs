@@ -14,7 +14,7 @@ use sqlparser::parser::Parser;
 use crate::IndexState;
 use crate::Work;
 use crate::describe_key;
-use crate::named::{public_alone, with_names_of};
+use crate::named::{Names, public_alone};
 use crate::row;
 
 const NOW: Timestamp = Timestamp(7);
@@ -37,7 +37,7 @@ impl Store {
             Parser::parse_sql(&PostgreSqlDialect {}, sql).expect("valid syntax").remove(0);
         let code = |e: SqlError| e.sqlstate.to_string();
         let catalog = Arc::new(self.catalog());
-        let op = with_names_of(&catalog, &public_alone(), || ddl_parse::ddl_op(&statement));
+        let op = ddl_parse::ddl_op(&statement, Names::new(&catalog, &public_alone()));
         self.apply(&op.map_err(code)?.expect("DDL"))
     }
 
@@ -286,11 +286,11 @@ fn conditions_follow_their_columns() {
         let checks = &catalog.table("t").expect("the table").checks;
         checks.iter().map(|c| (c.name.clone(), c.sql.clone())).collect::<Vec<_>>()
     };
-    let (one, two) = (("t_a_check", "\"x y\" > 0"), ("t_check", "\"x y\" < \"B\""));
-    let own = |(name, sql): (&str, &str)| (name.to_owned(), sql.to_owned());
-    assert_eq!(checks(&store), [own(one), own(two)]);
+    let (one, two) = (("t_a_check", "(\"x y\" > 0)"), ("t_check", "(\"x y\" < \"B\")"));
+    let owned = |(name, sql): (&str, &str)| (name.to_owned(), sql.to_owned());
+    assert_eq!(checks(&store), [owned(one), owned(two)]);
     store.run("alter table t drop column \"B\"").expect("dropped");
-    assert_eq!(checks(&store), [own(one)]);
+    assert_eq!(checks(&store), [owned(one)]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Definitions of tables, columns and indexes.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -10,7 +11,6 @@ use quorate_types::full_name::local;
 use serde::{Deserialize, Serialize};
 
 use crate::bounds::{Bound, KeySpan, Partitioning};
-use crate::references::Reference;
 
 /// A table, role, type or other object. Never reused; `TRUNCATE` gives the same table new storage.
 #[derive(
@@ -293,6 +293,9 @@ pub struct IndexDef {
     /// What the index's oid is derived from, if that is not its id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oid_number: Option<u32>,
+    /// An earlier release may have computed other entries. No query reads it until it is rebuilt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stale: bool,
 }
 
 /// The oids that are reserved for the indexes of a table.
@@ -329,6 +332,7 @@ impl IndexDef {
             inverted: None,
             replaces: None,
             oid_number: None,
+            stale: false,
         }
     }
 
@@ -372,6 +376,15 @@ impl IndexDef {
 /// view or a partitioned table with the number of its columns.
 pub type Reads = Vec<(ObjectId, u32)>;
 
+/// What a query needs of the relations that it reads.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Uses {
+    /// Their columns.
+    pub columns: BTreeSet<(ObjectId, ColumnId)>,
+    /// The tables whose primary key lets it read columns that it does not group by.
+    pub keys: BTreeSet<ObjectId>,
+}
+
 /// A view.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ViewDef {
@@ -385,9 +398,9 @@ pub struct ViewDef {
     pub sql: String,
     /// The relations that the query reads.
     pub reads: Reads,
-    /// What the query's names refer to. Formats before 14 have only the names.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub references: Vec<Reference>,
+    /// What the query needs of them; `None` if it has not been resolved yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uses: Option<Uses>,
     /// `COMMENT ON VIEW`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -406,16 +419,7 @@ impl ViewDef {
         sql: String,
         reads: Reads,
     ) -> Self {
-        Self {
-            id,
-            name,
-            columns,
-            sql,
-            reads,
-            references: Vec::new(),
-            comment: None,
-            security_invoker: false,
-        }
+        Self { id, name, columns, sql, reads, uses: None, comment: None, security_invoker: false }
     }
 }
 
@@ -445,9 +449,9 @@ pub struct Materialized {
     pub sql: String,
     /// The relations that the query reads.
     pub reads: Reads,
-    /// As [`ViewDef::references`].
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub references: Vec<Reference>,
+    /// As [`ViewDef::uses`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uses: Option<Uses>,
     /// Whether the view has been populated.
     pub populated: bool,
 }
@@ -527,6 +531,9 @@ pub struct TableDef {
     /// Set if the table is a partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_of: Option<PartitionOf>,
+    /// Whether its expressions have their stored form. Formats before 17 kept them as written.
+    #[serde(default)]
+    pub resolved: bool,
 }
 
 impl TableDef {

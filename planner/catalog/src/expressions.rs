@@ -2,39 +2,48 @@
 
 use std::ops::ControlFlow;
 
+use quorate_syntax::deparse::{self, Brackets};
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::names::folded;
-use quorate_syntax::print::ToSql;
 pub use quorate_syntax::print::quoted;
 use quorate_syntax::tokens::{parser_error, tokenize};
 use quorate_syntax::walk;
 use quorate_types::error::SqlResult;
 use sqlparser::ast::{
-    AccessExpr, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Value,
+    AccessExpr, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    Value, ValueWithSpan,
 };
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Parses a stored expression.
 pub fn parse(sql: &str) -> SqlResult<Expr> {
-    Parser::new(&Postgres)
-        .try_with_sql(sql)
-        .map_err(parser_error)?
-        .parse_expr()
-        .map_err(parser_error)
+    quorate_syntax::tree::expression(sql)
 }
 
-/// SQL text without the brackets that are around all of it.
-pub fn without_brackets(sql: &str) -> &str {
-    let mut sql = sql.trim();
-    let mut parsed = parse(sql).ok();
-    while let Some(Expr::Nested(inner)) = parsed {
-        let Some(rest) = sql.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) else {
-            break;
-        };
-        (sql, parsed) = (rest.trim(), Some(*inner));
-    }
-    sql
+/// The text of an expression as it is stored.
+pub fn printed(expr: &Expr) -> String {
+    deparse::expression(expr, Brackets::All)
+}
+
+/// The construct that attaches settings to a stored expression.
+pub const WITH_SETTINGS: &str = "with_settings";
+
+/// The expression within a [`WITH_SETTINGS`], and its assignments.
+pub fn with_settings_parts(expr: &Expr) -> Option<(&Expr, Vec<&str>)> {
+    let Expr::Function(call) = deparse::unnested(expr) else { return None };
+    let FunctionArguments::List(list) = &call.args else { return None };
+    let mut args = list.args.iter().map(|arg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
+        _ => None,
+    });
+    let inner =
+        args.next()?.filter(|_| call.name.to_string().eq_ignore_ascii_case(WITH_SETTINGS))?;
+    let assignments = args.map(|arg| match arg? {
+        Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. }) => Some(&**text),
+        _ => None,
+    });
+    Some((inner, assignments.collect::<Option<_>>()?))
 }
 
 /// The column that an expression is.
@@ -82,23 +91,6 @@ pub fn columns_of(sql: &str) -> Vec<String> {
     parse(sql).map(|expr| columns_in(&expr)).unwrap_or_default()
 }
 
-/// The literals in SQL text, strings without their quotes.
-pub fn literals_of(sql: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let _ = parse(sql).map(|expr| {
-        walk::expressions(&expr, |part| {
-            if let Expr::Value(value) = part {
-                match &value.value {
-                    Value::SingleQuotedString(text) => found.push(text.clone()),
-                    other => found.push(other.to_string()),
-                }
-            }
-            ControlFlow::<()>::Continue(())
-        })
-    });
-    found
-}
-
 /// The expression with another name for a column.
 pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String> {
     with_columns_renamed(sql, |name| (name == from).then(|| to.to_owned()))
@@ -107,16 +99,48 @@ pub fn with_column_renamed(sql: &str, from: &str, to: &str) -> SqlResult<String>
 /// The expression with other names for the columns for which `new` has one.
 pub fn with_columns_renamed(sql: &str, new: impl Fn(&str) -> Option<String>) -> SqlResult<String> {
     let mut expr = parse(sql)?;
-    let fields = fields_in(&expr);
-    let _ = walk::expressions_mut(&mut expr, |part| {
+    rename_columns(&mut expr, |name| new(name).map(|to| Ident::with_quote('"', to)));
+    Ok(printed(&expr))
+}
+
+/// Renames the columns for which `new` has a name.
+pub fn rename_columns(expr: &mut Expr, new: impl Fn(&str) -> Option<Ident>) {
+    let fields = fields_in(expr);
+    let _ = walk::expressions_mut(expr, |part| {
         if let Some(to) = column(part).and_then(|name| new(&name))
             && !fields.contains(&std::ptr::from_ref(part))
         {
-            *part = Expr::Identifier(Ident::with_quote('"', to));
+            *part = Expr::Identifier(to);
         }
         ControlFlow::<()>::Continue(())
     });
-    Ok(expr.to_sql())
+}
+
+/// The expression with untyped literals, and with `IN` for `= ANY` of a list of them. Such a text
+/// may still have a meaning after the type of a column has changed.
+pub fn loosened(sql: &str) -> SqlResult<String> {
+    let mut whole = parse(sql)?;
+    let items = |mut array: &Expr| {
+        while let Expr::Cast { expr, .. } | Expr::Nested(expr) = array {
+            array = expr;
+        }
+        if let Expr::Array(array) = array { Some(array.elem.clone()) } else { None }
+    };
+    let _ = walk::expressions_mut(&mut whole, |part| {
+        let negated = matches!(part, Expr::AllOp { .. });
+        match part {
+            Expr::Cast { expr, .. } if matches!(**expr, Expr::Value(_)) => *part = (**expr).clone(),
+            Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. }
+            | Expr::AllOp { left, compare_op: BinaryOperator::NotEq, right }
+                if let Some(list) = items(right) =>
+            {
+                *part = Expr::InList { expr: left.clone(), list, negated };
+            }
+            _ => {}
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(printed(&whole))
 }
 
 /// Renames the sequences that an expression calls, as in `nextval('s')`.
@@ -143,22 +167,8 @@ pub fn rename_sequences(expr: &mut Expr, rename: impl Fn(&str) -> Option<String>
     });
 }
 
-/// The expression with NULL for each literal that is cast to `text`.
-pub(crate) fn without_text_casts(sql: &str) -> SqlResult<String> {
-    let mut whole = parse(sql)?;
-    let _ = walk::expressions_mut(&mut whole, |part| {
-        if let Expr::Cast { expr, data_type: DataType::Text, .. } = part
-            && let Expr::Value(_) = **expr
-        {
-            *part = Expr::value(Value::Null);
-        }
-        ControlFlow::<()>::Continue(())
-    });
-    Ok(whole.to_sql())
-}
-
 /// A quick test before parsing: `false` if SQL text cannot contain this name or literal.
-pub(super) fn may_contain(sql: &str, value: &str) -> bool {
+pub fn may_contain(sql: &str, value: &str) -> bool {
     let sql = sql.to_lowercase();
     value.to_lowercase().split(['\'', '"']).all(|piece| sql.contains(piece))
 }

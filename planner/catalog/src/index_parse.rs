@@ -10,6 +10,7 @@ use crate::ddl_parse::{folded, object_name};
 use crate::defs::Method;
 use crate::expressions::columns_in;
 use crate::indexes::{NewExpression, NewIndex, NewPart, PartOf};
+use crate::named::Names;
 
 fn expression(expr: &Expr) -> NewExpression {
     NewExpression { sql: expr.to_sql(), columns: columns_in(expr), ty: None }
@@ -37,7 +38,7 @@ fn part(column: &IndexColumn) -> SqlResult<NewPart> {
 }
 
 /// The index that a statement makes.
-pub(super) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
+pub(super) fn new_index(create: &ast::CreateIndex, names: Names<'_>) -> SqlResult<NewIndex> {
     // The storage parameters and options of other databases change no result.
     #[rustfmt::skip]
     let ast::CreateIndex {
@@ -55,10 +56,10 @@ pub(super) fn new_index(create: &ast::CreateIndex) -> SqlResult<NewIndex> {
         online: false,
         // How `ON ONLY` is spelled for the parser.
         only: *concurrently,
-        name: name.as_ref().map(object_name).transpose()?,
+        name: name.as_ref().map(|name| object_name(name, names)).transpose()?,
         if_not_exists: *if_not_exists,
         unique: *unique,
-        table: object_name(table_name)?,
+        table: object_name(table_name, names)?,
         parts,
         include: include.iter().map(folded).collect(),
         predicate: predicate.as_ref().map(expression),

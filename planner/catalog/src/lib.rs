@@ -11,8 +11,10 @@
 //! * [`ddl`]: creates, drops and truncates tables; `like`: `CREATE TABLE … LIKE`.
 //! * [`alter_table`]: alterations of tables; `alter_work`: their scans of existing rows;
 //!   `alter_relation`, `alter_type`: alterations of other objects; `comments`: `COMMENT ON`.
-//! * `steps`: statements that are several changes; `renames`: renames within stored SQL text.
-//! * [`expressions`]: expressions that are stored as SQL text.
+//! * `steps`: statements that are several changes; [`rebuilds`]: `REINDEX`.
+//! * [`texts`]: where definitions have SQL text; [`expressions`]: what such a text names;
+//!   `dependents`: the texts that name a dropped object; [`text_formats`]: the releases that can
+//!   bind a text.
 //! * [`indexes`]: indexes and keys; [`use_index`]: turns an index into a constraint.
 //! * [`foreign_keys`]: references between tables; [`key_types`]: how their columns are compared.
 //! * [`sequences`] has the sequences.
@@ -46,6 +48,7 @@ pub mod ddl;
 pub mod ddl_parse;
 mod decoded;
 pub mod defs;
+mod dependents;
 pub mod describe;
 pub mod expressions;
 pub mod foreign_keys;
@@ -64,7 +67,6 @@ pub mod partitions;
 pub mod predefined;
 pub mod privileges;
 pub mod rebuilds;
-pub mod references;
 pub mod role_ops;
 pub mod roles;
 pub mod row;
@@ -72,7 +74,8 @@ pub mod schemas;
 pub mod sequences;
 pub mod snapshot;
 mod steps;
-mod texts;
+pub mod text_formats;
+pub mod texts;
 pub mod type_ddl;
 pub mod use_index;
 pub mod user_types;
@@ -89,7 +92,6 @@ pub use defs::{
     IndexState, ObjectId, SequenceDef, TableDef,
 };
 pub use describe::{KeyDescription, describe_bound, describe_key};
-pub use named::with_types_of;
 pub use operations::{CatalogChange, Commented, DdlOp, NewColumn, NewKey, NewType, Work};
 pub use options::{OnCommit, TableOptions};
 pub use sequences::{SequenceOptions, SequenceState};

@@ -230,6 +230,8 @@ pub enum Alteration {
     SetIdentity(String, NewSequence),
     /// An expression of an index has this type, since one of its columns has another.
     RetypeExpression(ColumnId, PgType),
+    /// Replaces the text of checks and index expressions that a column's new type does not suit.
+    Rewrite(String, String),
     /// `DISABLE TRIGGER ALL`
     DisableTriggers,
     /// An action that is a separate statement. It runs after the other alterations.
@@ -294,7 +296,11 @@ pub enum DdlOp {
         index: String,
         /// Others write to the table meanwhile (rule D1).
         online: bool,
+        /// Nothing happens unless the index is stale.
+        if_stale: bool,
     },
+    /// Gives the definitions of earlier releases in a database their stored form.
+    Convert,
     /// `CREATE VIEW`, `CREATE TABLE AS` and so on
     CreateOf(NewRelation),
     /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
@@ -649,7 +655,7 @@ impl DdlOp {
             DdlOp::Refresh { .. } => "REFRESH MATERIALIZED VIEW",
             DdlOp::CreateIndex(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => "CREATE INDEX",
             DdlOp::DropIndex { .. } | DdlOp::Withdraw(_) | DdlOp::TakeBack(_) => "DROP INDEX",
-            DdlOp::Rebuild { .. } => "REINDEX",
+            DdlOp::Rebuild { .. } | DdlOp::Convert => "REINDEX",
             DdlOp::Truncate { .. } => "TRUNCATE TABLE",
             DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
             DdlOp::Hold(_) | DdlOp::Load(_) => "ALTER TABLE",

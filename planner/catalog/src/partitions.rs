@@ -148,7 +148,7 @@ impl CatalogSnapshot {
     }
 
     /// The foreign keys of a table as a partition of it has them.
-    pub(super) fn foreign_keys_like(&self, parent: &str, table: &TableDef) -> Vec<ForeignKeyDef> {
+    pub fn foreign_keys_like(&self, parent: &str, table: &TableDef) -> Vec<ForeignKeyDef> {
         let Some(parent) = self.table(parent) else { return vec![] };
         let column = |id: &ColumnId| {
             let name = parent.column(*id).map(|column| column.name.as_str()).unwrap_or_default();
@@ -219,7 +219,7 @@ pub(super) fn attach(
 }
 
 /// Whether one foreign key can stand for another.
-fn acts_alike(a: &ForeignKeyDef, b: &ForeignKeyDef) -> bool {
+pub fn acts_alike(a: &ForeignKeyDef, b: &ForeignKeyDef) -> bool {
     let rules = |key: &ForeignKeyDef| {
         (key.parent, key.on_delete, key.on_update, key.full, key.deferrable, key.deferred)
     };

@@ -14,10 +14,13 @@ use crate::snapshot::CatalogSnapshot;
 pub(super) fn begin(
     catalog: &CatalogSnapshot,
     name: &str,
-    online: bool,
+    (online, if_stale): (bool, bool),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let Some((table, index)) = catalog.index(name) else { return Ok(()) };
+    if if_stale && !index.stale {
+        return Ok(());
+    }
     if index.is_being_built() || table.indexes.iter().any(|copy| copy.replaces == Some(index.id)) {
         return Err(under_way(&table.name));
     }
@@ -34,6 +37,7 @@ pub(super) fn begin(
         deferred: None,
         comment: None,
         oid_number: None,
+        stale: false,
         ..index.clone()
     });
     change.work = Some(Work::Index(table.id, id));
@@ -54,6 +58,8 @@ pub(super) fn exchange(table: &mut TableDef, copy: IndexId) {
         let index = &mut table.indexes[place];
         (index.oid_number, index.id) = (Some(index.number()), id);
     }
+    // Until it is dropped, the original is what is left of the stale entries.
+    table.indexes[new].stale = std::mem::take(&mut table.indexes[old].stale);
     table.indexes[new].state = IndexState::Withdrawn;
 }
 

@@ -14,7 +14,7 @@ use crate::defs::{ObjectId, SYSTEM_SCHEMAS, SchemaDef, SequenceDef, TableDef, Vi
 use crate::kv::WriteOp;
 use crate::named::is_temporary;
 use crate::snapshot::CatalogSnapshot;
-use crate::{codec, foreign_keys, sequences, views};
+use crate::{codec, foreign_keys, sequences};
 
 /// The marker of a catalog whose schema `public` was dropped: a hidden schema.
 const NO_PUBLIC: &str = "pg_no_public";
@@ -219,10 +219,7 @@ fn drop_contents(
         change.writes.push(WriteOp::delete(codec::type_key(def.id)));
     }
     let views = catalog.views().filter(|view| own(&view.name)).map(|view| view.id);
-    let views: Vec<ObjectId> = views.collect();
-    let gone: Vec<ObjectId> = tables.iter().map(|t| t.id).chain(views.iter().copied()).collect();
-    views::before_drop(catalog, &gone, true, change)?;
-    change.writes.extend(views.iter().map(|id| WriteOp::delete(codec::view_key(*id))));
+    change.writes.extend(views.map(|id| WriteOp::delete(codec::view_key(id))));
     let names: Vec<String> = tables.iter().map(|table| table.name.clone()).collect();
     foreign_keys::before_drop(catalog, &names, true, change)?;
     for table in tables {

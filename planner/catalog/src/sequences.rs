@@ -4,7 +4,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use quorate_syntax::print::{ToSql, literal};
+use quorate_syntax::print::literal;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, full_name};
 use serde::{Deserialize, Serialize};
@@ -314,18 +314,6 @@ pub fn next_value_of(sequence: &str) -> String {
     format!("nextval({}::regclass)", literal(&full_name::sql(sequence)))
 }
 
-/// Whether a default calls a sequence.
-pub fn asks(default: &str, sequence: &str) -> bool {
-    renamed(default, sequence, sequence).is_some()
-}
-
-/// Whether a default needs a sequence to exist. In `nextval('s'::text)` it is looked up at each
-/// call.
-fn depends_on(default: &str, sequence: &str) -> bool {
-    asks(default, sequence)
-        && expressions::without_text_casts(default).is_ok_and(|own| asks(&own, sequence))
-}
-
 /// A default with another name for a sequence; `None` if it does not name that.
 fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
     if !may_contain(default, full_name::local(from)) {
@@ -339,11 +327,7 @@ fn renamed(default: &str, from: &str, to: &str) -> Option<String> {
         };
         (name == from).then(|| full_name::sql(to)).inspect(|_| found.set(true))
     });
-    let (sql, usual) = (expr.to_sql(), next_value_of(to));
-    // Tools recognise a serial column by the exact text of its default.
-    let is_usual =
-        [&usual, &usual.replace("::regclass", "")].map(|own| own.eq_ignore_ascii_case(&sql));
-    found.get().then(|| if is_usual.contains(&true) { usual } else { sql })
+    found.get().then(|| expressions::printed(&expr))
 }
 
 /// `DROP SEQUENCE`
@@ -351,39 +335,11 @@ pub(super) fn drop(
     catalog: &CatalogSnapshot,
     name: &str,
     if_exists: bool,
-    cascade: bool,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     let Some(def) = catalog.sequence(name) else {
         return missing("sequence", name, if_exists, change);
     };
-    let mut uses = Vec::new();
-    for table in catalog.tables() {
-        let mut left = TableDef::clone(table);
-        for column in &mut left.columns {
-            if column.default.as_ref().is_some_and(|default| depends_on(&default.sql, name)) {
-                uses.push(format!(
-                    "default value for column {} of table {}",
-                    column.name, table.name
-                ));
-                column.default = None;
-            }
-        }
-        if cascade && left != **table {
-            crate::ddl::changed(left, change)?;
-        }
-    }
-    if !uses.is_empty() && !cascade {
-        let message = format!("cannot drop sequence {name} because other objects depend on it");
-        let detail = uses.iter().map(|one| format!("{one} depends on sequence {name}"));
-        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-            .with_detail(detail.collect::<Vec<_>>().join("\n"))
-            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-    }
-    for one in &uses {
-        let message = format!("drop cascades to {one}");
-        change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-    }
     forget(def, change);
     Ok(())
 }

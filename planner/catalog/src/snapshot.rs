@@ -137,6 +137,16 @@ impl CatalogSnapshot {
         self.sequences.values().map(AsRef::as_ref)
     }
 
+    /// A sequence by id.
+    pub fn sequence_by_id(&self, id: ObjectId) -> Option<&SequenceDef> {
+        self.sequences.get(&id).map(AsRef::as_ref)
+    }
+
+    /// A type that a user made, by id.
+    pub fn type_by_id(&self, id: ObjectId) -> Option<&Arc<TypeDef>> {
+        self.types.get(&id)
+    }
+
     /// A sequence by name.
     pub fn sequence(&self, name: &str) -> Option<&SequenceDef> {
         self.sequences.get(self.names.get(name)?).map(AsRef::as_ref)

@@ -70,6 +70,7 @@ impl Alteration {
             | Self::SetDefault(..)
             | Self::SetNullable(..)
             | Self::SetType(..)
+            | Self::Rewrite(..)
             | Self::AddCheck(..)
             | Self::AddForeignKey(..)
             | Self::SetDeferral(..)

@@ -101,7 +101,7 @@ pub(super) fn create(
             }
             named.sort_by(|a, b| a.name.cmp(&b.name));
             let (nullable, default) = (*nullable, default.clone());
-            let domain = DomainDef { ty, nullable, default, checks: named };
+            let domain = DomainDef { ty, nullable, default, checks: named, resolved: true };
             TypeDef { id, name, kind: TypeKind::Domain(domain) }
         }
     };

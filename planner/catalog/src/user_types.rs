@@ -7,7 +7,7 @@ use quorate_types::{EnumType, PgType, full_name};
 use serde::{Deserialize, Serialize};
 
 use crate::defs::{CheckDef, DefaultExpr, DomainUse, ObjectId};
-use crate::named::looked_up;
+use crate::named::Names;
 
 /// A type that a user made.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -42,6 +42,9 @@ pub struct DomainDef {
     pub default: Option<DefaultExpr>,
     /// Conditions on `VALUE`.
     pub checks: Vec<CheckDef>,
+    /// As [`TableDef::resolved`](crate::TableDef::resolved).
+    #[serde(default)]
+    pub resolved: bool,
 }
 
 /// The oid of a type's arrays.
@@ -104,13 +107,13 @@ impl TypeDef {
 }
 
 /// The type that a cast to a user's type gives. A domain's constraints are checked around the cast.
-pub fn cast_target(name: &str) -> Option<PgType> {
-    looked_up(|catalog, _| catalog.user_type(name).map(|def| def.ty())).flatten()
+pub fn cast_target(name: &str, names: Names<'_>) -> Option<PgType> {
+    names.catalog()?.user_type(name).map(|def| def.ty())
 }
 
 /// Whether a name is that of a domain with constraints.
-pub fn has_constraints(name: &str) -> bool {
-    let domain = looked_up(|catalog, _| catalog.user_type(name)?.domain()).flatten();
+pub fn has_constraints(name: &str, names: Names<'_>) -> bool {
+    let domain = names.catalog().and_then(|catalog| catalog.user_type(name)?.domain());
     domain.is_some_and(|domain| !domain.nullable || !domain.checks.is_empty())
 }
 

@@ -1,8 +1,7 @@
 //! Views, and tables that are made of a query.
 //!
-//! A view keeps its query with its [references](crate::references), and how many columns its tables
-//! had: columns added later are invisible to it, so `*` keeps its meaning. A materialized view is a
-//! table that remembers its query.
+//! A view keeps its resolved query, and how many columns its tables had: columns added later are
+//! invisible to it. A materialized view is a table that remembers its query.
 
 use std::sync::Arc;
 
@@ -16,12 +15,11 @@ use crate::change::CatalogChange;
 use crate::codec;
 use crate::ddl::{self, changed, exists, missing, short_name};
 use crate::defs::{
-    ColumnDef, ColumnId, IndexDef, IndexId, Materialized, ObjectId, Reads, TableDef, ViewDef,
+    ColumnDef, ColumnId, IndexDef, IndexId, Materialized, ObjectId, Reads, TableDef, Uses, ViewDef,
 };
 use crate::kv::WriteOp;
 use crate::operations::NewColumn;
 use crate::options::OnCommit;
-use crate::references::Reference;
 use crate::snapshot::CatalogSnapshot;
 use crate::view_options::ViewOptions;
 
@@ -34,19 +32,14 @@ pub struct NewQuery {
     pub columns: Vec<(String, PgType)>,
     /// The relations that the query reads, determined when the statement is planned.
     pub reads: Reads,
-    /// What the query's names refer to, determined likewise.
-    pub references: Vec<Reference>,
+    /// What the query needs of them, determined likewise.
+    pub uses: Option<Uses>,
 }
 
 impl NewQuery {
     /// A query that is not planned yet.
     pub fn of(sql: &str) -> Self {
-        Self {
-            sql: sql.trim().to_owned(),
-            columns: Vec::new(),
-            reads: Vec::new(),
-            references: Vec::new(),
-        }
+        Self { sql: sql.trim().to_owned(), columns: Vec::new(), reads: Vec::new(), uses: None }
     }
 }
 
@@ -123,10 +116,10 @@ impl NewRelation {
             _ => {}
         }
         let (id, columns) = (ObjectId(ids()), self.columns()?);
-        let NewQuery { sql, reads, references, .. } = self.query.clone();
+        let NewQuery { sql, reads, uses, .. } = self.query.clone();
         if self.kind == RelationKind::View {
             let columns = view_columns(&columns)?;
-            let mut view = ViewDef { references, ..ViewDef::of(id, name, columns, sql, reads) };
+            let mut view = ViewDef { uses, ..ViewDef::of(id, name, columns, sql, reads) };
             self.options.apply(&mut view, change);
             change.writes.push(codec::put_view(&view)?);
             return Ok(());
@@ -137,7 +130,7 @@ impl NewRelation {
         table.storage_since = now;
         if self.kind == RelationKind::Materialized {
             let populated = self.with_data;
-            table.materialized = Some(Materialized { sql, reads, references, populated });
+            table.materialized = Some(Materialized { sql, reads, uses, populated });
         }
         change.tables.push(table.id);
         change.writes.push(codec::put_table(&table)?);
@@ -165,9 +158,9 @@ impl NewRelation {
                 )));
             }
         }
-        let NewQuery { sql, reads, references, .. } = self.query.clone();
+        let NewQuery { sql, reads, uses, .. } = self.query.clone();
         let mut view =
-            ViewDef { columns, sql, reads, references, security_invoker: false, ..old.clone() };
+            ViewDef { columns, sql, reads, uses, security_invoker: false, ..old.clone() };
         self.options.apply(&mut view, change);
         change.writes.push(codec::put_view(&view)?);
         Ok(())
@@ -187,18 +180,6 @@ fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
     Ok(out)
 }
 
-/// What a relation is called in messages.
-fn described(catalog: &CatalogSnapshot, id: ObjectId) -> String {
-    match (catalog.table_by_id(id), catalog.view_by_id(id)) {
-        (Some(table), _) if table.materialized.is_some() => {
-            format!("materialized view {}", table.name)
-        }
-        (Some(table), _) => format!("table {}", table.name),
-        (None, Some(view)) => format!("view {}", view.name),
-        (None, None) => String::from("a relation"),
-    }
-}
-
 /// The views that read one of these, each with what it reads.
 pub fn reading(catalog: &CatalogSnapshot, of: &[ObjectId]) -> Vec<(ObjectId, ObjectId)> {
     let read = |reads: &Reads| reads.iter().map(|(id, _)| *id).find(|id| of.contains(id));
@@ -209,60 +190,11 @@ pub fn reading(catalog: &CatalogSnapshot, of: &[ObjectId]) -> Vec<(ObjectId, Obj
     views.chain(tables).collect()
 }
 
-/// Drops the views that depend on dropped relations and sends a notice, or refuses the drop because
-/// of them.
-pub(super) fn before_drop(
-    catalog: &CatalogSnapshot,
-    dropped: &[ObjectId],
-    cascade: bool,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    let mut gone = dropped.to_vec();
-    let mut uses: Vec<(ObjectId, ObjectId)> = Vec::new();
-    loop {
-        let more = reading(catalog, &gone).into_iter().filter(|(id, _)| !gone.contains(id));
-        let more: Vec<_> = more.collect();
-        if more.is_empty() {
-            break;
-        }
-        gone.extend(more.iter().map(|(id, _)| *id));
-        uses.extend(more);
-    }
-    let Some((_, first)) = uses.first() else { return Ok(()) };
-    if !cascade {
-        let what = described(catalog, *first);
-        let message = format!("cannot drop {what} because other objects depend on it");
-        let detail = uses.iter().map(|(id, of)| {
-            format!("{} depends on {}", described(catalog, *id), described(catalog, *of))
-        });
-        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-            .with_detail(detail.collect::<Vec<_>>().join("\n"))
-            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-    }
-    let told = |id: &ObjectId| format!("drop cascades to {}", described(catalog, *id));
-    let notice = match uses.as_slice() {
-        [(id, _)] => SqlError::new(SqlState::SUCCESSFUL_COMPLETION, told(id)),
-        several => {
-            let message = format!("drop cascades to {} other objects", several.len());
-            let detail = several.iter().map(|(id, _)| told(id)).collect::<Vec<_>>().join("\n");
-            SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_detail(detail)
-        }
-    };
-    change.notices.push(notice);
-    for (id, _) in uses {
-        match catalog.table_by_id(id) {
-            Some(table) => ddl::remove(catalog, table, change),
-            None => change.writes.push(WriteOp::delete(codec::view_key(id))),
-        }
-    }
-    Ok(())
-}
-
 /// `DROP VIEW`, `DROP MATERIALIZED VIEW`
 pub(super) fn drop(
     catalog: &CatalogSnapshot,
     names: &[String],
-    (if_exists, cascade, materialized): (bool, bool, bool),
+    (if_exists, materialized): (bool, bool),
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
     const TABLE: &str = "Use DROP TABLE to remove a table.";
@@ -292,7 +224,6 @@ pub(super) fn drop(
             }
         });
     }
-    before_drop(catalog, &ids, cascade, change)?;
     for id in ids {
         match catalog.table_by_id(id) {
             Some(table) => ddl::remove(catalog, table, change),
@@ -355,6 +286,11 @@ impl CatalogSnapshot {
     /// A view by id.
     pub fn view_by_id(&self, id: ObjectId) -> Option<&Arc<ViewDef>> {
         self.views.get(&id)
+    }
+
+    /// Replaces a view by another version of it that has the same name.
+    pub fn replace_view(&mut self, view: ViewDef) {
+        self.views.insert(view.id, Arc::new(view));
     }
 
     /// Returns the catalog with these views; `XX001` if a name is taken.

@@ -44,8 +44,8 @@ pub const RELATION_OID: &str = "pg_relation_oid";
 pub const OBJECT_NAME: &str = "pg_object_name";
 /// Returns the oid of an object other than a relation, given its name.
 pub const OBJECT_OID: &str = "pg_object_oid";
-/// `pg_get_expr` with schema-qualified names.
-pub const QUALIFIED_EXPR: &str = "pg_qualified_expr";
+/// A stored expression as the session sees it.
+pub const EXPRESSION: &str = "pg_get_expr";
 /// `format_type` with schema-qualified names.
 pub const QUALIFIED_TYPE: &str = "pg_qualified_type";
 /// Returns the oid of a relation, or NULL if there is none of that name.
@@ -136,7 +136,7 @@ pub const OF_RELATIONS: &[&str] = &[
     TO_REGTYPE,
     TYPE_OID,
     OBJECT_OID,
-    QUALIFIED_EXPR,
+    EXPRESSION,
     QUALIFIED_TYPE,
     OBJECT_NAME,
     RELATION_NAME,
@@ -180,8 +180,8 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (COMMENT | OBJECT_NAME, 2) => vec![Oid, Text],
         (TYPE_OID, 1) if args[0].ty.is_oid() || args[0].ty.is_integer() => vec![Oid],
         (TYPE_OID, 1) => vec![Text],
-        (QUALIFIED_EXPR, 2) => vec![Text, Oid],
-        (QUALIFIED_EXPR, 3) => vec![Text, Oid, Bool],
+        (EXPRESSION, 2) => vec![Text, Oid],
+        (EXPRESSION, 3) => vec![Text, Oid, Bool],
         (QUALIFIED_TYPE, 2) => vec![Oid, Int4],
         (COLUMN_COMMENT, 2) => vec![Oid, Int4],
         (INDEX, 3) => vec![Oid, Int4, Bool],
@@ -305,7 +305,7 @@ pub(crate) fn define(all: &mut Registry) {
             "has_function_privilege|has_language_privilege|has_parameter_privilege stable",
             "has_tablespace_privilege|has_server_privilege stable",
             "has_foreign_data_wrapper_privilege|pg_relation_is_publishable stable",
-            "pg_qualified_expr|pg_object_name|pg_relation_name stable",
+            "pg_get_expr|pg_object_name|pg_relation_name stable",
             "pg_relation_oid|to_regclass|pg_table_is_visible|pg_get_indexdef stable",
             "pg_get_constraintdef|pg_get_viewdef|pg_get_partkeydef stable",
             "pg_get_partition_constraintdef|pg_get_serial_sequence|obj_description stable",

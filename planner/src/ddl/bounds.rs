@@ -2,7 +2,8 @@
 
 use quorate_catalog::bounds::{Bound, Edge, NewBound};
 use quorate_catalog::expressions::quoted;
-use quorate_catalog::{ColumnDef, ColumnId, DefaultExpr};
+use quorate_catalog::texts::Role;
+use quorate_catalog::{DefaultExpr, TableDef};
 use quorate_rows::Formula;
 use quorate_syntax::print::literal;
 use quorate_txn::keys::prefix_end;
@@ -15,9 +16,7 @@ use super::Build;
 /// Appends the key of a value, and rewrites its text so that every session reads the same value.
 /// Returns whether the value is NULL.
 fn key_of(build: &Build<'_>, sql: &mut String, ty: PgType, key: &mut Vec<u8>) -> SqlResult<bool> {
-    let default = Some(DefaultExpr { sql: sql.clone() });
-    let expr = build
-        .default_of(&ColumnDef { default, ..ColumnDef::of(ColumnId(0), "bound".to_owned(), ty) })?;
+    let expr = super::settle_default(&mut DefaultExpr { sql: sql.clone() }, "bound", ty, build)?;
     if expr.needs_session()
         || expr.contains(&|part| matches!(part.kind, quorate_bind::tree::Kind::Session(_)))
     {
@@ -61,6 +60,18 @@ fn end_of(build: &Build<'_>, edges: &mut [Edge], types: &[PgType]) -> SqlResult<
     Ok(key)
 }
 
+/// The types of a table's partition key.
+pub(super) fn key_types(table: &TableDef, build: &Build<'_>) -> SqlResult<Vec<PgType>> {
+    let type_of = |key: &String| match table.visible_columns().find(|c| quoted(&c.name) == *key) {
+        Some(column) => Ok(column.ty),
+        None => {
+            let place = Role::PartitionKey.place();
+            build.type_of(table, (key, place), "partition key is not immutable")
+        }
+    };
+    table.partitioning.iter().flat_map(|by| &by.keys).map(type_of).collect()
+}
+
 /// Finds the keys of a bound, and writes its values as every session reads them.
 pub(super) fn settle_bound(
     new: &mut NewBound,
@@ -71,16 +82,7 @@ pub(super) fn settle_bound(
     let Some(parent) = build.catalog.table(parent) else { return Ok(()) };
     let Some(by) = &parent.partitioning else { return Ok(()) };
     new.bound.check(by)?;
-    let type_of =
-        |key: &String| match parent.visible_columns().find(|column| quoted(&column.name) == *key) {
-            Some(column) => Ok(column.ty),
-            None => build.type_of(
-                parent,
-                (key, "partition key expressions"),
-                "partition key is not immutable",
-            ),
-        };
-    let types = by.keys.iter().map(type_of).collect::<SqlResult<Vec<_>>>()?;
+    let types = key_types(parent, build)?;
     match &mut new.bound {
         Bound::Default => {}
         Bound::Hash(..) => types.into_iter().try_for_each(quorate_types::hash::check)?,

@@ -1,30 +1,37 @@
 //! What a change of the catalog needs the binder for.
 //!
-//! This module settles defaults, conditions and index expressions before the change is made;
-//! `bounds` does so for partitions and `views` for queries. `validate` and [`backfill`] work on
-//! the rows that a table already has.
+//! This module settles defaults, conditions and index expressions before the change is made, and
+//! `texts` gives them their stored form; `bounds` does so for partitions and `views` for queries.
+//! `renames` keeps stored texts up to date, and `conversion` resolves those of earlier releases.
+//! `validate` and [`backfill`] work on the rows that a
+//! table already has.
 
 pub mod backfill;
 mod bounds;
-mod references;
+mod conversion;
 pub mod reindex;
+mod renames;
+mod texts;
 mod validate;
 mod views;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_bind::resolve::Resolver;
 use quorate_bind::tree::{Expr, Kind};
 use quorate_bind::{Binder, Context, Purpose};
 use quorate_catalog::after::{after, finished};
 use quorate_catalog::alter_table::drop_column;
+use quorate_catalog::databases::kept_in;
 use quorate_catalog::indexes::NewIndex;
 use quorate_catalog::named::Path;
-use quorate_catalog::operations::{Alteration, CatalogChange, NewCheck, NewType};
+use quorate_catalog::operations::{Alteration, CatalogChange};
+use quorate_catalog::texts::Role;
 use quorate_catalog::type_ddl::{NewKind, TypeAlteration};
 use quorate_catalog::{
-    CatalogSnapshot, ColumnDef, ColumnId, DdlOp, DefaultExpr, NewColumn, TableDef, TableOptions,
-    Work, codec, expressions,
+    CatalogSnapshot, ColumnDef, DdlOp, DefaultExpr, NewColumn, ObjectId, TableDef, Work, codec,
+    expressions,
 };
 use quorate_functions::REGISTRY;
 use quorate_proto::Timestamp;
@@ -32,13 +39,10 @@ use quorate_rows::plan::simplify;
 use quorate_syntax::walk;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
-use quorate_types::text::to_text;
 use quorate_types::value::value_bytes;
-use quorate_types::{FormatSettings, PgType, full_name, style};
+use quorate_types::{PgType, full_name};
 use sqlparser::ast;
 use std::ops::ControlFlow;
-
-pub use self::references::apply;
 
 use self::backfill::Copying;
 use self::bounds::settle_bound;
@@ -60,6 +64,12 @@ impl<'a> Build<'a> {
 
     fn plain(&self) -> Binder<'a> {
         self.binder(Purpose::default(), Vec::new())
+    }
+
+    fn resolver(&self) -> Resolver<'a> {
+        let Self { catalog, path, database } = *self;
+        let context = Context { catalog, path, database, system: &System };
+        Resolver { context, renamed: None, simplify: &simplify }
     }
 
     /// The same with another catalog.
@@ -88,9 +98,7 @@ impl<'a> Build<'a> {
         (sql, place): (&str, &'static str),
         not_immutable: &str,
     ) -> SqlResult<PgType> {
-        let own = style::with(FormatSettings::default(), || {
-            self.plain().over_row(table, &[(sql, None)], place)
-        })?;
+        let own = self.plain().over_row(table, &[(sql, None)], place)?;
         let value = &own.bound.1[0];
         if own.has_moments
             || value.is_volatile()
@@ -106,6 +114,40 @@ impl<'a> Build<'a> {
 const INDEX: &str = "index expressions";
 const NOT_IMMUTABLE: &str = "functions in index expression must be marked IMMUTABLE";
 
+/// The whole effect of a statement on a catalog: [`DdlOp::apply`], and the definitions that name
+/// what it renames.
+pub fn apply(
+    op: &DdlOp,
+    catalog: &CatalogSnapshot,
+    ids: &mut dyn FnMut() -> u64,
+    now: Timestamp,
+) -> SqlResult<CatalogChange> {
+    let mut change = op.apply(catalog, ids, now)?;
+    match op {
+        // Queries see the columns of a table that is copied only when the copy is complete.
+        DdlOp::Finish(work)
+            if catalog.table_by_id(work.table()).is_some_and(|table| table.is_copied()) =>
+        {
+            let seen = Arc::new(catalog.clone()).around(work.table());
+            let mut finishing = op.apply(&seen, ids, now)?;
+            let known = finishing.writes.len();
+            renames::follow(&seen, &mut finishing)?;
+            let home = seen.home().clone().filter(|_| catalog.home().is_none());
+            change.writes.extend(kept_in(&home, finishing.writes.split_off(known))?);
+        }
+        DdlOp::Convert => conversion::convert(catalog, &mut change)?,
+        _ if op.is_of_all() => {}
+        _ => {
+            if op.writes_texts() {
+                let notices = texts::settings_notices(&change.new_texts(catalog));
+                change.notices.extend(notices);
+            }
+            renames::follow(catalog, &mut change)?;
+        }
+    }
+    Ok(change)
+}
+
 /// The same change with its defaults settled.
 pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
     let mut op = op.clone();
@@ -117,7 +159,12 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
             columns.iter_mut().try_for_each(|column| settle_column(column, build).map(drop))?;
         }
         DdlOp::CreateType { kind: NewKind::Domain { ty, default, checks, .. }, .. } => {
-            *default = settle_value(ty.clone(), default.clone(), checks.clone(), build)?;
+            let (ty, _) = ty.resolve(build.catalog)?;
+            default
+                .iter_mut()
+                .try_for_each(|it| settle_default(it, "value", ty, build).map(drop))?;
+            let role = Role::DomainCheck(ty);
+            checks.iter_mut().try_for_each(|check| build.resolve(&mut check.sql, None, &role))?;
             return Ok(op);
         }
         DdlOp::AlterTable { table, alterations, .. } => {
@@ -142,7 +189,7 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
             return Ok(op);
         }
         DdlOp::CreateOf(new) => {
-            views::settle(&mut new.query, build)?;
+            views::settle(new, build)?;
             if new.replace {
                 views::refuse_circle(build.catalog, &new.name, &new.query.reads)?;
             }
@@ -154,45 +201,48 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
     for step in op.cascaded(build.catalog) {
         catalog = Arc::new(after(&catalog, &apply(&step, &catalog, &mut || 0, Timestamp::ZERO)?)?);
     }
-    try_conditions(&op, &build.of(&catalog))?;
+    let build = build.of(&catalog);
+    if let Some(table) = resulting_table(&op, &catalog)? {
+        texts::of_table(&mut op, &table, &build)?;
+    }
+    try_conditions(&op, &build)?;
     Ok(op)
 }
 
-/// The value of a domain is like a column of a table; answers its default.
-fn settle_value(
-    ty: NewType,
-    default: Option<DefaultExpr>,
-    checks: Vec<NewCheck>,
-    build: &Build<'_>,
-) -> SqlResult<Option<DefaultExpr>> {
-    let column = NewColumn { ty, default, ..NewColumn::of(String::from("value"), PgType::Unknown) };
-    let table = DdlOp::CreateTable {
-        name: String::from("quorate_domain"),
-        if_not_exists: false,
-        columns: vec![column],
-        primary_key: None,
-        uniques: vec![],
-        checks,
-        foreign_keys: vec![],
-        options: TableOptions::default(),
-        likes: vec![],
-        partitioning: None,
-        partition_of: None,
+/// Applies a statement with ids that no object has. `None` if it fails: that is reported when it is
+/// executed, because the catalog may be another one then.
+fn trial(
+    apply: impl FnOnce(&mut dyn FnMut() -> u64) -> SqlResult<CatalogChange>,
+) -> Option<CatalogChange> {
+    let mut unused = u64::from(u32::MAX) + 1..;
+    apply(&mut || unused.next().unwrap_or(u64::MAX)).ok()
+}
+
+/// The last version of a table that a change writes.
+fn written_table(change: &CatalogChange, id: ObjectId) -> SqlResult<Option<TableDef>> {
+    let write = change.writes.iter().rfind(|write| write.key == codec::table_key(id));
+    write.and_then(|write| write.value.as_ref()).map(|def| codec::decode_table(def)).transpose()
+}
+
+/// The table that a `CREATE TABLE` or `ALTER TABLE` would give.
+fn resulting_table(op: &DdlOp, catalog: &CatalogSnapshot) -> SqlResult<Option<TableDef>> {
+    let (DdlOp::CreateTable { name, .. } | DdlOp::AlterTable { table: name, .. }) = op else {
+        return Ok(None);
     };
-    Ok(match settle(&table, build)? {
-        DdlOp::CreateTable { mut columns, .. } => columns.pop().and_then(|column| column.default),
-        _ => None,
-    })
+    let Some(change) = trial(|ids| op.apply(catalog, ids, Timestamp::ZERO)) else {
+        return Ok(None);
+    };
+    let id = catalog.table(name).map(|table| table.id).or(change.tables.first().copied());
+    id.map_or(Ok(None), |id| written_table(&change, id))
 }
 
 fn settle_domain(name: &str, alteration: &mut TypeAlteration, build: &Build<'_>) -> SqlResult<()> {
-    let Some(ty) = build.catalog.user_type(name).map(|def| def.ty().into()) else { return Ok(()) };
+    let Some(ty) = build.catalog.user_type(name).map(|def| def.ty()) else { return Ok(()) };
     match alteration {
-        TypeAlteration::SetDefault(own) => *own = settle_value(ty, own.take(), vec![], build)?,
-        TypeAlteration::AddCheck(own) => drop(settle_value(ty, None, vec![own.clone()], build)?),
-        _ => {}
+        TypeAlteration::SetDefault(Some(new)) => settle_default(new, "value", ty, build).map(drop),
+        TypeAlteration::AddCheck(new) => build.resolve(&mut new.sql, None, &Role::DomainCheck(ty)),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Finds the views that go with dropped columns, and the new types of expressions in indexes.
@@ -201,7 +251,7 @@ fn settle_dependents(
     table: &TableDef,
     build: &Build<'_>,
 ) -> SqlResult<()> {
-    let mut retyped = table.clone();
+    let (mut retyped, mut defaults) = (table.clone(), Vec::new());
     let place = |name: &str| table.position(table.column_named(name)?.id);
     for alteration in alterations.iter_mut() {
         match alteration {
@@ -210,17 +260,27 @@ fn settle_dependents(
                 let mut left = table.clone();
                 drop_column(build.catalog, &mut left, name, true, &mut change)?;
                 change.writes.push(codec::put_table(&left)?);
-                references::follow(build.catalog, &mut change)?;
+                renames::follow(build.catalog, &mut change)?;
                 let broken = views::broken_by(&change, build)?;
                 *views = broken.iter().map(|view| view.name.clone()).collect();
             }
-            Alteration::SetType(name, ty, _) if let Some(at) = place(name) => {
+            Alteration::SetType(name, ty, using) if let Some(at) = place(name) => {
                 retyped.columns[at].ty = ty.resolve(build.catalog)?.0;
+                texts::of_conversion(using, retyped.columns[at].clone(), table, build);
+            }
+            // The statement decides the default itself.
+            Alteration::SetDefault(name, _) if let Some(at) = place(name) => {
+                defaults.push(at);
             }
             _ => {}
         }
     }
-    for part in table.computed.iter().filter(|_| retyped != *table) {
+    if retyped == *table {
+        return Ok(());
+    }
+    defaults.into_iter().for_each(|at| retyped.columns[at].default = None);
+    alterations.extend(texts::after_retyping(&mut retyped, table, build)?);
+    for part in &retyped.computed {
         let ty = build.type_of(&retyped, (&part.name, INDEX), NOT_IMMUTABLE)?;
         if ty != part.ty && table.partitioning.is_some() {
             return Err(SqlError::unsupported("another type in the index of a partitioned table"));
@@ -253,11 +313,7 @@ fn settle_alterations(
                 let found = table.and_then(|table| table.column_named(name));
                 let Some(found) = found else { continue };
                 let ty = retyped.get(name).copied().unwrap_or(found.ty);
-                let def = ColumnDef { default: Some(default.clone()), ty, ..found.clone() };
-                let expr = build.default_of(&def)?;
-                if let Some(sql) = plain_time(&expr, def.ty)? {
-                    default.sql = sql;
-                }
+                settle_default(default, name, ty, build)?;
             }
             _ => {}
         }
@@ -280,6 +336,9 @@ fn settle_index_expressions(
     build: &Build<'_>,
 ) -> SqlResult<()> {
     const PREDICATE: &str = "functions in index predicate must be marked IMMUTABLE";
+    if new.noted.is_none() || new.inverted.is_some() {
+        texts::of_index(new, table, build)?;
+    }
     let condition = new.predicate.as_ref().map(|own| own.sql.clone());
     for expression in new.expressions() {
         let is_condition = condition.as_ref() == Some(&expression.sql);
@@ -302,38 +361,31 @@ fn settle_index_expressions(
 /// Settles the default of a column; its value in rows that are there already, if that is known.
 fn settle_column(column: &mut NewColumn, build: &Build<'_>) -> SqlResult<Option<Vec<u8>>> {
     let (ty, _) = column.ty.resolve(build.catalog)?;
-    let Some(default) = &column.default else { return Ok(None) };
-    let (name, default) = (column.name.clone(), Some(default.clone()));
-    let def = ColumnDef { default, ..ColumnDef::of(ColumnId(0), name, ty) };
-    let expr = build.default_of(&def)?;
-    if let Some(sql) = plain_time(&expr, ty)? {
-        column.default = Some(DefaultExpr { sql });
-    }
+    let Some(default) = &mut column.default else { return Ok(None) };
+    let expr = settle_default(default, &column.name, ty, build)?;
     let Some(value) = expr.as_const().filter(|value| !value.is_null()) else { return Ok(None) };
     let mut bytes = Vec::new();
     value_bytes(value, ty, &mut bytes)?;
     Ok(Some(bytes))
 }
 
-/// A date or time as every session reads it.
-fn plain_time(expr: &Expr, ty: PgType) -> SqlResult<Option<String>> {
-    use PgType::{Date, Interval, Timestamp, TimestampTz};
-    let (Some(value), Date | Interval | Timestamp | TimestampTz) = (expr.as_const(), ty) else {
-        return Ok(None);
-    };
-    let text = style::with(FormatSettings::default(), || to_text(value, ty))?;
-    Ok(text.map(|text| format!("'{text}'::{ty}")))
+/// Gives a default its stored form, and returns its value as far as that is constant.
+fn settle_default(
+    default: &mut DefaultExpr,
+    column: &str,
+    ty: PgType,
+    build: &Build<'_>,
+) -> SqlResult<Expr> {
+    let column = texts::column_of(column, ty);
+    build.resolve(&mut default.sql, None, &Role::Default(column.clone()))?;
+    build.default_of(&ColumnDef { default: Some(default.clone()), ..column })
 }
 
 /// Plans the conditions that the tables of a change would have.
 fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
-    let mut id = u64::from(u32::MAX);
-    let mut ids = || {
-        id += 1;
-        id
+    let Some(change) = trial(|ids| apply(op, build.catalog, ids, Timestamp::ZERO)) else {
+        return Ok(());
     };
-    // What else is wrong with it is said when it is done: the catalog may be another one then.
-    let Ok(change) = apply(op, build.catalog, &mut ids, Timestamp::ZERO) else { return Ok(()) };
     if let DdlOp::AlterTable { table: name, .. }
     | DdlOp::AlterRelation { name, .. }
     | DdlOp::AlterType { name, .. } = op
@@ -346,12 +398,13 @@ fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
         return Ok(());
     }
     for id in &change.tables {
-        let key = codec::table_key(*id);
-        let write = change.writes.iter().rev().find(|write| write.key == key);
-        if let Some(definition) = write.and_then(|write| write.value.as_ref()) {
-            let table = codec::decode_table(definition)?;
-            check_generated(build, &table)?;
-            build.plain().table(&Arc::new(table.clone()))?;
+        if let Some(table) = written_table(&change, *id)? {
+            // A definition of an earlier release that has lost its meaning blocks no other change.
+            let before = build.catalog.table_by_id(*id);
+            if before.is_none_or(|before| build.plain().table(before).is_ok()) {
+                check_generated(build, &table)?;
+                build.plain().table(&Arc::new(table.clone()))?;
+            }
             if table.is_copied() {
                 let begun = after(build.catalog, &change)?;
                 let done = Arc::new(finished(&begun, Work::Table(table.id), Timestamp::ZERO)?);

@@ -55,7 +55,9 @@ pub fn builds(of: &Reindex, catalog: &CatalogSnapshot) -> SqlResult<Vec<(Arc<Tab
         let secondary = table.indexes[1..].iter().filter(|index| index.replaces.is_none());
         for index in secondary.filter(is_named) {
             let op = match index.has_entries() {
-                true => DdlOp::Rebuild { index: index.name.clone(), online: false },
+                true => {
+                    DdlOp::Rebuild { index: index.name.clone(), online: false, if_stale: false }
+                }
                 false => DdlOp::CreateIndex(statement(&table, index)?),
             };
             all.push((Arc::clone(&table), op));

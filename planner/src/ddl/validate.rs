@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use quorate_bind::Violation;
 use quorate_catalog::bounds::{BOUND, Bound};
 use quorate_catalog::defs::{ForeignKeyDef, PartitionOf};
-use quorate_catalog::expressions::quoted;
 use quorate_catalog::foreign_keys::referring;
-use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::{CatalogSnapshot, TableDef};
-use quorate_rows::write::unique;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name;
 
@@ -27,29 +25,9 @@ impl Planner {
         catalog: &Arc<CatalogSnapshot>,
         txn: Arc<dyn KvTxn>,
     ) -> SqlResult<()> {
-        // The rows of a table that is copied are looked at as they are.
-        let copied = table.is_copied();
-        let columns = table.not_null_then.iter().filter_map(|id| table.column(*id));
-        let not_null = columns.map(|column| {
-            let condition = format!("{} IS NOT NULL", quoted(&column.name));
-            (condition, not_null_violation(table, &column.name))
-        });
-        let checks = table.checks.iter().filter(|check| table.valid_then.contains(&check.name));
-        let checks = checks.filter(|_| !copied);
-        let checks = checks.map(|check| (check.sql.clone(), check_violation(table, &check.name)));
-        let keys = table.foreign_keys.iter().filter(|key| table.valid_then.contains(&key.name));
-        let keys = keys.map(|key| (table, key)).chain(converted_keys(table, catalog));
-        let keys = keys.filter_map(|(child, key)| orphans(child, key, catalog));
-        let name = full_name::sql(&table.name);
-        let attached = table.valid_then.iter().any(|name| name == BOUND);
-        let bound = attached.then(|| catalog.partition_condition(table)).flatten();
-        let bound = bound.map(|condition| (condition, bound_violation(table)));
-        let own = not_null.chain(checks).chain(bound).map(|(condition, error)| {
-            (format!("SELECT 1 FROM {name} WHERE NOT ({condition}) LIMIT 1"), error)
-        });
-        for (sql, error) in own.chain(keys).chain(unique::duplicates(table)).collect::<Vec<_>>() {
-            let statement = quorate_bind::parse_generated(&sql)?.remove(0);
-            let plan = self.prepare(&statement, catalog, &Settings::default(), &[])?;
+        for (table, sought, error) in new_constraints(table, catalog) {
+            let table = catalog.table_by_id(table.id).unwrap_or(table);
+            let plan = Arc::new(self.violation(table, sought, catalog)?);
             let context = ExecContext {
                 txn: Arc::clone(&txn),
                 params: vec![],
@@ -59,7 +37,7 @@ impl Planner {
                 }),
                 catalog: Arc::clone(catalog),
             };
-            let Execution::Rows(mut rows) = plan.execute(context, &statement.lifted).await? else {
+            let Execution::Rows(mut rows) = plan.execute(context, &[]).await? else {
                 return Err(SqlError::internal("a SELECT gives rows"));
             };
             if rows.next().await? {
@@ -68,6 +46,38 @@ impl Planner {
         }
         Ok(())
     }
+}
+
+/// What the rows of a table, or those that refer to it, must be checked for, each with its error.
+fn new_constraints<'c>(
+    table: &'c Arc<TableDef>,
+    catalog: &'c CatalogSnapshot,
+) -> Vec<(&'c Arc<TableDef>, Violation<'c>, SqlError)> {
+    let is_new = |name: &str| table.valid_then.iter().any(|new| new == name);
+    let mut all = Vec::new();
+    for column in table.not_null_then.iter().filter_map(|id| table.column(*id)) {
+        all.push((table, Violation::Null(column.id), not_null_violation(table, &column.name)));
+    }
+    // A copy checks each row as it writes it.
+    for check in table.checks.iter().filter(|check| is_new(&check.name) && !table.is_copied()) {
+        all.push((table, Violation::Check(&check.sql), check_violation(table, &check.name)));
+    }
+    if is_new(BOUND) {
+        all.push((table, Violation::Bound, bound_violation(table)));
+    }
+    let keys = table.foreign_keys.iter().filter(|key| is_new(&key.name)).map(|key| (table, key));
+    for (child, key) in keys.chain(converted_keys(table, catalog)) {
+        let Some(parent) = catalog.table_by_id(key.parent) else { continue };
+        all.push((child, Violation::Orphan(key), foreign_key_violation(child, key, parent)));
+    }
+    // The index of a deferrable key accepts equal values.
+    let deferrable = table.indexes.iter().filter(|index| index.deferred.is_some());
+    for index in deferrable.filter(|index| index.is_being_built() || table.is_copied()) {
+        let message = format!("could not create unique index \"{}\"", index.name);
+        let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message);
+        all.push((table, Violation::Duplicate(index), error));
+    }
+    all
 }
 
 /// The valid foreign keys, each with its table, that have a rewritten column of `table` at either
@@ -85,39 +95,14 @@ fn converted_keys<'c>(
     })
 }
 
-/// The query for rows that refer to none, and the error if there is one.
-fn orphans(
-    table: &TableDef,
-    key: &ForeignKeyDef,
-    catalog: &CatalogSnapshot,
-) -> Option<(String, SqlError)> {
-    let parent = catalog.table_by_id(key.parent)?;
-    let name = |table: &TableDef, id| Some(quoted(&table.column(id)?.name));
-    let (mut given, mut equal) = (Vec::new(), Vec::new());
-    let pairs = key.columns.iter().zip(&key.parent_columns);
-    for ((referencing, referenced), types) in pairs.zip(KeyTypes::of(key, table, parent).ok()?) {
-        let (referencing, referenced) = (name(table, *referencing)?, name(parent, *referenced)?);
-        given.push(format!("c.{referencing} IS NOT NULL"));
-        equal.push(match types.crosses_kinds() {
-            true => format!("p.{referenced} = CAST(c.{referencing} AS {})", types.common),
-            false => format!("p.{referenced} = c.{referencing}"),
-        });
-    }
-    let sql = format!(
-        "SELECT 1 FROM {} AS c WHERE ({}) AND NOT EXISTS (SELECT 1 FROM {} AS p WHERE {}) LIMIT 1",
-        full_name::sql(&table.name),
-        // With `MATCH FULL` a key of which a part is NULL refers to none.
-        given.join(if key.full { " OR " } else { " AND " }),
-        full_name::sql(&parent.name),
-        equal.join(" AND ")
-    );
+fn foreign_key_violation(table: &TableDef, key: &ForeignKeyDef, parent: &TableDef) -> SqlError {
     let message = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
         table.name, key.name
     );
     let error = SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
         .with_detail(format!("A row refers to none in table \"{}\".", parent.name));
-    Some((sql, error.on_table(&table.name).on_constraint(&key.name)))
+    error.on_table(&table.name).on_constraint(&key.name)
 }
 
 fn not_null_violation(table: &TableDef, column: &str) -> SqlError {

@@ -8,14 +8,13 @@ use quorate_catalog::after::after;
 use quorate_catalog::codec::object_in;
 use quorate_catalog::defs::{Materialized, Reads, ViewDef};
 use quorate_catalog::named::public_alone;
-use quorate_catalog::views::{NewQuery, reading};
+use quorate_catalog::views::{NewRelation, RelationKind, reading};
 use quorate_catalog::{CatalogChange, CatalogSnapshot, ObjectId};
 use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::Statement;
 
 use super::Build;
-use quorate_catalog::references::{Text, qualified};
 
 /// Binds a query that the catalog keeps. It sees the relations as `known` describes them.
 fn bound(sql: &str, known: &Reads, build: &Build<'_>) -> SqlResult<Bound> {
@@ -41,18 +40,16 @@ fn bound(sql: &str, known: &Reads, build: &Build<'_>) -> SqlResult<Bound> {
     Ok(bound)
 }
 
-/// Finds out the columns of a query, and what it reads.
-pub(super) fn settle(query: &mut NewQuery, build: &Build<'_>) -> SqlResult<()> {
+/// Finds out the columns of a query and what it reads, and gives that of a view its stored form.
+pub(super) fn settle(new: &mut NewRelation, build: &Build<'_>) -> SqlResult<()> {
+    let query = &mut new.query;
     let bound = bound(&query.sql, &Reads::new(), build)?;
     query.columns =
         bound.results.into_iter().flatten().map(|column| (column.name, column.ty)).collect();
     query.reads = bound.reads;
-    let references = |sql: &str| build.plain().references(sql, Text::Query(&query.reads));
-    query.references = references(&query.sql)?;
-    if *build.path != public_alone() {
-        // Older releases, and clients that read the definition, have another search path.
-        query.sql = qualified(&query.sql, &query.references, build.catalog)?;
-        query.references = references(&query.sql)?;
+    if new.kind != RelationKind::Table {
+        let resolved = build.resolver().query(&query.sql, &query.reads, &new.columns)?;
+        (query.sql, query.uses) = (resolved.sql, Some(resolved.uses));
     }
     Ok(())
 }

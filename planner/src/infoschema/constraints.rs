@@ -111,7 +111,7 @@ fn checks(about: &About<'_>) -> Relation {
     for table in about.catalog.tables() {
         for check in &table.checks {
             let mut row = named(about, &beside(&table.name, &check.name)).to_vec();
-            row.push(text(format!("({})", check.sql)));
+            row.push(text(format!("({})", about.shown().expression(&check.sql))));
             out.push(row);
         }
     }

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::named::Path;
+use quorate_catalog::{CatalogSnapshot, IndexId, ObjectId};
 use quorate_functions::cast::string;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, PUBLIC, in_schema};
@@ -13,10 +13,21 @@ use quorate_types::keyenc::Datum;
 use quorate_types::relations::Names;
 
 use super::pg::{INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_OID, shown_indexes};
+use super::shown::Shown;
 use super::{About, layout, parts, user_types};
 
 /// The schema of the system's tables.
 pub const PG_CATALOG: &str = "pg_catalog";
+
+/// A constraint of a table or a domain.
+#[derive(Debug, Clone, Copy)]
+enum Constraint {
+    Key(IndexId),
+    /// The check at this place.
+    Check(usize),
+    /// The foreign key at this place.
+    Foreign(usize),
+}
 
 /// Names and definitions.
 #[derive(Debug, Default)]
@@ -25,8 +36,10 @@ pub struct Definitions {
     pub relations: HashMap<u32, String>,
     /// Oids by full name.
     pub oids: HashMap<String, u32>,
-    /// Definition texts, by oid and kind of function.
-    pub texts: HashMap<(u32, String), String>,
+    /// The indexes by oid.
+    pub indexes: HashMap<u32, (ObjectId, IndexId)>,
+    /// The constraints by oid, each with its table or domain.
+    constraints: HashMap<u32, (ObjectId, Constraint)>,
     /// Comments by object, each with its catalog and sub-object.
     comments: HashMap<u32, Vec<(u32, i32, String)>>,
     /// Names of schemas.
@@ -43,14 +56,14 @@ pub fn is_visible(full: &str, path: &[String]) -> bool {
 
 /// Whether a view, a sequence or a system table has an oid.
 pub fn exists(catalog: &CatalogSnapshot, oid: u32) -> bool {
-    let id = quorate_catalog::ObjectId::of_oid(oid);
+    let id = ObjectId::of_oid(oid);
     id.is_some_and(|id| catalog.name_by_id(id).is_some())
         || layout::all().any(|(_, own)| own == oid)
 }
 
 /// What gives relations their names in a session.
 pub fn names(catalog: &Arc<CatalogSnapshot>, path: &Path) -> Names {
-    let (known, path) = (of(catalog, true), Arc::clone(path));
+    let (known, path) = (of(catalog), Arc::clone(path));
     Arc::new(move |oid| known.relation(oid, &path))
 }
 
@@ -109,7 +122,49 @@ impl Definitions {
         }
     }
 
-    fn new(about: &About<'_>, bare: bool) -> Self {
+    /// The definition of a constraint.
+    pub fn constraint(&self, oid: u32, shown: Shown<'_>) -> Option<String> {
+        let (id, constraint) = *self.constraints.get(&oid)?;
+        match (shown.catalog.table_by_id(id), constraint) {
+            (Some(table), Constraint::Key(index)) => {
+                Some(Shown::unique(table, table.index(index)?))
+            }
+            (Some(table), Constraint::Check(place)) => Some(shown.check(&table.checks[place])),
+            (Some(table), Constraint::Foreign(at)) => {
+                shown.foreign_key(table, &table.foreign_keys[at])
+            }
+            (None, Constraint::Check(place)) => Some(
+                shown.check(&user_types::base_of(shown.catalog.type_by_id(id)?)?.checks[place]),
+            ),
+            (None, _) => None,
+        }
+    }
+
+    /// Adds the indexes and constraints of a catalog.
+    fn add_parts(&mut self, catalog: &CatalogSnapshot) {
+        for table in catalog.tables() {
+            let mut add = |oid, constraint| self.constraints.insert(oid, (table.id, constraint));
+            for index in shown_indexes(table) {
+                self.indexes.insert(table.index_oid(index), (table.id, index.id));
+                if index.constraint {
+                    add(parts::constraint_oid(table, index), Constraint::Key(index.id));
+                }
+            }
+            for place in 0..table.checks.len() {
+                add(parts::check_oid(table, place), Constraint::Check(place));
+            }
+            for place in 0..table.foreign_keys.len() {
+                add(parts::foreign_oid(table, place), Constraint::Foreign(place));
+            }
+        }
+        for def in catalog.types() {
+            let places = 0..user_types::base_of(def).map_or(0, |domain| domain.checks.len());
+            let check = |at| (parts::domain_check_oid(def, at), (def.id, Constraint::Check(at)));
+            self.constraints.extend(places.map(check));
+        }
+    }
+
+    fn new(about: &About<'_>) -> Self {
         let mut out = Self::default();
         let mut add = |oid: u32, name: String| {
             out.oids.insert(name.clone(), oid);
@@ -136,13 +191,7 @@ impl Definitions {
         out.schemas.insert(PUBLIC_OID, PUBLIC.to_owned());
         out.schemas.insert(INFORMATION_SCHEMA_OID, "information_schema".to_owned());
         out.schemas.extend(about.catalog.schemas().map(|def| (def.id.oid(), def.name.clone())));
-        for row in parts::definitions(about, bare).rows {
-            if let [Datum::Int(oid), kind, text] = row.as_slice()
-                && let (Ok(kind), Ok(text)) = (string(kind), string(text))
-            {
-                out.texts.insert((*oid as u32, kind.to_owned()), text.to_owned());
-            }
-        }
+        out.add_parts(about.catalog);
         for row in user_types::comments(about).rows {
             if let [Datum::Int(oid), Datum::Int(class), Datum::Int(part), text] = row.as_slice()
                 && let Ok(text) = string(text)
@@ -158,22 +207,21 @@ impl Definitions {
     }
 }
 
-/// The definitions of one catalog, with or without `public` in names.
-type Known = (Weak<CatalogSnapshot>, bool, Arc<Definitions>);
+/// The definitions of one catalog.
+type Known = (Weak<CatalogSnapshot>, Arc<Definitions>);
 
 /// The definitions of the catalog that was used last.
 static LAST: Mutex<Option<Known>> = Mutex::new(None);
 
-/// The definitions of a catalog; `bare`: what is in `public` is named without it.
-pub fn of(catalog: &Arc<CatalogSnapshot>, bare: bool) -> Arc<Definitions> {
-    if let Some((of, own, known)) = LAST.lock().as_ref()
-        && *own == bare
+/// The definitions of a catalog.
+pub fn of(catalog: &Arc<CatalogSnapshot>) -> Arc<Definitions> {
+    if let Some((of, known)) = LAST.lock().as_ref()
         // The memory of a catalog is not used again while this points to it.
         && std::ptr::eq(of.as_ptr(), Arc::as_ptr(catalog))
     {
         return Arc::clone(known);
     }
-    let new = Arc::new(Definitions::new(&About { catalog, database: "" }, bare));
-    *LAST.lock() = Some((Arc::downgrade(catalog), bare, Arc::clone(&new)));
+    let new = Arc::new(Definitions::new(&About { catalog, database: "", path: &[] }));
+    *LAST.lock() = Some((Arc::downgrade(catalog), Arc::clone(&new)));
     new
 }

@@ -1,15 +1,16 @@
 //! Dependencies between objects, from which pg_dump derives the order in which to create them.
 
-use quorate_catalog::ObjectId;
-use quorate_catalog::defs::Reads;
-use quorate_catalog::expressions::literals_of;
+use std::collections::BTreeSet;
+
+use quorate_catalog::defs::{Reads, Uses};
+use quorate_catalog::expressions::columns_of;
 use quorate_catalog::foreign_keys::key_index;
+use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_types::PgType::{Bool, Byte, Int4, Name, Oid, Text};
-use quorate_types::full_name;
 
 use super::layout::oid_of;
-use super::parts::{default_oid, foreign_oid};
-use super::user_types::base_of;
+use super::parts::{check_oid, constraint_oid, default_oid, foreign_oid};
+use super::pg::shown_indexes;
 use super::{About, Relation, boolean, int, oid, text};
 
 pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
@@ -20,11 +21,19 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     }
 }
 
-/// Views with what they read, plain and materialized ones.
-fn views<'a>(about: &About<'a>) -> impl Iterator<Item = (ObjectId, &'a Reads)> {
-    let plain = about.catalog.views().map(|view| (view.id, &view.reads));
-    let stored = about.catalog.tables();
-    plain.chain(stored.filter_map(|table| Some((table.id, &table.materialized.as_ref()?.reads))))
+/// The text of a query, its relations, and what it needs of them.
+type Query<'a> = (&'a str, &'a Reads, &'a Option<Uses>);
+
+/// Views with their queries, plain and materialized ones.
+fn views<'a>(about: &About<'a>) -> impl Iterator<Item = (ObjectId, Query<'a>)> {
+    let plain = about.catalog.views().map(|view| (view.id, (&*view.sql, &view.reads, &view.uses)));
+    let stored = about.catalog.tables().filter_map(|table| {
+        table
+            .materialized
+            .as_ref()
+            .map(|query| (table.id, (&*query.sql, &query.reads, &query.uses)))
+    });
+    plain.chain(stored)
 }
 
 /// The oid of the rule that a view is.
@@ -58,8 +67,120 @@ fn rules(about: &About<'_>) -> Relation {
     out
 }
 
+/// An object: the oid of its catalog, and its own.
+type Object = (u32, u32);
+
+/// The rows of `pg_depend`.
+struct Dependencies<'a> {
+    catalog: &'a CatalogSnapshot,
+    out: Relation,
+}
+
+fn object(class: &str, oid: u32) -> Object {
+    (oid_of(class).unwrap_or_default(), oid)
+}
+
+impl Dependencies<'_> {
+    /// Adds a dependency on an object, or on its column with this number.
+    fn add(&mut self, (class, id): Object, (on, other): Object, column: i16, how: &str) {
+        let column = int(column.into());
+        self.out.push(vec![oid(class), oid(id), int(0), oid(on), oid(other), column, text(how)]);
+    }
+
+    fn add_on(&mut self, dependent: Object, ids: impl IntoIterator<Item = ObjectId>) {
+        for id in ids {
+            let class = if self.catalog.type_by_id(id).is_some() { "pg_type" } else { "pg_class" };
+            self.add(dependent, object(class, id.oid()), 0, "n");
+        }
+    }
+
+    /// Adds the dependencies on the types and relations that a text names.
+    fn add_named(&mut self, dependent: Object, sql: &str) {
+        self.add_on(dependent, self.catalog.named_in(sql));
+    }
+
+    /// Adds the dependencies of a part of a table on the columns that it is made of.
+    fn add_columns(&mut self, dependent: Object, table: &TableDef, names: &[String]) {
+        for column in names.iter().filter_map(|name| table.column_named(name)) {
+            let of = object("pg_class", table.id.oid());
+            self.add(dependent, of, table.column_number(column), "a");
+        }
+    }
+
+    fn query(&mut self, view: ObjectId, (sql, reads, uses): Query<'_>) {
+        let rule = object("pg_rewrite", rule_oid(view));
+        self.add(rule, object("pg_class", view.oid()), 0, "i");
+        let mut others = self.catalog.named_in(sql);
+        others.extend(reads.iter().map(|(id, _)| *id));
+        for (id, column) in uses.iter().flat_map(|uses| &uses.columns) {
+            let mut columns = (1..).zip(self.catalog.columns_by_id(*id));
+            let number = columns.find(|(_, def)| def.id == *column).map_or(0, |(number, _)| number);
+            self.add(rule, object("pg_class", id.oid()), number, "n");
+            others.remove(id);
+        }
+        self.add_on(rule, others);
+        let keys = uses.iter().flat_map(|uses| &uses.keys);
+        for table in keys.filter_map(|id| self.catalog.table_by_id(*id)) {
+            for key in table.indexes.iter().filter(|index| table.is_primary_key(index)) {
+                self.add(rule, object("pg_constraint", constraint_oid(table, key)), 0, "n");
+            }
+        }
+    }
+
+    fn table(&mut self, table: &TableDef) {
+        let relation = object("pg_class", table.id.oid());
+        for (place, column) in table.visible_columns().enumerate() {
+            self.add_on(
+                relation,
+                self.catalog.types().filter(|def| def.is_of(column)).map(|def| def.id),
+            );
+            let default = column.default.as_ref().map(|default| &default.sql);
+            if let Some(sql) =
+                default.or(column.generated.as_ref()).filter(|_| column.identity.is_none())
+            {
+                let default = object("pg_attrdef", default_oid(table, place));
+                self.add(default, relation, table.column_number(column), "a");
+                self.add_named(default, sql);
+            }
+        }
+        for (place, check) in table.checks.iter().enumerate() {
+            let constraint = object("pg_constraint", check_oid(table, place));
+            self.add_columns(constraint, table, &columns_of(&check.sql));
+            self.add_named(constraint, &check.sql);
+        }
+        for index in shown_indexes(table) {
+            let mut dependent = object("pg_class", table.index_oid(index));
+            if index.constraint {
+                let constraint = object("pg_constraint", constraint_oid(table, index));
+                self.add(std::mem::replace(&mut dependent, constraint), constraint, 0, "i");
+            }
+            let parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
+            let mut names = BTreeSet::new();
+            for part in parts.chain(index.include.iter().copied()).filter_map(|id| table.part(id)) {
+                if part.hidden {
+                    self.add_named(dependent, &part.name);
+                }
+                names.extend(if part.hidden {
+                    columns_of(&part.name)
+                } else {
+                    vec![part.name.clone()]
+                });
+            }
+            self.add_columns(dependent, table, &Vec::from_iter(names));
+        }
+        for (place, key) in table.foreign_keys.iter().enumerate() {
+            let Some(parent) = self.catalog.table_by_id(key.parent) else { continue };
+            let constraint = object("pg_constraint", foreign_oid(table, place));
+            self.add(constraint, relation, 0, "a");
+            if let Some(index) = key_index(parent, &key.parent_columns) {
+                self.add(constraint, object("pg_class", parent.index_oid(index)), 0, "n");
+            }
+        }
+    }
+}
+
 fn dependencies(about: &About<'_>) -> Relation {
-    let mut out = Relation::new(&[
+    let out = Relation::new(&[
         ("classid", Oid),
         ("objid", Oid),
         ("objsubid", Int4),
@@ -68,58 +189,22 @@ fn dependencies(about: &About<'_>) -> Relation {
         ("refobjsubid", Int4),
         ("deptype", Byte),
     ]);
-    let class = |name: &str| oid_of(name).unwrap_or_default();
-    let (relation, default, rule) = (class("pg_class"), class("pg_attrdef"), class("pg_rewrite"));
-    let (constraint, types) = (class("pg_constraint"), class("pg_type"));
-    let mut add = |(of, id): (u32, u32), (on, other): (u32, u32), column: usize, how: &str| {
-        let column = int(i32::try_from(column).unwrap_or(i32::MAX));
-        out.push(vec![oid(of), oid(id), int(0), oid(on), oid(other), column, text(how)]);
-    };
-    for def in about.catalog.sequences() {
+    let (catalog, mut all) = (about.catalog, Dependencies { catalog: about.catalog, out });
+    for def in catalog.sequences() {
         let Some((table, column)) = def.owner else { continue };
-        let Some(table) = about.catalog.table_by_id(table) else { continue };
-        let Some(place) = table.position(column) else { continue };
-        let how = if table.columns[place].identity.is_some() { "i" } else { "a" };
-        add((relation, def.id.oid()), (relation, table.id.oid()), place + 1, how);
+        let Some(table) = catalog.table_by_id(table) else { continue };
+        let Some(column) = table.column(column) else { continue };
+        let [sequence, owner] = [def.id, table.id].map(|id| object("pg_class", id.oid()));
+        let how = if column.identity.is_some() { "i" } else { "a" };
+        all.add(sequence, owner, table.column_number(column), how);
     }
-    for (view, reads) in views(about) {
-        let own = (rule, rule_oid(view));
-        add(own, (relation, view.oid()), 0, "i");
-        reads.iter().for_each(|(of, _)| add(own, (relation, of.oid()), 0, "n"));
+    views(about).for_each(|(view, query)| all.query(view, query));
+    catalog.tables().for_each(|table| all.table(table));
+    for def in catalog.types() {
+        let ty = object("pg_type", def.id.oid());
+        let parts = catalog.types().filter(|part| part.id != def.id && part.is_in(def.ty()));
+        all.add_on(ty, parts.map(|part| part.id));
+        def.texts().into_iter().for_each(|sql| all.add_named(ty, sql));
     }
-    for table in about.catalog.tables() {
-        let own = (relation, table.id.oid());
-        for (i, column) in table.visible_columns().enumerate() {
-            let ty = column.domain.as_ref().map_or(column.ty.oid(), |domain| domain.oid);
-            if column.domain.is_some() || column.ty.is_of_a_user() {
-                add(own, (types, ty), 0, "n");
-            }
-            let Some(value) = column.default.as_ref().filter(|_| column.identity.is_none()) else {
-                continue;
-            };
-            let of = (default, default_oid(table, i));
-            add(of, own, i + 1, "a");
-            let named = literals_of(&value.sql);
-            let is_used = |name: &str| {
-                let shown = [full_name::sql(name), full_name::sql_with_schema(name)];
-                named.iter().any(|own| shown.contains(own))
-            };
-            let used = about.catalog.sequences().filter(|def| is_used(&def.name));
-            used.for_each(|def| add(of, (relation, def.id.oid()), 0, "n"));
-        }
-        for (i, key) in table.foreign_keys.iter().enumerate() {
-            let Some(parent) = about.catalog.table_by_id(key.parent) else { continue };
-            let of = (constraint, foreign_oid(table, i));
-            add(of, own, 0, "a");
-            if let Some(index) = key_index(parent, &key.parent_columns) {
-                add(of, (relation, parent.index_oid(index)), 0, "n");
-            }
-        }
-    }
-    for def in about.catalog.types() {
-        if let Some(domain) = base_of(def).filter(|own| own.ty.is_of_a_user()) {
-            add((types, def.id.oid()), (types, domain.ty.oid()), 0, "n");
-        }
-    }
-    out
+    all.out
 }

@@ -9,7 +9,7 @@ use super::{About, Relation, layout, made};
 
 static EMPTY: LazyLock<HashSet<&'static str>> = LazyLock::new(|| {
     let catalog = Arc::new(CatalogSnapshot::default());
-    let about = About { catalog: &catalog, database: "" };
+    let about = About { catalog: &catalog, database: "", path: &[] };
     layout::all().map(|(name, _)| name).filter(|name| made(name, &about).is_none()).collect()
 });
 

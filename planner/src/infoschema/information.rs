@@ -89,6 +89,7 @@ fn columns(about: &About<'_>) -> Relation {
     let tables = about.catalog.tables().filter(|table| table.materialized.is_none());
     let tables = tables.map(|table| (&table.name, table.visible_columns().collect::<Vec<_>>()));
     let views = about.catalog.views().map(|view| (&view.name, view.columns.iter().collect()));
+    let shown = |sql: &String| text(about.shown().expression(sql));
     for (table, columns) in tables.chain(views) {
         for (i, column) in columns.into_iter().enumerate() {
             let length = match column.ty {
@@ -106,7 +107,7 @@ fn columns(about: &About<'_>) -> Relation {
                 text(table),
                 text(&column.name),
                 int(i32::try_from(i + 1).unwrap_or(i32::MAX)),
-                default.map_or(Datum::Null, |default| text(&default.sql)),
+                default.map_or(Datum::Null, |default| shown(&default.sql)),
                 yes(column.nullable),
                 ty,
                 length,
@@ -124,7 +125,7 @@ fn columns(about: &About<'_>) -> Relation {
                     text(if always { "ALWAYS" } else { "BY DEFAULT" })
                 }),
                 text(if column.generated.is_some() { "ALWAYS" } else { "NEVER" }),
-                column.generated.as_ref().map_or(Datum::Null, text),
+                column.generated.as_ref().map_or(Datum::Null, shown),
             ]);
         }
     }

@@ -11,8 +11,8 @@ mod keywords;
 pub mod layout;
 mod parts;
 mod pg;
-pub(crate) mod qualify;
 mod roles;
+pub(crate) mod shown;
 mod type_traits;
 mod user_types;
 mod views;
@@ -35,6 +35,9 @@ use quorate_types::{Element, PgType};
 use quorate_bind::tree::{SystemRows, SystemTable};
 use quorate_bind::{Context, SystemTables};
 use quorate_functions::cast::string;
+use quorate_syntax::deparse::Brackets;
+
+use shown::Shown;
 
 /// Arrays that the catalog has.
 pub(crate) const TEXTS: PgType = PgType::Array(Element::Text);
@@ -49,9 +52,15 @@ pub(crate) struct About<'a> {
     pub catalog: &'a Arc<CatalogSnapshot>,
     /// The database's name.
     pub database: &'a str,
+    /// The schemas whose objects are shown without their schema.
+    pub path: &'a [String],
 }
 
 impl<'a> About<'a> {
+    fn shown(&self) -> Shown<'a> {
+        Shown { catalog: self.catalog, path: self.path, brackets: Brackets::All }
+    }
+
     /// The columns of tables and views that clients see.
     fn columns(&self) -> impl Iterator<Item = (ObjectId, Vec<&'a ColumnDef>)> {
         let tables =
@@ -114,7 +123,7 @@ impl Relation {
         else {
             return self.finish(name, about);
         };
-        let known = definitions::of(about.catalog, true);
+        let known = definitions::of(about.catalog);
         let oids: Vec<_> = self
             .rows
             .iter()
@@ -274,7 +283,8 @@ impl SystemTables for System {
         name: &str,
         context: &Context<'_>,
     ) -> SqlResult<Option<Arc<SystemTable>>> {
-        let about = About { catalog: context.catalog, database: context.database };
+        let about =
+            About { catalog: context.catalog, database: context.database, path: context.path };
         let live = |columns: &[(&str, PgType)]| {
             let columns = columns.iter().map(|(name, ty)| ((*name).to_owned(), *ty)).collect();
             Some(SystemTable { name: name.to_owned(), columns, rows: SystemRows::Live })

@@ -1,17 +1,20 @@
 //! `pg_catalog`, the columns of it that clients and shells read.
 
+use std::sync::Arc;
+
 use quorate_catalog::bounds::Bound;
 use quorate_catalog::databases::DATABASE_OID;
-use quorate_catalog::expressions::{quoted, without_brackets};
+use quorate_catalog::expressions::quoted;
 use quorate_catalog::foreign_keys::referring;
 use quorate_catalog::named::is_temporary;
 use quorate_catalog::options::shown;
+use quorate_catalog::partition_keys::is_copy_of;
 use quorate_catalog::roles::{On, Sort};
-use quorate_catalog::{ColumnId, IndexColumn, IndexDef, IndexId, ObjectId, TableDef, view_options};
+use quorate_catalog::{IndexColumn, IndexDef, IndexId, ObjectId, TableDef, view_options};
 use quorate_types::Element;
 use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Int4, Name, Oid, Text};
 use quorate_types::array::element_of;
-use quorate_types::full_name::{self, parts};
+use quorate_types::full_name::parts;
 use quorate_types::keyenc::Datum;
 use quorate_types::keyenc::can_be_key;
 
@@ -86,56 +89,6 @@ fn pg_tables(about: &About<'_>) -> Relation {
     out
 }
 
-/// A part of an index as SQL has it.
-pub(super) fn part_shown(table: &TableDef, id: ColumnId) -> String {
-    match table.part(id) {
-        Some(part) if !part.hidden => full_name::sql(&part.name),
-        // What a call does not enclose stands in brackets.
-        Some(part) if part.name.ends_with(')') && !part.name.starts_with('(') => part.name.clone(),
-        Some(part) => format!("({})", part.name),
-        None => String::from("?"),
-    }
-}
-
-/// An index as `CREATE INDEX` would make it.
-pub(super) fn index_definition(table: &TableDef, index: &IndexDef) -> String {
-    let unique =
-        if index.is_declared_unique() || index.id == IndexId::PRIMARY { "UNIQUE " } else { "" };
-    let name = full_name::sql(full_name::local(&index.name));
-    let of = full_name::sql_with_schema(&table.name);
-    let on = format!("CREATE {unique}INDEX {name} ON {of}");
-    if let Some(noted) = &index.noted {
-        return format!("{on} {}", noted.sql);
-    }
-    let columns = index.columns.iter().map(|part| {
-        let mut text = part_shown(table, part.column);
-        if let Some(class) = &part.class {
-            text = format!("{text} {class}");
-        }
-        text.push_str(if part.descending { " DESC" } else { "" });
-        match part.nulls_first {
-            Some(first) if first != part.descending => {
-                text + if first { " NULLS FIRST" } else { " NULLS LAST" }
-            }
-            _ => text,
-        }
-    });
-    let method = index.method();
-    let columns = columns.collect::<Vec<_>>().join(", ");
-    let mut text = format!("{on} USING {method} ({columns})");
-    if !index.include.is_empty() {
-        let include = index.include.iter().map(|id| part_shown(table, *id));
-        text.push_str(&format!(" INCLUDE ({})", include.collect::<Vec<_>>().join(", ")));
-    }
-    if index.nulls_equal {
-        text.push_str(" NULLS NOT DISTINCT");
-    }
-    if let Some(predicate) = predicate(table, index) {
-        text.push_str(&format!(" WHERE ({})", without_brackets(predicate)));
-    }
-    text
-}
-
 /// The predicate of a partial index.
 fn predicate<'t>(table: &'t TableDef, index: &IndexDef) -> Option<&'t str> {
     index.predicate.and_then(|id| table.part(id)).map(|part| part.name.as_str())
@@ -170,7 +123,7 @@ fn pg_indexes(about: &About<'_>) -> Relation {
                 text(&table.name),
                 text(&index.name),
                 Datum::Null,
-                text(index_definition(table, index)),
+                text(about.shown().index(table, index)),
             ]);
         }
     }
@@ -222,6 +175,22 @@ fn pg_database(about: &About<'_>) -> Relation {
 }
 
 /// Which tables are partitions of which.
+/// The index of a partitioned table that an index of a partition belongs to. Equal indexes of the
+/// two tables are paired in their order.
+pub(super) fn parent_index<'a>(
+    about: &About<'a>,
+    table: &TableDef,
+    index: &IndexDef,
+) -> Option<(&'a TableDef, &'a IndexDef)> {
+    let parent = about.catalog.table_by_id(table.partition_of.as_ref()?.parent)?;
+    let is_like = |of: &TableDef, other: &IndexDef| {
+        other.constraint == index.constraint && is_copy_of((table, index), (of, other))
+    };
+    let earlier = shown_indexes(table).take_while(|other| other.id != index.id);
+    let rank = earlier.filter(|other| is_like(table, other)).count();
+    Some((parent, shown_indexes(parent).filter(|other| is_like(parent, other)).nth(rank)?))
+}
+
 fn pg_inherits(about: &About<'_>) -> Relation {
     let mut out = Relation::new(&[
         ("inhrelid", Oid),
@@ -232,15 +201,8 @@ fn pg_inherits(about: &About<'_>) -> Relation {
     for table in about.catalog.tables() {
         if let Some(of) = &table.partition_of {
             out.push(vec![oid(table.id.oid()), oid(of.parent.oid()), int(1), boolean(false)]);
-            let Some(parent) = about.catalog.table_by_id(of.parent) else { continue };
             for index in shown_indexes(table) {
-                let kind = |table: &TableDef, index: &IndexDef| {
-                    let parts = index.columns.iter().map(|part| part_shown(table, part.column));
-                    (index.unique, index.constraint, parts.collect::<Vec<_>>())
-                };
-                let own = kind(table, index);
-                if let Some(other) = shown_indexes(parent).find(|other| kind(parent, other) == own)
-                {
+                if let Some((parent, other)) = parent_index(about, table, index) {
                     let (id, other) = (table.index_oid(index), parent.index_oid(other));
                     out.push(vec![oid(id), oid(other), int(1), boolean(false)]);
                 }
@@ -386,6 +348,8 @@ fn pg_class(about: &About<'_>) -> Relation {
         let named = || about.catalog.table(name).and_then(|table| table.materialized.as_ref());
         let of = about.catalog.table(name).filter(|_| matches!(kind, "r" | "p"));
         let of = of.and_then(|table| table.partition_of.as_ref());
+        let is_attached =
+            |(table, index): (&Arc<TableDef>, _)| parent_index(about, table, index).is_some();
         let unfilled = kind == "m" && named().is_some_and(|own| !own.populated);
         out.push(vec![
             oid(id),
@@ -395,7 +359,7 @@ fn pg_class(about: &About<'_>) -> Relation {
             text(kind),
             count(columns),
             boolean(matches!(kind, "r" | "m" | "p")),
-            boolean(of.is_some()),
+            boolean(of.is_some() || about.catalog.index(name).is_some_and(is_attached)),
             text(if is_temporary(parts(name).0) { "t" } else { "p" }),
             oid(about.catalog.index(name).map_or(HEAP_OID, |(_, index)| method_oid(index))),
             oid(if kind == "c" { id } else { 0 }),
@@ -568,7 +532,7 @@ fn pg_index(about: &About<'_>) -> Relation {
                 count(index.columns.len() + index.include.len()),
                 boolean(index.is_declared_unique() || primary),
                 boolean(primary),
-                boolean(index.state == quorate_catalog::IndexState::Public),
+                boolean(index.state == quorate_catalog::IndexState::Public && !index.stale),
                 vector(places, Int2),
                 count(index.columns.len()),
                 boolean(false),
@@ -746,7 +710,7 @@ fn types_of_users(about: &About<'_>, out: &mut Relation) {
                 boolean(domain.is_some_and(|domain| !domain.nullable)),
                 int(domain.map_or(-1, |domain| domain.ty.typmod())),
                 boolean(true),
-                default.map_or(Datum::Null, |default| text(&default.sql)),
+                default.map_or(Datum::Null, |default| text(about.shown().expression(&default.sql))),
                 text(storage_of(ty)),
             ];
             row.extend(super::type_traits::of(ty));

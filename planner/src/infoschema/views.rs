@@ -72,11 +72,6 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     }
 }
 
-/// A query as `pg_get_viewdef` shows it.
-pub(super) fn shown(sql: &str) -> String {
-    format!(" {};", sql.trim_end_matches(';'))
-}
-
 fn plain(about: &About<'_>) -> Relation {
     let mut out = Relation::new(&[
         ("schemaname", Name),
@@ -89,7 +84,7 @@ fn plain(about: &About<'_>) -> Relation {
             text("public"),
             text(&view.name),
             owner_name(about, On::Object(view.id)),
-            text(shown(&view.sql)),
+            text(about.shown().query(&view.sql)),
         ]);
     }
     out
@@ -114,7 +109,7 @@ fn materialized(about: &About<'_>) -> Relation {
             Datum::Null,
             boolean(table.indexes.len() > 1),
             boolean(own.populated),
-            text(shown(&own.sql)),
+            text(about.shown().query(&own.sql)),
         ]);
     }
     out
@@ -189,7 +184,7 @@ pub(super) fn information(about: &About<'_>) -> Relation {
             text(about.database),
             text("public"),
             text(&view.name),
-            text(shown(&view.sql)),
+            text(about.shown().query(&view.sql)),
             text("NONE"),
         ];
         row.extend((0..5).map(|_| yes(false)));

@@ -1,17 +1,21 @@
 //! Preparing statements, with the cache in front.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_batch::DataFusion;
-use quorate_bind::{Purpose, Statement, StatementKind};
-use quorate_catalog::named::{Path, public_alone, with_names_of};
-use quorate_catalog::{CatalogSnapshot, DdlOp};
+use quorate_bind::tree::Bound;
+use quorate_bind::{Purpose, Statement, StatementKind, Violation};
+use quorate_catalog::named::{Path, public_alone};
+use quorate_catalog::{CatalogSnapshot, DdlOp, TableDef};
+use quorate_rows::explain::Options;
 use quorate_rows::guard::guarded;
 use quorate_rows::plan::{Planning, Variants};
 use quorate_rows::statistics::Statistics;
 use quorate_rows::{Demands, Engine, Placement};
 use quorate_syntax::fingerprint::Literal;
 use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
 
 use quorate_types::{FormatSettings, PgType, style};
 use sqlparser::ast;
@@ -174,7 +178,7 @@ impl Planner {
         settings: &Settings,
     ) -> SqlResult<DdlOp> {
         let settle = || guarded(|| ddl::settle(op, &settings.build(catalog))).flatten();
-        style::with(settings.style, || with_names_of(catalog, &settings.path, settle))
+        style::with(settings.style, settle)
     }
 
     fn prepare_plan(
@@ -227,16 +231,45 @@ impl Planner {
         lifted: &[Literal],
     ) -> SqlResult<Prepared> {
         let ((explain, tree), count) = (explain::options_of(tree)?, params.len());
-        let mut bound =
-            settings.build(catalog).binder(settings.purpose(), params).statement(tree)?;
+        let bound = settings.build(catalog).binder(settings.purpose(), params).statement(tree)?;
         // The first plan is made for the literals at hand, unless the client's values come first.
         let literals = lifted.iter().zip(&bound.params[own..count]).take_while(|_| own == 0);
         let values: Vec<_> =
             literals.map_while(|(literal, ty)| literal.value_as(*ty).ok()).collect();
-        Ok(Prepared {
+        let planning = self.planning(catalog, settings);
+        Prepared::of(bound, planning, explain, (own..count, &values))
+    }
+
+    /// Plans the query for a row of a table that violates a constraint.
+    pub(crate) fn violation(
+        &self,
+        table: &Arc<TableDef>,
+        sought: Violation<'_>,
+        catalog: &Arc<CatalogSnapshot>,
+    ) -> SqlResult<Prepared> {
+        let settings = Settings::default();
+        let plan = || {
+            let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
+            let planning = self.planning(catalog, &settings);
+            Prepared::of(binder.violation(table, sought)?, planning, None, (0..0, &[]))
+        };
+        style::with(settings.style, || guarded(plan).flatten())
+    }
+}
+
+impl Prepared {
+    /// Plans a bound statement. `lifted` are the parameters that stand for literals, and `values`
+    /// those for which the first plan is made.
+    fn of(
+        mut bound: Bound,
+        planning: Planning<'_>,
+        explain: Option<Options>,
+        (lifted, values): (Range<usize>, &[Datum<'static>]),
+    ) -> SqlResult<Self> {
+        Ok(Self {
             shows_statistics: bound.shows_statistics || explain.is_some(),
-            param_types: bound.params[..own].to_vec(),
-            lifted_types: bound.params[own..count].to_vec(),
+            param_types: bound.params[..lifted.start].to_vec(),
+            lifted_types: bound.params[lifted].to_vec(),
             columns: explain.map(explain::columns).or(bound.results.take()).map(Arc::from),
             advisory: bound.waits,
             explain,
@@ -246,12 +279,7 @@ impl Planner {
             },
             keyed_by: bound.keyed_by,
             current_of: bound.current_of.clone(),
-            plans: Variants::new(
-                self.planning(catalog, settings),
-                bound,
-                &values,
-                explain.is_some(),
-            )?,
+            plans: Variants::new(planning, bound, values, explain.is_some())?,
         })
     }
 }

@@ -4,21 +4,22 @@
 use std::sync::Arc;
 
 use quorate_catalog::expressions::parts_of_name;
-use quorate_catalog::named::with_names_of;
-use quorate_catalog::{CatalogSnapshot, TypeKind, type_oid};
+use quorate_catalog::named::Names;
+use quorate_catalog::{CatalogSnapshot, ObjectId, TypeKind, type_oid};
 use quorate_functions::session::{
-    ANCESTORS, COLUMN_COMMENT, COMMENT, CONSTRAINT, INDEX, IS_OTHER_TEMPORARY, IS_VISIBLE,
-    OBJECT_NAME, OBJECT_OID, PARTITION, PARTITION_KEY, QUALIFIED_EXPR, QUALIFIED_TYPE,
-    RELATION_NAME, RELATION_OID, SERIAL, TEMPORARY_SCHEMA, TO_REGCLASS, TO_REGTYPE, TYPE_OID, VIEW,
+    ANCESTORS, COLUMN_COMMENT, COMMENT, CONSTRAINT, EXPRESSION, INDEX, IS_OTHER_TEMPORARY,
+    IS_VISIBLE, OBJECT_NAME, OBJECT_OID, PARTITION, PARTITION_KEY, QUALIFIED_TYPE, RELATION_NAME,
+    RELATION_OID, SERIAL, TEMPORARY_SCHEMA, TO_REGCLASS, TO_REGTYPE, TYPE_OID, VIEW,
 };
 use quorate_functions::text::strings::format_type;
+use quorate_syntax::deparse::Brackets;
 use quorate_types::Element;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{self, PUBLIC, in_schema};
+use quorate_types::full_name::{self, in_schema};
 
 use super::{SessionValues, oid, oid_of, text_of};
 use crate::infoschema::definitions::{Definitions, PG_CATALOG, is_visible, of};
-use crate::infoschema::qualify;
+use crate::infoschema::shown::Shown;
 use quorate_types::keyenc::Datum;
 
 /// What a statement runs with.
@@ -40,7 +41,9 @@ impl Asked<'_> {
                 return Ok(name() + "[]");
             }
         }
-        Ok(format_type(oid, typmod.map(i64::from)))
+        let name = format_type(oid, typmod.map(i64::from));
+        // An extension has its types in `public`.
+        Ok(if name.starts_with("citext") { format!("public.{name}") } else { name })
     }
 
     /// The oid of a relation that SQL text names; `None` if there is none.
@@ -95,10 +98,10 @@ pub(super) fn call(
         return Ok(oid(first));
     }
     if name == TO_REGTYPE || name == TYPE_OID {
-        let found = with_names_of(catalog, path, || type_oid(text));
+        let found = type_oid(text, Names::new(catalog, path));
         return Ok(oid(if name == TO_REGTYPE { found.ok() } else { Some(found?) }));
     }
-    let asked = Asked { catalog, known: of(catalog, path.iter().any(|own| own == PUBLIC)), path };
+    let asked = Asked { catalog, known: of(catalog), path };
     Ok(match name {
         IS_VISIBLE => first
             .and_then(|oid| asked.known.relations.get(&oid))
@@ -106,9 +109,7 @@ pub(super) fn call(
         OBJECT_OID => oid(Some(asked.known.oid(text, text_of(&args[1]))?)),
         TO_REGCLASS => oid(asked.oid(text)?),
         ANCESTORS => {
-            let table = first
-                .and_then(quorate_catalog::ObjectId::of_oid)
-                .and_then(|id| catalog.table_by_id(id));
+            let table = first.and_then(ObjectId::of_oid).and_then(|id| catalog.table_by_id(id));
             let table =
                 table.filter(|own| own.partitioning.is_some() || own.partition_of.is_some());
             let all = std::iter::successors(table, |own| {
@@ -157,24 +158,54 @@ pub(super) fn of_path(
     })
 }
 
+/// The result of `pg_get_expr`, `pg_get_viewdef` and their like.
+fn definition(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> Option<String> {
+    let number = args.get(1).and_then(|arg| usize::try_from(arg.int().ok()?).ok());
+    // A number after a view is the width of a pretty text.
+    let is_pretty = args.last() == Some(&Datum::Bool(true)) || name == VIEW && number.is_some();
+    let brackets = if is_pretty { Brackets::Needed } else { Brackets::All };
+    let (catalog, shown) =
+        (asked.catalog, Shown { catalog: asked.catalog, path: asked.path, brackets });
+    if name == EXPRESSION {
+        return Some(shown.expression(text_of(&args[0])));
+    }
+    let oid = oid_of(&args[0])?;
+    let table = || catalog.table_by_id(ObjectId::of_oid(oid)?);
+    match name {
+        INDEX => {
+            let (table, index) = asked.known.indexes.get(&oid)?;
+            let table = catalog.table_by_id(*table)?;
+            let index = table.index(*index)?;
+            let Some(place) = number.and_then(|number| number.checked_sub(1)) else {
+                return Some(shown.index(table, index));
+            };
+            let mut all = index.columns.iter().map(|part| &part.column).chain(&index.include);
+            Some(all.nth(place).map(|id| shown.index_part(table, *id)).unwrap_or_default())
+        }
+        CONSTRAINT => asked.known.constraint(oid, shown),
+        PARTITION_KEY => Some(shown.partition_key(table()?.partitioning.as_ref()?)),
+        PARTITION => Some(shown.expression(&catalog.partition_condition(table()?)?)),
+        _ => {
+            let view = catalog.view_by_id(ObjectId::of_oid(oid)?).map(|view| &view.sql);
+            Some(shown.query(view.or_else(|| Some(&table()?.materialized.as_ref()?.sql))?))
+        }
+    }
+}
+
 /// The result of a function that returns a name, a definition or a comment.
 fn description(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> SqlResult<Option<String>> {
     let (oid, text) = (oid_of(&args[0]).unwrap_or(0), |place: usize| text_of(&args[place]));
     let number = args.get(1).and_then(|own| own.int().ok()).map(|own| own as i32);
-    let known = |kind: &str| asked.known.texts.get(&(oid, kind.to_owned())).cloned();
     let comment =
         |class: Option<&str>, part: i32| asked.known.comment(oid, class, part).map(str::to_owned);
     Ok(match name {
         QUALIFIED_TYPE => Some(asked.ty(oid, number)?),
-        QUALIFIED_EXPR => Some(qualify::expression(text(0), asked.catalog)),
         OBJECT_NAME if oid_of(&args[0]).is_none() => Some(text(0).to_owned()),
         OBJECT_NAME => Some(asked.known.name(oid, text(1))),
         RELATION_NAME => Some(asked.known.relation(oid, asked.path)),
-        INDEX => known(&format!("index {}", number.unwrap_or(0))),
-        CONSTRAINT => known("constraint"),
-        VIEW => known("view"),
-        PARTITION_KEY => known("partition key"),
-        PARTITION => known("partition"),
+        EXPRESSION | INDEX | CONSTRAINT | VIEW | PARTITION_KEY | PARTITION => {
+            definition(asked, name, args)
+        }
         SERIAL => asked.sequence(text(0), text(1))?,
         COMMENT => comment(args.get(1).map(text_of), 0),
         COLUMN_COMMENT => comment(Some("pg_class"), number.unwrap_or(0)),

@@ -7,7 +7,7 @@ use quorate_catalog::roles::{On, RIGHTS, Rights, Sort, role_oid};
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::{HAS_ROLE, USER_BY_ID};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, in_schema};
+use quorate_types::full_name::in_schema;
 
 use super::built_in::{self, Named};
 use super::{SessionValues, oid_of, text, text_of};
@@ -72,7 +72,7 @@ impl Asked<'_> {
             (_, Named::Oid(oid)) => ObjectId::of_oid(*oid).map(On::Object),
             (_, Named::Text(text)) => {
                 let parts = parts_of_name(text)?;
-                let known = of(self.catalog, self.path.iter().any(|own| own == PUBLIC));
+                let known = of(self.catalog);
                 let is_system =
                     |name: &str| known.oids.contains_key(&in_schema("pg_catalog", name));
                 let find = |schema: &str, name: &str| {

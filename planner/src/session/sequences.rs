@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
-use quorate_catalog::named::with_names_of;
+use quorate_catalog::named::Names;
 use quorate_functions::session::{CURRVAL, LASTVAL, NEXT_IDENTITY, NEXTVAL, SEQUENCE_PLACE};
 use quorate_rows::Reply;
 use quorate_types::error::{SqlError, SqlResult};
@@ -14,12 +14,12 @@ use quorate_types::keyenc::Datum;
 use super::{SessionValues, oid_of, text_of};
 
 /// A sequence as a call names it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub enum SequenceName<'a> {
     /// By its oid.
     Oid(u32),
-    /// As SQL text has it.
-    Text(&'a str),
+    /// As SQL text has it, with the caller's search path.
+    Text(&'a str, Names<'a>),
 }
 
 /// A session's access to sequences. Each method finds its sequence before it returns.
@@ -61,11 +61,10 @@ pub trait SequenceAccess: fmt::Debug + Send + Sync {
 pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> SqlResult<Reply> {
     let access =
         session.sequences.clone().ok_or_else(|| SqlError::unsupported("a sequence here"))?;
-    let of = || {
-        oid_of(&args[0]).map_or_else(|| SequenceName::Text(text_of(&args[0])), SequenceName::Oid)
-    };
     let (ready, (catalog, path)) = (|value| Reply::Ready(Datum::Int(value)), session.names()?);
-    with_names_of(catalog, path, || match name {
+    let by_text = || SequenceName::Text(text_of(&args[0]), Names::new(catalog, path));
+    let of = || oid_of(&args[0]).map_or_else(by_text, SequenceName::Oid);
+    match name {
         NEXTVAL | NEXT_IDENTITY => access.next(of(), name == NEXT_IDENTITY),
         CURRVAL => access.current(of()).map(ready),
         LASTVAL => access.last().map(ready),
@@ -77,5 +76,5 @@ pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> S
             Ok(Reply::Later(access.place(of())?.map_ok(value).boxed()))
         }
         _ => access.set(of(), args[1].int()?, args.get(2) != Some(&Datum::Bool(false))),
-    })
+    }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_bind::parse;
 use quorate_catalog::after::after;
 use quorate_catalog::databases::*;
+use quorate_catalog::named::Names;
 use quorate_catalog::{CatalogSnapshot, DdlOp, ddl_op};
 
 fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<CatalogSnapshot> {
@@ -21,7 +22,9 @@ fn ddl(text: &str) -> DdlOp {
     let statement = parse(text).expect(text).remove(0);
     match statement.kind {
         quorate_bind::StatementKind::Ddl(op) => op,
-        _ => ddl_op(&statement.tree_with_literals().expect(text)).expect(text).expect(text),
+        _ => ddl_op(&statement.tree_with_literals().expect(text), Names::UNKNOWN)
+            .expect(text)
+            .expect(text),
     }
 }
 

@@ -184,7 +184,7 @@ pub fn check(tokens: &[TokenWithSpan]) -> SqlResult<()> {
 }
 
 /// Puts long chains of ANDs and of ORs into balanced trees, their conditions in the same order.
-pub fn balance(statement: &mut ast::Statement) {
+pub fn balance(statement: &mut impl ast::VisitMut) {
     struct Balance;
     impl VisitorMut for Balance {
         type Break = ();

@@ -5,6 +5,8 @@
 //! * [`mod@tree`] parses tokens with sqlparser. [`dialect`], [`spelling`], [`ddl_spelling`],
 //!   [`inference`], [`regroup`] and [`chains`] close the gaps between sqlparser and PostgreSQL.
 //! * [`walk`] visits trees, and [`print`](mod@print) writes them as text that parses again.
+//! * [`deparse`] prints definitions as PostgreSQL does; [`objects`] finds the names in them, and
+//!   [`keywords`] tells which need quotes.
 //! * [`names`] folds identifiers and names result columns; [`locate`] gives errors a position.
 //! * `asof` reads `AS OF SYSTEM TIME`; `locking` describes locking clauses, and `only` the tables
 //!   after `ONLY`; `balanced` builds shallow trees from long lists.
@@ -19,13 +21,16 @@ pub mod chains;
 mod check;
 pub mod clauses;
 pub mod ddl_spelling;
+pub mod deparse;
 pub mod dialect;
 pub mod fingerprint;
 pub mod inference;
+pub mod keywords;
 pub mod lacking;
 pub mod locate;
 pub mod locking;
 pub mod names;
+pub mod objects;
 mod offsets;
 pub mod only;
 mod operators;

@@ -100,6 +100,7 @@ pub fn query(sql: &str) -> SqlResult<Box<ast::Query>> {
 /// As [`tree`].
 pub fn expression(sql: &str) -> SqlResult<ast::Expr> {
     let mut expr = parse(&tokens_of(sql)?, sql, |parser| parser.parse_expr())?;
+    chains::balance(&mut expr);
     regroup_all(&mut expr);
     Ok(expr)
 }

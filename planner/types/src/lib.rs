@@ -52,6 +52,7 @@ pub mod intervals;
 pub mod json;
 pub mod jsonpath;
 pub mod keyenc;
+pub mod keywords;
 pub mod letters;
 pub mod memory;
 pub mod notice;

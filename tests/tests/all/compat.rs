@@ -24,7 +24,9 @@ async fn data_of_every_released_format_opens_and_answers_as_before() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_of_earlier_formats_are_restored_and_answer_as_before() {
     let _permit = permit::light().await;
-    for name in ["format-12-definitions", "format-15", "format-16"] {
+    for name in
+        ["format-12-definitions", "format-12-texts", "format-15", "format-15-views", "format-16"]
+    {
         let format = root().join("tests/compat").join(name);
         let folder = unpacked(&format.join("backup.tar.gz"));
         let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
@@ -60,7 +62,7 @@ fn answers(format: &Path, mut demo: Demo) {
         [asked.stdout, asked.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let wanted = std::fs::read_to_string(format.join("answers.txt")).expect("it can be read");
     let [rows, errors] = said;
-    assert_eq!(lines(&rows, false), lines(&wanted, false), "{}", format.display());
+    assert_eq!(lines(&rows, false), lines(&wanted, false), "{}: {errors}", format.display());
     assert_eq!(lines(&errors, true), lines(&wanted, true), "{}", format.display());
     assert!(demo.terminate().success());
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_planner::catalog::named::Names;
 use quorate_planner::catalog::{DdlOp, type_named};
 use quorate_planner::ddl::{OpenDefault, open_defaults, with_values};
 use quorate_planner::error::{SqlError, SqlState};
@@ -146,7 +147,7 @@ impl Executor {
 
     /// The type that a `PREPARE` declares. The binder looks up one that a user has defined.
     async fn type_of_parameter(&mut self, name: &str) -> Result<PgType, SqlError> {
-        let unknown = match type_named(name) {
+        let unknown = match type_named(name, Names::UNKNOWN) {
             Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT => error,
             known => return known,
         };

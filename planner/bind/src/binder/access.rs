@@ -5,7 +5,6 @@ use std::sync::Arc;
 use quorate_catalog::defs::Reads;
 use quorate_catalog::named::Path;
 use quorate_catalog::privileges::Need;
-use quorate_catalog::references::Reference;
 use quorate_catalog::{ColumnId, ObjectId};
 
 /// The author of the text that is being bound: the client, or the owner of a definition.
@@ -18,8 +17,6 @@ pub(super) struct Reader {
     pub is_stored: bool,
     /// The relations as they were when the definition was made.
     pub known: Reads,
-    /// What the names of a definition refer to.
-    pub references: Vec<Reference>,
     /// The outermost query level, and the first `WITH` query, that the text can see.
     pub first_level: usize,
     pub first_named: usize,
@@ -33,7 +30,6 @@ impl Reader {
             path: Arc::clone(path),
             is_stored: false,
             known: Vec::new(),
-            references: Vec::new(),
             first_level: 0,
             first_named: 0,
             depth: 0,

@@ -7,8 +7,8 @@ use quorate_catalog::named::is_temporary;
 use quorate_functions::registry::{Code, REGISTRY, Signature};
 use quorate_functions::resolve::{self, postgres};
 use quorate_functions::session::{
-    CHANGED_SETTING, CURRENT_SETTING, CURRVAL, NEXTVAL, QUALIFIED_EXPR, QUALIFIED_TYPE,
-    RELATION_SIZES, SET_CONFIG, SETVAL,
+    CHANGED_SETTING, CURRENT_SETTING, CURRVAL, NEXTVAL, QUALIFIED_TYPE, RELATION_SIZES, SET_CONFIG,
+    SETVAL,
 };
 use quorate_functions::{aggregates, call::Arg, names};
 use quorate_syntax::lacking::refuse_present;
@@ -197,9 +197,7 @@ impl Binder<'_> {
                     unknown(&form.value.to_uppercase())
                 }
                 FunctionArgExpr::Expr(own) => self.expr(own)?,
-                FunctionArgExpr::QualifiedWildcard(name) => {
-                    self.whole_row(&self.item(&name_parts(name))?.clone())?
-                }
+                FunctionArgExpr::QualifiedWildcard(name) => self.starred_row(name)?,
                 FunctionArgExpr::Wildcard if args.len() == 1 => continue,
                 _ => return Err(SqlError::syntax("syntax error at or near \"*\"")),
             };
@@ -284,7 +282,7 @@ impl Binder<'_> {
 
     /// A call whose form may depend on the catalog or the session.
     fn system_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
-        let hides_public = !self.reader.path.iter().any(|schema| schema == PUBLIC);
+        let hides_public = !self.context.path.iter().any(|schema| schema == PUBLIC);
         match (name, args.as_slice()) {
             // The value may change during the statement, so it cannot be read once.
             (CURRENT_SETTING, _) if self.configures => self.call(CHANGED_SETTING, args),
@@ -294,7 +292,6 @@ impl Binder<'_> {
             }
             ("current_schemas", [_]) => self.current_schemas(args.remove(0)),
             // Where `public` is not searched, names in it are shown with their schema.
-            ("pg_get_expr", _) if hides_public => self.call(QUALIFIED_EXPR, args),
             ("format_type", _) if hides_public => self.call(QUALIFIED_TYPE, args),
             (NEXTVAL | CURRVAL | SETVAL, [sequence, ..]) if sequence.ty == PgType::Unknown => {
                 // A stored default finds its sequence whatever the session's path is.
@@ -303,9 +300,12 @@ impl Binder<'_> {
                         parts_of_name(text).and_then(|own| self.relation_oid(&own))
                 {
                     let value = Expr::constant(Datum::Int(oid.into()), PgType::RegClass);
-                    self.note_literal(sequence, &value);
+                    self.note_literal(sequence, Some(&value));
                     self.require_name(oid);
                     args[0] = value;
+                } else {
+                    // The statement may be about to create the sequence.
+                    self.note_literal(sequence, None);
                 }
                 self.call(name, args)
             }

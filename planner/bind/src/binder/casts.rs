@@ -1,7 +1,7 @@
 //! Conversions: implicit ones, assignments and explicit casts.
 
 use quorate_catalog::expressions::parts_of_name;
-use quorate_catalog::named::with_names_of;
+use quorate_catalog::named::Names;
 use quorate_catalog::{DomainUse, object_name, pg_type, type_oid};
 use quorate_functions::cast::{Context, allowed, keeps_value, string};
 use quorate_functions::resolve::common::common_type;
@@ -30,6 +30,8 @@ const OBJECT_TYPES: [&str; 7] = [
 ];
 
 fn cast(expr: Expr, to: PgType, is_explicit: bool) -> Expr {
+    // A number is converted alike either way, and the written cast must equal the implicit one.
+    let is_explicit = is_explicit && !(to.is_number() && expr.ty.is_number());
     Expr::new(Kind::Cast { is_explicit }, to, vec![expr])
 }
 
@@ -50,9 +52,8 @@ fn is_moment(text: &str, ty: PgType) -> bool {
 }
 
 impl Binder<'_> {
-    /// Runs a function of the catalog that looks up names.
-    pub(super) fn with_names<T>(&self, work: impl FnOnce() -> T) -> T {
-        with_names_of(self.context.catalog, &self.reader.path, work)
+    pub(super) fn names(&self) -> Names<'_> {
+        Names::new(self.context.catalog, &self.reader.path)
     }
 
     /// Converts an expression, whether or not its context permits that.
@@ -87,10 +88,12 @@ impl Binder<'_> {
     /// Gives a type without a modifier to a literal or a parameter that has none.
     fn typed(&mut self, mut expr: Expr, ty: PgType) -> SqlResult<Expr> {
         match &expr.kind {
-            Kind::Const(Datum::Null) => Ok(Expr::null(ty)),
-            Kind::Const(value) => {
-                self.typed_literal(string(value)?, ty).inspect(|own| self.note_literal(&expr, own))
+            Kind::Const(Datum::Null) => {
+                Ok(Expr::null(ty)).inspect(|null| self.note_literal(&expr, Some(null)))
             }
+            Kind::Const(value) => self
+                .typed_literal(string(value)?, ty)
+                .inspect(|value| self.note_literal(&expr, Some(value))),
             Kind::Param(place) => {
                 // A relation's name needs the catalog, which only a function has.
                 let own = if ty == PgType::RegClass { PgType::Text } else { ty };
@@ -135,12 +138,12 @@ impl Binder<'_> {
                     );
                 }
             },
-            PgType::RegType => oid(self.with_names(|| type_oid(text))?),
+            PgType::RegType => oid(type_oid(text, self.names())?),
             _ if is_moment(text, ty) => {
                 self.has_moments = true;
                 return Ok(cast(Expr::text(text), ty, true));
             }
-            _ => self.with_names(|| from_text(text, ty))?,
+            _ => from_text(text, ty)?,
         };
         Ok(Expr::constant(value, ty))
     }
@@ -214,17 +217,25 @@ impl Binder<'_> {
 
     pub(super) fn data_type(&mut self, ty: &ast::DataType) -> SqlResult<PgType> {
         self.note_type(ty);
-        self.with_names(|| pg_type(ty).or_else(|error| self.row_type(ty).unwrap_or(Err(error))))
+        let found = |names: Names<'_>| {
+            pg_type(ty, names).or_else(|error| self.row_type(ty, names).unwrap_or(Err(error)))
+        };
+        found(self.names()).or_else(|error| {
+            // A text that has not been resolved yet may name a type of its author's search path.
+            let (catalog, is_written) = (self.context.catalog, self.reader.depth == 0);
+            let schemas = catalog.schemas().filter(|_| !is_written).map(|def| def.name.clone());
+            found(Names::new(catalog, &schemas.collect::<Vec<_>>())).map_err(|_| error)
+        })
     }
 
     /// The type of a table's or a view's rows, or of arrays of them.
-    fn row_type(&self, ty: &ast::DataType) -> Option<SqlResult<PgType>> {
+    fn row_type(&self, ty: &ast::DataType, names: Names<'_>) -> Option<SqlResult<PgType>> {
         match ty {
             ast::DataType::Custom(name, modifiers) if modifiers.is_empty() => {
-                Some(Ok(self.context.catalog.row_type(&object_name(name).ok()?)?.ty()))
+                Some(Ok(self.context.catalog.row_type(&object_name(name, names).ok()?)?.ty()))
             }
             ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(inner, _)) => {
-                Some(self.row_type(inner)?.and_then(quorate_types::array::array_of))
+                Some(self.row_type(inner, names)?.and_then(quorate_types::array::array_of))
             }
             _ => None,
         }
@@ -234,7 +245,7 @@ impl Binder<'_> {
         let ty = self.data_type(target)?;
         let value = self.cast(operand, ty)?;
         let ast::DataType::Custom(name, _) = target else { return Ok(value) };
-        let name = self.with_names(|| object_name(name));
+        let name = object_name(name, self.names());
         let domain = name.ok().and_then(|name| self.context.catalog.user_type(&name)?.domain());
         domain.map_or(Ok(value.clone()), |domain| self.in_domain(value, &domain))
     }
@@ -244,6 +255,14 @@ impl Binder<'_> {
             let message =
                 format!("cannot cast type {} to {}", operand.ty.sql_name(), ty.sql_name());
             return error(SqlState::CANNOT_COERCE, message);
+        }
+        if let (Some(Datum::Int(whole)), PgType::Numeric(None)) = (operand.as_const(), ty)
+            && operand.ty.is_integer()
+        {
+            // A number with limits is computed with faster, and PostgreSQL prints many such casts.
+            let digits = whole.unsigned_abs().checked_ilog10().map_or(1, |log| log as u8 + 1);
+            let limited = PgType::Numeric(Some((digits, 0)));
+            return Ok(Expr::constant(Datum::Decimal((*whole).into()), limited));
         }
         let value = self.convert(operand, ty, true)?;
         // The node records the type and modifier even if the value stays the same.

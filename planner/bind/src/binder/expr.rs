@@ -1,5 +1,7 @@
 //! Expressions, by their syntax.
 
+pub(super) use quorate_syntax::deparse::unnested;
+use quorate_syntax::keywords::VALUE_FUNCTIONS;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::names::folded;
 use quorate_types::array::{PgArray, element_of};
@@ -14,18 +16,6 @@ use super::operators::share;
 use super::query::{Bound, Output};
 use super::{Binder, error};
 use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, Subquery, SubqueryKind};
-
-/// Functions that SQL calls without brackets, and that sqlparser reads as names.
-const VALUE_FUNCTIONS: [&str; 6] =
-    ["current_role", "current_schema", "current_catalog", "current_user", "session_user", "user"];
-
-/// An expression without the brackets around it.
-pub(super) fn unnested(mut expr: &ast::Expr) -> &ast::Expr {
-    while let ast::Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    expr
-}
 
 pub(super) fn name_parts(name: &ast::ObjectName) -> Vec<String> {
     name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect()
@@ -43,6 +33,10 @@ fn is_star(step: &AccessExpr) -> bool {
 impl Binder<'_> {
     #[recursive::recursive]
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
+        self.expr_by_syntax(expr).inspect(|bound| self.note_expr(expr, bound))
+    }
+
+    fn expr_by_syntax(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
         use ast::Expr as E;
         watchdog::step();
         match expr {
@@ -50,7 +44,7 @@ impl Binder<'_> {
             E::CompoundIdentifier(parts) => {
                 self.named_value(&parts.iter().map(folded).collect::<Vec<_>>())
             }
-            E::QualifiedWildcard(name, _) => self.whole_row(&self.item(&name_parts(name))?.clone()),
+            E::QualifiedWildcard(name, _) => self.starred_row(name),
             E::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
             E::Nested(inner) => self.expr(inner),
             E::Value(value) => {
@@ -131,7 +125,8 @@ impl Binder<'_> {
         let arg = value.as_arg();
         let value = match (arg.text(), leading_field) {
             (Some(text), Some(unit)) => {
-                unknown(&format!("{text} {}", unit.to_string().to_lowercase()))
+                let whole = unknown(&format!("{text} {}", unit.to_string().to_lowercase()));
+                Expr { args: value.args.clone(), ..whole }
             }
             // `INTERVAL 1 DAY`
             (None, Some(unit)) if value.ty.is_number() => {
@@ -253,7 +248,7 @@ impl Binder<'_> {
                         }
                         ast::FunctionArg::Unnamed(ast::FunctionArgExpr::QualifiedWildcard(
                             name,
-                        )) => self.star(&name_parts(name))?,
+                        )) => self.star(name)?,
                         _ => {
                             return Err(SqlError::syntax(format!(
                                 "syntax error at or near \"{arg}\""
@@ -275,7 +270,7 @@ impl Binder<'_> {
     /// The values of an item of a list: several for `t.*` and `(row).*`, otherwise one.
     pub(super) fn expanded(&mut self, expr: &ast::Expr) -> SqlResult<Vec<Output>> {
         match expr {
-            ast::Expr::QualifiedWildcard(name, _) => self.star(&name_parts(name)),
+            ast::Expr::QualifiedWildcard(name, _) => self.star(name),
             ast::Expr::CompoundFieldAccess { root, access_chain }
                 if let Some((last, before)) = access_chain.split_last()
                     && is_star(last) =>
@@ -290,8 +285,15 @@ impl Binder<'_> {
         }
     }
 
-    pub(super) fn star(&mut self, qualifier: &[String]) -> SqlResult<Vec<Output>> {
-        let columns = self.item(qualifier)?.columns.clone();
+    /// `t.*` as one value.
+    pub(super) fn starred_row(&mut self, qualifier: &ast::ObjectName) -> SqlResult<Expr> {
+        let qualifier = self.starred(qualifier);
+        self.whole_row(&self.item(&qualifier)?.clone())
+    }
+
+    pub(super) fn star(&mut self, qualifier: &ast::ObjectName) -> SqlResult<Vec<Output>> {
+        let qualifier = self.starred(qualifier);
+        let columns = self.item(&qualifier)?.columns.clone();
         Ok(columns
             .iter()
             .map(|own| Output { name: own.name.clone(), expr: self.read(own) })

@@ -25,6 +25,12 @@ fn shown(items: &[Item]) -> &[Attribute] {
     items.last().map_or(&[], |item| &item.columns)
 }
 
+/// The columns that `NATURAL` joins on.
+fn common_names(left: &[Item], right: &[Item]) -> Vec<String> {
+    let is_common = |name: &String| shown(right).iter().any(|other| other.name == *name);
+    shown(left).iter().map(|column| column.name.clone()).filter(is_common).collect()
+}
+
 impl Binder<'_> {
     /// Binds a list of `FROM` items, and adds them to the current query.
     pub(super) fn from(&mut self, list: &[ast::TableWithJoins]) -> SqlResult<Rel> {
@@ -61,9 +67,13 @@ impl Binder<'_> {
             self.level().items.append(&mut items);
             let right = self.factor(relation);
             items = self.level().items.split_off(known);
+            let right = right?;
+            if *constraint == JoinConstraint::Natural {
+                self.note_natural(relation, &common_names(&items, &right.1));
+            }
             (rel, items) = self.join(
                 (rel, items),
-                right?,
+                right,
                 Keeps { left: keeps.0, right: keeps.1 },
                 constraint,
             )?;
@@ -71,9 +81,9 @@ impl Binder<'_> {
         Ok((rel, items))
     }
 
-    pub(super) fn factor(&mut self, factor: &TableFactor) -> SqlResult<Source> {
-        let (factor, alias) = Factor::of(factor)?;
-        let (rel, item) = match factor {
+    pub(super) fn factor(&mut self, written: &TableFactor) -> SqlResult<Source> {
+        let (factor, alias) = Factor::of(written)?;
+        let (rel, mut item) = match factor {
             Factor::Table(TableItem { name, is_only, sample }) => {
                 let (rel, item) = self.relation(name, alias.as_ref().map(|alias| alias.name))?;
                 let rel = if is_only { self.without_partitions(rel, &item) } else { rel };
@@ -97,6 +107,8 @@ impl Binder<'_> {
                 let (Some(_), Some(mut item)) = (&alias, items.last().cloned()) else {
                     return Ok((rel, items));
                 };
+                let names: Vec<_> = item.columns.iter().map(|column| column.name.clone()).collect();
+                self.note_pinned(&items, &names);
                 item.stored.rows = items.drain(..).flat_map(|own| own.stored.rows).collect();
                 (rel, item.aliased(alias.as_ref())?)
             }
@@ -105,6 +117,7 @@ impl Binder<'_> {
                     binder.table_function(&function, alias.as_ref())
                 })?,
         };
+        self.note_item(written, &mut item);
         Ok((rel, vec![self.adopt(item)]))
     }
 
@@ -134,13 +147,10 @@ impl Binder<'_> {
                     .and_then(|mut own| own.pop());
                 names.into_iter().filter_map(|mut own| own.pop()).collect()
             }
-            JoinConstraint::Natural => {
-                let is_common =
-                    |own: &&Attribute| shown(&right.1).iter().any(|other| other.name == own.name);
-                shown(&left.1).iter().filter(is_common).map(|own| own.name.clone()).collect()
-            }
+            JoinConstraint::Natural => common_names(&left.1, &right.1),
             _ => Vec::new(),
         };
+        [&left.1, &right.1].into_iter().for_each(|side| self.note_pinned(side, &names));
         let (mut on, mut columns) = self.using(&names, [shown(&left.1), shown(&right.1)], keeps)?;
         let others = shown(&left.1).iter().chain(shown(&right.1));
         columns.extend(others.filter(|own| !names.contains(&own.name)).cloned());
@@ -235,7 +245,13 @@ impl Binder<'_> {
             };
             let value =
                 if value.ty == ty { value } else { Expr::new(Kind::Coalesce, ty, vec![value]) };
-            merged.push(Attribute::new(name, value));
+            let side = sides.iter().flat_map(|side| *side).find(|column| column.expr == value);
+            let source =
+                side.filter(|column| column.name == *name).and_then(|column| column.source);
+            if source.is_none() {
+                self.note_merged(name);
+            }
+            merged.push(Attribute { source, ..Attribute::new(name, value) });
         }
         Ok((on, merged))
     }

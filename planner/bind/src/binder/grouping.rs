@@ -157,6 +157,7 @@ impl Binder<'_> {
             if !dependent.contains(&col) {
                 ungrouped.get_or_insert(col);
             }
+            self.note_dependent(col);
             // All rows of a group have the same value, so any of them will do.
             let call = AggregateCall {
                 name: "any_value",

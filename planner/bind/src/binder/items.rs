@@ -86,6 +86,21 @@ pub(super) struct Item {
     /// The columns of its primary key, on which all others depend.
     pub primary_key: Vec<Col>,
     pub stored: Stored,
+    /// The id of its relation, unless that is a system table, and the relation's schema.
+    pub relation: Option<(Option<ObjectId>, String)>,
+    /// The place in the text, while notes are taken.
+    pub at: Option<At>,
+}
+
+/// A place in a text: its byte, counted from 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct At(pub u64);
+
+/// The item of `FROM` that a column belongs to, and its place there unless it is a system column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Source {
+    pub item: At,
+    pub place: Option<usize>,
 }
 
 /// The stored rows behind the rows of an item, for locking clauses.
@@ -113,11 +128,13 @@ pub(super) struct Attribute {
     pub expr: Expr,
     /// The access, and the column on which reading it needs a privilege.
     pub guard: Option<(usize, ColumnId)>,
+    /// Where the column comes from, while notes are taken.
+    pub source: Option<Source>,
 }
 
 impl Attribute {
     pub fn new(name: impl Into<String>, expr: Expr) -> Self {
-        Self { name: name.into(), expr, guard: None }
+        Self { name: name.into(), expr, guard: None, source: None }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::tree::{Expr, Kind};
 const PARAMS_MAX: usize = 65_535;
 
 /// The digits of a number with the signs before it, which belong to the constant.
-pub(super) fn signed_number(expr: &ast::Expr) -> Option<String> {
+pub(crate) fn signed_number(expr: &ast::Expr) -> Option<String> {
     match expr {
         ast::Expr::Nested(inner) => signed_number(inner),
         ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {

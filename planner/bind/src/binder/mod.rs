@@ -5,7 +5,7 @@
 //! * Expressions: `expr`, `operators`, `calls`, `casts`, `literals`, `aggregates`,
 //!   `hypothetical`, `windows`.
 //! * Queries: `query`, `select`, `grouping`, `qualify`, `with`, `walks`.
-//! * Writes: `modify`, `insert`, `merge`; definitions: `stored`, `references`.
+//! * Writes: `modify`, `insert`, `merge`; definitions: `stored`, `partitions`, `notes`.
 
 mod access;
 mod aggregates;
@@ -20,16 +20,18 @@ mod items;
 mod literals;
 mod merge;
 mod modify;
+mod notes;
 mod operators;
+mod partitions;
 mod parts;
 mod qualify;
 mod query;
-mod references;
 mod relations;
 mod scope;
 mod select;
 mod stored;
 mod table_functions;
+mod violations;
 mod walks;
 mod windows;
 mod with;
@@ -37,7 +39,7 @@ mod with;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_catalog::defs::Reads;
+use quorate_catalog::defs::{Reads, Uses};
 use quorate_catalog::named::Path;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_syntax::locking::LockStrength;
@@ -53,8 +55,12 @@ use crate::tree::{
 use access::{Access, Reader};
 use items::{Level, Named, Output};
 
+pub(crate) use items::{At, Source};
+pub(crate) use literals::signed_number;
 pub use modify::Referring;
+pub(crate) use notes::{ItemNote, Notes};
 pub use stored::Definition;
+pub use violations::Violation;
 
 /// The tables of `pg_catalog` and `information_schema`.
 pub trait SystemTables {
@@ -124,8 +130,8 @@ pub struct Binder<'a> {
     reader: Reader,
     accesses: Vec<Access>,
     reads: Reads,
-    /// The references of the text, if they are wanted.
-    references: Option<Vec<quorate_catalog::references::Reference>>,
+    /// What the text refers to, if it is to be stored.
+    notes: Option<Box<Notes>>,
     ctes: Vec<Option<Cte>>,
     /// The `WITH` queries in scope, the innermost last.
     named: Vec<Named>,
@@ -160,7 +166,7 @@ impl<'a> Binder<'a> {
             reader: Reader::of_statement(context.path),
             accesses: Vec::new(),
             reads: Vec::new(),
-            references: None,
+            notes: None,
             ctes: Vec::new(),
             named: Vec::new(),
             writes: Vec::new(),
@@ -181,11 +187,18 @@ impl<'a> Binder<'a> {
         self
     }
 
+    /// Looks names up as for a stored definition, which does not depend on the session's path.
+    pub(crate) fn without_path(mut self) -> Self {
+        self.reader.path = quorate_catalog::named::public_alone();
+        self
+    }
+
     /// Binds a query or a command that writes rows.
     pub fn statement(mut self, statement: &ast::Statement) -> SqlResult<Bound> {
         let (modify, outputs) = match statement {
             ast::Statement::Query(query) if modify::written_by(&query.body).is_none() => {
-                return self.top_query(query);
+                let bound = self.typed_query(query)?;
+                return self.top_query(bound);
             }
             ast::Statement::Query(query) => self.modifying_query(query)?,
             other => self.modify(other)?,
@@ -194,8 +207,20 @@ impl<'a> Binder<'a> {
         self.finish(Body::Modify(Box::new(modify)), results, None)
     }
 
-    fn top_query(mut self, query: &ast::Query) -> SqlResult<Bound> {
-        let mut bound = self.typed_query(query)?;
+    /// Binds the query of a definition, and tells what its text refers to and what it needs.
+    pub(crate) fn noted_query(mut self, query: &ast::Query) -> SqlResult<(Bound, Notes, Uses)> {
+        self.notes = Some(Box::default());
+        let bound = self.typed_query(query)?;
+        let notes = *self.notes.take().unwrap_or_default();
+        let direct = self.accesses.iter().filter(|access| access.through.is_none());
+        let columns = direct.flat_map(|Access { need, .. }| {
+            need.columns.iter().flatten().map(|column| (need.relation, *column))
+        });
+        let uses = Uses { columns: columns.collect(), keys: notes.keys.clone() };
+        Ok((self.top_query(bound)?, notes, uses))
+    }
+
+    fn top_query(mut self, mut bound: query::Bound) -> SqlResult<Bound> {
         let results = self.results(&bound.outputs);
         let mut outputs = self.as_declared(std::mem::take(&mut bound.outputs))?;
         let keyed = bound.only_table().filter(|_| self.purpose.cursor);

@@ -1,6 +1,6 @@
 //! Operators and predicates.
 
-use quorate_functions::cast::is_text;
+use quorate_functions::cast::{is_text, keeps_value};
 use quorate_functions::names::operator_function;
 use quorate_functions::resolve::common::common_type;
 use quorate_functions::resolve::{comparable, postgres, undefined_operator};
@@ -532,6 +532,18 @@ impl Binder<'_> {
             return self.quantified_elements(value, symbol, array, is_all);
         };
         let [value, wanted] = self.comparable(symbol, value, Expr::null(element))?;
+        if op == if is_all { CompareOp::Ne } else { CompareOp::Eq }
+            && let Some(items) = listed_items(&array)
+        {
+            // PostgreSQL prints `IN` like this, and both forms must find the same index.
+            let mut args = vec![value];
+            for item in items {
+                args.push(
+                    self.comparable("=", item.clone(), wanted.clone()).map(|[item, _]| item)?,
+                );
+            }
+            return Ok(negated_if(is_all, Expr::test(Kind::In, args)));
+        }
         let array = if wanted.ty == element {
             array
         } else {
@@ -621,6 +633,28 @@ impl Binder<'_> {
         check_boolean(&test)?;
         let subquery = Subquery { kind, rel, value: negated_if(is_all, test) };
         Ok(negated_if(is_all, Expr::test(Kind::Subquery(Box::new(subquery)), args)))
+    }
+}
+
+/// The items of an `ARRAY[…]` of several constants or parameters.
+fn listed_items(array: &Expr) -> Option<&[Expr]> {
+    let is_fixed = |item: &Expr| {
+        let is_plain = |part: &Expr| {
+            matches!(part.kind, Kind::Const(_) | Kind::Param(_) | Kind::Cast { is_explicit: _ })
+        };
+        element_of(item.ty).is_none() && !item.contains(&|part| !is_plain(part))
+    };
+    let is_relabelled = |inner: &Expr| {
+        element_of(inner.ty)
+            .zip(element_of(array.ty))
+            .is_some_and(|(from, to)| keeps_value(from, to))
+    };
+    match (&array.kind, array.args.as_slice()) {
+        (Kind::Cast { is_explicit: _ }, [inner]) if is_relabelled(inner) => listed_items(inner),
+        (Kind::Call(call), items @ [_, _, ..]) if call.0.name == "pg_array" => {
+            items.iter().all(is_fixed).then_some(items)
+        }
+        _ => None,
     }
 }
 

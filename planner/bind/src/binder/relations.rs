@@ -8,22 +8,18 @@ use quorate_catalog::privileges::{Need, SECRET_TABLES};
 use quorate_catalog::roles::Rights;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, TableDef};
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
+use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
 use quorate_types::keyenc::Datum;
-use quorate_types::{PgType, style};
 
-use quorate_catalog::references::Form;
-use quorate_syntax::byte_at;
 use quorate_syntax::names::folded;
 use sqlparser::ast;
 
 use super::access::{Access, Reader};
 use super::expr::name_parts;
 use super::items::{Attribute, Item, Stored, StoredRow};
-use super::references::offset_of;
 use super::{Binder, error};
-use crate::settings::as_seen_with;
 use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, SetOperator, SystemTable, Table};
 
 /// Views within views that a statement may read.
@@ -149,15 +145,6 @@ impl<'a> Binder<'a> {
         error(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.join(".")))
     }
 
-    fn relation_by_id(&self, id: ObjectId) -> Option<Relation<'a>> {
-        let catalog = &**self.context.catalog;
-        let found = catalog
-            .table_by_id(id)
-            .map(Relation::Table)
-            .or_else(|| catalog.view_by_id(id).map(Relation::View));
-        found.or_else(|| catalog.sequences().find(|own| own.id == id).map(Relation::Sequence))
-    }
-
     /// The oid of a relation of any kind. Knowing it needs no privilege.
     pub(super) fn relation_oid(&self, name: &[String]) -> SqlResult<Option<u32>> {
         let (catalog, (schemas, table)) = (&**self.context.catalog, self.schemas_for(name)?);
@@ -189,21 +176,15 @@ impl<'a> Binder<'a> {
         written: &ast::ObjectName,
         alias: Option<&ast::Ident>,
     ) -> SqlResult<(Rel, Item)> {
-        let (name, at) = (name_parts(written), offset_of(written));
+        let name = name_parts(written);
         if let [name] = name.as_slice()
             && let Some(found) = self.read_named(name)?
         {
             return Ok(found);
         }
-        let referred = self
-            .reader
-            .references
-            .iter()
-            .find(|own| Some(own.at) == at)
-            .and_then(|own| self.relation_by_id(own.id));
-        let relation = referred.map_or_else(|| self.find_relation(&name), Ok)?;
-        self.note(at, relation.id(), Form::Relation(alias.map(|name| byte_at(name.span.start))));
-        match relation {
+        let relation = self.find_relation(&name)?;
+        let id = relation.id();
+        let (rel, mut item) = match relation {
             Relation::Table(def) => {
                 let alias = alias.map(folded);
                 let Opened { rel, item, .. } =
@@ -218,7 +199,11 @@ impl<'a> Binder<'a> {
             Relation::View(view) => self.open_view(view),
             Relation::Sequence(def) => self.open_sequence(def),
             Relation::System(schema, table) => self.open_system(schema, table),
+        }?;
+        if self.notes.is_some() {
+            item.relation = Some((id, item.schema.clone().unwrap_or_default()));
         }
+        Ok((rel, item))
     }
 
     /// Records a dependency, and returns the size of the relation as the reader knows it.
@@ -294,6 +279,7 @@ impl<'a> Binder<'a> {
             name: own.name.clone(),
             expr: self.column(*col),
             guard: access.map(|access| (access, own.id)),
+            source: None,
         };
         let key =
             def.indexes.iter().find(|index| def.is_primary_key(index) && index.deferred.is_none());
@@ -328,9 +314,7 @@ impl<'a> Binder<'a> {
             // Other indexes may be younger than what is read.
             Arc::make_mut(&mut def).indexes.retain(|index| index.id == IndexId::PRIMARY);
         }
-        let parts = self.index_parts(&def, columns)?.into_iter();
-        let parts = parts.map(|part| as_seen_with(part, &style::current()));
-        let parts = def.computed.iter().map(|part| part.id).zip(parts).collect();
+        let parts = self.readable_parts(&mut def, columns);
         let own = Expr::constant(Datum::Int(def.id.oid().into()), PgType::Oid);
         let table = Table {
             def,
@@ -394,7 +378,6 @@ impl<'a> Binder<'a> {
             path: public_alone(),
             is_stored: true,
             known: view.map(|own| own.reads.clone()).unwrap_or_default(),
-            references: view.map(|own| own.references.clone()).unwrap_or_default(),
             first_level: self.levels.len(),
             first_named: self.named.len(),
             depth: self.reader.depth + 1,
@@ -428,6 +411,7 @@ impl<'a> Binder<'a> {
                 name: def.name.clone(),
                 expr: self.column(col),
                 guard: Some((access, def.id)),
+                source: None,
             });
             values.push((col, value));
         }

@@ -10,9 +10,9 @@ use quorate_types::order::Direction;
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind};
 
 use super::aggregates::check_key;
-use super::expr::{name_parts, unnested};
+use super::expr::unnested;
 use super::grouping::{Grouping, values_of};
-use super::items::{Level, Place, Stored};
+use super::items::{At, Level, Place, Stored};
 use super::parts::{Select, check_wildcard, order_item};
 use super::query::{Bound, Output, Tail};
 use super::{Binder, error};
@@ -63,7 +63,7 @@ impl Binder<'_> {
                 SelectItem::QualifiedWildcard(
                     SelectItemQualifiedWildcardKind::ObjectName(name),
                     options,
-                ) => (check_wildcard(options).and_then(|()| self.star(&name_parts(name)))?, None),
+                ) => (check_wildcard(options).and_then(|()| self.star(name))?, None),
                 SelectItem::QualifiedWildcard(
                     SelectItemQualifiedWildcardKind::Expr(row),
                     options,
@@ -72,7 +72,8 @@ impl Binder<'_> {
                     (self.expr(row).and_then(|row| self.all_fields(row))?, None)
                 }
                 SelectItem::Wildcard(options) => {
-                    (check_wildcard(options).and_then(|()| self.all_columns())?, None)
+                    let at = At(options.wildcard_token.0.span.start.line);
+                    (check_wildcard(options).and_then(|()| self.all_columns(at))?, None)
                 }
                 SelectItem::ExprWithAliases { expr: _, aliases: _ } => {
                     return Err(SqlError::syntax("syntax error at or near \"(\""));
@@ -90,7 +91,7 @@ impl Binder<'_> {
         Ok(list)
     }
 
-    fn all_columns(&mut self) -> SqlResult<Vec<Output>> {
+    fn all_columns(&mut self, at: At) -> SqlResult<Vec<Output>> {
         let items = &self.level().items;
         if items.is_empty() {
             return Err(SqlError::syntax("SELECT * with no tables specified is not valid"));
@@ -100,6 +101,7 @@ impl Binder<'_> {
             .filter(|item| !item.is_joined)
             .flat_map(|item| item.columns.clone())
             .collect();
+        self.note_star(at, &columns);
         Ok(columns
             .iter()
             .map(|own| Output { name: own.name.clone(), expr: self.read(own) })
@@ -150,6 +152,7 @@ impl Binder<'_> {
                 .position(|written| written.is_some_and(|other| unnested(other) == own)),
         };
         let Some(place) = place else { return self.expr(expr) };
+        self.note_listed(expr, place);
         let output = &mut list.outputs[place].expr;
         *output = self.known(std::mem::take(output))?;
         Ok(output.clone())

@@ -2,21 +2,23 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::{ColumnDef, TableDef};
+use quorate_catalog::texts::Role;
+use quorate_catalog::{ColumnDef, ColumnId, IndexDef, TableDef};
 use quorate_syntax::tree::expression;
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::local;
-use quorate_types::{FormatSettings, style};
+use quorate_types::style;
 use sqlparser::ast;
 
 use super::Binder;
-use super::items::{Attribute, Item, Place};
-use crate::settings::fixed;
+use super::items::{At, Attribute, Item, Place};
+use super::notes::Notes;
+use crate::settings::{as_seen_with, fixed, may_have_differed, split};
 use crate::tree::{Check, CheckKind, Col, ColumnInfo, Expr, Kind, RowShape};
 use quorate_functions::session::{NEXT_IDENTITY, NEXTVAL};
 
 pub(super) const DEFAULT: &str = "DEFAULT expressions";
-const CHECK: &str = "check constraints";
+pub(super) const CHECK: &str = "check constraints";
 
 /// Expressions over one row of a table, outside any statement.
 #[derive(Debug)]
@@ -31,7 +33,7 @@ pub struct Definition<T> {
 
 impl Binder<'_> {
     /// Runs `bind` on a stored expression whose names are those of one item.
-    fn stored_expr(
+    pub(super) fn stored_expr(
         &mut self,
         (sql, place): (&str, &'static str),
         item: Option<Item>,
@@ -47,14 +49,15 @@ impl Binder<'_> {
     }
 
     /// Runs `bind` on a stored expression that every session must evaluate alike.
-    fn fixed_expr(
+    pub(super) fn fixed_expr(
         &mut self,
         (sql, place): (&str, &'static str),
         item: Option<Item>,
         bind: impl FnOnce(&mut Self, &ast::Expr) -> SqlResult<Expr>,
     ) -> SqlResult<Expr> {
         self.stored_expr((sql, place), item, |binder, expr| {
-            let settings = FormatSettings::default();
+            let (expr, stated) = split(expr)?;
+            let settings = stated.unwrap_or_default();
             style::with(settings, || bind(binder, expr)).map(|value| fixed(value, settings))
         })
     }
@@ -95,19 +98,43 @@ impl Binder<'_> {
         self.stored_expr((sql, CHECK), Some(item), |binder, expr| binder.condition(expr, "CHECK"))
     }
 
-    fn row_item(&self, def: &TableDef, row: &[Col]) -> Option<Item> {
+    pub(super) fn row_item(&self, def: &TableDef, row: &[Col]) -> Option<Item> {
         Some(self.table_item(def, row, None, u32::MAX))
     }
 
     /// The expressions of a table's indexes, in the order of [`TableDef::computed`].
     pub(super) fn index_parts(&mut self, def: &TableDef, row: &[Col]) -> SqlResult<Vec<Expr>> {
-        let part = |part: &ColumnDef| {
-            let sql = (part.generated.as_deref().unwrap_or("NULL"), "index expressions");
-            self.fixed_expr(sql, self.row_item(def, row), |binder, expr| {
-                binder.value_for(expr, part)
-            })
+        def.computed.iter().map(|part| self.index_part(def, row, part)).collect()
+    }
+
+    fn index_part(&mut self, def: &TableDef, row: &[Col], part: &ColumnDef) -> SqlResult<Expr> {
+        let sql = (part.generated.as_deref().unwrap_or("NULL"), "index expressions");
+        self.fixed_expr(sql, self.row_item(def, row), |binder, expr| binder.value_for(expr, part))
+    }
+
+    /// The expressions of a table's indexes as a query would write them. An index whose entries may
+    /// be wrong, or whose expression has lost its meaning, is hidden from the planner.
+    pub(super) fn readable_parts(
+        &mut self,
+        def: &mut Arc<TableDef>,
+        row: &[Col],
+    ) -> Vec<(ColumnId, Expr)> {
+        let mut parts = Vec::new();
+        for part in &def.computed {
+            let bound = self.index_part(def, row, part).ok();
+            let bound = bound.filter(|value| def.resolved || !may_have_differed(value));
+            parts.extend(bound.map(|value| (part.id, as_seen_with(value, &style::current()))));
+        }
+        let is_lost = |id| def.column(id).is_none() && parts.iter().all(|(known, _)| *known != id);
+        let is_hidden = |index: &&IndexDef| {
+            let mut ids = index.columns.iter().map(|part| part.column).chain(index.predicate);
+            index.stale || ids.any(is_lost)
         };
-        def.computed.iter().map(part).collect()
+        let hidden: Vec<_> = def.indexes.iter().filter(is_hidden).map(|index| index.id).collect();
+        if !hidden.is_empty() {
+            Arc::make_mut(def).indexes.retain(|index| !hidden.contains(&index.id));
+        }
+        parts
     }
 
     /// All that is computed and checked for a row of a table.
@@ -148,13 +175,7 @@ impl Binder<'_> {
                 condition: condition(&check.sql)?,
             });
         }
-        let bound = self.context.catalog.partition_condition(def);
-        let bound = bound.map(|sql| {
-            self.fixed_expr((&sql, "partition bounds"), self.row_item(def, &row), |binder, expr| {
-                binder.condition(expr, "CHECK")
-            })
-        });
-        let (bound, parts) = (bound.transpose()?, self.index_parts(def, &row)?);
+        let (bound, parts) = (self.partition_bound(def, &row)?, self.index_parts(def, &row)?);
         Ok(RowShape { def: Arc::clone(def), row, generated, checks, parts, bound })
     }
 
@@ -179,6 +200,13 @@ impl Binder<'_> {
         self.default_of(column).map(|value| self.definition(value))
     }
 
+    /// An expression in the type that it has by itself.
+    pub(super) fn declared_value(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
+        let value = self.expr(expr).and_then(|value| self.known(value))?;
+        let ty = self.declared_type(&value);
+        self.convert(value, ty, false).map(|value| Expr { ty, ..value })
+    }
+
     /// Binds expressions over a row of a table, each for a column or in its own type. `place` names
     /// them in errors. The row's columns are returned first.
     pub fn over_row(
@@ -187,26 +215,50 @@ impl Binder<'_> {
         exprs: &[(&str, Option<&ColumnDef>)],
         place: &'static str,
     ) -> SqlResult<Definition<(Vec<Col>, Vec<Expr>)>> {
-        let (row, path) = (self.row_columns(def, local(&def.name)), Arc::clone(&self.reader.path));
-        let mut values = Vec::new();
-        for (sql, column) in exprs {
-            values.push(self.stored_expr(
-                (sql, place),
-                self.row_item(def, &row),
-                |binder, expr| {
-                    binder.reader.path = Arc::clone(&path);
-                    match column {
-                        Some(column) => binder.value_for(expr, column),
-                        None => {
-                            binder.expr(expr).and_then(|own| binder.known(own)).and_then(|own| {
-                                let ty = binder.declared_type(&own);
-                                binder.convert(own, ty, false).map(|own| Expr { ty, ..own })
-                            })
-                        }
-                    }
-                },
-            )?);
-        }
+        let row = self.row_columns(def, local(&def.name));
+        let value = |(sql, column): &(&str, Option<&ColumnDef>)| {
+            self.fixed_expr((sql, place), self.row_item(def, &row), |binder, expr| match column {
+                Some(column) => binder.value_for(expr, column),
+                None => binder.declared_value(expr),
+            })
+        };
+        let values = exprs.iter().map(value).collect::<SqlResult<_>>()?;
         Ok(self.definition((row, values)))
+    }
+
+    /// Binds an expression that is to be stored, and tells what its text refers to.
+    pub(crate) fn noted(
+        mut self,
+        expr: &ast::Expr,
+        table: Option<&TableDef>,
+        role: &Role,
+    ) -> SqlResult<(Expr, Notes)> {
+        self.notes = Some(Box::default());
+        let mut item = match role {
+            Role::Default(_) => None,
+            Role::DomainCheck(ty) => {
+                let col = self.new_column("value", *ty);
+                Some(Item::new(None, vec![Attribute::new("value", self.column(col))]))
+            }
+            _ => table.and_then(|def| {
+                let row = self.row_columns(def, local(&def.name));
+                self.row_item(def, &row)
+            }),
+        };
+        item.iter_mut().for_each(|item| Self::name_sources(item, At(0)));
+        self.reader.is_stored = true;
+        let value = self.in_level(Place::stored(role.place()), |binder| {
+            binder.level().items.extend(item);
+            match role {
+                Role::Default(column) | Role::Generated(column) | Role::Fill(column) => {
+                    binder.value_for(expr, column)
+                }
+                Role::Check | Role::DomainCheck(_) => binder.condition(expr, "CHECK"),
+                Role::IndexPart | Role::Predicate | Role::PartitionKey => {
+                    binder.declared_value(expr)
+                }
+            }
+        })?;
+        Ok((value, *self.notes.unwrap_or_default()))
     }
 }

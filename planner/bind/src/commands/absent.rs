@@ -1,10 +1,10 @@
 //! Kinds of objects that Quorate lacks: functions, triggers, policies and so on. Creating one is
 //! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
 
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::objects::ReadObjects;
 use crate::StatementKind;
 

@@ -5,10 +5,10 @@ use quorate_catalog::DdlOp;
 use quorate_catalog::ddl_parse::partition_bound;
 use quorate_catalog::operations::{Alteration, NewSequence};
 use quorate_catalog::view_options::ViewOptions;
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::Reader;
 use super::objects::ReadObjects;
 use super::{roles, sequences, storage};
 

@@ -1,10 +1,10 @@
 //! `BACKUP`, `RESTORE` and `SHOW BACKUPS`.
 
 use quorate_syntax::asof::AsOf;
-use quorate_syntax::reader::Reader;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::objects::ReadObjects;
 
 /// A command about backups.

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use quorate_syntax::reader::Reader;
 use quorate_syntax::tokens::{tokenize, word};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::Reader;
 
 /// What a `DO` block does.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -87,7 +88,7 @@ pub(super) fn read(r: &mut Reader<'_>) -> SqlResult<DoBlock> {
     };
     language(r)?;
     let tokens = tokenize(&body)?;
-    let mut inner = Reader::new(&tokens, &body);
+    let mut inner = Reader::with_names(&tokens, &body, r.names);
     let block = block(&mut inner)?;
     inner.take_token(&Token::SemiColon);
     inner.end()?;

@@ -1,9 +1,9 @@
 //! `LISTEN`, `UNLISTEN` and `NOTIFY`.
 
-use quorate_syntax::reader::Reader;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use crate::StatementKind;
 
 /// A command on a notification channel.

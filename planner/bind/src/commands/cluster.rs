@@ -1,10 +1,10 @@
 //! Commands about nodes and ranges: `SHOW NODES`, `ALTER RANGE … RELOCATE TO`, `DECOMMISSION NODE`
 //! and so on.
 
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::objects::ReadObjects;
 use super::split::SplitTarget;
 

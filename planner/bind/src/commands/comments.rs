@@ -2,10 +2,10 @@
 
 use quorate_catalog::schemas::SchemaOp;
 use quorate_catalog::{Commented, DdlOp};
-use quorate_syntax::reader::Reader;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::objects::ReadObjects;
 
 /// The statement after `COMMENT`.

@@ -1,9 +1,9 @@
 //! `COPY`, with its options in brackets or as they were written before PostgreSQL 9.
 
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::objects::ReadObjects;
 use crate::copy::options::{Given, Unsettled};
 use crate::copy::{Copy, Of};

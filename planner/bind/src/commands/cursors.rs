@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use crate::StatementKind;
 
 /// A `DECLARE … CURSOR`.

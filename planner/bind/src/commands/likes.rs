@@ -1,15 +1,16 @@
 //! `LIKE` among the columns of a `CREATE TABLE`.
 
 use quorate_catalog::like::{Including, Like};
-use quorate_syntax::reader::Reader;
+use quorate_catalog::named::Names;
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::Reader;
 use super::objects::ReadObjects;
 
 /// Removes the `LIKE` clauses from a statement and returns them.
-pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Like>> {
+pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str, names: Names<'_>) -> SqlResult<Vec<Like>> {
     let mut likes = Vec::new();
     let create = is_word(tokens.first(), "create");
     let table = tokens.iter().take(5).any(|token| is_word(Some(token), "table"));
@@ -19,7 +20,7 @@ pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str) -> SqlResult<Vec<Like>>
     let mut begins = true;
     while at < tokens.len() {
         if begins && is_word(tokens.get(at), "like") {
-            let mut r = Reader::new(&tokens[at + 1..], text);
+            let mut r = Reader::with_names(&tokens[at + 1..], text, names);
             let source = r.object()?;
             let including = including(&mut r)?;
             likes.push(Like { source, at: columns, including });

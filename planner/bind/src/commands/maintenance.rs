@@ -1,9 +1,9 @@
 //! `ANALYZE` and `VACUUM`.
 
-use quorate_syntax::reader::Reader;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::objects::ReadObjects;
 
 /// An `ANALYZE` or `VACUUM` command. Old versions are garbage-collected automatically.

@@ -25,8 +25,8 @@ mod txn_status;
 mod user_types;
 mod views;
 
+use quorate_catalog::named::Names;
 use quorate_syntax::asof::AsOf;
-use quorate_syntax::reader::Reader;
 use quorate_syntax::tokens::{position, text_of, word};
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -46,6 +46,9 @@ pub use schedules::ScheduleCommand;
 pub use sets::SetValue;
 pub use split::{SplitTarget, key_prefix, split_keys};
 pub use txn_status::{TokenSource, TxnStatusCall, TxnStatusQuery};
+
+/// Reads a command, and looks up its names.
+pub(crate) type Reader<'a> = quorate_syntax::reader::Reader<'a, Names<'a>>;
 
 /// Modes of a transaction; `None` where a mode is not specified.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
@@ -76,10 +79,14 @@ pub fn after_create_domain(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan
 const REFUSED: &[&str] = &["call", "import", "security"];
 
 /// The command that tokens are; `None` if they are something to be parsed.
-pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<StatementKind>> {
+pub fn command(
+    tokens: &[TokenWithSpan],
+    text: &str,
+    names: Names<'_>,
+) -> SqlResult<Option<StatementKind>> {
     let Some(first) = tokens.first() else { return Ok(Some(StatementKind::Empty)) };
     let Some(first) = word(first) else { return Ok(None) };
-    let mut r = Reader::new(tokens, text);
+    let mut r = Reader::with_names(tokens, text, names);
     r.at = 1;
     if let Some(command) = schedules::command(&first, &mut r)? {
         r.end()?;
@@ -98,9 +105,9 @@ pub fn command(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<Stateme
     let kind = match first.as_str() {
         "select" => match txn_status::fate(&mut r)? {
             Some(fate) => StatementKind::TxnStatus(fate),
-            None => return Ok(views::select_into(tokens, text)?.map(StatementKind::Ddl)),
+            None => return Ok(views::select_into(tokens, text, names)?.map(StatementKind::Ddl)),
         },
-        "with" => return Ok(views::select_into(tokens, text)?.map(StatementKind::Ddl)),
+        "with" => return Ok(views::select_into(tokens, text, names)?.map(StatementKind::Ddl)),
         "do" => StatementKind::Do(blocks::read(&mut r)?.into()),
         "copy" => StatementKind::Copy(copying::copy(&mut r)?.into()),
         "backup" => StatementKind::Backup(backups::backup(&mut r)?),

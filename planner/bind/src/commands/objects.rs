@@ -1,10 +1,11 @@
 //! Reads the names of objects in a command, and resolves them through the search path.
 
 use quorate_catalog::named;
-use quorate_syntax::reader::Reader;
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::in_schema;
 use sqlparser::tokenizer::Token;
+
+use super::Reader;
 
 /// What a [`Reader`] can do with a catalog.
 pub(super) trait ReadObjects {
@@ -29,7 +30,7 @@ pub(super) trait ReadObjects {
 
 impl ReadObjects for Reader<'_> {
     fn object(&mut self) -> SqlResult<String> {
-        named::existing(&self.parts()?)
+        self.names.existing(&self.parts()?)
     }
 
     fn object_if(&mut self, if_exists: bool) -> SqlResult<String> {
@@ -37,7 +38,7 @@ impl ReadObjects for Reader<'_> {
             [schema, name] if if_exists && schema != named::TEMPORARY => {
                 Ok(in_schema(schema, name))
             }
-            parts => named::existing(parts),
+            parts => self.names.existing(parts),
         }
     }
 
@@ -52,14 +53,14 @@ impl ReadObjects for Reader<'_> {
     }
 
     fn new_object(&mut self) -> SqlResult<String> {
-        named::created(&self.parts()?)
+        self.names.created(&self.parts()?)
     }
 
     fn new_relation(&mut self, temporary: bool) -> SqlResult<String> {
         let parts = self.parts()?;
         match temporary {
-            true => named::created_temporary(&parts),
-            false => named::created(&parts),
+            true => self.names.created_temporary(&parts),
+            false => self.names.created(&parts),
         }
     }
 
@@ -68,7 +69,7 @@ impl ReadObjects for Reader<'_> {
         let column = parts.pop().unwrap_or_default();
         match parts.is_empty() {
             true => Err(self.error()),
-            false => Ok((named::existing(&parts)?, column)),
+            false => Ok((self.names.existing(&parts)?, column)),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! `REINDEX`
 
-use quorate_syntax::reader::Reader;
 use quorate_types::error::SqlResult;
 
+use super::Reader;
 use super::objects::ReadObjects;
 
 /// The indexes that a `REINDEX` names.

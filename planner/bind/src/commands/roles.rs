@@ -4,10 +4,10 @@ use quorate_catalog::DdlOp;
 use quorate_catalog::grants::{AccessOp, Issuer, Named, Objects};
 use quorate_catalog::role_ops::{CURRENT, NewPassword, RoleOp, RoleOptions};
 use quorate_catalog::roles::{RIGHTS, Rights, Sort};
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::objects::ReadObjects;
 use crate::StatementKind;
 

@@ -1,8 +1,8 @@
 //! Backups at fixed times: `CREATE SCHEDULE … FOR BACKUP`, `SHOW SCHEDULES` and what ends them.
 
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult};
 
+use super::Reader;
 use super::backups::{BackupCommand, history, quoted, tables, url};
 
 /// A command about schedules.

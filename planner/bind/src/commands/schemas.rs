@@ -2,10 +2,10 @@
 
 use quorate_catalog::DdlOp;
 use quorate_catalog::schemas::SchemaOp;
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::roles::role;
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.

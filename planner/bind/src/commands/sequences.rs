@@ -1,12 +1,13 @@
 //! `CREATE`, `ALTER` and `DROP SEQUENCE`, and the options of identity columns. The options may
 //! stand in any order.
 
+use quorate_catalog::named::Names;
 use quorate_catalog::{DdlOp, SequenceOptions, type_named};
-use quorate_syntax::reader::Reader;
 use quorate_syntax::tokens::is_word;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::Reader;
 use super::objects::ReadObjects;
 
 pub(super) fn number(r: &mut Reader<'_>) -> SqlResult<i64> {
@@ -33,7 +34,7 @@ pub(super) fn more_options(
 ) -> SqlResult<SequenceOptions> {
     loop {
         if r.take("as") {
-            options.ty = Some(type_named(&r.name()?)?);
+            options.ty = Some(type_named(&r.name()?, r.names)?);
         } else if r.take("increment") {
             r.take("by");
             options.increment = Some(number(r)?);
@@ -112,6 +113,7 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
 pub fn take_identities(
     tokens: &mut Vec<TokenWithSpan>,
     text: &str,
+    names: Names<'_>,
 ) -> SqlResult<Vec<SequenceOptions>> {
     let mut found = Vec::new();
     let mut at = 1;
@@ -125,10 +127,10 @@ pub fn take_identities(
             found.push(SequenceOptions::default());
             continue;
         }
-        let mut reader = Reader::new(&tokens[at..], text);
+        let mut reader = Reader::with_names(&tokens[at..], text, names);
         reader.take_token(&Token::LParen);
         let inside = reader.until_closed().map(<[TokenWithSpan]>::to_vec).unwrap_or_default();
-        let mut reader = Reader::new(&inside, text);
+        let mut reader = Reader::with_names(&inside, text, names);
         found.push(options(&mut reader)?);
         reader.end()?;
         tokens.drain(at..(at + inside.len() + 2).min(tokens.len()));

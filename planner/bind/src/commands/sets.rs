@@ -1,10 +1,10 @@
 //! `SET`, `SHOW` and so on, in all the spellings PostgreSQL takes.
 
-use quorate_syntax::reader::Reader;
 use quorate_syntax::tokens::word;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::{backups, cluster, modes};
 use crate::StatementKind;
 

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use quorate_catalog::{CatalogSnapshot, IndexDef, TableDef};
-use quorate_syntax::reader::Reader;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum};
 use quorate_types::text;
 use sqlparser::tokenizer::Token;
 
+use super::Reader;
 use super::objects::ReadObjects;
 use crate::StatementKind;
 

@@ -1,9 +1,10 @@
 //! `ALTER TABLE … SET (…)` and `RESET (…)`: storage parameters.
 
 use quorate_catalog::TableOptions;
-use quorate_syntax::reader::Reader;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
+
+use super::Reader;
 
 /// Names with their values; one without is reset.
 type Parameters = Vec<(String, Option<String>)>;

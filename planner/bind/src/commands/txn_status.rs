@@ -2,11 +2,12 @@
 //! They need more than table reads, so each must be alone in its `SELECT` and is unknown elsewhere.
 
 use quorate_syntax::names::TXN_STATUS_FUNCTIONS;
-use quorate_syntax::reader::Reader;
 use quorate_syntax::tokens::{is_word, word};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::Reader;
 
 /// A call of a status function, and the name of its result column.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,13 +5,13 @@ use quorate_catalog::type_ddl::{DropMode, TypeAlteration};
 use quorate_catalog::{DdlOp, DefaultExpr};
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::print::ToSql;
-use quorate_syntax::reader::Reader;
 use quorate_syntax::spelling;
 use quorate_syntax::tokens::{self, parser_error};
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::Reader;
 use super::objects::ReadObjects;
 
 /// The statement after `ALTER` or `DROP`; `None` if it is another one.

@@ -2,15 +2,16 @@
 //! Their queries are kept as they were written.
 
 use quorate_catalog::expressions::quoted;
+use quorate_catalog::named::Names;
 use quorate_catalog::view_options::ViewOptions;
 use quorate_catalog::views::{NewQuery, NewRelation, RelationKind};
 use quorate_catalog::{DdlOp, OnCommit};
-use quorate_syntax::reader::Reader;
 use quorate_syntax::tokens::{is_word, text_of};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::full_name::local;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::Reader;
 use super::objects::ReadObjects;
 use super::storage;
 
@@ -169,7 +170,11 @@ fn names(r: &mut Reader<'_>) -> Option<Vec<String>> {
 }
 
 /// `SELECT … INTO name …`; `None` if that is not what the tokens are.
-pub(super) fn select_into(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Option<DdlOp>> {
+pub(super) fn select_into(
+    tokens: &[TokenWithSpan],
+    text: &str,
+    names: Names<'_>,
+) -> SqlResult<Option<DdlOp>> {
     let mut depth = 0;
     let mut found = None;
     for (at, token) in tokens.iter().enumerate() {
@@ -189,7 +194,7 @@ pub(super) fn select_into(tokens: &[TokenWithSpan], text: &str) -> SqlResult<Opt
         }
     }
     let Some(at) = found else { return Ok(None) };
-    let mut r = Reader::new(&tokens[at + 1..], text);
+    let mut r = Reader::with_names(&tokens[at + 1..], text, names);
     let temporary = r.take("temporary") || r.take("temp");
     r.take("unlogged");
     r.take("table");

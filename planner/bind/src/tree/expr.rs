@@ -92,7 +92,7 @@ pub enum Kind {
     /// A subquery.
     Subquery(Box<Subquery>),
     /// The place of a literal in its text. It is the argument of a constant that has no type yet,
-    /// and only while the references of a definition are collected.
+    /// and only while a definition is resolved.
     Written(Offset),
     /// A subquery after planning: its place among the plans, and the outer columns that it reads.
     Planned(usize, Vec<Col>),
@@ -100,7 +100,7 @@ pub enum Kind {
 
 /// A byte offset that does not count when expressions are compared.
 #[derive(Debug, Clone, Copy)]
-pub struct Offset(pub usize);
+pub struct Offset(pub u64);
 
 impl PartialEq for Offset {
     fn eq(&self, _: &Self) -> bool {

@@ -114,9 +114,6 @@ fn define_conversions(all: &mut Registry) {
     all.rule("format stable nonstrict", resolve::of_any_types, format_text);
     all.add("format_type(oid, int4) text stable nonstrict", shown_type);
     // What is stored is what is shown.
-    all.add(["pg_get_expr(text, oid) text", "pg_get_expr(text, oid, bool) text"], |_, v| {
-        Ok(quorate_types::keyenc::owned(v[0].clone()))
-    });
 }
 
 fn define_unicode(all: &mut Registry) {
@@ -367,37 +364,9 @@ fn quote_literal(value: &str) -> String {
 }
 
 fn quote_ident(value: &str) -> String {
-    let plain = value
-        .chars()
-        .enumerate()
-        .all(|(i, c)| c == '_' || c.is_ascii_lowercase() || (i > 0 && c.is_ascii_digit()));
-    let reserved = matches!(
-        value,
-        "select"
-            | "from"
-            | "where"
-            | "table"
-            | "user"
-            | "order"
-            | "group"
-            | "all"
-            | "and"
-            | "or"
-            | "not"
-            | "null"
-            | "true"
-            | "false"
-            | "in"
-            | "is"
-            | "as"
-            | "on"
-            | "to"
-            | "with"
-    );
-    if plain && !reserved && !value.is_empty() {
-        value.to_owned()
-    } else {
-        format!("\"{}\"", value.replace('"', "\"\""))
+    match quorate_types::keywords::is_quoted(value) {
+        true => format!("\"{}\"", value.replace('"', "\"\"")),
+        false => value.to_owned(),
     }
 }
 

@@ -3,7 +3,7 @@
 //! * `writer` takes the action for each row, and `conflict` handles `ON CONFLICT`.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
-//!   them when the statement has buffered its writes. `foreign` and [`unique`] know the keys.
+//!   them when the statement has buffered its writes. `foreign` and `unique` know the keys.
 //! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
 
 mod actions;
@@ -14,7 +14,7 @@ mod events;
 mod foreign;
 pub mod queue;
 pub mod shape;
-pub mod unique;
+mod unique;
 mod writer;
 
 use std::collections::HashSet;

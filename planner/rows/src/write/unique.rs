@@ -2,9 +2,8 @@
 //! transaction ends, each new value must have at most one entry. The commit validates its span.
 
 use bytes::Bytes;
-use quorate_catalog::expressions::quoted;
 use quorate_catalog::kv::ScanRequest;
-use quorate_catalog::{ColumnId, IndexDef, TableDef};
+use quorate_catalog::{ColumnId, IndexDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::events::UniqueValues;
@@ -46,24 +45,4 @@ pub(super) async fn check(unique: &UniqueValues, run: &Run) -> SqlResult<bool> {
         return Err(error.on_table(&table.name).on_constraint(name));
     }
     run.txn.keep(whole_prefix(&prefix)).map(|()| false)
-}
-
-/// For each deferrable unique key that is being added, a query that finds duplicates, and the error
-/// to return if it does.
-pub fn duplicates(table: &TableDef) -> impl Iterator<Item = (String, SqlError)> {
-    let is_new = |index: &&IndexDef| {
-        index.deferred.is_some() && (index.is_being_built() || table.is_copied())
-    };
-    table.indexes.iter().filter(is_new).map(|index| {
-        let names = columns(index).into_iter().filter_map(|id| table.column(id));
-        let names = names.map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ");
-        let sql = format!(
-            "SELECT 1 FROM {} WHERE {} OR num_nulls({names}) = 0 GROUP BY {names} \
-             HAVING count(*) > 1 LIMIT 1",
-            quorate_types::full_name::sql(&table.name),
-            index.nulls_equal
-        );
-        let message = format!("could not create unique index \"{}\"", index.name);
-        (sql, SqlError::new(SqlState::UNIQUE_VIOLATION, message))
-    })
 }

@@ -1,0 +1,127 @@
+//! Queries for a stored row that violates a new constraint.
+
+use std::sync::Arc;
+
+use quorate_catalog::defs::ForeignKeyDef;
+use quorate_catalog::key_types::KeyTypes;
+use quorate_catalog::roles::Rights;
+use quorate_catalog::{ColumnId, IndexDef, TableDef};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult};
+
+use super::Binder;
+use super::relations::Opened;
+use super::stored::CHECK;
+use crate::tree::{AggregateCall, Body, Bound, CompareOp, Expr, JoinKind, Op, Query, Rel};
+
+/// What is wrong with a row.
+#[derive(Debug, Clone, Copy)]
+pub enum Violation<'t> {
+    /// This column is NULL.
+    Null(ColumnId),
+    /// This stored condition is false.
+    Check(&'t str),
+    /// The row is outside the bounds of its partition.
+    Bound,
+    /// The row refers to none in the parent table.
+    Orphan(&'t ForeignKeyDef),
+    /// Another row has the same values in the columns of this index.
+    Duplicate(&'t IndexDef),
+}
+
+impl Binder<'_> {
+    /// Binds a query that returns a row if the table has one with this violation. It needs no
+    /// privileges.
+    pub fn violation(mut self, table: &Arc<TableDef>, sought: Violation<'_>) -> SqlResult<Bound> {
+        let opened = self.open_table(table, None, Rights::REFERENCES)?;
+        let readable = TableDef::readable(table);
+        let rows = match sought {
+            Violation::Null(id) => {
+                let value = self.values_of(table, &opened, &[id])?.remove(0);
+                opened.rel.filter(vec![value.is_null()])
+            }
+            Violation::Check(sql) => {
+                let item = self.row_item(&readable, &opened.columns);
+                let holds = self.stored_expr((sql, CHECK), item, |binder, expr| {
+                    binder.condition(expr, "CHECK")
+                })?;
+                opened.rel.filter(vec![holds.negated()])
+            }
+            Violation::Bound => {
+                let within = self.partition_bound(&readable, &opened.columns)?;
+                opened.rel.filter(vec![within.map_or(Expr::boolean(false), Expr::negated)])
+            }
+            Violation::Orphan(key) => self.orphans(table, opened, key)?,
+            Violation::Duplicate(index) => self.duplicates(table, opened, index)?,
+        };
+        let (count, offset) = (Expr::int(1), Expr::null(PgType::Int8));
+        let rel = rows.then(Op::Limit { count, offset, ties: Vec::new() });
+        self.finish(Body::Query(Query { rel, outputs: Vec::new() }), Some(Vec::new()), None)
+    }
+
+    /// The values of columns, from the rows that can be read while the table is altered.
+    fn values_of(
+        &self,
+        table: &Arc<TableDef>,
+        opened: &Opened,
+        ids: &[ColumnId],
+    ) -> SqlResult<Vec<Expr>> {
+        let readable = TableDef::readable(table);
+        let value = |id: &ColumnId| {
+            let name = &table.column(*id)?.name;
+            let place = readable.columns.iter().position(|it| it.name == *name && !it.hidden)?;
+            Some(self.column(opened.columns[place]))
+        };
+        let values: Option<_> = ids.iter().map(value).collect();
+        values.ok_or_else(|| SqlError::internal("a constraint on a column that cannot be read"))
+    }
+
+    fn orphans(
+        &mut self,
+        table: &Arc<TableDef>,
+        child: Opened,
+        key: &ForeignKeyDef,
+    ) -> SqlResult<Rel> {
+        let parent = self.context.catalog.table_by_id(key.parent);
+        let parent = parent.ok_or_else(|| SqlError::internal("a foreign key without a parent"))?;
+        let referenced = self.open_table(parent, None, Rights::REFERENCES)?;
+        let pairs = std::iter::zip(
+            self.values_of(table, &child, &key.columns)?,
+            self.values_of(parent, &referenced, &key.parent_columns)?,
+        );
+        let (mut given, mut equal) = (Vec::new(), Vec::new());
+        for ((value, sought), types) in pairs.zip(KeyTypes::of(key, table, parent)?) {
+            given.push(value.clone().is_null().negated());
+            let value = if types.crosses_kinds() { self.cast(value, types.common)? } else { value };
+            equal.push(self.compare(CompareOp::Eq, sought, value)?);
+        }
+        // With `MATCH FULL` a key of which a part is NULL refers to none.
+        let referring = if key.full { vec![Expr::any(given)] } else { given };
+        Ok(child.rel.filter(referring).join(JoinKind::Anti, referenced.rel, equal))
+    }
+
+    fn duplicates(
+        &mut self,
+        table: &Arc<TableDef>,
+        opened: Opened,
+        index: &IndexDef,
+    ) -> SqlResult<Rel> {
+        let ids: Vec<ColumnId> = index.columns.iter().map(|part| part.column).collect();
+        let values = self.values_of(table, &opened, &ids)?;
+        let given = values.iter().filter(|_| !index.nulls_equal);
+        let given = given.map(|value| value.clone().is_null().negated()).collect();
+        let keys = values.into_iter().map(|key| (self.column_for("key", &key), key)).collect();
+        let count = self.new_column("count", PgType::Int8);
+        let call = AggregateCall {
+            name: "count",
+            args: Vec::new(),
+            ty: PgType::Int8,
+            is_distinct: false,
+            filter: None,
+            order: Vec::new(),
+        };
+        let groups = Op::Aggregate { keys, calls: vec![(count, call)], sets: None };
+        let repeated = self.compare(CompareOp::Gt, self.column(count), Expr::int(1))?;
+        Ok(opened.rel.filter(given).then(groups).filter(vec![repeated]))
+    }
+}

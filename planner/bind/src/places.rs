@@ -1,0 +1,61 @@
+//! Finds the places in a syntax tree to which the binder attaches its notes.
+
+use std::ops::ControlFlow;
+
+use quorate_syntax::walk;
+use sqlparser::ast::{self, TableFactor};
+
+use crate::binder::At;
+
+pub(crate) fn at_ident(ident: &ast::Ident) -> At {
+    At(ident.span.start.line)
+}
+
+pub(crate) fn at_name(name: &ast::ObjectName) -> At {
+    name.0.first().and_then(|part| part.as_ident()).map_or(At(0), at_ident)
+}
+
+/// The place of the first name or value in an expression.
+pub(crate) fn at_expr(expr: &ast::Expr) -> At {
+    let first = walk::expressions(expr, |part| match part {
+        ast::Expr::Identifier(name) => ControlFlow::Break(at_ident(name)),
+        ast::Expr::CompoundIdentifier(parts) => ControlFlow::Break(at_ident(&parts[0])),
+        ast::Expr::Function(call) => ControlFlow::Break(at_name(&call.name)),
+        ast::Expr::Value(value) => ControlFlow::Break(At(value.span.start.line)),
+        _ => ControlFlow::Continue(()),
+    });
+    first.break_value().unwrap_or(At(0))
+}
+
+pub(crate) fn alias_of(factor: &TableFactor) -> Option<&ast::TableAlias> {
+    use TableFactor::{Derived, Function, NestedJoin, Table, UNNEST};
+    match factor {
+        Table { alias, .. }
+        | Derived { alias, .. }
+        | Function { alias, .. }
+        | UNNEST { alias, .. }
+        | NestedJoin { alias, .. } => alias.as_ref(),
+        _ => None,
+    }
+}
+
+/// The place of an item, or of the first one in a join that has no alias.
+pub(crate) fn at_factor(factor: &TableFactor) -> At {
+    match (alias_of(factor), factor) {
+        (Some(alias), _) => at_ident(&alias.name),
+        (_, TableFactor::Table { name, .. } | TableFactor::Function { name, .. }) => at_name(name),
+        (_, TableFactor::NestedJoin { table_with_joins, .. }) => {
+            at_factor(&table_with_joins.relation)
+        }
+        _ => At(0),
+    }
+}
+
+pub(crate) fn address(expr: &ast::Expr) -> usize {
+    std::ptr::from_ref(expr).addr()
+}
+
+/// Whether an item of `FROM` is the name of a relation.
+pub(crate) fn is_table(factor: &TableFactor) -> bool {
+    matches!(factor, TableFactor::Table { args: None, .. })
+}

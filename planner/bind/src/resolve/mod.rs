@@ -1,0 +1,189 @@
+//! Turns the text of a definition into its stored form, which means the same in every session and
+//! after other objects have changed (`docs/decisions/2026-12-28-resolved-definitions.md`).
+//!
+//! The binder takes notes while it binds the text. `rewrite` writes them into the syntax tree, with
+//! the help of `naming`, `constants` and `casts`, and the tree is printed. The result is bound
+//! again, and kept only if `comparing` finds the same tree. Otherwise a form with less detail is
+//! tried.
+
+mod casts;
+mod comparing;
+mod constants;
+mod naming;
+mod rewrite;
+
+use std::sync::Arc;
+
+use quorate_catalog::defs::{Reads, Uses};
+use quorate_catalog::texts::Role;
+use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_syntax::deparse::{self, Brackets};
+use quorate_syntax::print::{ToSql, literal};
+use quorate_syntax::tree;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{FormatSettings, PgType, style};
+use sqlparser::ast;
+
+use crate::binder::{Binder, Context, Purpose};
+use crate::implication::bare;
+use crate::settings::{self, WITH_SETTINGS};
+use crate::tree::{Bound, Expr};
+use comparing::{meaning, normalized};
+use rewrite::{Detail, Rewriter};
+
+/// A query in its stored form.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ResolvedQuery {
+    /// The text.
+    pub sql: String,
+    /// The relations that it reads.
+    pub reads: Reads,
+    /// The columns and keys that it needs.
+    pub uses: Uses,
+    /// The names and types of its columns.
+    pub columns: Vec<(String, PgType)>,
+}
+
+/// Resolves texts. Literals are read with the current [`style`].
+#[derive(Clone, Copy)]
+pub struct Resolver<'a> {
+    /// What the names of a text refer to.
+    pub context: Context<'a>,
+    /// The catalog after a change that renames objects. The result has their new names.
+    pub renamed: Option<&'a Arc<CatalogSnapshot>>,
+    /// Folds constants as the planner does.
+    pub simplify: &'a dyn Fn(&mut Expr) -> SqlResult<()>,
+}
+
+fn cannot_be_stored() -> SqlError {
+    SqlError::unsupported("storing this definition")
+        .with_hint("Qualify its names with their schemas, and cast its literals.")
+}
+
+fn columns_of(bound: &Bound) -> Vec<(String, PgType)> {
+    bound.results.iter().flatten().map(|column| (column.name.clone(), column.ty)).collect()
+}
+
+impl<'a> Resolver<'a> {
+    fn target(&self) -> &'a Arc<CatalogSnapshot> {
+        self.renamed.unwrap_or(self.context.catalog)
+    }
+
+    fn binder(&self) -> Binder<'a> {
+        Binder::new(self.context, Purpose { fills: true, ..Purpose::default() }, Vec::new())
+    }
+
+    /// Runs `bind` as a later session would, with other settings and another search path.
+    fn later<T>(&self, bind: impl FnOnce(Binder<'_>) -> SqlResult<T>) -> Option<T> {
+        let context = Context { catalog: self.target(), ..self.context };
+        let binder = Resolver { context, ..*self }.binder().without_path();
+        style::with(FormatSettings::default(), || bind(binder)).ok()
+    }
+
+    /// Resolves a query that sees its relations as `known` describes them. Its first columns get
+    /// the given names.
+    ///
+    /// # Errors
+    /// Those of binding the query.
+    pub fn query(&self, sql: &str, known: &Reads, names: &[String]) -> SqlResult<ResolvedQuery> {
+        let mut query = tree::query(sql)?;
+        rewrite::prepare(&mut *query, sql.len());
+        let (original, notes, _) = self.binder().within_view(known).noted_query(&query)?;
+        let types = |bound: &Bound| -> Vec<_> {
+            columns_of(bound).iter().map(|(_, ty)| (ty.oid(), ty.typmod())).collect()
+        };
+        let (wanted_types, wanted) = (types(&original), meaning(original));
+        // Gives the stored form, and whether it has the tree of the original.
+        let checked = |sql: String| {
+            let (bound, _, uses) = self.later(|binder| binder.noted_query(&*tree::query(&sql)?))?;
+            let (reads, columns) = (bound.reads.clone(), columns_of(&bound));
+            (types(&bound) == wanted_types)
+                .then(|| (ResolvedQuery { sql, reads, uses, columns }, meaning(bound) == wanted))
+        };
+        let printed = |query: &mut ast::Query, detail| {
+            Rewriter::new(&notes, self.target(), detail).query(query, names)?;
+            checked(deparse::query(query, Brackets::All))
+        };
+        if self.renamed.is_some() {
+            let renamed = printed(&mut query, Detail::Needed);
+            return renamed.map(|(resolved, _)| resolved).ok_or_else(cannot_be_stored);
+        }
+        let same = |(resolved, is_same): (ResolvedQuery, bool)| is_same.then_some(resolved);
+        // The types were noted by address, so the casts go into the very tree that was bound.
+        let plain = query.clone();
+        let typed = |query: &mut ast::Query, detail| {
+            let resolved = printed(query, detail).and_then(same)?;
+            Rewriter::new(&notes, self.target(), detail).cast_outputs(query);
+            let sql = deparse::query(query, Brackets::All);
+            let cast = Some(sql).filter(|sql| *sql != resolved.sql).and_then(checked);
+            Some(cast.map_or(resolved, |(cast, _)| cast))
+        };
+        typed(&mut query, Detail::Casts)
+            .or_else(|| typed(&mut Box::clone(&plain), Detail::Literals))
+            .or_else(|| printed(&mut Box::clone(&plain), Detail::Needed).and_then(same))
+            .or_else(|| checked(sql.to_owned()).and_then(same))
+            .ok_or_else(cannot_be_stored)
+    }
+
+    /// Resolves an expression over the columns of a table.
+    ///
+    /// # Errors
+    /// Those of binding the expression.
+    pub fn expression(
+        &self,
+        sql: &str,
+        table: Option<&TableDef>,
+        role: &Role,
+    ) -> SqlResult<String> {
+        let whole = tree::expression(sql)?;
+        let (inner, stated) = settings::split(&whole)?;
+        let (inner, stated) = if role.is_fixed() { (inner, stated) } else { (&whole, None) };
+        let (mut expr, settings) = (inner.clone(), stated.unwrap_or_else(style::current));
+        rewrite::prepare(&mut expr, sql.len());
+        let (original, notes) = style::with(settings, || self.binder().noted(&expr, table, role))?;
+        let read = settings::read_by(&original).into_iter().filter(|read| read.is_recorded());
+        let read: Vec<String> = read.map(|setting| literal(&setting.shown(&settings))).collect();
+        // A query finds an index by the very tree of its expression.
+        let compared = |mut value: Expr| match role.is_indexed() {
+            true => {
+                let tree = bare(value.clone());
+                (
+                    tree,
+                    style::with(settings, || (self.simplify)(&mut value))
+                        .ok()
+                        .map(|()| bare(value)),
+                )
+            }
+            false => (normalized(value), None),
+        };
+        let wanted = compared(original);
+        // Gives the stored form, and whether it has the tree of the original.
+        let checked = |sql: String| {
+            let bind = |binder: Binder<'_>| binder.noted(&tree::expression(&sql)?, table, role);
+            let Some((bound, _)) = self.later(bind) else {
+                // The table still has its earlier types.
+                return self.renamed.map(|_| (sql, false));
+            };
+            Some((sql, compared(bound) == wanted))
+        };
+        let printed = |expr: &mut ast::Expr, detail| {
+            Rewriter::new(&notes, self.target(), detail).expression(expr, role)?;
+            checked(deparse::expression(expr, Brackets::All))
+        };
+        let same = |(sql, is_same): (String, bool)| is_same.then_some(sql);
+        let plain = expr.clone();
+        let resolved = match self.renamed {
+            Some(_) => printed(&mut expr, Detail::Needed).map(|(sql, _)| sql),
+            None => printed(&mut expr, Detail::Casts)
+                .and_then(same)
+                .or_else(|| printed(&mut plain.clone(), Detail::Literals).and_then(same))
+                .or_else(|| printed(&mut plain.clone(), Detail::Needed).and_then(same))
+                .or_else(|| checked(plain.to_sql()).and_then(same)),
+        };
+        let resolved = resolved.ok_or_else(cannot_be_stored)?;
+        Ok(match role.is_fixed() && !read.is_empty() {
+            true => format!("{WITH_SETTINGS}({resolved}, {})", read.join(", ")),
+            false => resolved,
+        })
+    }
+}

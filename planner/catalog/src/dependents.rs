@@ -1,0 +1,251 @@
+//! The definitions whose texts name a dropped object. They prevent the drop, or go with it.
+//!
+//! A resolved text names every type and relation that the binder found in it with its schema, so
+//! finding them again needs no binder.
+
+use std::collections::BTreeSet;
+
+use quorate_syntax::objects::{self, Kind};
+use quorate_syntax::tree;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{self, in_schema, local};
+
+use crate::after::after;
+use crate::alter_table::{drop_column, gone_indexes};
+use crate::change::CatalogChange;
+use crate::defs::{CheckDef, DefaultExpr, ObjectId, Reads, TableDef, Uses};
+use crate::expressions::may_contain;
+use crate::kv::WriteOp;
+use crate::operations::{Alteration, DdlOp};
+use crate::schemas::SchemaOp;
+use crate::snapshot::CatalogSnapshot;
+use crate::user_types::{TypeDef, TypeKind};
+use crate::{codec, ddl};
+
+impl CatalogSnapshot {
+    /// The types and relations that a stored expression or query names.
+    pub fn named_in(&self, sql: &str) -> BTreeSet<ObjectId> {
+        let mut found = BTreeSet::new();
+        let mut note = |kind, parts: &mut Vec<String>| {
+            let name = match parts.as_slice() {
+                [.., schema, name] => in_schema(schema, name),
+                _ => parts.concat(),
+            };
+            found.extend(match kind {
+                Kind::Relation => self.id_of_relation(&name),
+                Kind::Type if quorate_types::PgType::by_name(&parts.join(".")).is_some() => None,
+                Kind::Type => self.id_of_type(&name),
+                Kind::Function => None,
+            });
+        };
+        if let Ok(mut query) = tree::query(sql) {
+            objects::visit_mut(&mut *query, &mut note);
+        } else if let Ok(mut expr) = tree::expression(sql) {
+            objects::visit_mut(&mut expr, &mut note);
+        }
+        found
+    }
+
+    /// An object as messages call it.
+    pub(crate) fn described(&self, id: ObjectId) -> String {
+        let kind = match self.table_by_id(id) {
+            Some(table) if table.materialized.is_some() => "materialized view",
+            Some(_) => "table",
+            None if self.view_by_id(id).is_some() => "view",
+            None if self.type_by_id(id).is_some() => "type",
+            None => "sequence",
+        };
+        format!("{kind} {}", full_name::sql(self.name_by_id(id).unwrap_or_default()))
+    }
+}
+
+/// The search for the dependents of some dropped objects.
+struct Search<'a> {
+    before: &'a CatalogSnapshot,
+    op: &'a DdlOp,
+    gone: BTreeSet<ObjectId>,
+    /// Each dependent in words, with what it depends on.
+    found: Vec<(String, ObjectId)>,
+}
+
+impl Search<'_> {
+    fn dropped_in(&self, sql: &str) -> Option<ObjectId> {
+        let name = |id: &ObjectId| self.before.name_by_id(*id).map(local);
+        self.gone.iter().filter_map(name).find(|name| may_contain(sql, name))?;
+        self.before.named_in(sql).intersection(&self.gone).next().copied()
+    }
+
+    /// Whether a text names a dropped object. If so, `what` is noted as its dependent.
+    fn depends(&mut self, sql: &str, what: impl FnOnce() -> String) -> bool {
+        self.dropped_in(sql).map(|id| self.found.push((what(), id))).is_some()
+    }
+
+    /// A dropped object that a query needs. A type takes its columns with it.
+    fn needed_by(&self, sql: &str, reads: &Reads, uses: Option<&Uses>) -> Option<ObjectId> {
+        let of_column = || {
+            let columns = uses?.columns.iter();
+            let mut columns =
+                columns.filter_map(|(of, id)| self.before.table_by_id(*of)?.column(*id));
+            let types = || self.gone.iter().filter_map(|id| self.before.type_by_id(*id));
+            columns.find_map(|column| types().find(|def| def.is_of(column))).map(|def| def.id)
+        };
+        let read = reads.iter().map(|(id, _)| *id).find(|id| self.gone.contains(id));
+        read.or_else(|| self.dropped_in(sql)).or_else(of_column)
+    }
+
+    /// The views and materialized views that depend on dropped objects, at any depth.
+    fn queries(&mut self, change: &mut CatalogChange) {
+        let before = self.before;
+        loop {
+            let views = before.views().map(|v| (v.id, &v.sql, &v.reads, &v.uses));
+            let stored = before.tables().filter_map(|t| Some((t.id, t.materialized.as_ref()?)));
+            let all =
+                views.chain(stored.map(|(id, query)| (id, &query.sql, &query.reads, &query.uses)));
+            let needing = all.filter(|(id, ..)| !self.gone.contains(id)).filter_map(
+                |(id, sql, reads, uses)| Some((id, self.needed_by(sql, reads, uses.as_ref())?)),
+            );
+            let needing: Vec<_> = needing.collect();
+            if needing.is_empty() {
+                return;
+            }
+            for (id, needed) in needing {
+                self.gone.insert(id);
+                self.found.push((before.described(id), needed));
+                match before.table_by_id(id) {
+                    Some(table) => ddl::remove(before, table, change),
+                    None => change.writes.push(WriteOp::delete(codec::view_key(id))),
+                }
+            }
+        }
+    }
+
+    fn drop_checks(&mut self, checks: &mut Vec<CheckDef>, of: &str) {
+        checks.retain(|check| {
+            !self.depends(&check.sql, || format!("constraint {} on {of}", check.name))
+        });
+    }
+
+    fn drop_default(&mut self, default: &mut Option<DefaultExpr>, of: &str) {
+        default.take_if(|default| self.depends(&default.sql, || format!("default value for {of}")));
+    }
+
+    fn table(&mut self, table: &TableDef, change: &mut CatalogChange) -> SqlResult<()> {
+        let (mut left, of) = (table.clone(), self.before.described(table.id));
+        if table
+            .partitioning
+            .iter()
+            .flat_map(|by| &by.keys)
+            .any(|key| self.dropped_in(key).is_some())
+        {
+            let message = format!("cannot drop an object that the partition key of {of} uses");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        }
+        // The next steps of an alteration drop the same column from the partitions.
+        let follows = table.partition_of.is_some() && matches!(self.op, DdlOp::AlterTable { .. });
+        for column in left.columns.iter_mut().filter(|_| !follows) {
+            self.drop_default(&mut column.default, &format!("column {} of {of}", column.name));
+            if let Some(domain) = &mut column.domain {
+                domain.checks.retain(|check| self.dropped_in(&check.sql).is_none());
+            }
+        }
+        self.drop_checks(&mut left.checks, &of);
+        left.indexes.retain(|index| {
+            let parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
+            let mut texts =
+                table.computed.iter().filter(|part| parts.clone().any(|id| id == part.id));
+            !texts.any(|part| self.depends(&part.name, || format!("index {}", local(&index.name))))
+        });
+        left.forget_unused_parts();
+        for column in &table.columns {
+            let what = || format!("column {} of {of}", column.name);
+            if column.generated.as_ref().is_some_and(|sql| self.depends(sql, what)) {
+                drop_column(self.before, &mut left, &column.name, false, change)?;
+            }
+        }
+        if left == *table {
+            return Ok(());
+        }
+        change.garbage.extend(gone_indexes(table, &left));
+        ddl::changed(left, change)
+    }
+
+    fn expressions(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
+        let is_left = |id: &ObjectId| !self.gone.contains(id);
+        let of_tables =
+            self.before.tables().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
+        let of_types =
+            self.before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
+        if !of_tables.chain(of_types).any(|sql| self.dropped_in(sql).is_some()) {
+            return Ok(());
+        }
+        let left = after(self.before, change)?;
+        for def in left.types() {
+            let (mut new, of) = (TypeDef::clone(def), left.described(def.id));
+            if let TypeKind::Domain(domain) = &mut new.kind {
+                self.drop_default(&mut domain.default, &of);
+                self.drop_checks(&mut domain.checks, &of);
+            }
+            change.writes.extend((new != **def).then(|| codec::put_type(&new)).transpose()?);
+        }
+        left.tables().try_for_each(|table| self.table(table, change))
+    }
+}
+
+impl DdlOp {
+    /// Whether the statement drops the dependents of what it drops; `None` if it drops nothing that
+    /// a text can name.
+    fn cascades(&self) -> Option<bool> {
+        match self {
+            Self::DropTable { cascade, .. }
+            | Self::DropView { cascade, .. }
+            | Self::DropSequence { cascade, .. }
+            | Self::Schema(SchemaOp::Drop { cascade, .. }) => Some(*cascade),
+            Self::DropType { mode, .. } => Some(mode.cascade),
+            // A column takes its sequence with it.
+            Self::AlterTable { alterations, .. } => Some(alterations.iter().any(|alteration| {
+                matches!(alteration, Alteration::DropColumn { cascade: Some(_), .. })
+            })),
+            _ => None,
+        }
+    }
+
+    /// Adds to the statement's change what depends on the objects that it drops.
+    ///
+    /// # Errors
+    /// `2BP01` without `CASCADE`.
+    pub(crate) fn drop_dependents(
+        &self,
+        before: &CatalogSnapshot,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let deleted = change.writes.iter().filter(|write| write.value.is_none());
+        let gone = deleted.filter_map(|write| codec::object_in(&write.key));
+        let gone: BTreeSet<ObjectId> = gone.filter(|id| before.name_by_id(*id).is_some()).collect();
+        let Some(cascades) = self.cascades().filter(|_| !gone.is_empty()) else { return Ok(()) };
+        let mut search = Search { before, op: self, gone, found: Vec::new() };
+        search.queries(change);
+        search.expressions(change)?;
+        let lines = |line: &dyn Fn(&str, String) -> String| {
+            let all = search.found.iter().map(|(what, on)| line(what, before.described(*on)));
+            all.collect::<Vec<_>>().join("\n")
+        };
+        let dropped = lines(&|what, _| format!("drop cascades to {what}"));
+        let notice = |message| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
+        match search.found.as_slice() {
+            [] => {}
+            [(_, needed), ..] if !cascades => {
+                let what = before.described(*needed);
+                let message = format!("cannot drop {what} because other objects depend on it");
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_detail(lines(&|what, on| format!("{what} depends on {on}")))
+                    .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            }
+            [_] => change.notices.push(notice(dropped)),
+            several => {
+                let message = format!("drop cascades to {} other objects", several.len());
+                change.notices.push(notice(message).with_detail(dropped));
+            }
+        }
+        Ok(())
+    }
+}
