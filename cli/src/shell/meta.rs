@@ -28,7 +28,7 @@ pub const COMMANDS: &[(&str, &str)] = &[
     ("copy TABLE FROM|TO FILE", "COPY with a file of this machine"),
     ("c DATABASE [USER]", "connect to another database"),
     ("conninfo", "about the connection"),
-    ("set [NAME VALUE]", "set a variable, for :name; ON_ERROR_STOP on ends scripts at errors"),
+    ("set [NAME VALUE]", "set a variable, for :name; also ON_ERROR_STOP and VERBOSITY"),
     ("unset NAME", "forget a variable"),
     ("echo TEXT", "print a text"),
     ("! COMMAND", "run a command of this machine"),

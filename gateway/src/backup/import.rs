@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn, tokens};
+use quorate_planner::catalog::operations::RESOLVED_FORMAT;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};
@@ -58,6 +59,10 @@ pub struct Restores {
     pub(super) schema: Arc<SchemaChanger>,
     pub(super) schedules: Arc<Schedules>,
     pub(super) markers: Arc<RestoreMarkers>,
+}
+
+fn renumbered((table, id): (&TableBackup, ObjectId)) -> TableDef {
+    TableDef { id, storage_id: id, ..table.definition.clone() }
 }
 
 impl Restores {
@@ -115,16 +120,12 @@ impl Restores {
         let Manifest { tables, tokens, definitions: others, schedules, .. } = manifest;
         let count = tables.len() as u64;
         let first = self.cluster.allocate_ids(count.max(1) + others.ids()).await?;
-        let renumbered = |(table, id): (&TableBackup, ObjectId)| TableDef {
-            id,
-            storage_id: id,
-            ..table.definition.clone()
-        };
         let mut definitions =
             Vec::from_iter(tables.iter().zip((first..).map(ObjectId)).map(renumbered));
         let catalog = self.catalog.refresh().await?;
         check_names(&catalog, &definitions)?;
-        let before: Vec<ObjectId> = tables.iter().map(|table| table.definition.id).collect();
+        self.postpone_doubtful_keys(&mut definitions).await;
+        let before = Vec::from_iter(tables.iter().map(|table| table.definition.id));
         let others = others.settle(&catalog, first + count.max(1), &before, &mut definitions)?;
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
         let marker = RestoreMarker::new(first, count);
@@ -167,6 +168,25 @@ impl Restores {
             warnings.extend(self.schedules.restore(schedule).await.err());
         }
         Ok((summary, warnings))
+    }
+
+    /// Leaves the unique indexes over expressions of an earlier release to the upgrade. That release
+    /// may have admitted duplicates, which must not fail the restore.
+    async fn postpone_doubtful_keys(&self, tables: &mut [TableDef]) {
+        let is_doubtful = |table: &&mut TableDef| !table.resolved && !table.computed.is_empty();
+        let doubtful: Vec<_> = tables.iter_mut().filter(is_doubtful).collect();
+        if doubtful.is_empty()
+            || !self.cluster.will_have_format(RESOLVED_FORMAT).await
+            || self.cluster.check_format(RESOLVED_FORMAT).await.is_err()
+        {
+            return;
+        }
+        for TableDef { indexes, computed, .. } in doubtful {
+            for index in indexes.iter_mut().filter(|index| index.unique) {
+                let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
+                index.stale = parts.any(|id| computed.iter().any(|part| part.id == id));
+            }
+        }
     }
 
     /// Stores the statistics of the restored tables, whose ids begin with `first`.
@@ -293,7 +313,8 @@ impl Import {
             let rows: Vec<(Bytes, Bytes)> =
                 now.iter().map(|(key, value)| (with_prefix(&prefix, key), value.clone())).collect();
             let mut writes = Vec::with_capacity(rows.len() * table.indexes.len());
-            for index in &table.indexes[1..] {
+            // The upgrade builds a stale index after the restore.
+            for index in table.indexes[1..].iter().filter(|index| !index.stale) {
                 writes.extend(backfill.entries(None, index, &rows, &txn).await?);
             }
             writes.extend(rows.into_iter().map(|(key, value)| WriteOp::put(key, value)));

@@ -17,6 +17,7 @@ use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, S
 use quorate_planner::plan::Planner;
 use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
 use quorate_planner::session::SessionValues;
+use quorate_planner::types::FormatSettings;
 
 use super::catalog::CatalogStore;
 use crate::config::CONFLICT_ATTEMPTS_MAX;
@@ -67,6 +68,21 @@ fn gone() -> SqlError {
     SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
 }
 
+/// The session that asks for a schema change.
+#[derive(Debug, Clone, Copy)]
+pub struct Author {
+    /// The role whose rights apply, and that owns the new objects.
+    pub role: ObjectId,
+    /// The settings with which rows are validated and defaults computed.
+    pub style: FormatSettings,
+}
+
+impl From<ObjectId> for Author {
+    fn from(role: ObjectId) -> Self {
+        Self { role, style: FormatSettings::default() }
+    }
+}
+
 /// Does the part of a schema change that reads or rewrites existing rows.
 pub(crate) struct Backfiller {
     kv: Arc<KvClient>,
@@ -90,8 +106,9 @@ impl Backfiller {
         })
     }
 
-    /// The session values for evaluating expressions over rows, with the rights of a role.
-    fn values(&self, catalog: &Arc<CatalogSnapshot>, role: ObjectId) -> Arc<SessionValues> {
+    /// The session values for evaluating expressions over rows.
+    fn values(&self, catalog: &Arc<CatalogSnapshot>, author: Author) -> Arc<SessionValues> {
+        let Author { role, style } = author;
         let access =
             sequences::Access::new(self.sequences.clone(), catalog.clone(), Arc::default(), role);
         let names = Some((catalog.clone(), quorate_planner::catalog::named::public_alone()));
@@ -99,6 +116,7 @@ impl Backfiller {
             sequences: Some(Arc::new(access)),
             names,
             role,
+            style,
             ..SessionValues::default()
         })
     }
@@ -115,19 +133,19 @@ impl Backfiller {
         Ok((self.planner.copying(table, new, &done)?, done))
     }
 
-    /// Does the pending work of a change with the rights of the role that requested it, or of the
-    /// table's owner if that role is unknown.
-    pub(crate) async fn run(&self, work: Work, role: Option<ObjectId>) -> Result<(), SqlError> {
+    /// Does the pending work of a change for its author, or for the table's owner if the author is
+    /// unknown.
+    pub(crate) async fn run(&self, work: Work, author: Option<Author>) -> Result<(), SqlError> {
         let catalog = self.catalog.current().around(work.table());
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?.clone();
+        let author = author.unwrap_or_else(|| catalog.access().owner(On::Object(table.id)).into());
         let txn = || -> Arc<dyn KvTxn> { Arc::new(Txn::begin(self.kv.clone(), true)) };
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let (copying, done) = self.copying(&catalog, &table, work)?;
-            let role = role.unwrap_or_else(|| catalog.access().owner(On::Object(table.id)));
-            self.copy_rows(&self.values(&done, role), &copying, rows_of(before)).await?;
-            return self.planner.look_at_rows(&table, &done, txn()).await;
+            self.copy_rows(&self.values(&done, author), &copying, rows_of(before)).await?;
+            return self.planner.look_at_rows(&table, &done, txn(), author.style).await;
         }
-        self.planner.look_at_rows(&table, &catalog, txn()).await?;
+        self.planner.look_at_rows(&table, &catalog, txn(), author.style).await?;
         for index in building(&table, work) {
             match index.state {
                 IndexState::WriteOnly => self.fill_beside_writers(&catalog, &table, index).await?,
@@ -276,14 +294,14 @@ impl Backfiller {
         txn: &Arc<Txn>,
         catalog: &Arc<CatalogSnapshot>,
         work: Work,
-        role: ObjectId,
+        author: Author,
     ) -> Result<(), SqlError> {
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
         let reads: Arc<dyn KvTxn> = txn.clone();
         self.keep_parents(txn, catalog, table)?;
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let (copying, done) = self.copying(catalog, table, work)?;
-            let session = self.values(&done, role);
+            let session = self.values(&done, author);
             let mut left = Some(rows_of(before));
             while let Some(span) = left {
                 let page = txn.scan(ScanRequest::all(span)).await?;
@@ -292,9 +310,9 @@ impl Backfiller {
                     txn.write(entry).map_err(cannot_be_unique)?;
                 }
             }
-            return self.planner.look_at_rows(table, &done, reads).await;
+            return self.planner.look_at_rows(table, &done, reads, author.style).await;
         }
-        self.planner.look_at_rows(table, catalog, reads.clone()).await?;
+        self.planner.look_at_rows(table, catalog, reads.clone(), author.style).await?;
         let backfill = self.planner.backfill(table, catalog)?;
         for index in building(table, work) {
             let mut left = Some(rows_of(table));

@@ -37,7 +37,7 @@ use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_planner::plan::Planner;
 
-use super::backfill::Backfiller;
+use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
 use super::builds::Builds;
 use super::catalog::{CatalogStore, read};
@@ -121,7 +121,7 @@ impl SchemaChanger {
     }
 
     /// Like [`Self::change`], with names resolved in the database `home`, or in the whole catalog
-    /// without one. The change runs with the rights of `role`, which owns the new objects.
+    /// without one. The change runs with the rights and settings of its author.
     ///
     /// # Errors
     /// As for [`Self::change`], and `42501`.
@@ -129,9 +129,10 @@ impl SchemaChanger {
         self: &Arc<Self>,
         op: DdlOp,
         home: Option<&DatabaseName>,
-        role: ObjectId,
+        author: impl Into<Author>,
     ) -> Result<Vec<SqlError>, SqlError> {
-        let mut op = op;
+        let (mut op, author) = (op, author.into());
+        let role = author.role;
         if let DdlOp::CreateIndex(NewIndex { online, .. }) | DdlOp::Rebuild { online, .. } = &mut op
         {
             // With nodes of older releases, the build must block writers.
@@ -151,7 +152,7 @@ impl SchemaChanger {
             notices.extend(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT).await);
             return Ok(notices);
         };
-        notices.extend(self.complete(change.version, work, Some(role)).await?);
+        notices.extend(self.complete(change.version, work, Some(author)).await?);
         Ok(notices)
     }
 
@@ -178,13 +179,13 @@ impl SchemaChanger {
         self: &Arc<Self>,
         version: u64,
         work: Work,
-        role: Option<ObjectId>,
+        author: Option<Author>,
     ) -> Result<Option<SqlError>, SqlError> {
         let _building = self.builds.begin(work.table());
         let mut unfinished = Unfinished(Some((self.clone(), work)));
         let job = async {
             let description = describe(&*self.catalog.refresh().await?, work);
-            self.jobs.run(description, self.make_public(version, work, role)).await
+            self.jobs.run(description, self.make_public(version, work, author)).await
         };
         let ended = job.await;
         if ended.is_err() {
@@ -199,7 +200,7 @@ impl SchemaChanger {
         self: &Arc<Self>,
         version: u64,
         work: Work,
-        role: Option<ObjectId>,
+        author: Option<Author>,
     ) -> Result<Option<SqlError>, SqlError> {
         // Read before the barrier: another builder may take the step in the meantime.
         let state = self.index_state(work);
@@ -209,7 +210,7 @@ impl SchemaChanger {
             self.catalog.refresh().await?;
             self.barrier.wait_for_all(step.version).await?;
         }
-        self.backfiller.run(work, role).await?;
+        self.backfiller.run(work, author).await?;
         let done = self.commit_change(&DdlOp::Finish(work)).await?;
         Ok(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
     }

@@ -25,6 +25,7 @@ use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, Span};
 use tokio::sync::oneshot;
 
+use super::backfill::Author;
 use super::builds::BuildGuard;
 use super::catalog::{Pin, overtaken, read};
 use super::changer::SchemaChanger;
@@ -126,9 +127,9 @@ impl SchemaChanger {
         self: &Arc<Self>,
         mut block: Block<'_>,
         op: &DdlOp,
-        role: ObjectId,
+        author: Author,
     ) -> Result<(Vec<SqlError>, bool), SqlError> {
-        let mut txn = block.txn.clone();
+        let (mut txn, role) = (block.txn.clone(), author.role);
         let home = block.pin.catalog().home().clone();
         let mut change = self.apply_in_block(&txn, (op, role), &home).await?;
         if let Some(table) = change.0.work.map(Work::table)
@@ -150,7 +151,7 @@ impl SchemaChanger {
         let mut version = change.version;
         if let Some(work) = change.work {
             let built = Arc::new(read(&txn).await?);
-            self.backfiller.fill_in_block(&txn, &built.around(work.table()), work, role).await?;
+            self.backfiller.fill_in_block(&txn, &built.around(work.table()), work, author).await?;
             let done = self
                 .apply(&DdlOp::Finish(work), &built, quorate_planner::catalog::roles::FIRST)
                 .await?;

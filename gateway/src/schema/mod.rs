@@ -27,3 +27,5 @@ pub(crate) mod password;
 #[cfg(test)]
 mod tests;
 pub mod upgrade;
+
+pub(crate) use backfill::Author;

@@ -126,6 +126,17 @@ fn of_text(ty: PgType) -> Settings {
     }
 }
 
+/// The settings that a type's values depend on in JSON, where dates are always in ISO style.
+fn of_json(ty: PgType) -> Settings {
+    let ty = element_of(ty).unwrap_or(ty).plain();
+    match ty {
+        _ if let Some(row) = RowType::in_type(ty) => row.types().flat_map(of_json).collect(),
+        PgType::TimestampTz => [Setting::TimeZone].into(),
+        PgType::Date | PgType::Timestamp => Settings::new(),
+        _ => of_text(ty),
+    }
+}
+
 fn is_zoned(ty: PgType) -> bool {
     let ty = element_of(ty).unwrap_or(ty).plain();
     matches!(ty, PgType::TimestampTz | PgType::Simple(Simple::TimeTz))
@@ -150,10 +161,11 @@ fn of_cast(from: PgType, to: PgType) -> Settings {
 fn of_call(name: &str, is_stable: bool, args: &[Expr], result: PgType) -> Settings {
     let is_json = matches!(result, PgType::Json | PgType::Jsonb);
     let mut all = Settings::new();
-    if is_json || quorate_functions::cast::is_text(result) {
+    if is_json {
+        all.extend(args.iter().flat_map(|arg| of_json(arg.ty)));
+    } else if quorate_functions::cast::is_text(result) {
         all.extend(args.iter().flat_map(|arg| of_text(arg.ty)));
-        // These functions have a format of their own.
-        let has_format = is_json || name == "to_char";
+        let has_format = name == "to_char";
         all.retain(|read| {
             *read == Setting::TimeZone && is_stable
                 || !has_format && (is_stable || !read.is_recorded())

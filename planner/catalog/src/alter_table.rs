@@ -493,7 +493,7 @@ pub fn drop_column(
         let detail: Vec<String> = others.iter().map(depends).collect();
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_detail(detail.join("\n"))
-            .with_hint("Drop the generated columns first."));
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
     let primary = table.primary();
     if primary.columns.iter().any(|part| part.column == id) || primary.include.contains(&id) {

@@ -119,11 +119,7 @@ impl DdlOp {
             DdlOp::AlterType { name, alteration, domain } => {
                 alter_type::alter(catalog, (name, *domain), alteration, change)?;
             }
-            DdlOp::DropType { names, mode } => {
-                for name in names {
-                    type_ddl::drop(catalog, name, *mode, change)?;
-                }
-            }
+            DdlOp::DropType { names, mode } => type_ddl::drop_all(catalog, names, *mode, change)?,
             DdlOp::CreateSequence { name, if_not_exists, options } => {
                 let id = ObjectId(ids());
                 sequences::create(catalog, name, *if_not_exists, options, id, change)?;

@@ -192,7 +192,9 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
         false => undefined_type(&last),
     };
     let schema = name.0.len().checked_sub(2).and_then(|at| name.0[at].as_ident()).map(folded);
-    let of_system = schema.as_ref().is_none_or(|schema| schema == "pg_catalog");
+    // An extension has its types in `public`.
+    let home = if last == "citext" { full_name::PUBLIC } else { "pg_catalog" };
+    let of_system = schema.as_ref().is_none_or(|schema| schema == home || schema == "pg_catalog");
     // Quoted, `char` is another type than without.
     let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
     if quoted && last == "char" && modifiers.is_empty() {

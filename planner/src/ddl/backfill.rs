@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::Definition;
+use quorate_bind::settings::WITH_SETTINGS;
+use quorate_bind::tree::Kind;
 use quorate_bind::tree::{Col, Expr, RowShape};
 use quorate_catalog::expressions::quoted;
 use quorate_catalog::kv::{KvTxn, WriteOp};
@@ -207,10 +209,17 @@ impl Copying {
         }
         let exprs: Vec<_> =
             list.iter().map(|(sql, column)| (sql.as_str(), Some(*column))).collect();
-        let fills = build
+        let mut fills = build
             .plain()
             .over_row(before, &exprs, "transform expressions")
             .map_err(|error| unlike(error, &list))?;
+        for (value, (sql, column)) in fills.bound.1.iter_mut().zip(&list) {
+            // A default has the settings of the session that adds it.
+            let is_fixed = column.generated.is_some() || sql.contains(WITH_SETTINGS);
+            if !is_fixed && matches!(value.kind, Kind::Settings(_)) {
+                *value = value.args.remove(0);
+            }
+        }
         let shape = style::with(FormatSettings::default(), || build.plain().table(finished));
         let (shape, finished) = (shape?, Target::detached(finished)?);
         Ok(Self {

@@ -7,6 +7,7 @@ use quorate_bind::resolve::ResolvedQuery;
 use quorate_bind::settings::{assign, may_have_differed};
 use quorate_catalog::after::after;
 use quorate_catalog::defs::{MAIN, Reads, Uses, ViewDef};
+use quorate_catalog::expressions::{parse, with_settings_parts};
 use quorate_catalog::named::{Path, public_alone};
 use quorate_catalog::texts::Role;
 use quorate_catalog::{
@@ -86,10 +87,23 @@ impl Conversion {
         table: Option<&TableDef>,
         role: &Role,
     ) -> Option<String> {
-        self.attempt((object, sql), |build| {
+        let resolved = self.attempt((object, sql), |build| {
             let resolved = build.resolver().expression(sql, table, role);
             resolved.or_else(|error| build.repaired(sql, table, role).ok_or(error))
-        })
+        })?;
+        // Indexes are rebuilt, but rows stay where and as they are.
+        if matches!(role, Role::PartitionKey | Role::Generated(_))
+            && parse(&resolved).is_ok_and(|expr| with_settings_parts(&expr).is_some())
+        {
+            let name = full_name::sql(object);
+            let message = format!("the rows of {name} may have been written with other settings");
+            self.warnings.push(
+                SqlError::new(SqlState::WARNING, message)
+                    .with_detail(format!("Every writer now computes {resolved}."))
+                    .with_hint("The changelog of format 17 says how to correct the rows."),
+            );
+        }
+        Some(resolved)
     }
 
     fn domains(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
@@ -118,7 +132,7 @@ impl Conversion {
                 let parts = old.columns.iter().map(|part| part.column).chain(old.predicate);
                 let mut parts =
                     parts.filter_map(|id| table.computed.iter().find(|part| part.id == id));
-                index.stale = parts.any(|part| {
+                index.stale |= parts.any(|part| {
                     let bound = build.plain().over_row(table, &[(&part.name, None)], "an index");
                     bound.is_ok_and(|bound| may_have_differed(&bound.bound.1[0]))
                 });
@@ -157,7 +171,7 @@ impl Conversion {
         for view in views_in_order(&self.catalog).iter().filter(|view| view.uses.is_none()) {
             let mut new = ViewDef { uses: Some(Uses::default()), ..ViewDef::clone(view) };
             if let Some(query) = self.query(view.id, &view.sql, &view.reads) {
-                (new.sql, new.uses) = (query.sql, Some(query.uses));
+                (new.sql, new.reads, new.uses) = (query.sql, query.reads, Some(query.uses));
             }
             change.writes.push(codec::put_view(&new)?);
             Arc::make_mut(&mut self.catalog).replace_view(new);
@@ -170,7 +184,8 @@ impl Conversion {
             };
             stored.uses = Some(Uses::default());
             if let Some(query) = self.query(table.id, &stored.sql, &stored.reads) {
-                (stored.sql, stored.uses) = (query.sql, Some(query.uses));
+                (stored.sql, stored.reads, stored.uses) =
+                    (query.sql, query.reads, Some(query.uses));
             }
             ddl::changed(new, change)?;
         }

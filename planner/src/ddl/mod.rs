@@ -24,6 +24,7 @@ use quorate_bind::{Binder, Context, Purpose};
 use quorate_catalog::after::{after, finished};
 use quorate_catalog::alter_table::drop_column;
 use quorate_catalog::databases::kept_in;
+use quorate_catalog::expressions::columns_of;
 use quorate_catalog::indexes::NewIndex;
 use quorate_catalog::named::Path;
 use quorate_catalog::operations::{Alteration, CatalogChange};
@@ -176,6 +177,7 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
             let table = build.catalog.table(table).cloned();
             settle_alterations(alterations, table.as_deref(), build)?;
             if let Some(table) = table {
+                *alterations = with_generated_columns(std::mem::take(alterations), &table);
                 settle_dependents(alterations, &table, build)?;
             }
         }
@@ -245,6 +247,22 @@ fn settle_domain(name: &str, alteration: &mut TypeAlteration, build: &Build<'_>)
     }
 }
 
+/// The alterations, with the generated columns that `DROP COLUMN … CASCADE` takes along.
+fn with_generated_columns(alterations: Vec<Alteration>, table: &TableDef) -> Vec<Alteration> {
+    let mut all = Vec::new();
+    for alteration in alterations {
+        if let Alteration::DropColumn { name, cascade: Some(_), .. } = &alteration {
+            let reads_it = |sql: &String| columns_of(sql).contains(name);
+            for column in table.columns.iter().filter(|it| it.generated.iter().any(reads_it)) {
+                let (name, cascade) = (column.name.clone(), Some(Vec::new()));
+                all.push(Alteration::DropColumn { name, if_exists: true, cascade });
+            }
+        }
+        all.push(alteration);
+    }
+    all
+}
+
 /// Finds the views that go with dropped columns, and the new types of expressions in indexes.
 fn settle_dependents(
     alterations: &mut Vec<Alteration>,
@@ -258,6 +276,8 @@ fn settle_dependents(
             Alteration::DropColumn { name, cascade: Some(views), .. } => {
                 let mut change = CatalogChange::default();
                 let mut left = table.clone();
+                // Earlier alterations drop the generated columns that read this one.
+                left.columns.iter_mut().for_each(|column| column.generated = None);
                 drop_column(build.catalog, &mut left, name, true, &mut change)?;
                 change.writes.push(codec::put_table(&left)?);
                 renames::follow(build.catalog, &mut change)?;
@@ -391,6 +411,12 @@ fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     | DdlOp::AlterType { name, .. } = op
         && let Some(view) = views::broken_by(&change, build)?.first()
     {
+        let retypes = |alteration: &Alteration| matches!(alteration, Alteration::SetType(..));
+        if matches!(op, DdlOp::AlterTable { alterations, .. } if alterations.iter().any(retypes)) {
+            let message = "cannot alter type of a column used by a view or rule";
+            let detail = format!("view {} depends on it", view.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+        }
         return Err(views::in_the_way(&format!("alter {name} like this"), view));
     }
     if let DdlOp::AlterType { .. } = op {
@@ -403,7 +429,12 @@ fn try_conditions(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
             let before = build.catalog.table_by_id(*id);
             if before.is_none_or(|before| build.plain().table(before).is_ok()) {
                 check_generated(build, &table)?;
-                build.plain().table(&Arc::new(table.clone()))?;
+                let table = Arc::new(table.clone());
+                if let Err(error) = build.plain().table(&table) {
+                    // Its texts may have the new name of a relation.
+                    let changed = Arc::new(after(build.catalog, &change)?);
+                    build.of(&changed).plain().table(&table).map_err(|_| error)?;
+                }
             }
             if table.is_copied() {
                 let begun = after(build.catalog, &change)?;

@@ -6,15 +6,21 @@ use quorate_catalog::indexes::{NewIndex, PartOf};
 use quorate_catalog::named::public_alone;
 use quorate_catalog::operations::Alteration;
 use quorate_catalog::texts::Role;
-use quorate_catalog::{ColumnDef, ColumnId, DdlOp, DefaultExpr, TableDef};
+use quorate_catalog::{ColumnDef, ColumnId, DdlOp, DefaultExpr, ObjectId, TableDef};
 use quorate_syntax::deparse::{self, Brackets};
+use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::{FormatSettings, PgType, style};
+use quorate_types::{FormatSettings, PgType, RowType, full_name, style};
+use sqlparser::ast::Expr;
 
 use super::Build;
 
 pub(super) fn column_of(name: &str, ty: PgType) -> ColumnDef {
     ColumnDef::of(ColumnId(0), name.to_owned(), ty)
+}
+
+fn has_fields(ty: PgType) -> bool {
+    RowType::in_type(element_of(ty).unwrap_or(ty)).is_some()
 }
 
 impl Build<'_> {
@@ -24,7 +30,28 @@ impl Build<'_> {
         table: Option<&TableDef>,
         role: &Role,
     ) -> SqlResult<()> {
-        self.resolver().expression(sql, table, role).map(|resolved| *sql = resolved)
+        let resolved = self.resolver().expression(sql, table, role)?;
+        // Only a cast gives the literals in a constructor the types of their fields.
+        let typed = match role {
+            Role::Default(column) | Role::Generated(column) if has_fields(column.ty) => {
+                let is_typed = matches!(deparse::unnested(&parse(&resolved)?), Expr::Cast { .. });
+                let cast = self.cast_to(sql, column.ty).filter(|_| !is_typed);
+                cast.and_then(|cast| self.resolver().expression(&cast, table, role).ok())
+            }
+            _ => None,
+        };
+        *sql = typed.unwrap_or(resolved);
+        Ok(())
+    }
+
+    fn cast_to(&self, sql: &str, ty: PgType) -> Option<String> {
+        let (element, brackets) = element_of(ty).map_or((ty, ""), |element| (element, "[]"));
+        Some(match ObjectId::of_oid(element.oid()) {
+            Some(id) => {
+                format!("({sql})::{}{brackets}", full_name::sql(self.catalog.name_by_id(id)?))
+            }
+            None => format!("({sql})::{}", ty.without_modifier()),
+        })
     }
 
     /// A stored text that no longer binds, in a form that does. A literal loses its type, and a
@@ -37,13 +64,7 @@ impl Build<'_> {
     ) -> Option<String> {
         let resolved = |sql: &str| self.resolver().expression(sql, table, role).ok();
         let cast = || match role {
-            Role::Default(column) => {
-                let ty = match quorate_catalog::ObjectId::of_oid(column.ty.oid()) {
-                    Some(id) => quorate_types::full_name::sql(self.catalog.name_by_id(id)?),
-                    None => column.ty.without_modifier().to_string(),
-                };
-                resolved(&format!("({sql})::{ty}"))
-            }
+            Role::Default(column) => resolved(&self.cast_to(sql, column.ty)?),
             _ => None,
         };
         resolved(&loosened(sql).ok()?).or_else(cast)

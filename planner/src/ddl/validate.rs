@@ -9,7 +9,7 @@ use quorate_catalog::foreign_keys::referring;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name;
+use quorate_types::{FormatSettings, full_name};
 
 use crate::plan::{ExecContext, Execution, Planner, Settings};
 use crate::session::SessionValues;
@@ -24,15 +24,17 @@ impl Planner {
         table: &Arc<TableDef>,
         catalog: &Arc<CatalogSnapshot>,
         txn: Arc<dyn KvTxn>,
+        style: FormatSettings,
     ) -> SqlResult<()> {
         for (table, sought, error) in new_constraints(table, catalog) {
             let table = catalog.table_by_id(table.id).unwrap_or(table);
-            let plan = Arc::new(self.violation(table, sought, catalog)?);
+            let plan = Arc::new(self.violation(table, sought, catalog, style)?);
             let context = ExecContext {
                 txn: Arc::clone(&txn),
                 params: vec![],
                 session: Arc::new(SessionValues {
                     names: Some((Arc::clone(catalog), Settings::default().path)),
+                    style,
                     ..SessionValues::default()
                 }),
                 catalog: Arc::clone(catalog),

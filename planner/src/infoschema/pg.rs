@@ -652,6 +652,7 @@ fn pg_type(about: &About<'_>) -> Relation {
         ("typoutput", Text),
         ("typreceive", Text),
         ("typsend", Text),
+        ("typdefaultbin", Text),
     ]);
     let arrays = all_types().filter_map(|ty| Element::of(ty).map(PgType::Array));
     let arrays = arrays.chain([INT2_VECTOR, OID_VECTOR]);
@@ -679,6 +680,7 @@ fn pg_type(about: &About<'_>) -> Relation {
         ];
         row.extend(super::type_traits::of(ty));
         row.extend(io_functions::names(ty.typname(), kind_of(ty), ""));
+        row.push(Datum::Null);
         out.push(row);
     }
     super::type_traits::pseudo_types().for_each(|row| out.push(row));
@@ -693,7 +695,11 @@ fn types_of_users(about: &About<'_>, out: &mut Relation) {
         let mut add = |ty: PgType, id: u32, name: String, kind: &str, element: u32, array: u32| {
             let base = domain.map_or(0, |domain| domain.ty.oid());
             let default = domain.and_then(|domain| domain.default.as_ref());
-            let functions = io_functions::names(&name, kind, domain.map_or("", |d| d.ty.typname()));
+            let functions = io_functions::names(
+                quorate_types::full_name::local(&name),
+                kind,
+                domain.map_or("", |d| d.ty.typname()),
+            );
             let mut row = vec![
                 oid(id),
                 text(name),
@@ -715,6 +721,7 @@ fn types_of_users(about: &About<'_>, out: &mut Relation) {
             ];
             row.extend(super::type_traits::of(ty));
             row.extend(functions);
+            row.push(default.map_or(Datum::Null, |default| text(&default.sql)));
             out.push(row);
         };
         let kind = if domain.is_some() { "d" } else { kind_of(ty) };

@@ -78,6 +78,7 @@ pub(super) fn pseudo_types() -> impl Iterator<Item = Vec<Datum<'static>>> {
         row.extend([text(storage), text(category), boolean(false), boolean(length > 0)]);
         row.push(text(align));
         row.extend(["in", "out", "recv", "send"].map(|end| text(format!("{prefix}{end}"))));
+        row.push(Datum::Null);
         row
     })
 }

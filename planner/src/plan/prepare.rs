@@ -246,8 +246,9 @@ impl Planner {
         table: &Arc<TableDef>,
         sought: Violation<'_>,
         catalog: &Arc<CatalogSnapshot>,
+        style: FormatSettings,
     ) -> SqlResult<Prepared> {
-        let settings = Settings::default();
+        let settings = Settings { style, ..Settings::default() };
         let plan = || {
             let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
             let planning = self.planning(catalog, &settings);

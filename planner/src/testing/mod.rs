@@ -21,11 +21,11 @@ use quorate_catalog::{CatalogSnapshot, DdlOp, IndexState, Work, catalog_span, de
 use quorate_proto::Timestamp;
 use quorate_rows::spans::whole_prefix;
 use quorate_rows::{Placement, Rows};
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 use quorate_types::relations::{self, Names};
 use quorate_types::text::{from_text, to_text};
+use quorate_types::{FormatSettings, PgType};
 
 use crate::ddl::{OpenDefault, open_defaults, reindex, with_values};
 use crate::parse::Reindex;
@@ -241,9 +241,11 @@ impl MemDb {
             let copying = self.planner.copying(def, table, &done)?;
             let session = Arc::default();
             self.store.load(copying.entries(&rows, &txn, &session).await?);
-            return self.planner.look_at_rows(def, &done, txn).await;
+            return self.planner.look_at_rows(def, &done, txn, FormatSettings::default()).await;
         }
-        self.planner.look_at_rows(def, &catalog, Arc::clone(&txn)).await?;
+        self.planner
+            .look_at_rows(def, &catalog, Arc::clone(&txn), FormatSettings::default())
+            .await?;
         let backfill = self.planner.backfill(def, &catalog)?;
         for index in def.indexes.iter().filter(|index| index.state == IndexState::Building) {
             self.store.load(backfill.entries(Some(&catalog), index, &rows, &txn).await?);

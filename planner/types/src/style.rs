@@ -216,13 +216,22 @@ pub fn now() -> Option<i64> {
 
 /// Runs `work` with `now` set to this timestamp.
 pub fn at<T>(micros: i64, work: impl FnOnce() -> T) -> T {
+    with_now(Some(micros), work)
+}
+
+/// Runs `work` so that its result depends only on `settings`: a text such as `now` is an error.
+pub fn fixed<T>(settings: FormatSettings, work: impl FnOnce() -> T) -> T {
+    with_now(None, || with(settings, work))
+}
+
+fn with_now<T>(micros: Option<i64>, work: impl FnOnce() -> T) -> T {
     struct Back(Option<i64>);
     impl Drop for Back {
         fn drop(&mut self) {
             NOW.set(self.0);
         }
     }
-    let _back = Back(NOW.replace(Some(micros)));
+    let _back = Back(NOW.replace(micros));
     work()
 }
 

@@ -19,6 +19,7 @@
 //! [`scenarios`] adds foreign keys, modifiers, volatile calls, time zones and the batch engine.
 
 pub mod answer;
+pub mod definitions;
 pub mod example;
 mod grammar;
 pub mod maker;

@@ -10,13 +10,11 @@ use quorate_tests::root;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_every_released_format_opens_and_answers_as_before() {
-    let formats = std::fs::read_dir(root().join("tests/compat")).expect("it is there");
-    let formats = formats.map(|format| format.expect("it can be read").path());
     let open = async |format: PathBuf| {
         let _permit = permit::light().await;
         tokio::task::spawn_blocking(move || opens_and_answers(&format)).await.is_ok()
     };
-    let opened = futures::future::join_all(formats.map(open)).await;
+    let opened = futures::future::join_all(formats().map(open)).await;
     assert!(!opened.is_empty(), "no format is kept");
     assert!(!opened.contains(&false), "a format failed, see above");
 }
@@ -24,10 +22,10 @@ async fn data_of_every_released_format_opens_and_answers_as_before() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_of_earlier_formats_are_restored_and_answer_as_before() {
     let _permit = permit::light().await;
-    for name in
-        ["format-12-definitions", "format-12-texts", "format-15", "format-15-views", "format-16"]
-    {
-        let format = root().join("tests/compat").join(name);
+    let formats = formats().filter(|format| format.join("backup.tar.gz").exists());
+    let formats: Vec<PathBuf> = formats.collect();
+    assert!(formats.len() >= 7, "only {formats:?} have backups");
+    for format in formats {
         let folder = unpacked(&format.join("backup.tar.gz"));
         let demo = Demo::start(&["--nodes", "1"]).expect("the demo starts");
         let client = quorate_tests::bank::connect(demo.url()).await.expect("it answers");
@@ -35,6 +33,11 @@ async fn backups_of_earlier_formats_are_restored_and_answer_as_before() {
         client.batch_execute(&restore).await.expect("it is restored");
         answers(&format, demo);
     }
+}
+
+fn formats() -> impl Iterator<Item = PathBuf> {
+    let formats = std::fs::read_dir(root().join("tests/compat")).expect("it is there");
+    formats.map(|format| format.expect("it can be read").path())
 }
 
 fn unpacked(archive: &Path) -> tempfile::TempDir {

@@ -13,6 +13,7 @@ mod conformity;
 mod copying;
 mod crash;
 mod damage;
+mod definitions;
 mod disk;
 mod drain;
 mod dumps;

@@ -19,6 +19,7 @@ use crate::executor::copy::BulkInsert;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::Params;
 use crate::executor::transaction::{Open, State};
+use crate::schema::Author;
 use crate::schema::abandoned::drop_schema;
 use crate::schema::in_block::Block;
 use crate::schema::password;
@@ -175,16 +176,17 @@ impl Executor {
             // for no lock, so no transaction should wait for it.
             open.txn.lock_before_writing();
         }
+        let author = Author { role, style: self.settings.style() };
         let (notices, changed) = match &mut self.txn.state {
             State::Block(open) | State::Implicit(open) => {
                 let Open { txn, pin, schema: pending, held, .. } = open;
                 let releases = &self.releases;
                 let block = Block { txn, pin, pending, held, releases };
-                self.gateway.schema.change_in_block(block, op, role).await?
+                self.gateway.schema.change_in_block(block, op, author).await?
             }
             State::Idle | State::Failed(_) => {
                 let home = Some(&self.client.home);
-                (self.gateway.schema.change_as(op.clone(), home, role).await?, true)
+                (self.gateway.schema.change_as(op.clone(), home, author).await?, true)
             }
         };
         notices.iter().for_each(|notice| self.notices.note(notice));

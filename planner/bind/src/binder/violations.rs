@@ -29,11 +29,20 @@ pub enum Violation<'t> {
     Duplicate(&'t IndexDef),
 }
 
+/// Keeps the planner from skipping a partition because of the bound that is being checked.
+#[recursive::recursive]
+fn forget_bounds(rel: &mut Rel) {
+    if let Op::Table(table) = &mut rel.op {
+        Arc::make_mut(&mut table.def).partition_of = None;
+    }
+    rel.inputs.iter_mut().for_each(forget_bounds);
+}
+
 impl Binder<'_> {
     /// Binds a query that returns a row if the table has one with this violation. It needs no
     /// privileges.
     pub fn violation(mut self, table: &Arc<TableDef>, sought: Violation<'_>) -> SqlResult<Bound> {
-        let opened = self.open_table(table, None, Rights::REFERENCES)?;
+        let mut opened = self.open_table(table, None, Rights::REFERENCES)?;
         let readable = TableDef::readable(table);
         let rows = match sought {
             Violation::Null(id) => {
@@ -48,6 +57,7 @@ impl Binder<'_> {
                 opened.rel.filter(vec![holds.negated()])
             }
             Violation::Bound => {
+                forget_bounds(&mut opened.rel);
                 let within = self.partition_bound(&readable, &opened.columns)?;
                 opened.rel.filter(vec![within.map_or(Expr::boolean(false), Expr::negated)])
             }

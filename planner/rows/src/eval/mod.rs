@@ -224,7 +224,7 @@ impl Program {
                 },
                 Kind::Subquery(subplan) => ready!(subplan.poll(to, frame, cx))?,
                 Kind::Settings(inner) => {
-                    ready!(style::with(inner.0, || inner.1.poll(frame, cx)))?;
+                    ready!(style::fixed(inner.0, || inner.1.poll(frame, cx)))?;
                 }
                 Kind::SomeElement(each) => ready!(each.poll(to, frame, cx))?,
                 Kind::Call(invocation) => frame[to] = ready!(invocation.poll(frame, cx))?,

@@ -205,6 +205,7 @@ impl Printer {
                 false
             }
             Expr::Array(array) if array.elem.is_empty() => false,
+            Expr::QualifiedWildcard(..) => true,
             _ => !self.is_sparing() || is_negative_number(operand),
         };
         self.bracketed(is_enclosed, |out| out.tight(operand));

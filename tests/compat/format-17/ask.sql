@@ -1,0 +1,10 @@
+SET TimeZone = 'America/Denver';
+SELECT * FROM app.sad;
+SELECT * FROM app.counted;
+SELECT pg_get_indexdef('app.one_a_day'::regclass);
+INSERT INTO app.event (id, at) VALUES (10, '2025-02-03 14:00+00');
+INSERT INTO app.event (id, at) VALUES (11, '2025-02-03 15:00+00') RETURNING day, feeling;
+INSERT INTO app.event (id, at) VALUES (12, '2025-01-31 14:59+00');
+INSERT INTO app.event (id, feeling) VALUES (13, 'fine');
+INSERT INTO app.log VALUES ('2025-02-02 15:00+00');
+DROP TYPE app.mood;
