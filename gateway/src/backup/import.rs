@@ -170,8 +170,8 @@ impl Restores {
         Ok((summary, warnings))
     }
 
-    /// Leaves the unique indexes over expressions of an earlier release to the upgrade. That release
-    /// may have admitted duplicates, which must not fail the restore.
+    /// Leaves the unique indexes over expressions of an earlier release to the upgrade. That
+    /// release may have admitted duplicates, which must not fail the restore.
     async fn postpone_doubtful_keys(&self, tables: &mut [TableDef]) {
         let is_doubtful = |table: &&mut TableDef| !table.resolved && !table.computed.is_empty();
         let doubtful: Vec<_> = tables.iter_mut().filter(is_doubtful).collect();

@@ -180,16 +180,25 @@ async fn serve_one(
     if gateway.is_open() && address.is_some_and(|from| !from.ip().is_loopback()) {
         wire.put(&reply::message(Answer::Notice(&open_to_all())))?;
     }
+    get_ready(&mut wire, &gateway, &mut stopping).await?;
+    serve_session(Connection::new(wire, session, stopping.clone()), registration, stopping).await
+}
+
+/// Completes the startup, and then waits for a pending upgrade, so that the wait does not count
+/// towards the client's connect timeout.
+async fn get_ready(
+    wire: &mut Wire,
+    gateway: &Gateway,
+    stopping: &mut Stopping,
+) -> Result<(), WireError> {
     wire.put(&reply::ready(Status::Idle))?;
     wire.flush().await?;
-    // The client is connected by now, so the wait does not count towards its connect timeout.
-    let mut watched = stopping.clone();
     tokio::select! {
         biased;
         () = gateway.schema.await_upgrade() => {}
-        () = watched.reached(Stage::Draining) => {}
+        () = stopping.reached(Stage::Draining) => {}
     }
-    serve_session(Connection::new(wire, session, stopping.clone()), registration, stopping).await
+    Ok(())
 }
 
 /// Serves a session, ends it, and then closes its connection.

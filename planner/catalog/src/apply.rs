@@ -119,7 +119,7 @@ impl DdlOp {
             DdlOp::AlterType { name, alteration, domain } => {
                 alter_type::alter(catalog, (name, *domain), alteration, change)?;
             }
-            DdlOp::DropType { names, mode } => type_ddl::drop_all(catalog, names, *mode, change)?,
+            DdlOp::DropType { names, mode } => drop_types(catalog, names, *mode, change)?,
             DdlOp::CreateSequence { name, if_not_exists, options } => {
                 let id = ObjectId(ids());
                 sequences::create(catalog, name, *if_not_exists, options, id, change)?;
@@ -147,6 +147,24 @@ impl DdlOp {
         }
         Ok(())
     }
+}
+
+fn drop_types(
+    catalog: &CatalogSnapshot,
+    names: &[String],
+    mode: type_ddl::DropMode,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    // A type can only contain older ones.
+    let mut names: Vec<&String> = names.iter().collect();
+    names.sort_by_key(|name| std::cmp::Reverse(catalog.user_type(name).map(|def| def.id)));
+    names.dedup();
+    for name in names {
+        // A table may have columns of several of the types.
+        let left = crate::after::after(catalog, change)?;
+        type_ddl::drop(&left, name, mode, change)?;
+    }
+    Ok(())
 }
 
 fn truncate_all(

@@ -257,7 +257,8 @@ pub fn ddl_op(statement: &Statement, names: Names<'_>) -> SqlResult<Option<DdlOp
             match object_type {
                 _ if *temporary => return Err(SqlError::unsupported("DROP TEMPORARY")),
                 ObjectType::Table => {
-                    DdlOp::DropTable { names: dropped(objects, if_exists, names)?, if_exists, cascade }
+                    let names = dropped(objects, if_exists, names)?;
+                    DdlOp::DropTable { names, if_exists, cascade }
                 }
                 ObjectType::Index => {
                     DdlOp::DropIndex { names: dropped(objects, if_exists, names)?, if_exists }

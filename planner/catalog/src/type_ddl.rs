@@ -252,25 +252,7 @@ pub struct DropMode {
 }
 
 /// `DROP TYPE`, `DROP DOMAIN`
-pub(super) fn drop_all(
-    catalog: &CatalogSnapshot,
-    names: &[String],
-    mode: DropMode,
-    change: &mut CatalogChange,
-) -> SqlResult<()> {
-    // A type can only contain older ones.
-    let mut names: Vec<&String> = names.iter().collect();
-    names.sort_by_key(|name| std::cmp::Reverse(catalog.user_type(name).map(|def| def.id)));
-    names.dedup();
-    for name in names {
-        // A table may have columns of several of the types.
-        let left = crate::after::after(catalog, change)?;
-        drop_one(&left, name, mode, change)?;
-    }
-    Ok(())
-}
-
-fn drop_one(
+pub(super) fn drop(
     catalog: &CatalogSnapshot,
     name: &str,
     mode: DropMode,
