@@ -101,7 +101,7 @@ fn statement(
     if statement.kind == StatementKind::Plan {
         if commands::is_ddl(&tokens) {
             let parse = |tokens: &[TokenWithSpan]| ddl(tokens, whole, names);
-            let mut r = commands::Reader::with_names(&tokens, whole, names);
+            let mut r = commands::reader::Reader::with_names(&tokens, whole, names);
             let altered = r.take("alter").then(|| alterations::statement(&mut r, &parse));
             let op = match altered.transpose()?.flatten() {
                 None => parse(&tokens)?,

@@ -4,8 +4,8 @@
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 use crate::StatementKind;
 
 /// The name of each kind, and the SQLSTATE for a missing object of that kind.

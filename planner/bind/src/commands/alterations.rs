@@ -8,8 +8,8 @@ use quorate_catalog::view_options::ViewOptions;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 use super::{roles, sequences, storage};
 
 /// Actions without effect here; `true`: a name follows.

@@ -4,8 +4,8 @@ use quorate_syntax::asof::AsOf;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 
 /// A command about backups.
 #[derive(Debug, Clone, PartialEq, Eq)]

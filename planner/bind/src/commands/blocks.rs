@@ -7,7 +7,7 @@ use quorate_syntax::tokens::{tokenize, word};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::Reader;
+use super::reader::Reader;
 
 /// What a `DO` block does.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

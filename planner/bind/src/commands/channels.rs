@@ -3,7 +3,7 @@
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
+use super::reader::Reader;
 use crate::StatementKind;
 
 /// A command on a notification channel.

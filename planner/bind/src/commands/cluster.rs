@@ -4,8 +4,8 @@
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 use super::split::SplitTarget;
 
 /// An action on a job.

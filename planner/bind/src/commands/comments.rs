@@ -5,8 +5,8 @@ use quorate_catalog::{Commented, DdlOp};
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 
 /// The statement after `COMMENT`.
 pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {

@@ -3,8 +3,8 @@
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 use crate::copy::options::{Given, Unsettled};
 use crate::copy::{Copy, Of};
 

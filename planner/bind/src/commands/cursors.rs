@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
+use super::reader::Reader;
 use crate::StatementKind;
 
 /// A `DECLARE … CURSOR`.

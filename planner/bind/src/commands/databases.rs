@@ -5,7 +5,7 @@ use quorate_catalog::databases::DatabaseOp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
+use super::reader::Reader;
 
 /// The statement after `CREATE` or `DROP`; `None` if it is about something else.
 pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {

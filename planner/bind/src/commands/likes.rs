@@ -6,8 +6,8 @@ use quorate_syntax::tokens::is_word;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 
 /// Removes the `LIKE` clauses from a statement and returns them.
 pub fn take(tokens: &mut Vec<TokenWithSpan>, text: &str, names: Names<'_>) -> SqlResult<Vec<Like>> {

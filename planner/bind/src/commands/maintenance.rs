@@ -3,8 +3,8 @@
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 
 /// An `ANALYZE` or `VACUUM` command. Old versions are garbage-collected automatically.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

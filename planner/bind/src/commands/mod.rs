@@ -13,6 +13,7 @@ mod databases;
 pub(crate) mod likes;
 mod maintenance;
 mod objects;
+pub(crate) mod reader;
 mod reindex;
 mod roles;
 mod schedules;
@@ -32,6 +33,7 @@ use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::StatementKind;
+use reader::Reader;
 
 pub use absent::LockTable;
 pub use backups::BackupCommand;
@@ -46,9 +48,6 @@ pub use schedules::ScheduleCommand;
 pub use sets::SetValue;
 pub use split::{SplitTarget, key_prefix, split_keys};
 pub use txn_status::{TokenSource, TxnStatusCall, TxnStatusQuery};
-
-/// Reads a command, and looks up its names.
-pub(crate) type Reader<'a> = quorate_syntax::reader::Reader<'a, Names<'a>>;
 
 /// Modes of a transaction; `None` where a mode is not specified.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]

@@ -5,7 +5,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::full_name::in_schema;
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
+use super::reader::Reader;
 
 /// What a [`Reader`] can do with a catalog.
 pub(super) trait ReadObjects {

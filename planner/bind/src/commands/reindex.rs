@@ -2,8 +2,8 @@
 
 use quorate_types::error::SqlResult;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 
 /// The indexes that a `REINDEX` names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

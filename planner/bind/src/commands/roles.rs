@@ -7,8 +7,8 @@ use quorate_catalog::roles::{RIGHTS, Rights, Sort};
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 use crate::StatementKind;
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.

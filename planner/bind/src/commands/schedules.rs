@@ -2,8 +2,8 @@
 
 use quorate_types::error::{SqlError, SqlResult};
 
-use super::Reader;
 use super::backups::{BackupCommand, history, quoted, tables, url};
+use super::reader::Reader;
 
 /// A command about schedules.
 #[derive(Debug, Clone, PartialEq, Eq)]

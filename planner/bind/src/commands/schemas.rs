@@ -5,7 +5,7 @@ use quorate_catalog::schemas::SchemaOp;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
+use super::reader::Reader;
 use super::roles::role;
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.

@@ -7,8 +7,8 @@ use quorate_syntax::tokens::is_word;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 
 pub(super) fn number(r: &mut Reader<'_>) -> SqlResult<i64> {
     let error = r.error();

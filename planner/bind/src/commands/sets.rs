@@ -4,7 +4,7 @@ use quorate_syntax::tokens::word;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
+use super::reader::Reader;
 use super::{backups, cluster, modes};
 use crate::StatementKind;
 

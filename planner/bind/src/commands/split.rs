@@ -7,8 +7,8 @@ use quorate_types::keyenc::{self, Datum};
 use quorate_types::text;
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 use crate::StatementKind;
 
 /// What is split.

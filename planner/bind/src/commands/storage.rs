@@ -4,7 +4,7 @@ use quorate_catalog::TableOptions;
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
-use super::Reader;
+use super::reader::Reader;
 
 /// Names with their values; one without is reset.
 type Parameters = Vec<(String, Option<String>)>;

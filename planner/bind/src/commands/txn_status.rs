@@ -7,7 +7,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::Reader;
+use super::reader::Reader;
 
 /// A call of a status function, and the name of its result column.
 #[derive(Debug, Clone, PartialEq, Eq)]

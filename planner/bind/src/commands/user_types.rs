@@ -11,8 +11,8 @@ use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 
 /// The statement after `ALTER` or `DROP`; `None` if it is another one.
 pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {

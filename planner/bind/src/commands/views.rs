@@ -11,8 +11,8 @@ use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::full_name::local;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::Reader;
 use super::objects::ReadObjects;
+use super::reader::Reader;
 use super::storage;
 
 /// The statement after `CREATE`, `DROP` or `REFRESH`; `None` if it is about something else.
