@@ -29,6 +29,10 @@ const STATEMENT_LIMIT: Duration = Duration::from_secs(20);
 /// A file is given up after this many statements that hang or lose the connection.
 const BREAKS_MAX: usize = 3;
 
+/// How often an `ALTER TABLE` is sent again after `40001`. The server retries for five seconds, and
+/// a starved one needs longer.
+const ALTER_RETRIES_MAX: usize = 3;
+
 /// How many failures of one file are described; the rest are counted.
 const FAILURES_SHOWN_MAX: usize = 25;
 
@@ -121,7 +125,18 @@ impl AsyncDB for SltDb {
     type ColumnType = PgColumn;
 
     async fn run(&mut self, sql: &str) -> Result<DBOutput<PgColumn>, SltError> {
-        let reply = self.answer(sql).await?;
+        let mut reply = self.answer(sql).await?;
+        for _ in 0..ALTER_RETRIES_MAX {
+            let state = reply.error.as_ref().map(|error| error.sqlstate());
+            if !sql.starts_with("ALTER TABLE") || state != Some("40001") {
+                break;
+            }
+            match self.answer(sql).await? {
+                // The statement was in a block, which only its file can repeat.
+                again if again.error.as_ref().is_some_and(|it| it.sqlstate() == "25P02") => break,
+                again => reply = again,
+            }
+        }
         if let Some(error) = &reply.error {
             return Err(SltError::Server {
                 sqlstate: error.sqlstate().to_owned(),
