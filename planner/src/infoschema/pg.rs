@@ -728,7 +728,8 @@ fn types_of_users(about: &About<'_>, out: &mut Relation) {
         let of_array = array.map_or(0, Element::array_oid);
         add(ty, def.id.oid(), def.name.clone(), kind, 0, of_array);
         if let Some(array) = array {
-            let name = array.array_typname().to_owned();
+            // A restored type has its database in the names of its values.
+            let name = quorate_types::full_name::without_database(array.array_typname());
             add(PgType::Array(array), array.array_oid(), name, "b", def.id.oid(), 0);
         }
     }

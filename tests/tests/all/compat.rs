@@ -73,7 +73,7 @@ fn answers(format: &Path, mut demo: Demo) {
 /// The lines of errors, without the program's name, or else all other lines.
 fn lines(text: &str, errors: bool) -> Vec<&str> {
     let of_error = |line: &&str| {
-        ["ERROR: ", "DETAIL: ", "HINT: ", "LINE "].iter().any(|word| line.contains(word))
+        ["ERROR: ", "DETAIL: ", "LINE "].iter().any(|word| line.contains(word))
             || line.trim() == "^"
     };
     let kept = text.lines().filter(|line| of_error(line) == errors);

@@ -125,6 +125,9 @@ async fn generated_schemas_keep_their_meaning() {
         client.batch_execute(&statement).await.expect(verb);
     }
     for (name, case, wanted) in &all {
-        check(&beside(target.url(), name), case, wanted).await;
+        let restored = beside(target.url(), name);
+        check(&restored, case, wanted).await;
+        let types = |dump: &str| dump.matches("CREATE TYPE").count();
+        assert_eq!(types(&dump(&pg_dump, &restored)), 3, "{name}");
     }
 }
