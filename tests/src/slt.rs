@@ -29,8 +29,8 @@ const STATEMENT_LIMIT: Duration = Duration::from_secs(20);
 /// A file is given up after this many statements that hang or lose the connection.
 const BREAKS_MAX: usize = 3;
 
-/// How often an `ALTER TABLE` is sent again after `40001`. The server retries for five seconds, and
-/// a starved one needs longer.
+/// How often an `ALTER TABLE` is sent again after `40001`. On a busy machine such a statement can
+/// still fail after the server's own retries.
 const ALTER_RETRIES_MAX: usize = 3;
 
 /// How many failures of one file are described; the rest are counted.

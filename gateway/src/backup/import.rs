@@ -124,7 +124,7 @@ impl Restores {
             Vec::from_iter(tables.iter().zip((first..).map(ObjectId)).map(renumbered));
         let catalog = self.catalog.refresh().await?;
         check_names(&catalog, &definitions)?;
-        self.postpone_doubtful_keys(&mut definitions).await;
+        self.postpone_expression_indexes(&mut definitions).await;
         let before = Vec::from_iter(tables.iter().map(|table| table.definition.id));
         let others = others.settle(&catalog, first + count.max(1), &before, &mut definitions)?;
         let catalog = Arc::new(others.added_to(&catalog, &definitions)?);
@@ -170,19 +170,19 @@ impl Restores {
         Ok((summary, warnings))
     }
 
-    /// Leaves the unique indexes over expressions of an earlier release to the upgrade. That
-    /// release may have admitted duplicates, which must not fail the restore.
-    async fn postpone_doubtful_keys(&self, tables: &mut [TableDef]) {
-        let is_doubtful = |table: &&mut TableDef| !table.resolved && !table.computed.is_empty();
-        let doubtful: Vec<_> = tables.iter_mut().filter(is_doubtful).collect();
-        if doubtful.is_empty()
+    /// Leaves an earlier release's indexes over expressions to the upgrade. Under settings other
+    /// than its writers', one may fail or give duplicates, which must not fail the restore.
+    async fn postpone_expression_indexes(&self, tables: &mut [TableDef]) {
+        let is_unresolved = |table: &&mut TableDef| !table.resolved && !table.computed.is_empty();
+        let unresolved: Vec<_> = tables.iter_mut().filter(is_unresolved).collect();
+        if unresolved.is_empty()
             || !self.cluster.will_have_format(RESOLVED_FORMAT).await
             || self.cluster.check_format(RESOLVED_FORMAT).await.is_err()
         {
             return;
         }
-        for TableDef { indexes, computed, .. } in doubtful {
-            for index in indexes.iter_mut().filter(|index| index.unique) {
+        for TableDef { indexes, computed, .. } in unresolved {
+            for index in indexes.iter_mut().filter(|index| index.has_entries()) {
                 let mut parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
                 index.stale = parts.any(|id| computed.iter().any(|part| part.id == id));
             }

@@ -89,7 +89,7 @@ impl SchemaChanger {
                 match self.change_as(op, Some(home), FIRST).await {
                     // The rows themselves are at fault: a duplicate, or an expression that fails.
                     Err(error)
-                        if ["22", "23"]
+                        if ["0A", "22", "23"]
                             .iter()
                             .any(|class| error.sqlstate.code().starts_with(class)) =>
                     {
@@ -100,7 +100,7 @@ impl SchemaChanger {
                         let warning = warning.with_detail(error.detail.clone().unwrap_or_default());
                         warnings.push(warning.with_hint("Correct the rows, and run REINDEX."));
                     }
-                    Err(error) => tracing::debug!(%error, index.name, "it is rebuilt later"),
+                    Err(error) => tracing::debug!(%error, index.name, "the index is rebuilt later"),
                     Ok(_) => {}
                 }
                 if let Some(op) =

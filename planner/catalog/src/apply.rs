@@ -161,8 +161,8 @@ fn drop_types(
     names.dedup();
     for name in names {
         // A table may have columns of several of the types.
-        let left = crate::after::after(catalog, change)?;
-        type_ddl::drop(&left, name, mode, change)?;
+        let left = (!change.writes.is_empty()).then(|| crate::after::after(catalog, change));
+        type_ddl::drop(left.transpose()?.as_ref().unwrap_or(catalog), name, mode, change)?;
     }
     Ok(())
 }

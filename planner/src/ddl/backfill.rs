@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::Definition;
-use quorate_bind::settings::WITH_SETTINGS;
-use quorate_bind::tree::Kind;
-use quorate_bind::tree::{Col, Expr, RowShape};
+use quorate_bind::tree::{Col, Expr, Kind, RowShape};
 use quorate_catalog::expressions::quoted;
+use quorate_catalog::expressions::{parse, with_settings_parts};
 use quorate_catalog::kv::{KvTxn, WriteOp};
 use quorate_catalog::named::public_alone;
 use quorate_catalog::row::{Decoding, RowLayout};
@@ -215,7 +214,8 @@ impl Copying {
             .map_err(|error| unlike(error, &list))?;
         for (value, (sql, column)) in fills.bound.1.iter_mut().zip(&list) {
             // A default has the settings of the session that adds it.
-            let is_fixed = column.generated.is_some() || sql.contains(WITH_SETTINGS);
+            let is_fixed =
+                column.generated.is_some() || with_settings_parts(&parse(sql)?).is_some();
             if !is_fixed && matches!(value.kind, Kind::Settings(_)) {
                 *value = value.args.remove(0);
             }

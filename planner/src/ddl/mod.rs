@@ -3,8 +3,7 @@
 //! This module settles defaults, conditions and index expressions before the change is made, and
 //! `texts` gives them their stored form; `bounds` does so for partitions and `views` for queries.
 //! `renames` keeps stored texts up to date, and `conversion` resolves those of earlier releases.
-//! `validate` and [`backfill`] work on the rows that a
-//! table already has.
+//! `validate` and [`backfill`] work on the rows that a table already has.
 
 pub mod backfill;
 mod bounds;

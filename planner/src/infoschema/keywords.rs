@@ -4,9 +4,6 @@ use quorate_types::PgType::{Bool, Byte, Text};
 
 use super::{Relation, boolean, text};
 
-/// A word a line, with its kind; a star: it is no alias without AS.
-const WORDS: &str = include_str!("keywords.txt");
-
 pub(super) fn relation() -> Relation {
     let mut out = Relation::new(&[
         ("word", Text),
@@ -15,7 +12,7 @@ pub(super) fn relation() -> Relation {
         ("catdesc", Text),
         ("baredesc", Text),
     ]);
-    for (word, kind) in WORDS.lines().filter_map(|line| line.split_once(' ')) {
+    for (word, kind) in quorate_types::keywords::all() {
         let bare = !kind.ends_with('*');
         let kind = kind.trim_end_matches('*');
         let described = match kind {

@@ -1,29 +1,23 @@
-//! The names that SQL text has in quotes.
+//! PostgreSQL's keywords, and the names that SQL text has in quotes.
 
+use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// The words that PostgreSQL's `quote_ident` puts in quotes: all keywords but the unreserved ones.
-const KEYWORDS: &str = "all analyse analyze and any array as asc asymmetric authorization between \
-    bigint binary bit boolean both case cast char character check coalesce collate collation \
-    column concurrently constraint create cross current_catalog current_date current_role \
-    current_schema current_time current_timestamp current_user dec decimal default deferrable desc \
-    distinct do else end except exists extract false fetch float for foreign freeze from full \
-    grant greatest group grouping having ilike in initially inner inout int integer intersect \
-    interval into is isnull join lateral leading least left like limit localtime localtimestamp \
-    national natural nchar none normalize not notnull null nullif numeric offset on only or order \
-    out outer overlaps overlay placing position precision primary real references returning right \
-    row select session_user setof similar smallint some substring symmetric table tablesample then \
-    time timestamp to trailing treat trim true union unique user using values varchar variadic \
-    verbose when where window with xmlattributes xmlconcat xmlelement xmlexists xmlforest \
-    xmlnamespaces xmlparse xmlpi xmlroot xmlserialize xmltable";
+/// Each keyword with its category: `U` for unreserved, `C`, `T` or `R`. A star after the category
+/// marks a word that is no alias without `AS`.
+pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
+    include_str!("keywords.txt").lines().filter_map(|line| line.split_once(' '))
+}
 
-static SORTED: LazyLock<Vec<&str>> = LazyLock::new(|| KEYWORDS.split(' ').collect());
+static QUOTED: LazyLock<HashSet<&str>> = LazyLock::new(|| {
+    all().filter(|(_, category)| !category.starts_with('U')).map(|(word, _)| word).collect()
+});
 
 /// Whether PostgreSQL writes a name in quotes.
 pub fn is_quoted(name: &str) -> bool {
     let is_plain = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
-    !is_plain || SORTED.binary_search(&name).is_ok()
+    !is_plain || QUOTED.contains(name)
 }
 
 #[cfg(test)]
@@ -31,7 +25,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keywords_are_sorted() {
-        assert!(KEYWORDS.split(' ').is_sorted());
+    fn only_unreserved_plain_names_stay_without_quotes() {
+        assert!(["select", "between", "left", "Name", "1a", ""].into_iter().all(is_quoted));
+        assert!(!["name", "year", "_a1"].into_iter().any(is_quoted));
     }
 }

@@ -21,3 +21,14 @@ SET TimeZone = 'Asia/Tokyo';
 INSERT INTO e SELECT i, timestamptz '2024-01-01 20:00+00' + i * interval '1 day' FROM generate_series(0, 199) i;
 INSERT INTO u VALUES (1, '2024-01-01 20:00+00'), (2, '2024-01-01 10:00+00');
 INSERT INTO p VALUES (1, '2024-01-01 20:00+00');
+-- The expressions of these indexes fail with the default settings.
+SET DateStyle = 'ISO, DMY';
+CREATE TABLE w (id int PRIMARY KEY, day text, moment text);
+CREATE INDEX by_text_day ON w ((day::date));
+CREATE INDEX by_text_moment ON w ((moment::timestamptz));
+INSERT INTO w VALUES (1, '25/12/2024', 'now');
+-- This database states the time zone of its writers.
+CREATE DATABASE tokyo;
+ALTER DATABASE tokyo SET TimeZone = 'Asia/Tokyo';
+\c tokyo
+CREATE TABLE e (at timestamptz, day date GENERATED ALWAYS AS (at::date) STORED);
