@@ -129,8 +129,10 @@ const LISTINGS: [Listing; 9] = [
     Listing {
         command: "df",
         title: "List of functions",
-        columns: &["Schema", "Name"],
-        from: "DISTINCT n.nspname, p.proname FROM pg_catalog.pg_proc p \
+        columns: &["Schema", "Name", "Result data type", "Argument data types", "Type"],
+        from: "n.nspname, p.proname, pg_get_function_result(p.oid), \
+               pg_get_function_arguments(p.oid), \
+               CASE p.prokind WHEN 'p' THEN 'proc' ELSE 'func' END FROM pg_catalog.pg_proc p \
                JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace WHERE true",
         schema: Some("n.nspname"),
         name: "p.proname",

@@ -1,5 +1,5 @@
 //! Cuts input into SQL statements and backslash commands, line by line, the way psql does:
-//! semicolons inside quotes, dollar quotes, comments and parentheses do not end a statement.
+//! semicolons inside quotes, comments, parentheses and `BEGIN ATOMIC` do not end a statement.
 
 use super::variables::{self, Variables};
 
@@ -36,6 +36,8 @@ pub struct Splitter {
     statement: String,
     state: State,
     parens: u32,
+    /// The `END`s that a routine's body still needs.
+    open_bodies: u32,
 }
 
 impl Splitter {
@@ -79,7 +81,7 @@ impl Splitter {
                     at += 2;
                     continue;
                 }
-                if c == ';' && self.parens == 0 {
+                if c == ';' && self.parens == 0 && !self.is_in_routine_body() {
                     pieces.extend(self.take().map(|sql| Piece::Statement(sql + ";")));
                     at += 1;
                     continue;
@@ -155,9 +157,28 @@ impl Splitter {
                 self.state = State::BlockComment { depth: 1 };
                 return 2;
             }
+            _ if c.is_alphabetic() && !self.after_word() => return self.step_word(rest),
             _ => {}
         }
         c.len_utf8()
+    }
+
+    /// Whether a `BEGIN ATOMIC` still lacks its `END`.
+    fn is_in_routine_body(&self) -> bool {
+        self.open_bodies > 0
+    }
+
+    /// Counts the words that open and close a routine's body.
+    fn step_word(&mut self, rest: &str) -> usize {
+        let word = &rest[..rest.find(|c| !is_word(c)).unwrap_or(rest.len())];
+        let is = |keyword: &str| word.eq_ignore_ascii_case(keyword);
+        let before = || self.statement.split_whitespace().next_back().unwrap_or_default();
+        if self.is_in_routine_body() {
+            self.open_bodies = self.open_bodies + u32::from(is("case")) - u32::from(is("end"));
+        } else if is("atomic") && before().eq_ignore_ascii_case("begin") {
+            self.open_bodies = 1;
+        }
+        word.len()
     }
 
     /// Whether the quote that comes next is that of an `E'…'` string.
@@ -174,6 +195,7 @@ impl Splitter {
     pub fn take(&mut self) -> Option<String> {
         self.state = State::Plain;
         self.parens = 0;
+        self.open_bodies = 0;
         let statement = std::mem::take(&mut self.statement);
         let trimmed = statement.trim();
         (!trimmed.is_empty()).then(|| trimmed.to_owned())
@@ -252,6 +274,7 @@ mod tests {
             "select 1 /* a; /* nested; */ b; */ + 2",
             "create rule r as on insert to t do (select 1; select 2)",
             "select 'two\nlines;'",
+            "create function f() returns int begin atomic select case when a then 1 end; end",
         ];
         for case in cases {
             let text = format!("{case};");

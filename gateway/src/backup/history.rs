@@ -74,6 +74,7 @@ fn is_of_session(write: WriteOp) -> Result<bool, SqlError> {
         Some(Definition::Table(def)) => is_temporary(parts(&def.name).0),
         Some(Definition::Sequence(def)) => is_temporary(parts(&def.name).0),
         Some(Definition::View(def)) => is_temporary(parts(&def.name).0),
+        Some(Definition::Routine(def)) => is_temporary(parts(&def.name).0),
         Some(Definition::Schema(def)) => is_temporary(&def.name),
         Some(Definition::Type(_)) | None => false,
     })

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn, tokens};
-use quorate_planner::catalog::operations::RESOLVED_FORMAT;
+use quorate_planner::catalog::formats::RESOLVED_FORMAT;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, WriteOp};

@@ -39,7 +39,7 @@ use quorate_planner::catalog::databases::{DatabaseName, missing};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::names_of;
 use quorate_planner::plan::Settings;
-use quorate_planner::types::PgType;
+use quorate_planner::types::{PgType, Simple};
 
 use crate::monitor::cancel::Registration;
 use crate::schema::in_block::Releases;
@@ -179,7 +179,8 @@ impl Executor {
 
     /// The text format for rows with these columns.
     pub fn text_format(&self, columns: &[OutColumn]) -> TextFormat {
-        let named = columns.iter().any(|column| column.ty == PgType::RegClass);
+        let named = [PgType::RegClass, PgType::Simple(Simple::RegProc)];
+        let named = columns.iter().any(|column| named.contains(&column.ty));
         let names = named.then(|| names_of(&self.txn.catalog(), &self.planner_settings.path));
         TextFormat { style: self.settings.style(), names }
     }

@@ -10,6 +10,7 @@ use quorate_planner::catalog::hba::{HBA, Rules};
 use quorate_planner::catalog::privileges::{Need, check_needs, check_superuser};
 use quorate_planner::catalog::role_ops::{NewPassword, RoleOp};
 use quorate_planner::catalog::roles::{FIRST, On, Rights, Sort, denied};
+use quorate_planner::catalog::routines::changes::Property;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, ObjectId, TableDef};
 use quorate_planner::copy::{Copy, Of};
 use quorate_planner::error::{SqlError, SqlState};
@@ -17,8 +18,8 @@ use quorate_planner::full_name::parts;
 use quorate_planner::plan::Prepared;
 
 use super::client::{Client, Hello};
-use super::settings::SessionSettings;
 use super::settings::defs::{NO_ROLE, ROLE};
+use super::settings::{SessionSettings, joined};
 use super::transaction::Transaction;
 use crate::Gateway;
 
@@ -278,6 +279,20 @@ impl Privileges {
                     && let NewPassword::Plain(plain) = password
                 {
                     *password = crate::schema::password::stored(plain)?;
+                }
+            }
+            DdlOp::Routine(routine) => {
+                for property in routine.properties_mut() {
+                    if let Property::Set(name, values) = property {
+                        let value = if values.is_empty() {
+                            settings.get(name)?
+                        } else {
+                            joined(name, values)?
+                        };
+                        self.check_setting(name, &value)?;
+                        settings.clone().set(name, Some(&value), true, true)?;
+                        *property = Property::Setting(std::mem::take(name), value);
+                    }
                 }
             }
             DdlOp::Access(access) => {

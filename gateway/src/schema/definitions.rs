@@ -1,17 +1,19 @@
 //! The objects other than tables that a backup or a copy of a database carries: schemas, types,
-//! sequences and views. The copy gives them new ids and updates the references in tables.
+//! sequences, views and routines. The copy gives them new ids and updates the references in tables.
 
 use std::collections::BTreeMap;
 
 use quorate_kvclient::Txn;
 use quorate_planner::catalog::after::after;
 use quorate_planner::catalog::defs::{Reads, SchemaDef, Uses, ViewDef};
-use quorate_planner::catalog::expressions::mentions;
+use quorate_planner::catalog::expressions::{may_contain, mentions};
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::roles::DatabaseSetting;
 use quorate_planner::catalog::roles::{
     AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings,
 };
+use quorate_planner::catalog::routines::{RoutineDef, RoutineType};
+use quorate_planner::catalog::rules::TriggerFunction;
 use quorate_planner::catalog::type_ddl::Counterparts;
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, ObjectId, SequenceDef, SequenceState, TableDef, TypeDef,
@@ -35,7 +37,7 @@ pub struct SequenceBackup {
     pub called: bool,
 }
 
-/// Schemas, types, sequences and views.
+/// Schemas, types, sequences, views and routines.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Definitions {
     /// User-defined types.
@@ -57,6 +59,9 @@ pub struct Definitions {
     /// What `ALTER SYSTEM` has set, from format 12 of the cluster on.
     #[serde(default, skip_serializing_if = "SystemSettings::is_empty")]
     pub system: SystemSettings,
+    /// Functions and procedures, from cluster format 18 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routines: Vec<RoutineDef>,
 }
 
 /// Returns these table names and those of their partitions at any depth.
@@ -119,6 +124,17 @@ fn is_same_type(there: &TypeDef, wanted: &TypeDef) -> bool {
     there == wanted || !wanted.is_resolved() && without_texts(there) == without_texts(wanted)
 }
 
+/// The routine of a catalog beside which another one cannot exist.
+fn rival<'c>(catalog: &'c CatalogSnapshot, def: &RoutineDef) -> Option<&'c RoutineDef> {
+    let mut named = catalog.routines_named(&def.name).map(AsRef::as_ref);
+    named.find(|there| there.overload == def.overload || there.input_types() == def.input_types())
+}
+
+fn routine_exists(catalog: &CatalogSnapshot, def: &RoutineDef) -> SqlError {
+    let message = format!("{} already exists", def.described(catalog));
+    SqlError::new(SqlState::DUPLICATE_FUNCTION, message)
+}
+
 /// The relations of a query under their new ids.
 fn moved(reads: &Reads, ids: &BTreeMap<ObjectId, ObjectId>) -> Reads {
     reads.iter().filter_map(|(id, size)| Some((*ids.get(id)?, *size))).collect()
@@ -136,6 +152,10 @@ fn refer_to_new(table: &mut TableDef, types: &Counterparts, ids: &BTreeMap<Objec
     let renumber = |id: &mut ObjectId| ids.get(id).map(|new| *id = *new).is_some();
     table.columns.iter_mut().chain(&mut table.computed).for_each(|column| types.apply(column));
     table.foreign_keys.retain_mut(|key| renumber(&mut key.parent));
+    table.rules.triggers.retain_mut(|trigger| match &mut trigger.function {
+        TriggerFunction::Routine(id) => renumber(id),
+        TriggerFunction::BuiltIn(_) => true,
+    });
     table.partition_of.take_if(|of| !renumber(&mut of.parent));
     if let Some(query) = &mut table.materialized {
         query.reads = moved(&query.reads, ids);
@@ -149,6 +169,7 @@ impl Definitions {
         self.types.is_empty()
             && self.sequences.is_empty()
             && self.views.is_empty()
+            && self.routines.is_empty()
             && self.schemas.is_empty()
             && self.roles.is_empty()
             && self.access.is_empty()
@@ -169,16 +190,19 @@ impl Definitions {
             there.extend(new);
         }
         self.views.retain(|view| there.contains(&view.id));
+        self.keep_called_by(tables, &there);
         self.keep_named_by(tables);
         let types = self.types.iter().map(|def| &def.name);
         let sequences = self.sequences.iter().map(|own| &own.definition.name);
         let others = types.chain(sequences).chain(self.views.iter().map(|view| &view.name));
+        let others = others.chain(self.routines.iter().map(|def| &def.name));
         let names: Vec<&String> = tables.iter().map(|table| &table.name).chain(others).collect();
         self.schemas.retain(|def| names.iter().any(|name| parts(name).0 == def.name));
         let types = self.types.iter().map(|def| def.id);
         let sequences = self.sequences.iter().map(|own| own.definition.id);
         let schemas = self.schemas.iter().map(|def| def.id);
-        there.extend(types.chain(sequences).chain(schemas));
+        let routines = self.routines.iter().map(|def| def.id);
+        there.extend(types.chain(sequences).chain(schemas).chain(routines));
         self.access.retain(|def| matches!(def.on, On::Object(id) if there.contains(&id)));
         // Drop memberships in roles that are not kept.
         let named: Vec<ObjectId> = self.access.iter().flat_map(roles_in).collect();
@@ -187,16 +211,42 @@ impl Definitions {
         self.system = SystemSettings::default();
     }
 
-    /// Keeps only the types and sequences that these tables and the views use, at any depth.
+    /// Keeps only the routines that these tables and the views may call, at any depth. A routine
+    /// that takes or returns rows of other relations than `there` cannot be kept.
+    fn keep_called_by(&mut self, tables: &[&TableDef], there: &[ObjectId]) {
+        let is_there = |id| there.contains(&id) || self.types.iter().any(|def| def.id == id);
+        let mut left: Vec<_> =
+            self.routines.iter().filter(|def| def.defined_types().all(is_there)).collect();
+        let triggers = tables.iter().flat_map(|table| &table.rules.triggers);
+        let fired: Vec<_> = triggers.map(|trigger| &trigger.function).collect();
+        let mut texts: Vec<&str> = tables.iter().flat_map(|table| table.texts()).collect();
+        texts.extend(self.views.iter().map(|view| view.sql.as_str()));
+        texts.extend(self.types.iter().flat_map(|def| def.texts()));
+        let mut kept = Vec::new();
+        while let Some(place) = left.iter().position(|def| {
+            fired.contains(&&TriggerFunction::Routine(def.id))
+                || texts.iter().any(|text| may_contain(text, parts(&def.name).1))
+        }) {
+            let def = left.remove(place);
+            texts.extend(def.texts().chain([def.body.as_str()]));
+            kept.push(def.id);
+        }
+        self.routines.retain(|def| kept.contains(&def.id));
+    }
+
+    /// Keeps only the types and sequences that these tables, the views and the routines use.
     fn keep_named_by(&mut self, tables: &[&TableDef]) {
         let of_views = self.views.iter().flat_map(|view| &view.columns);
         let of_tables = tables.iter().flat_map(|table| table.columns.iter().chain(&table.computed));
         let columns: Vec<_> = of_tables.chain(of_views).collect();
         let mut texts: Vec<&str> = tables.iter().flat_map(|table| table.texts()).collect();
         texts.extend(self.views.iter().map(|view| view.sql.as_str()));
+        texts.extend(self.routines.iter().flat_map(RoutineDef::texts));
+        let declared: Vec<_> = self.routines.iter().flat_map(RoutineDef::defined_types).collect();
         let mut kept: Vec<&TypeDef> = Vec::new();
         while let Some(def) = self.types.iter().filter(|def| !kept.contains(def)).find(|def| {
             columns.iter().any(|column| def.is_of(column))
+                || declared.contains(&def.id)
                 || kept.iter().any(|other| def.is_in(other.ty()))
                 || texts.iter().any(|sql| mentions(sql, &def.name))
         }) {
@@ -230,7 +280,7 @@ impl Definitions {
     /// The number of ids that a restore needs for these definitions.
     pub fn ids(&self) -> u64 {
         let others = self.sequences.len() + self.views.len() + self.schemas.len();
-        let others = others + self.roles.len();
+        let others = others + self.roles.len() + self.routines.len();
         (self.types.len() * 2 + others) as u64
     }
 
@@ -269,6 +319,7 @@ impl Definitions {
             view.uses = view.uses.map(|uses| renumbered(&uses, &now));
             new.views.push(view);
         }
+        new.routines = self.settle_routines(catalog, &mut ids, &mut now)?;
         tables.iter_mut().for_each(|table| refer_to_new(table, &types, &now));
         new.check_names(catalog)?;
         for def in &self.schemas {
@@ -278,6 +329,42 @@ impl Definitions {
         }
         self.settle_roles(catalog, &mut ids, &now, &mut new);
         Ok(new)
+    }
+
+    /// Maps every routine to its counterpart in the target cluster, and returns the missing ones.
+    /// An existing routine keeps its body.
+    fn settle_routines(
+        &self,
+        catalog: &CatalogSnapshot,
+        ids: &mut impl Iterator<Item = u64>,
+        objects: &mut BTreeMap<ObjectId, ObjectId>,
+    ) -> Result<Vec<RoutineDef>, SqlError> {
+        let mut missing = Vec::new();
+        for (def, id) in self.routines.iter().zip(ids) {
+            let mut copy = RoutineDef { id: ObjectId(id), ..def.clone() };
+            let types = copy.arguments.iter_mut().map(|argument| &mut argument.ty);
+            let is_complete = types.chain([&mut copy.result]).all(|ty| match ty {
+                RoutineType::Defined { id, .. } => objects.get(id).map(|new| *id = *new).is_some(),
+                _ => true,
+            });
+            let is_same = |there: &RoutineDef| {
+                (there.overload, there.input_types(), there.result, there.returns_set)
+                    == (copy.overload, copy.input_types(), copy.result, copy.returns_set)
+            };
+            match rival(catalog, &copy) {
+                _ if !is_complete => {}
+                Some(there) if is_same(there) => drop(objects.insert(def.id, there.id)),
+                Some(there) => {
+                    let error = routine_exists(catalog, there);
+                    return Err(error.with_detail("It is not the one of the backup."));
+                }
+                None => {
+                    objects.insert(def.id, copy.id);
+                    missing.push(copy);
+                }
+            }
+        }
+        Ok(missing)
     }
 
     /// Maps every type to its counterpart in the target cluster, and creates the missing ones.
@@ -410,8 +497,11 @@ impl Definitions {
     /// Fails if a name has been taken in the meantime.
     ///
     /// # Errors
-    /// `42710`, `42P07`
+    /// `42710`, `42P07`, `42723`
     pub fn check_names(&self, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
+        if let Some(there) = self.routines.iter().find_map(|def| rival(catalog, def)) {
+            return Err(routine_exists(catalog, there));
+        }
         if let Some(def) = self.types.iter().find(|def| catalog.user_type(&def.name).is_some()) {
             let message = format!("type \"{}\" already exists", def.name);
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
@@ -447,6 +537,9 @@ impl Definitions {
         for view in &self.views {
             writes.push(codec::put_view(view)?);
         }
+        for def in &self.routines {
+            writes.push(codec::put_routine(def)?);
+        }
         for role in &self.roles {
             writes.push(codec::put_role(role)?);
         }
@@ -480,5 +573,7 @@ pub(crate) async fn read_definitions(
     let roles = roles.map(|role| RoleDef::clone(role)).collect();
     let access = catalog.access().objects().map(|def| AccessDef::clone(def)).collect();
     let system = catalog.access().system.clone();
-    Ok(Definitions { types, sequences, views, schemas, roles, access, system })
+    let routines = catalog.routines().filter(|def| kept(&def.name));
+    let routines = routines.map(|def| RoutineDef::clone(def)).collect();
+    Ok(Definitions { types, sequences, views, schemas, roles, access, system, routines })
 }

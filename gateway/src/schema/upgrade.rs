@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::operations::RESOLVED_FORMAT;
+use quorate_planner::catalog::formats::RESOLVED_FORMAT;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexId, ObjectId};
 use quorate_planner::ddl::reindex;

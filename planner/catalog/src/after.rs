@@ -8,8 +8,8 @@ use quorate_types::error::SqlResult;
 
 use crate::change::{CatalogChange, Work};
 use crate::codec::{
-    catalog_span, decode_catalog, put_access, put_role, put_schema, put_sequence, put_system,
-    put_table, put_type, put_version, put_view,
+    catalog_span, decode_catalog, put_access, put_role, put_routine, put_schema, put_sequence,
+    put_system, put_table, put_type, put_version, put_view,
 };
 use crate::kv::WriteOp;
 use crate::operations::DdlOp;
@@ -35,6 +35,9 @@ pub fn after(catalog: &CatalogSnapshot, change: &CatalogChange) -> SqlResult<Cat
     }
     for view in catalog.views() {
         put(put_view(view)?);
+    }
+    for def in catalog.routines() {
+        put(put_routine(def)?);
     }
     for def in catalog.kept_schemas() {
         put(put_schema(def)?);

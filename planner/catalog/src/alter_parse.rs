@@ -24,7 +24,7 @@ use crate::operations::{Alteration, DdlOp, NewSequence, NewType};
 use crate::type_ddl::{NewKind, TypeAlteration};
 
 /// A type as a definition names it.
-pub(super) fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
+pub fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
     let name_of = |ty: &DataType| match ty {
         DataType::Custom(name, modifiers) if modifiers.is_empty() => object_name(name, names).ok(),
         _ => None,

@@ -8,7 +8,7 @@ use crate::ddl::{changed, exists, missing, short_name};
 use crate::defs::{SequenceDef, TableDef, ViewDef};
 use crate::operations::Alteration;
 use crate::snapshot::CatalogSnapshot;
-use crate::{alter_table, codec, schemas, sequences};
+use crate::{alter_table, codec, named, sequences};
 
 /// Alters a relation of any kind.
 pub(super) fn alter(
@@ -36,7 +36,7 @@ pub(super) fn alter(
         Alteration::Only | Alteration::Nothing | Alteration::Then(_) => Ok(()),
         Alteration::Rename(to) => rename(catalog, name, beside(name, &short_name(to)), change),
         Alteration::SetSchema(schema) if catalog.index(name).is_none() => {
-            match schemas::moved_name(catalog, name, schema)? {
+            match named::moved_name(catalog, name, schema)? {
                 same if same == name => Ok(()),
                 to => rename(catalog, name, to, change),
             }

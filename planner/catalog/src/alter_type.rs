@@ -13,7 +13,7 @@ use crate::defs::{TableDef, ViewDef};
 use crate::snapshot::CatalogSnapshot;
 use crate::type_ddl::{TypeAlteration, taken};
 use crate::user_types::{DomainDef, TypeDef, TypeKind, undefined_type};
-use crate::{codec, schemas};
+use crate::{codec, named};
 
 pub(super) fn alter(
     catalog: &CatalogSnapshot,
@@ -29,7 +29,7 @@ pub(super) fn alter(
         _ if is_domain && before.domain().is_none() => return wrong("a domain"),
         (TypeAlteration::Rename(to), _) => rename(&mut def, beside(name, &short_name(to))),
         (TypeAlteration::SetSchema(to), _) => {
-            rename(&mut def, schemas::moved_name(catalog, name, to)?);
+            rename(&mut def, named::moved_name(catalog, name, to)?);
         }
         (_, TypeKind::Enum(own)) => *own = with_labels(own.def().clone(), alteration, change)?,
         (_, TypeKind::Domain(own)) if is_domain => alter_domain(name, own, alteration, change)?,

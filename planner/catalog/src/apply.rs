@@ -137,6 +137,7 @@ impl DdlOp {
             }
             DdlOp::Withdraw(names) => alter_work::withdraw(catalog, names, change)?,
             DdlOp::Schema(op) => op.apply(catalog, ObjectId(ids()), change)?,
+            DdlOp::Routine(op) => op.apply(catalog, ObjectId(ids()), change)?,
             DdlOp::Database(op) => op.apply(catalog, ObjectId(ids()), change)?,
             DdlOp::Role(op) => op.apply(catalog, ObjectId(ids()), change)?,
             DdlOp::Access(op) => op.apply(catalog, change)?,

@@ -1,8 +1,8 @@
 //! The rows of the system keyspace that keep the catalog.
 //!
-//! One row per schema, table, view, user-defined type, sequence and role, under its id: a format
-//! byte and the definition as JSON. Each object's privileges have a row in the same format. One
-//! more row holds the catalog version. Every DDL statement writes it, so that two of them conflict.
+//! One row per schema, table, view, user-defined type, sequence, routine and role, under its id: a
+//! format byte and the definition as JSON. Each object's privileges have a row in the same format.
+//! One more row holds the catalog version. Every DDL statement writes it, so that two conflict.
 
 use bytes::Bytes;
 use quorate_txn::keys::{self, SystemClass};
@@ -14,6 +14,7 @@ use crate::decoded::Decoded;
 use crate::defs::{ObjectId, SchemaDef, SequenceDef, TableDef, ViewDef};
 use crate::kv::{Span, WriteOp};
 use crate::roles::{Access, AccessDef, On, RoleDef, SystemSettings};
+use crate::routines::RoutineDef;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::TypeDef;
 
@@ -35,6 +36,8 @@ const ROLE_TAG: u8 = 0x06;
 const ACCESS_TAG: u8 = 0x07;
 /// The key tag of the settings of `ALTER SYSTEM`.
 const SYSTEM_TAG: u8 = 0x08;
+/// The key tag of functions and procedures.
+const ROUTINE_TAG: u8 = 0x09;
 /// The byte after the privileges tag if the object is a relation, type or schema.
 const OF_OBJECT: u8 = 0;
 /// The first byte of every value.
@@ -100,6 +103,16 @@ pub fn sequence_key(id: ObjectId) -> Bytes {
     key_of(SEQUENCE_TAG, id)
 }
 
+/// The row of a routine.
+pub fn routine_key(id: ObjectId) -> Bytes {
+    key_of(ROUTINE_TAG, id)
+}
+
+/// The write that stores a routine's definition.
+pub fn put_routine(def: &RoutineDef) -> SqlResult<WriteOp> {
+    Ok(WriteOp::put(routine_key(def.id), definition(def)?))
+}
+
 /// The row of a role.
 pub fn role_key(id: ObjectId) -> Bytes {
     key_of(ROLE_TAG, id)
@@ -136,7 +149,8 @@ pub fn put_access(def: &AccessDef) -> SqlResult<WriteOp> {
 pub fn object_in(key: &[u8]) -> Option<ObjectId> {
     let prefix = keys::system_prefix(SystemClass::Catalog);
     let (tag, id) = key.strip_prefix(prefix.as_ref())?.split_first()?;
-    let defines = [TABLE_TAG, TYPE_TAG, SEQUENCE_TAG, VIEW_TAG, SCHEMA_TAG].contains(tag);
+    let defines =
+        [TABLE_TAG, TYPE_TAG, SEQUENCE_TAG, VIEW_TAG, SCHEMA_TAG, ROUTINE_TAG].contains(tag);
     defines.then(|| id.try_into().ok().map(|id| ObjectId(u64::from_be_bytes(id)))).flatten()
 }
 
@@ -186,6 +200,8 @@ pub enum Definition {
     View(ViewDef),
     /// A schema.
     Schema(SchemaDef),
+    /// A function or a procedure.
+    Routine(RoutineDef),
 }
 
 impl Definition {
@@ -197,6 +213,7 @@ impl Definition {
             Self::Sequence(def) => put_sequence(def),
             Self::View(def) => put_view(def),
             Self::Schema(def) => put_schema(def),
+            Self::Routine(def) => put_routine(def),
         }
     }
 }
@@ -213,6 +230,7 @@ pub fn definition_in(write: &WriteOp) -> SqlResult<Option<Definition>> {
         Some(&SEQUENCE_TAG) => Some(Definition::Sequence(decode(value)?)),
         Some(&VIEW_TAG) => Some(Definition::View(decode(value)?)),
         Some(&SCHEMA_TAG) => Some(Definition::Schema(decode(value)?)),
+        Some(&ROUTINE_TAG) => Some(Definition::Routine(decode(value)?)),
         _ => None,
     })
 }
@@ -234,9 +252,10 @@ pub fn decode_catalog<'a>(
     rows: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
 ) -> SqlResult<CatalogSnapshot> {
     static TABLES: Decoded<TableDef> = Decoded::new();
+    static ROUTINES: Decoded<RoutineDef> = Decoded::new();
     static SEQUENCES: Decoded<SequenceDef> = Decoded::new();
     let (mut version, mut system) = (0, SystemSettings::default());
-    let (mut tables, mut types) = (Vec::new(), Vec::new());
+    let (mut tables, mut types, mut routines) = (Vec::new(), Vec::new(), Vec::new());
     let (mut sequences, mut views, mut schemas) = (Vec::new(), Vec::new(), Vec::new());
     let (mut roles, mut access) = (Vec::new(), Vec::new());
     let prefix = keys::system_prefix(SystemClass::Catalog);
@@ -252,6 +271,7 @@ pub fn decode_catalog<'a>(
             Some(&SEQUENCE_TAG) => sequences.push(SEQUENCES.of(id, value, decode)?),
             Some(&VIEW_TAG) => views.push(decode(value)?),
             Some(&SCHEMA_TAG) => schemas.push(decode(value)?),
+            Some(&ROUTINE_TAG) => routines.push(ROUTINES.of(id, value, decode)?),
             Some(&ROLE_TAG) => roles.push(decode(value)?),
             Some(&ACCESS_TAG) => access.push(decode(value)?),
             Some(&SYSTEM_TAG) => system = decode(value)?,
@@ -262,7 +282,7 @@ pub fn decode_catalog<'a>(
     let catalog = catalog.with_sequences(sequences)?.with_views(views)?.with_schemas(schemas);
     let mut access = Access::new(roles, access);
     access.system = system;
-    Ok(catalog.with_access(access))
+    Ok(catalog.with_routines(routines).with_access(access))
 }
 
 /// A table's definition from its row.

@@ -17,6 +17,7 @@ use crate::change::CatalogChange;
 use crate::codec::{self, Definition};
 use crate::defs::{ObjectId, SchemaDef, TableDef, ViewDef};
 use crate::kv::WriteOp;
+use crate::routines::RoutineDef;
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::{SequenceDef, TypeDef};
@@ -116,6 +117,9 @@ fn renamed(definition: Definition, name: &dyn Fn(&str) -> String) -> Definition 
             Definition::Sequence(SequenceDef { name: name(&def.name), ..def })
         }
         Definition::View(def) => Definition::View(ViewDef { name: name(&def.name), ..def }),
+        Definition::Routine(def) => {
+            Definition::Routine(RoutineDef { name: name(&def.name), ..def })
+        }
         Definition::Schema(def) => {
             // A schema's name is not an object name, so map the name of a dummy object in it.
             let named = name(&full_name::in_schema(&def.name, "s"));
@@ -198,6 +202,10 @@ impl CatalogSnapshot {
         let sequences = sequences.map(|def| SequenceDef { name: own(&def.name), ..def.clone() });
         let views = self.views().filter(|def| is_own(&def.name));
         let views = views.map(|def| ViewDef { name: own(&def.name), ..ViewDef::clone(def) });
+        let routines = self.routines().filter(|def| is_own(&def.name)).map(|def| match home {
+            None => Arc::clone(def),
+            Some(_) => Arc::new(RoutineDef { name: own(&def.name), ..RoutineDef::clone(def) }),
+        });
         let schemas = self.kept_schemas();
         let schemas = schemas.filter(|def| database_of(&def.name) == home.as_deref());
         let schemas = schemas.map(|def| {
@@ -207,7 +215,7 @@ impl CatalogSnapshot {
         let schemas = schemas.filter(|def| def.name != PUBLIC);
         let seen = Self::new(self.version(), tables)?.with_types(types)?;
         let seen = seen.with_sequences(sequences)?.with_views(views)?.with_schemas(schemas);
-        Ok(seen.with_access(self.access().clone()))
+        Ok(seen.with_routines(routines).with_access(self.access().clone()))
     }
 
     /// The id of a database: that of its schema `public`.

@@ -203,6 +203,7 @@ pub(super) fn new_table(
         materialized: None,
         fills: Vec::new(),
         resolved: true,
+        rules: Default::default(),
     };
     match primary_key {
         Some(key) => {

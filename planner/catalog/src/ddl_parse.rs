@@ -169,6 +169,9 @@ pub fn type_named(text: &str, names: Names<'_>) -> SqlResult<PgType> {
 /// # Errors
 /// `42704` if there is none.
 pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
+    if let Some(pseudo) = quorate_types::pseudo::Pseudo::named(text) {
+        return Ok(pseudo.oid());
+    }
     let mut parser = Parser::new(&Postgres).try_with_sql(text).map_err(parser_error)?;
     if let DataType::Custom(name, modifiers) = parser.parse_data_type().map_err(parser_error)?
         && modifiers.is_empty()

@@ -11,6 +11,7 @@ use quorate_types::full_name::local;
 use serde::{Deserialize, Serialize};
 
 use crate::bounds::{Bound, KeySpan, Partitioning};
+use crate::rules::Rules;
 
 /// A table, role, type or other object. Never reused; `TRUNCATE` gives the same table new storage.
 #[derive(
@@ -408,6 +409,9 @@ pub struct ViewDef {
     /// owner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub security_invoker: bool,
+    /// The triggers.
+    #[serde(default, skip_serializing_if = "Rules::is_empty")]
+    pub rules: Rules,
 }
 
 impl ViewDef {
@@ -419,7 +423,8 @@ impl ViewDef {
         sql: String,
         reads: Reads,
     ) -> Self {
-        Self { id, name, columns, sql, reads, uses: None, comment: None, security_invoker: false }
+        let (uses, comment, security_invoker, rules) = Default::default();
+        Self { id, name, columns, sql, reads, uses, comment, security_invoker, rules }
     }
 }
 
@@ -534,6 +539,9 @@ pub struct TableDef {
     /// Whether its expressions have their stored form. Formats before 17 kept them as written.
     #[serde(default)]
     pub resolved: bool,
+    /// The triggers and policies.
+    #[serde(default, skip_serializing_if = "Rules::is_empty")]
+    pub rules: Rules,
 }
 
 impl TableDef {

@@ -17,13 +17,14 @@ use crate::defs::{CheckDef, DefaultExpr, ObjectId, Reads, TableDef, Uses};
 use crate::expressions::may_contain;
 use crate::kv::WriteOp;
 use crate::operations::{Alteration, DdlOp};
+use crate::routines::changes::RoutineOp;
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::{TypeDef, TypeKind};
 use crate::{codec, ddl};
 
 impl CatalogSnapshot {
-    /// The types and relations that a stored expression or query names.
+    /// The types, relations and routines that a stored expression or query names.
     pub fn named_in(&self, sql: &str) -> BTreeSet<ObjectId> {
         let mut found = BTreeSet::new();
         let mut note = |kind, parts: &mut Vec<String>| {
@@ -35,7 +36,7 @@ impl CatalogSnapshot {
                 Kind::Relation => self.id_of_relation(&name),
                 Kind::Type if quorate_types::PgType::by_name(&parts.join(".")).is_some() => None,
                 Kind::Type => self.id_of_type(&name),
-                Kind::Function => None,
+                Kind::Function => self.stored_routine(parts).map(|def| def.id),
             });
         };
         if let Ok(mut query) = tree::query(sql) {
@@ -48,6 +49,9 @@ impl CatalogSnapshot {
 
     /// An object as messages call it.
     pub(crate) fn described(&self, id: ObjectId) -> String {
+        if let Some(def) = self.routine_by_id(id) {
+            return def.described(self);
+        }
         let kind = match self.table_by_id(id) {
             Some(table) if table.materialized.is_some() => "materialized view",
             Some(_) => "table",
@@ -93,7 +97,7 @@ impl Search<'_> {
         read.or_else(|| self.dropped_in(sql)).or_else(of_column)
     }
 
-    /// The views and materialized views that depend on dropped objects, at any depth.
+    /// The views, materialized views and routines that depend on dropped objects, at any depth.
     fn queries(&mut self, change: &mut CatalogChange) {
         let before = self.before;
         loop {
@@ -104,7 +108,15 @@ impl Search<'_> {
             let needing = all.filter(|(id, ..)| !self.gone.contains(id)).filter_map(
                 |(id, sql, reads, uses)| Some((id, self.needed_by(sql, reads, uses.as_ref())?)),
             );
-            let needing: Vec<_> = needing.collect();
+            let routines = before.routines().filter(|def| !self.gone.contains(&def.id));
+            let routines = routines.filter_map(|def| {
+                let of_type = def.defined_types().find(|id| self.gone.contains(id));
+                Some((
+                    def.id,
+                    of_type.or_else(|| def.texts().find_map(|sql| self.dropped_in(sql)))?,
+                ))
+            });
+            let needing: Vec<_> = needing.chain(routines).collect();
             if needing.is_empty() {
                 return;
             }
@@ -113,6 +125,9 @@ impl Search<'_> {
                 self.found.push((before.described(id), needed));
                 match before.table_by_id(id) {
                     Some(table) => ddl::remove(before, table, change),
+                    None if before.routine_by_id(id).is_some() => {
+                        change.writes.push(WriteOp::delete(codec::routine_key(id)));
+                    }
                     None => change.writes.push(WriteOp::delete(codec::view_key(id))),
                 }
             }
@@ -199,6 +214,7 @@ impl DdlOp {
             Self::DropTable { cascade, .. }
             | Self::DropView { cascade, .. }
             | Self::DropSequence { cascade, .. }
+            | Self::Routine(RoutineOp::Drop { cascade, .. })
             | Self::Schema(SchemaOp::Drop { cascade, .. }) => Some(*cascade),
             Self::DropType { mode, .. } => Some(mode.cascade),
             // A column takes its sequence with it.

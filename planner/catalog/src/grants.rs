@@ -11,6 +11,9 @@ use crate::kv::WriteOp;
 use crate::roles::{
     Access, AccessDef, DefaultGrant, FIRST, Grant, On, RIGHTS, Rights, RoleDef, Sort, denied,
 };
+use crate::routines::RoutineKind;
+use crate::routines::changes::built_in_notice;
+use crate::routines::lookup::RoutineName;
 use crate::snapshot::CatalogSnapshot;
 
 /// The role that executes a statement.
@@ -39,6 +42,10 @@ pub enum Objects {
     Named(Sort, Vec<String>),
     /// `ALL TABLES IN SCHEMA`
     AllIn(Sort, Vec<String>),
+    /// Routines by their names and arguments.
+    Routines(Vec<RoutineName>),
+    /// `ALL FUNCTIONS IN SCHEMA`; without a kind, `ALL ROUTINES`.
+    RoutinesIn(Option<RoutineKind>, Vec<String>),
     /// `ALTER DEFAULT PRIVILEGES`: objects that roles (by default the issuer) create later.
     Later {
         /// The kind of object.
@@ -76,6 +83,8 @@ pub enum AccessOp {
         sort: Sort,
         /// The object's name.
         name: String,
+        /// For a routine: the name with its arguments.
+        routine: Option<RoutineName>,
         /// `IF EXISTS`
         if_exists: bool,
         /// The role.
@@ -143,14 +152,18 @@ impl AccessOp {
                 }
                 if to.is_empty() { Ok(()) } else { self.grant(catalog, &to, change) }
             }
-            Self::Owner { sort, name, if_exists, to, issuer, .. } => {
-                let on = match catalog.object(*sort, name) {
-                    Ok(on) => on,
-                    Err(missing) if *if_exists => {
+            Self::Owner { sort, name, routine, if_exists, to, issuer, .. } => {
+                let on = match (routine, catalog.object(*sort, name)) {
+                    (Some(routine), _) => match routine.find_defined(catalog)? {
+                        Some(def) => On::Object(def.id),
+                        None => return Ok(()),
+                    },
+                    (_, Ok(on)) => on,
+                    (_, Err(missing)) if *if_exists => {
                         skipped(&missing, change);
                         return Ok(());
                     }
-                    Err(missing) => return Err(missing),
+                    (_, Err(missing)) => return Err(missing),
                 };
                 let owner = match access.expect_role(to) {
                     Ok(role) => role.id,
@@ -202,7 +215,7 @@ impl AccessOp {
             let grants: Vec<Grant> = grants.collect();
             return later(catalog, (*sort, by), (makers, schemas), (&grants, *revoke), change);
         }
-        for (on, sort, name) in catalog.objects_of(on)? {
+        for (on, sort, name) in catalog.objects_of(on, change)? {
             let mut def = catalog.access_or_new(on, sort);
             for named in what {
                 let rights = named.rights.unwrap_or(sort.all());
@@ -366,6 +379,11 @@ fn later(
         let mut role = RoleDef::clone(role);
         for schema in &within {
             for grant in grants {
+                // `PUBLIC` has this privilege without an entry.
+                if (sort, *schema, grant.to) == (Sort::Routine, None, None) {
+                    role.hides_routines = revoke;
+                    continue;
+                }
                 let same = |own: &DefaultGrant| own.schema == *schema && own.sort == sort;
                 let grant = Grant { by: maker, ..grant.clone() };
                 let own = role.defaults.iter().filter(|own| same(own));
@@ -433,6 +451,8 @@ impl CatalogSnapshot {
                 Some(def) => Ok(On::Object(def.id)),
                 None => missing(SqlState::UNDEFINED_OBJECT, "type"),
             },
+            // A name alone does not identify a routine.
+            Sort::Routine => missing(SqlState::UNDEFINED_FUNCTION, "function"),
             Sort::Schema if name == PUBLIC => Ok(On::Public(database)),
             Sort::Schema => match self.schema(name) {
                 Some(def) => Ok(On::Object(def.id)),
@@ -448,7 +468,11 @@ impl CatalogSnapshot {
         }
     }
 
-    fn objects_of(&self, on: &Objects) -> SqlResult<Vec<(On, Sort, String)>> {
+    fn objects_of(
+        &self,
+        on: &Objects,
+        change: &mut CatalogChange,
+    ) -> SqlResult<Vec<(On, Sort, String)>> {
         let shown = |sort, name: &str| match sort {
             Sort::Schema | Sort::Database => name.to_owned(),
             _ => sql(name),
@@ -478,6 +502,24 @@ impl CatalogSnapshot {
                 };
                 let found = names.into_iter();
                 found.map(|name| Ok((self.object(*sort, name)?, *sort, sql(name)))).collect()
+            }
+            Objects::Routines(names) => {
+                let mut all = Vec::new();
+                for name in names {
+                    match name.find_defined(self)? {
+                        Some(def) => all.push((On::Object(def.id), Sort::Routine, sql(&def.name))),
+                        None => change.notices.push(built_in_notice(name)),
+                    }
+                }
+                Ok(all)
+            }
+            Objects::RoutinesIn(kind, schemas) => {
+                schemas.iter().try_for_each(|name| self.object(Sort::Schema, name).map(drop))?;
+                let all = self.routines().filter(|def| {
+                    kind.is_none_or(|kind| kind == def.kind)
+                        && schemas.iter().any(|schema| parts(&def.name).0 == schema)
+                });
+                Ok(all.map(|def| (On::Object(def.id), Sort::Routine, sql(&def.name))).collect())
             }
             Objects::Later { .. } => Ok(Vec::new()),
         }
@@ -518,6 +560,9 @@ impl CatalogSnapshot {
         };
         if let Some(table) = self.table_by_id(id) {
             return format!("table {}", sql(&table.name));
+        }
+        if let Some(def) = self.routine_by_id(id) {
+            return def.described(self);
         }
         let view = self.view_by_id(id).map(|view| ("view", &view.name));
         let sequence = self.sequences().find(|def| def.id == id).map(|d| ("sequence", &d.name));
@@ -585,6 +630,7 @@ pub fn settle(
         let Some(definition) = codec::definition_in(write)? else { continue };
         let is_known = catalog.table_by_id(id).is_some()
             || catalog.view_by_id(id).is_some()
+            || catalog.routine_by_id(id).is_some()
             || catalog.sequences().any(|def| def.id == id)
             || catalog.types().any(|def| def.id == id)
             || catalog.schemas().any(|def| def.id == id);
@@ -607,6 +653,7 @@ fn new_access(
         Definition::Sequence(def) => (def.id, Sort::Sequence, def.name.as_str()),
         Definition::Type(def) => (def.id, Sort::Type, def.name.as_str()),
         Definition::Schema(def) => (def.id, Sort::Schema, def.name.as_str()),
+        Definition::Routine(def) => (def.id, Sort::Routine, def.name.as_str()),
     };
     let schema = match sort {
         Sort::Schema => None,
@@ -620,15 +667,18 @@ fn new_access(
     let defaults = defaults.filter(|own| own.sort == sort);
     let mut defaults =
         defaults.filter(|own| own.schema.is_none() || own.schema == schema).peekable();
-    if maker == FIRST && defaults.peek().is_none() {
+    let is_hidden = sort == Sort::Routine && role.is_some_and(|role| role.hides_routines);
+    let has_defaults = is_hidden || defaults.peek().is_some();
+    if maker == FIRST && !has_defaults {
         return Ok(None);
     }
     // A new database is known by its schema `public`.
     let is_database = sort == Sort::Schema && name.ends_with(&in_other_database());
     let on = if is_database { On::Database(id) } else { On::Object(id) };
     let mut def = AccessDef { owner: maker, ..catalog.access().row_of(on) };
-    if defaults.peek().is_some() {
+    if has_defaults {
         let mut grants = first_grants(maker, on, sort);
+        grants.retain(|grant| grant.to.is_some() || !is_hidden);
         defaults.for_each(|own| {
             add_grant(&mut grants, &Grant { by: maker, ..own.grant.clone() });
         });

@@ -11,6 +11,7 @@
 //! * [`ddl`]: creates, drops and truncates tables; `like`: `CREATE TABLE … LIKE`.
 //! * [`alter_table`]: alterations of tables; `alter_work`: their scans of existing rows;
 //!   `alter_relation`, `alter_type`: alterations of other objects; `comments`: `COMMENT ON`.
+//! * [`formats`]: the cluster format that a change needs.
 //! * `steps`: statements that are several changes; [`rebuilds`]: `REINDEX`.
 //! * [`texts`]: where definitions have SQL text; [`expressions`]: what such a text names;
 //!   `dependents`: the texts that name a dropped object; [`text_formats`]: the releases that can
@@ -25,6 +26,7 @@
 //! * [`databases`]: databases other than the first.
 //! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
 //!   [`privileges`]: privilege checks; `hba`: authentication rules.
+//! * [`routines`]: functions and procedures; [`rules`]: triggers and policies.
 //! * [`schemas`]: schemas; [`named`]: name resolution along the search path.
 //! * [`user_types`]: enumerated types, domains and composite types; [`type_ddl`]: the statements
 //!   that change them.
@@ -52,6 +54,7 @@ mod dependents;
 pub mod describe;
 pub mod expressions;
 pub mod foreign_keys;
+pub mod formats;
 pub mod grants;
 pub mod hba;
 mod index_parse;
@@ -60,6 +63,7 @@ pub mod key_types;
 pub mod kv;
 pub mod like;
 pub mod named;
+mod new_type;
 pub mod operations;
 pub mod options;
 pub mod partition_keys;
@@ -69,7 +73,9 @@ pub mod privileges;
 pub mod rebuilds;
 pub mod role_ops;
 pub mod roles;
+pub mod routines;
 pub mod row;
+pub mod rules;
 pub mod schemas;
 pub mod sequences;
 pub mod snapshot;
@@ -82,7 +88,7 @@ pub mod user_types;
 pub mod view_options;
 pub mod views;
 
-pub use alter_parse::create_domain;
+pub use alter_parse::{create_domain, new_type};
 pub use codec::{
     catalog_span, decode_catalog, decode_table, decode_version, table_key, version_key,
 };

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
-use quorate_types::full_name::{PUBLIC, in_schema, schema_without_database};
+use quorate_types::full_name::{PUBLIC, in_schema, local, parts, schema_without_database};
 
 use crate::snapshot::CatalogSnapshot;
 
@@ -69,6 +69,19 @@ impl<'a> Names<'a> {
         }
     }
 
+    /// The full names that the name of a routine may stand for. As in PostgreSQL, a temporary
+    /// routine needs its schema.
+    ///
+    /// # Errors
+    /// As [`Self::existing`].
+    pub fn of_routine(self, parts: &[String]) -> SqlResult<Vec<String>> {
+        let ([name], Some(_)) = (parts, self.catalog) else {
+            return self.existing(parts).map(|name| vec![name]);
+        };
+        let schemas = self.path.iter().filter(|schema| !is_temporary(schema));
+        Ok(schemas.map(|schema| in_schema(schema, name)).collect())
+    }
+
     fn in_path(self, name: &str) -> String {
         let Some(catalog) = self.catalog else { return name.to_owned() };
         let exists = |full: &String| catalog.is_taken(full) || catalog.user_type(full).is_some();
@@ -132,4 +145,16 @@ impl<'a> Names<'a> {
             _ => Ok(in_schema(schema, name)),
         }
     }
+}
+
+/// The name that an object has in another schema, if it may move there.
+pub(super) fn moved_name(catalog: &CatalogSnapshot, name: &str, schema: &str) -> SqlResult<String> {
+    if !catalog.has_schema(schema) {
+        return Err(no_schema(schema));
+    }
+    if is_temporary(schema) || is_temporary(parts(name).0) {
+        let message = "cannot move objects into or out of temporary schemas";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(in_schema(schema, local(name)))
 }

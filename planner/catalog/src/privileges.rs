@@ -14,6 +14,9 @@ use crate::named::is_temporary;
 use crate::operations::{Alteration, Commented, DdlOp};
 use crate::role_ops::{RoleOp, RoleOptions};
 use crate::roles::{Access, On, Rights, Sort, denied, not_owner};
+use crate::routines::RoutineDef;
+use crate::routines::changes::{Property, RoutineAlteration, RoutineOp};
+use crate::routines::lookup::{RoutineName, WrittenType};
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::type_ddl::TypeAlteration;
@@ -106,6 +109,9 @@ fn relation(catalog: &CatalogSnapshot, id: ObjectId) -> Option<(Sort, &'static s
     }
     if let Some(view) = catalog.view_by_id(id) {
         return Some((Sort::Table, "view", &view.name));
+    }
+    if let Some(def) = catalog.routine_by_id(id) {
+        return Some((Sort::Routine, def.kind.word(), &def.name));
     }
     let found = catalog.sequences().find(|def| def.id == id)?;
     Some((Sort::Sequence, "sequence", &found.name))
@@ -297,6 +303,57 @@ impl Checked<'_> {
         }
     }
 
+    fn owns_routine(&self, def: &RoutineDef) -> SqlResult<()> {
+        match self.access.has_rights_of(self.who, self.access.owner(On::Object(def.id))) {
+            true => Ok(()),
+            false => Err(not_owner(def.kind.word(), local(&def.name))),
+        }
+    }
+
+    /// A routine that does not exist is reported when the statement is applied.
+    fn owns_named(&self, name: &RoutineName) -> SqlResult<()> {
+        name.find(self.catalog).map_or(Ok(()), |def| self.owns_routine(def))
+    }
+
+    fn routine(&self, op: &RoutineOp) -> SqlResult<()> {
+        if op.clone().properties_mut().contains(&Property::Leakproof(true)) {
+            return lacks("only superuser can define a leakproof function");
+        }
+        match op {
+            RoutineOp::Create(new) => {
+                self.creates(&new.name)?;
+                for ty in new.arguments.iter().map(|argument| &argument.ty).chain(&new.result) {
+                    if let WrittenType::Plain(ty) = ty {
+                        self.uses(ty)?;
+                    }
+                }
+                let replaced = new.definition(self.catalog, ObjectId(u64::MAX)).ok();
+                let replaced = replaced.and_then(|def| self.catalog.routine_by_id(def.id));
+                replaced.map_or(Ok(()), |def| self.owns_routine(def))
+            }
+            RoutineOp::Alter(name, alteration) => {
+                let Ok(def) = name.find(self.catalog) else { return Ok(()) };
+                self.owns_routine(def)?;
+                match alteration {
+                    RoutineAlteration::Rename(_) => self.creates(&def.name),
+                    RoutineAlteration::SetSchema(to) => {
+                        self.creates(&in_schema(to, local(&def.name)))
+                    }
+                    RoutineAlteration::Set(_) => Ok(()),
+                }
+            }
+            RoutineOp::Drop { names, .. } => {
+                let mut found = names.iter().filter_map(|name| name.find(self.catalog).ok());
+                found.try_for_each(|def| {
+                    let schema = parts(&def.name).0;
+                    self.owns_routine(def)
+                        .or_else(|error| self.owns(Sort::Schema, schema).map_err(|_| error))
+                })
+            }
+            RoutineOp::Comment(name, _) => self.owns_named(name),
+        }
+    }
+
     fn can_make_roles(&self) -> bool {
         self.access.role(self.who).is_some_and(|role| role.can.create_role)
     }
@@ -421,8 +478,9 @@ impl Checked<'_> {
                 makers.iter().try_for_each(may_become)
             }
             AccessOp::Grant { .. } => Ok(()),
-            AccessOp::Owner { sort, name, to, .. } => {
+            AccessOp::Owner { sort, name, routine, to, .. } => {
                 self.owns(*sort, name)?;
+                routine.iter().try_for_each(|name| self.owns_named(name))?;
                 may_become(to)
             }
             AccessOp::Reassign { from, to } => from.iter().chain([to]).try_for_each(may_become),
@@ -463,17 +521,13 @@ impl DdlOp {
                 checked.creates(name)?;
                 columns.iter().try_for_each(|column| checked.uses(&column.ty))?;
                 foreign_keys.iter().try_for_each(|key| checked.refers(key))?;
-                for like in likes {
-                    checked.may(&like.source, Rights::SELECT)?;
-                }
+                likes.iter().try_for_each(|like| checked.may(&like.source, Rights::SELECT))?;
                 partition_of.iter().try_for_each(|of| checked.owns(Sort::Table, &of.0))
             }
-            Self::CreateOf(new) => {
-                if new.replace && catalog.view(&new.name).is_some() {
-                    checked.owns(Sort::Table, &new.name)?;
-                }
-                checked.creates(&new.name)
+            Self::CreateOf(new) if new.replace && catalog.view(&new.name).is_some() => {
+                checked.owns(Sort::Table, &new.name).and(checked.creates(&new.name))
             }
+            Self::CreateOf(new) => checked.creates(&new.name),
             Self::CreateSequence { name, options, .. } => {
                 checked.creates(name).and(checked.owns_sequence_table(options))
             }
@@ -513,6 +567,7 @@ impl DdlOp {
             }
             Self::DropSequence { names, .. } => checked.drops(Sort::Sequence, names),
             Self::Schema(op) => checked.schema(op),
+            Self::Routine(op) => checked.routine(op),
             Self::Database(op) => checked.database(op),
             Self::Comment { on, .. } => checked.comment(on),
             Self::Role(op) => checked.role(op),

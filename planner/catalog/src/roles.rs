@@ -32,7 +32,7 @@ pub const RIGHTS: [(Rights, char, &str); 12] = [
     (Rights::TRUNCATE, 'D', "TRUNCATE"),
     (Rights::REFERENCES, 'x', "REFERENCES"),
     (Rights::TRIGGER, 't', "TRIGGER"),
-    (Rights(1 << 7), 'X', "EXECUTE"),
+    (Rights::EXECUTE, 'X', "EXECUTE"),
     (Rights::USAGE, 'U', "USAGE"),
     (Rights::CREATE, 'C', "CREATE"),
     (Rights::TEMPORARY, 'T', "TEMPORARY"),
@@ -54,6 +54,8 @@ impl Rights {
     pub const REFERENCES: Self = Self(1 << 5);
     /// Create triggers, which Quorate does not have.
     pub const TRIGGER: Self = Self(1 << 6);
+    /// Call a function or a procedure.
+    pub const EXECUTE: Self = Self(1 << 7);
     /// Use a schema, a sequence or a type.
     pub const USAGE: Self = Self(1 << 8);
     /// Create objects in a schema or database.
@@ -99,6 +101,8 @@ pub enum Sort {
     Schema,
     /// Databases.
     Database,
+    /// Functions and procedures.
+    Routine,
 }
 
 impl Sort {
@@ -108,6 +112,7 @@ impl Sort {
             Self::Table => Rights(0x7f),
             Self::Sequence => Rights::SELECT.and(Rights::UPDATE).and(Rights::USAGE),
             Self::Type => Rights::USAGE,
+            Self::Routine => Rights::EXECUTE,
             Self::Schema => Rights::USAGE.and(Rights::CREATE),
             Self::Database => Rights::CREATE.and(Rights::TEMPORARY).and(Rights::CONNECT),
         }
@@ -118,6 +123,7 @@ impl Sort {
         match self {
             Self::Table | Self::Sequence | Self::Schema => Rights(0),
             Self::Type => Rights::USAGE,
+            Self::Routine => Rights::EXECUTE,
             Self::Database => Rights::TEMPORARY.and(Rights::CONNECT),
         }
     }
@@ -128,6 +134,7 @@ impl Sort {
             Self::Table => "table",
             Self::Sequence => "sequence",
             Self::Type => "type",
+            Self::Routine => "function",
             Self::Schema => "schema",
             Self::Database => "database",
         }
@@ -137,7 +144,7 @@ impl Sort {
 /// What rights are on. A database has the id of its schema `public`, the first one 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum On {
-    /// A table, view, sequence, type or schema.
+    /// A table, view, sequence, type, routine or schema.
     Object(ObjectId),
     /// A database.
     Database(ObjectId),
@@ -252,6 +259,9 @@ pub struct RoleDef {
     /// The default privileges on the role's new objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<DefaultGrant>,
+    /// Whether `PUBLIC` may not execute the role's new routines.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hides_routines: bool,
     /// Settings that its sessions begin with.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<(String, String)>,
@@ -270,6 +280,7 @@ impl RoleDef {
             valid_until_us: None,
             member_of,
             defaults,
+            hides_routines: false,
             settings,
         }
     }

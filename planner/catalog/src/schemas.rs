@@ -12,7 +12,8 @@ use crate::change::CatalogChange;
 use crate::ddl::{changed, drop_table, short_name};
 use crate::defs::{ObjectId, SYSTEM_SCHEMAS, SchemaDef, SequenceDef, TableDef, ViewDef};
 use crate::kv::WriteOp;
-use crate::named::is_temporary;
+use crate::named::moved_name;
+use crate::routines::RoutineDef;
 use crate::snapshot::CatalogSnapshot;
 use crate::{codec, foreign_keys, sequences};
 
@@ -144,7 +145,8 @@ fn contents(catalog: &CatalogSnapshot, schema: &str) -> Vec<String> {
     let others = views.chain(free).chain(types).filter(|(_, name)| own(name));
     let others =
         others.map(|(kind, name)| format!("{kind} {}", quorate_types::full_name::sql(name)));
-    tables.chain(others).collect()
+    let routines = catalog.routines().filter(|def| own(&def.name));
+    tables.chain(others).chain(routines.map(|def| def.described(catalog))).collect()
 }
 
 fn drop(
@@ -220,6 +222,8 @@ fn drop_contents(
     }
     let views = catalog.views().filter(|view| own(&view.name)).map(|view| view.id);
     change.writes.extend(views.map(|id| WriteOp::delete(codec::view_key(id))));
+    let routines = catalog.routines().filter(|def| own(&def.name));
+    change.writes.extend(routines.map(|def| WriteOp::delete(codec::routine_key(def.id))));
     let names: Vec<String> = tables.iter().map(|table| table.name.clone()).collect();
     foreign_keys::before_drop(catalog, &names, true, change)?;
     for table in tables {
@@ -253,6 +257,10 @@ fn rename(
     for view in catalog.views().filter(|view| own(&view.name)) {
         let name = in_schema(to, local(&view.name));
         change.writes.push(codec::put_view(&ViewDef { name, ..ViewDef::clone(view) })?);
+    }
+    for def in catalog.routines().filter(|def| own(&def.name)) {
+        let name = in_schema(to, local(&def.name));
+        change.writes.push(codec::put_routine(&RoutineDef { name, ..RoutineDef::clone(def) })?);
     }
     let moved: Vec<&SequenceDef> = catalog.sequences().filter(|def| own(&def.name)).collect();
     for table in catalog.tables() {
@@ -294,18 +302,6 @@ fn put_moved(
         change.writes.push(codec::put_sequence(&SequenceDef { name, ..SequenceDef::clone(def) })?);
     }
     Ok(())
-}
-
-/// The name that an object has in another schema, if it may move there.
-pub(super) fn moved_name(catalog: &CatalogSnapshot, name: &str, schema: &str) -> SqlResult<String> {
-    if !catalog.has_schema(schema) {
-        return Err(missing(schema));
-    }
-    if is_temporary(schema) || is_temporary(parts(name).0) {
-        let message = "cannot move objects into or out of temporary schemas";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-    }
-    Ok(in_schema(schema, local(name)))
 }
 
 /// `ALTER TABLE … SET SCHEMA`: sequences of its columns go with it.

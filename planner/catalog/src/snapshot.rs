@@ -15,6 +15,7 @@ use crate::defs::{
     ViewDef,
 };
 use crate::roles::{Access, On};
+use crate::routines::RoutineDef;
 use crate::user_types::TypeDef;
 
 /// The catalog at one version. Cheap to clone, never changed.
@@ -39,6 +40,9 @@ pub struct CatalogSnapshot {
     pub(super) views: BTreeMap<ObjectId, Arc<ViewDef>>,
     pub(super) schemas: BTreeMap<ObjectId, Arc<SchemaDef>>,
 
+    routines: BTreeMap<ObjectId, Arc<RoutineDef>>,
+    /// The ids of the routines of each name.
+    overloads: HashMap<String, Vec<ObjectId>>,
     /// Roles, and what they may do; the same from every database.
     access: Arc<Access>,
     /// The database that this catalog belongs to.
@@ -114,6 +118,31 @@ impl CatalogSnapshot {
             self.sequences.insert(def.id, def);
         }
         Ok(self)
+    }
+
+    /// Returns the catalog with these routines.
+    #[must_use]
+    pub fn with_routines(mut self, routines: impl IntoIterator<Item = Arc<RoutineDef>>) -> Self {
+        for def in routines {
+            self.overloads.entry(def.name.clone()).or_default().push(def.id);
+            self.routines.insert(def.id, def);
+        }
+        self
+    }
+
+    /// All functions and procedures, by id.
+    pub fn routines(&self) -> impl Iterator<Item = &Arc<RoutineDef>> {
+        self.routines.values()
+    }
+
+    /// A routine by id.
+    pub fn routine_by_id(&self, id: ObjectId) -> Option<&Arc<RoutineDef>> {
+        self.routines.get(&id)
+    }
+
+    /// The routines of a full name.
+    pub fn routines_named(&self, name: &str) -> impl Iterator<Item = &Arc<RoutineDef>> + use<'_> {
+        self.overloads.get(name).into_iter().flatten().filter_map(|id| self.routines.get(id))
     }
 
     /// Returns the catalog with these roles and rights.

@@ -11,7 +11,8 @@ use crate::change::CatalogChange;
 use crate::codec::{Definition, definition_in};
 use crate::defs::ObjectId;
 use crate::expressions::WITH_SETTINGS;
-use crate::operations::{Alteration, DdlOp, INVERTED_FORMAT, RESOLVED_FORMAT};
+use crate::formats::{INVERTED_FORMAT, RESOLVED_FORMAT};
+use crate::operations::{Alteration, DdlOp};
 use crate::snapshot::CatalogSnapshot;
 
 /// The functions that a release has added, with the first format whose nodes all have them.
@@ -103,6 +104,7 @@ impl CatalogChange {
                 Definition::Table(table) => (table.id, table.texts().collect()),
                 Definition::Type(def) => (def.id, def.texts()),
                 Definition::View(view) => (view.id, vec![&*view.sql]),
+                Definition::Routine(def) => (def.id, def.texts().collect()),
                 Definition::Sequence(_) | Definition::Schema(_) => continue,
             };
             let known = before.texts_of(id);

@@ -9,6 +9,7 @@ use quorate_types::error::SqlResult;
 use crate::bounds::key_sql;
 use crate::defs::{ColumnDef, ObjectId, TableDef};
 use crate::expressions::{parse, quoted};
+use crate::routines::RoutineDef;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::{TypeDef, TypeKind};
 
@@ -76,11 +77,12 @@ impl CatalogSnapshot {
             && self.types().all(|def| def.is_resolved())
     }
 
-    /// The name of a relation or a type.
+    /// The name of a relation, a type or a routine.
     pub fn name_by_id(&self, id: ObjectId) -> Option<&str> {
         let table = self.table_by_id(id).map(|def| &def.name);
         let name = table.or_else(|| Some(&self.view_by_id(id)?.name));
         let name = name.or_else(|| Some(&self.sequence_by_id(id)?.name));
+        let name = name.or_else(|| Some(&self.routine_by_id(id)?.name));
         name.or_else(|| Some(&self.type_by_id(id)?.name)).map(String::as_str)
     }
 
@@ -187,5 +189,21 @@ impl TypeDef {
         let TypeKind::Domain(domain) = &self.kind else { return Vec::new() };
         let default = domain.default.iter().map(|default| default.sql.as_str());
         default.chain(domain.checks.iter().map(|check| check.sql.as_str())).collect()
+    }
+}
+
+impl RoutineDef {
+    /// Replaces the defaults of the arguments, except those of pseudo-types.
+    ///
+    /// # Errors
+    /// Those of `new`.
+    pub fn rewrite(&mut self, catalog: &CatalogSnapshot, new: Rewrite<'_>) -> SqlResult<()> {
+        for argument in &mut self.arguments {
+            if let (Some(sql), Some(ty)) = (&mut argument.default, argument.ty.values(catalog)?) {
+                let name = argument.name.clone().unwrap_or_default();
+                replace(sql, &Role::Default(ColumnDef::of(crate::ColumnId(0), name, ty)), new)?;
+            }
+        }
+        Ok(())
     }
 }

@@ -64,7 +64,7 @@ pub(crate) fn define(all: &mut Registry) {
         [
             "pg_conversion_is_visible|pg_operator_is_visible|pg_opfamily_is_visible(oid) bool",
             "pg_ts_config_is_visible|pg_ts_dict_is_visible|pg_ts_parser_is_visible(oid) bool",
-            "pg_ts_template_is_visible|pg_function_is_visible(oid) bool",
+            "pg_ts_template_is_visible(oid) bool",
             "pg_collation_is_visible|pg_opclass_is_visible(oid) bool",
         ],
         |_, args| Ok(if is_built_in(args[0].int()?) { Datum::Bool(true) } else { Datum::Null }),
@@ -80,11 +80,10 @@ pub(crate) fn define(all: &mut Registry) {
     all.constant(
         [
             "pg_collation_actual_version|pg_database_collation_actual_version(...) text",
-            "pg_get_function_arg_default|pg_get_function_identity_arguments(...) text",
-            "pg_get_function_sqlbody|pg_get_functiondef|pg_get_ruledef(...) text",
+            "pg_get_function_sqlbody|pg_get_ruledef(...) text",
             "pg_get_triggerdef|pg_get_statisticsobjdef_expressions(...) text",
-            "pg_get_statisticsobjdef|shobj_description|pg_get_function_result(...) text",
-            "pg_get_function_arguments|pg_get_statisticsobjdef_columns(...) text",
+            "pg_get_statisticsobjdef|shobj_description(...) text",
+            "pg_get_statisticsobjdef_columns(...) text",
         ],
         Datum::Null,
     );

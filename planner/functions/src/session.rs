@@ -112,6 +112,31 @@ pub const USER_BY_ID: &str = "pg_get_userbyid";
 pub const IS_PUBLISHABLE: &str = "pg_relation_is_publishable";
 /// Returns whether a role may act as another.
 pub const HAS_ROLE: &str = "pg_has_role";
+/// Whether a routine is found without its schema.
+pub const ROUTINE_IS_VISIBLE: &str = "pg_function_is_visible";
+/// Returns the arguments of a routine with their defaults.
+pub const ROUTINE_ARGUMENTS: &str = "pg_get_function_arguments";
+/// Returns the arguments of a routine without their defaults.
+pub const ROUTINE_IDENTITY: &str = "pg_get_function_identity_arguments";
+/// Returns the result type of a function.
+pub const ROUTINE_RESULT: &str = "pg_get_function_result";
+/// Returns the default of an argument.
+pub const ARGUMENT_DEFAULT: &str = "pg_get_function_arg_default";
+/// Functions that return the routine of a name, or NULL.
+pub const TO_REGPROC: [&str; 2] = ["to_regproc", "to_regprocedure"];
+
+/// Functions that look up a routine in the catalog.
+pub const OF_ROUTINES: &[&str] = &[
+    ROUTINE_IS_VISIBLE,
+    ROUTINE_ARGUMENTS,
+    ROUTINE_IDENTITY,
+    ROUTINE_RESULT,
+    ARGUMENT_DEFAULT,
+    TO_REGPROC[0],
+    TO_REGPROC[1],
+    "pg_get_functiondef",
+];
+
 /// Functions that report on roles and their privileges.
 pub const OF_RIGHTS: &[&str] = &[
     USER_BY_ID,
@@ -158,7 +183,7 @@ const REGPROC: PgType = PgType::Simple(quorate_types::Simple::RegProc);
 
 /// The types of a call; `None` if there is no such function with these arguments.
 fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
-    use PgType::{Bool, Int4, Int8, Oid, Text, Unknown};
+    use PgType::{Bool, Int4, Int8, Oid, Text};
     // A sequence by its name, or by the oid that the name was found to have.
     let of = if args.first().is_some_and(|arg| arg.ty.is_oid()) { Oid } else { Text };
     let advisory = Function::named(name);
@@ -183,10 +208,14 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (EXPRESSION, 2) => vec![Text, Oid],
         (EXPRESSION, 3) => vec![Text, Oid, Bool],
         (QUALIFIED_TYPE, 2) => vec![Oid, Int4],
-        (COLUMN_COMMENT, 2) => vec![Oid, Int4],
+        (ARGUMENT_DEFAULT, 1) => return None,
+        (COLUMN_COMMENT | ARGUMENT_DEFAULT, 2) => vec![Oid, Int4],
         (INDEX, 3) => vec![Oid, Int4, Bool],
         (CONSTRAINT | VIEW | PARTITION, 2) => vec![Oid, Bool],
-        (name, 1) if OF_RELATIONS.contains(&name) => vec![Oid],
+        (name, 1) if TO_REGPROC.contains(&name) => vec![Text],
+        // A `regprocedure` of a built-in function is its name.
+        (name, 1) if OF_ROUTINES.contains(&name) && args[0].ty == Text => vec![Text],
+        (name, 1) if OF_RELATIONS.contains(&name) || OF_ROUTINES.contains(&name) => vec![Oid],
         (CANCEL | TERMINATE, 1) => vec![Int4],
         (USER_BY_ID | ESTIMATED_ROWS, 1) => vec![Oid],
         (NOTIFY, 2) => vec![Text, Text],
@@ -213,16 +242,18 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (SETVAL, 3) => vec![of, Int8, Bool],
         _ => return None,
     };
-    let fits = |(arg, wanted): (&Arg, &PgType)| {
-        arg.ty == *wanted
-            || arg.ty == Unknown
-            || (matches!(*wanted, Text | PgType::Byte) && arg.ty.is_string())
-            || (*wanted == Int8 && arg.ty.is_integer())
-            || (*wanted == Int4 && arg.ty == PgType::Int2)
-            || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid() || arg.ty == REGPROC))
-            || (*wanted == PgType::Float8 && arg.ty.is_number())
-    };
     args.iter().zip(&wanted).all(fits).then(|| Resolved { args: wanted, ret: result_type(name) })
+}
+
+fn fits((arg, wanted): (&Arg, &PgType)) -> bool {
+    use PgType::{Int4, Int8, Oid, Text, Unknown};
+    arg.ty == *wanted
+        || arg.ty == Unknown
+        || (matches!(*wanted, Text | PgType::Byte) && arg.ty.is_string())
+        || (*wanted == Int8 && arg.ty.is_integer())
+        || (*wanted == Int4 && arg.ty == PgType::Int2)
+        || (*wanted == Oid && (arg.ty.is_integer() || arg.ty.is_oid() || arg.ty == REGPROC))
+        || (*wanted == PgType::Float8 && arg.ty.is_number())
 }
 
 fn result_type(name: &str) -> PgType {
@@ -246,7 +277,8 @@ fn result_type(name: &str) -> PgType {
         TYPE_IS_VISIBLE | IS_OTHER_TEMPORARY | IS_ACCESSIBLE => Bool,
         RELATION_OID | TO_REGCLASS => PgType::RegClass,
         OBJECT_OID | TYPE_OID => Oid,
-        IS_VISIBLE | CANCEL | TERMINATE => Bool,
+        IS_VISIBLE | ROUTINE_IS_VISIBLE | CANCEL | TERMINATE => Bool,
+        name if TO_REGPROC.contains(&name) => REGPROC,
         USER_BY_ID | CLIENT_ENCODING => PgType::Name,
         name if OF_RIGHTS.contains(&name) => Bool,
         _ => Text,
@@ -310,6 +342,9 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_get_constraintdef|pg_get_viewdef|pg_get_partkeydef stable",
             "pg_get_partition_constraintdef|pg_get_serial_sequence|obj_description stable",
             "col_description|pg_type_oid|pg_client_encoding|current_setting|to_regtype stable",
+            "pg_function_is_visible|pg_get_function_arguments|pg_get_function_result stable",
+            "pg_get_function_identity_arguments|pg_get_function_arg_default stable",
+            "pg_get_functiondef|to_regproc|to_regprocedure stable",
             "set_config|pg_notify volatile nonstrict",
             "pg_qualified_type stable nonstrict",
         ],

@@ -10,6 +10,7 @@ mod bounds;
 mod conversion;
 pub mod reindex;
 mod renames;
+mod routines;
 mod texts;
 mod validate;
 mod views;
@@ -27,6 +28,7 @@ use quorate_catalog::expressions::columns_of;
 use quorate_catalog::indexes::NewIndex;
 use quorate_catalog::named::Path;
 use quorate_catalog::operations::{Alteration, CatalogChange};
+use quorate_catalog::routines::changes::RoutineOp;
 use quorate_catalog::texts::Role;
 use quorate_catalog::type_ddl::{NewKind, TypeAlteration};
 use quorate_catalog::{
@@ -182,6 +184,7 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
         }
         DdlOp::AlterType { name, alteration, .. } => settle_domain(name, alteration, build)?,
         DdlOp::AlterRelation { .. } => {}
+        DdlOp::Routine(RoutineOp::Create(new)) => return routines::settle(new, build).map(|()| op),
         DdlOp::CreateIndex(new) => {
             // Without the table it is refused when it is done.
             if let Some(table) = build.catalog.table(&new.table).cloned() {

@@ -11,6 +11,7 @@ use quorate_catalog::codec::{self, Definition};
 use quorate_catalog::defs::{MAIN, Reads, ViewDef};
 use quorate_catalog::expressions::{loosened, may_contain};
 use quorate_catalog::named::public_alone;
+use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::texts::Role;
 use quorate_catalog::views::reading;
 use quorate_catalog::{
@@ -46,6 +47,7 @@ impl Affected {
                 }
                 Some(Definition::View(def)) => (def.id, def.name, def.columns),
                 Some(Definition::Sequence(def)) => (def.id, def.name, Vec::new()),
+                Some(Definition::Routine(def)) => (def.id, def.name, Vec::new()),
                 Some(Definition::Type(def)) => {
                     affected.note_type(&def, before);
                     continue;
@@ -165,6 +167,11 @@ impl Following<'_> {
             if new != **def {
                 change.writes.push(codec::put_type(&new)?);
             }
+        }
+        for def in self.renamed.routines() {
+            let mut new = RoutineDef::clone(def);
+            new.rewrite(&self.renamed, &mut |sql, role| Ok(self.expression(sql, None, role)))?;
+            change.writes.extend((new != **def).then(|| codec::put_routine(&new)).transpose()?);
         }
         for table in self.renamed.tables().filter(|_| !self.affected.words.is_empty()) {
             let Some(old) = self.build.catalog.table_by_id(table.id) else { continue };

@@ -42,6 +42,8 @@ pub struct Definitions {
     constraints: HashMap<u32, (ObjectId, Constraint)>,
     /// Comments by object, each with its catalog and sub-object.
     comments: HashMap<u32, Vec<(u32, i32, String)>>,
+    /// Full names of routines.
+    routines: HashMap<u32, String>,
     /// Names of schemas.
     schemas: HashMap<u32, String>,
     /// Names of roles.
@@ -68,9 +70,9 @@ pub fn names(catalog: &Arc<CatalogSnapshot>, path: &Path) -> Names {
 }
 
 impl Definitions {
-    /// The name of a relation as SQL has it, with the schema where it is needed.
+    /// The name of a relation or a routine as SQL has it, with the schema where it is needed.
     pub fn relation(&self, oid: u32, path: &[String]) -> String {
-        match self.relations.get(&oid) {
+        match self.relations.get(&oid).or_else(|| self.routines.get(&oid)) {
             None if oid == 0 => String::from("-"),
             None => oid.to_string(),
             Some(full) if is_visible(full, path) => full_name::sql(full_name::local(full)),
@@ -185,6 +187,7 @@ impl Definitions {
         for def in about.catalog.sequences() {
             add(def.id.oid(), def.name.clone());
         }
+        out.routines.extend(about.catalog.routines().map(|def| (def.id.oid(), def.name.clone())));
         let roles = about.catalog.access().roles();
         out.roles.extend(roles.map(|role| (role.oid(), role.name.clone())));
         out.schemas.insert(PG_CATALOG_OID, PG_CATALOG.to_owned());

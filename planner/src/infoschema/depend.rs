@@ -89,7 +89,11 @@ impl Dependencies<'_> {
 
     fn add_on(&mut self, dependent: Object, ids: impl IntoIterator<Item = ObjectId>) {
         for id in ids {
-            let class = if self.catalog.type_by_id(id).is_some() { "pg_type" } else { "pg_class" };
+            let class = match (self.catalog.type_by_id(id), self.catalog.routine_by_id(id)) {
+                (Some(_), _) => "pg_type",
+                (_, Some(_)) => "pg_proc",
+                _ => "pg_class",
+            };
             self.add(dependent, object(class, id.oid()), 0, "n");
         }
     }
@@ -205,6 +209,11 @@ fn dependencies(about: &About<'_>) -> Relation {
         let parts = catalog.types().filter(|part| part.id != def.id && part.is_in(def.ty()));
         all.add_on(ty, parts.map(|part| part.id));
         def.texts().into_iter().for_each(|sql| all.add_named(ty, sql));
+    }
+    for def in catalog.routines() {
+        let routine = object("pg_proc", def.id.oid());
+        all.add_on(routine, BTreeSet::from_iter(def.defined_types()));
+        def.texts().for_each(|sql| all.add_named(routine, sql));
     }
     all.out
 }

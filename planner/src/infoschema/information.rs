@@ -12,6 +12,7 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     Some(match name {
         "views" => super::views::information(about),
         "tables" => tables(about),
+        "routines" => super::routines::information(about),
         "columns" => columns(about),
         "schemata" => schemata(about),
         "sequences" => sequences(about),

@@ -31,6 +31,9 @@ const PLAIN: [&str; 23] = [
     "varchar",
 ];
 
+/// Pseudo-types without a binary form.
+const ONLY_TEXT: [&str; 5] = ["trigger", "anyelement", "anynonarray", "anyenum", "anycompatible"];
+
 fn name(ty: &str, what: &str) -> String {
     let line = if PLAIN.contains(&ty) { "" } else { "_" };
     format!("{ty}{line}{what}")
@@ -45,10 +48,14 @@ pub(super) fn names(typname: &str, kind: &str, base: &str) -> [Datum<'static>; 4
         "c" => ("record", "record"),
         "r" => ("range", "range"),
         "m" => ("multirange", "multirange"),
+        _ if typname == "refcursor" => ("text", "text"),
         _ if typname == "money" => ("cash", "cash"),
         _ if typname.starts_with('_') => ("array", "array"),
         _ => (typname, typname),
     };
     let [input, output] = [name(reads, "in"), name(writes, "out")];
+    if ONLY_TEXT.contains(&typname) {
+        return [input.as_str(), &output, "-", "-"].map(text);
+    }
     [input, output, name(reads, "recv"), name(writes, "send")].map(text)
 }

@@ -12,6 +12,7 @@ pub mod layout;
 mod parts;
 mod pg;
 mod roles;
+pub(crate) mod routines;
 pub(crate) mod shown;
 mod type_traits;
 mod user_types;
@@ -118,17 +119,18 @@ impl Relation {
 
     /// Like [`Self::finish`], with a last column for the relation that each row is about.
     fn guarded(self, name: &str, about: &About<'_>) -> SystemTable {
-        let Some(place) =
-            self.columns.iter().position(|(own, _)| matches!(*own, "table_name" | "sequence_name"))
-        else {
+        let Some(place) = self.columns.iter().position(|(column, _)| {
+            ["table_name", "sequence_name", "specific_name"].contains(column)
+        }) else {
             return self.finish(name, about);
         };
         let known = definitions::of(about.catalog);
-        let oids: Vec<_> = self
-            .rows
-            .iter()
-            .map(|row| string(&row[place]).ok().and_then(|own| known.oids.get(own).copied()))
-            .collect();
+        let oid_of = |name: &str| match self.columns[place].0 {
+            "specific_name" => name.rsplit('_').next()?.parse().ok(),
+            _ => known.oids.get(name).copied(),
+        };
+        let oids: Vec<_> =
+            self.rows.iter().map(|row| string(&row[place]).ok().and_then(oid_of)).collect();
         let mut table = self.finish(name, about);
         table.columns.push((SystemTable::GUARD.to_owned(), PgType::Oid));
         if let SystemRows::Fixed(rows) = &mut table.rows {
@@ -268,6 +270,7 @@ fn made(name: &str, about: &About<'_>) -> Option<Relation> {
     pg::relation(name, about)
         .or_else(|| roles::relation(name, about))
         .or_else(|| parts::relation(name, about))
+        .or_else(|| routines::relation(name, about))
         .or_else(|| user_types::relation(name, about))
         .or_else(|| depend::relation(name, about))
         .or_else(|| views::relation(name, about))

@@ -71,6 +71,8 @@ fn sequences(about: &About<'_>) -> Relation {
 
 /// `pg_namespace`
 const SCHEMA_TABLE: u32 = 2615;
+/// `pg_proc`
+const ROUTINE_TABLE: u32 = 1255;
 
 pub(super) fn comments(about: &About<'_>) -> Relation {
     let mut out = Relation::new(&[
@@ -91,6 +93,9 @@ pub(super) fn comments(about: &About<'_>) -> Relation {
     }
     for schema in about.catalog.schemas() {
         add(schema.id.oid(), SCHEMA_TABLE, 0, &schema.comment);
+    }
+    for def in about.catalog.routines() {
+        add(def.id.oid(), ROUTINE_TABLE, 0, &def.comment);
     }
     for view in about.catalog.views() {
         add(view.id.oid(), CLASS_TABLE, 0, &view.comment);

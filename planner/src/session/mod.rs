@@ -13,6 +13,7 @@ pub mod node;
 pub mod notify;
 mod relations;
 mod rights;
+mod routines;
 pub mod sequences;
 pub mod settings;
 mod statistics;
@@ -186,6 +187,7 @@ impl Session for SessionValues {
             names::CHANNELS => Ok(crate::infoschema::texts(self.channels.iter().cloned())),
             NOTIFY => notify::call(self, args),
             name if names::OF_RELATIONS.contains(&name) => relations::call(self, name, args),
+            name if names::OF_ROUTINES.contains(&name) => routines::call(self, name, args),
             name if names::OF_RIGHTS.contains(&name) => rights::call(self, name, args),
             name => return advisory::call(self, name, args),
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::named::Names;
+use quorate_catalog::routines::lookup::visible_name;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TypeKind, type_oid};
 use quorate_functions::session::{
     ANCESTORS, COLUMN_COMMENT, COMMENT, CONSTRAINT, EXPRESSION, INDEX, IS_OTHER_TEMPORARY,
@@ -13,9 +14,11 @@ use quorate_functions::session::{
 };
 use quorate_functions::text::strings::format_type;
 use quorate_syntax::deparse::Brackets;
-use quorate_types::Element;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
+use quorate_types::simple::procedure;
+use quorate_types::text::to_text;
+use quorate_types::{Element, PgType, Simple};
 
 use super::{SessionValues, oid, oid_of, text_of};
 use crate::infoschema::definitions::{Definitions, PG_CATALOG, is_visible, of};
@@ -117,7 +120,7 @@ pub(super) fn call(
             });
             let oids =
                 quorate_types::array::PgArray::of(all.map(|own| oid(Some(own.id.oid()))).collect());
-            oids.to_bytes(quorate_types::PgType::RegClass)?.into()
+            oids.to_bytes(PgType::RegClass)?.into()
         }
         RELATION_OID => {
             let missing = || {
@@ -201,6 +204,14 @@ fn description(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> SqlResult<O
     Ok(match name {
         QUALIFIED_TYPE => Some(asked.ty(oid, number)?),
         OBJECT_NAME if oid_of(&args[0]).is_none() => Some(text(0).to_owned()),
+        OBJECT_NAME if text(1).starts_with("regproc") => {
+            let def = ObjectId::of_oid(oid).and_then(|id| asked.catalog.routine_by_id(id));
+            match def {
+                Some(def) if text(1) == "regproc" => Some(visible_name(&def.name, asked.path)),
+                Some(def) => Some(def.signature(asked.catalog, asked.path)),
+                None => to_text(&procedure::bytes_of(oid).into(), PgType::Simple(Simple::RegProc))?,
+            }
+        }
         OBJECT_NAME => Some(asked.known.name(oid, text(1))),
         RELATION_NAME => Some(asked.known.relation(oid, asked.path)),
         EXPRESSION | INDEX | CONSTRAINT | VIEW | PARTITION_KEY | PARTITION => {

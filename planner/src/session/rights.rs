@@ -203,8 +203,8 @@ pub(super) fn is_accessible(
         .map(|own| &own.columns)
         .or_else(|| Some(&catalog.view_by_id(id)?.columns));
     let mut meant = columns.into_iter().flatten().filter(|own| name.is_empty() || own.name == name);
-    let has_all =
-        access.has_rights_of(who, access.owner(on)) || access.rights(who, on, Sort::Table).any();
+    let sort = catalog.routine_by_id(id).map_or(Sort::Table, |_| Sort::Routine);
+    let has_all = access.has_rights_of(who, access.owner(on)) || access.rights(who, on, sort).any();
     Ok(Datum::Bool(has_all || meant.any(|own| access.column_rights(who, id, own.id).any())))
 }
 
@@ -237,6 +237,12 @@ pub(super) fn call(
         } else {
             access.may_become(who, other)
         }));
+    }
+    if name == "has_function_privilege"
+        && let Some(def) = super::routines::find(catalog, path, args[args.len() - 2])
+    {
+        let on = Some((On::Object(def.id), Sort::Routine));
+        return asked.has(who, on, Rights::default(), list).map(Datum::Bool);
     }
     if let Some(kind) = built_in::Kind::of(name) {
         return kind.has_privilege(access.is_superuser(who), &what, list);

@@ -44,9 +44,6 @@ const DIFFERENT: &[&str] = &[
     "'::bytea, '\\x00ff41'::bytea, 2147483647",
     "'::bytea, ''::bytea, 2147483647",
     "'::bytea, 2, 2147483647)",
-    // PostgreSQL refuses a text that is no name; here no function has such a name.
-    "to_regproc('')",
-    "to_regproc('Straße b')",
 ];
 
 /// Values of a type, as SQL.

@@ -161,9 +161,21 @@ pub fn is_space(token: &Token) -> bool {
 /// The tokens of each statement.
 pub fn split(tokens: Vec<TokenWithSpan>) -> Vec<Vec<TokenWithSpan>> {
     let mut out = Vec::new();
-    let mut current = Vec::new();
+    let mut current: Vec<TokenWithSpan> = Vec::new();
+    // The `END`s that the body of a routine still needs. Its semicolons do not end the statement.
+    let mut open = 0;
     for token in tokens {
+        let is = |word| is_word(Some(&token), word);
+        if open > 0 {
+            open += i32::from(is("case")) - i32::from(is("end"));
+        } else if is("atomic")
+            && is_word(current.last(), "begin")
+            && is_word(current.first(), "create")
+        {
+            open = 1;
+        }
         match token.token {
+            Token::SemiColon if open > 0 => current.push(token),
             Token::SemiColon if current.is_empty() => {}
             Token::SemiColon => out.push(std::mem::take(&mut current)),
             Token::EOF => {}

@@ -60,6 +60,7 @@ pub mod numeric;
 pub mod order;
 pub mod pattern;
 pub mod powers;
+pub mod pseudo;
 pub mod recode;
 pub mod relations;
 pub mod rounded;

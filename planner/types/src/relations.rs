@@ -1,4 +1,4 @@
-//! Names of relations, which values of `regclass` are shown by.
+//! Names of relations and routines, by which values of `regclass` and `regproc` are shown.
 
 use std::cell::RefCell;
 use std::sync::Arc;

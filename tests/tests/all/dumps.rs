@@ -30,6 +30,11 @@ const SHOP: &str = "
         WHERE price < 2;
     CREATE VIEW a_first AS SELECT * FROM cheap;
     CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM book;
+    CREATE FUNCTION app.title_of(b book, suffix text DEFAULT '!', OUT title text) STABLE STRICT
+        LANGUAGE sql SET search_path = app, public AS 'SELECT b.title || suffix';
+    CREATE PROCEDURE cheer(INOUT m mood) LANGUAGE plpgsql AS $$ BEGIN m := 'ok'; END $$;
+    COMMENT ON FUNCTION app.title_of IS 'of a book';
+    REVOKE ALL ON PROCEDURE cheer FROM PUBLIC;
     CREATE SEQUENCE orders START 5 INCREMENT 2;
     COMMENT ON TABLE book IS 'all ''books''';
     COMMENT ON COLUMN book.title IS 'it''s';
@@ -97,6 +102,13 @@ async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
         tables.sort_unstable();
         tables.into_iter().map(str::to_owned).collect()
     };
+    let routines = |dump: &str| -> Vec<String> {
+        let about = |part: &&str| part.contains(" FUNCTION ") || part.contains(" PROCEDURE ");
+        let statements = dump.split("\n\n").filter(about).filter(|part| !part.contains("--"));
+        statements.map(str::to_owned).collect()
+    };
+    assert!(routines(&first).len() >= 4, "{first}");
+    assert_eq!(routines(&back), routines(&first));
     assert_eq!(rows(&first).len(), 5, "{first}");
     assert_eq!(rows(&back), rows(&first));
     assert_eq!(rows(&copied), rows(&first));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::databases::DatabaseOp;
-use quorate_planner::catalog::operations::INVERTED_FORMAT;
+use quorate_planner::catalog::formats::INVERTED_FORMAT;
 use quorate_planner::catalog::roles::{FIRST, On};
 use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
 use quorate_planner::copy::Copy;

@@ -19,7 +19,8 @@ const SET_UP: &str =
     "CREATE ROLE nobody; CREATE TABLE t (a int PRIMARY KEY, b text, c int NOT NULL);
     INSERT INTO t VALUES (1, 'secret', 1); CREATE INDEX i ON t (b); CREATE SEQUENCE s;
     CREATE VIEW v AS SELECT a FROM t; CREATE MATERIALIZED VIEW m AS SELECT a FROM t;
-    CREATE INDEX recorded ON t USING brin (a); CREATE TYPE e AS ENUM ('x')";
+    CREATE INDEX recorded ON t USING brin (a); CREATE TYPE e AS ENUM ('x');
+    CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 1'";
 
 /// One case per line; the last statement of a line is the one that is denied.
 const DENIED: &str = "SELECT * FROM t
@@ -64,6 +65,12 @@ const DENIED: &str = "SELECT * FROM t
     CREATE SEQUENCE n
     ALTER SEQUENCE s RESTART
     DROP SEQUENCE s
+    CREATE FUNCTION n() RETURNS int LANGUAGE sql AS 'SELECT 1'
+    CREATE OR REPLACE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 2'
+    ALTER FUNCTION f() SECURITY DEFINER
+    ALTER FUNCTION f() OWNER TO nobody
+    COMMENT ON FUNCTION f() IS ''
+    DROP FUNCTION f()
     CREATE SCHEMA n
     CREATE DATABASE n
     ALTER ROLE nobody SUPERUSER
@@ -74,7 +81,7 @@ const DENIED: &str = "SELECT * FROM t
     COMMENT ON TABLE t IS ''";
 
 /// How many kinds [`guarded`] numbers.
-const GUARDED: usize = 34;
+const GUARDED: usize = 35;
 
 /// Numbers each statement kind that has effects beyond its session. A new kind must be classified
 /// here.
@@ -93,7 +100,7 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::CreateType { .. } => 24, D::AlterType { .. } => 25, D::DropType { .. } => 26,
             D::CreateSequence { .. } => 27, D::AlterSequence { .. } => 28,
             D::DropSequence { .. } => 29, D::Schema(_) => 30, D::Database(_) => 31,
-            D::Role(_) => 32, D::Comment { .. } => GUARDED,
+            D::Role(_) => 32, D::Routine(_) => 34, D::Comment { .. } => GUARDED,
             // Clients cannot issue these.
             D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
             D::Withdraw(_) | D::Rebuild { .. } | D::Convert => return None,

@@ -145,6 +145,13 @@ impl Binder<'_> {
                 None => Err(SqlError::syntax("syntax error at or near \"SELECT\"")),
             };
         }
+        if let Ok(names) = self.names().of_routine(&name_parts(call.name))
+            && self.reader.depth == 0
+            && REGISTRY.named(&name).is_empty()
+            && !self.context.catalog.visible_routines(&names).is_empty()
+        {
+            return Err(SqlError::unsupported("calling a user-defined function"));
+        }
         if let Some(over) = call.over {
             return self.window_call(&name, call, over);
         }

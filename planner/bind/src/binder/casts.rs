@@ -10,12 +10,14 @@ use quorate_syntax::names::folded;
 use quorate_types::array::element_of;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
+use quorate_types::simple::procedure;
 use quorate_types::text::from_text;
-use quorate_types::{PgType, RowType};
+use quorate_types::{PgType, RowType, Simple};
 use sqlparser::ast;
 
 use super::literals::{signed_number, unknown};
 use super::{Binder, error};
+use crate::commands::routine_named;
 use crate::tree::{Expr, Kind, Scope};
 
 /// Types that show an oid as a name, beside `regclass`, `regtype` and `regproc`.
@@ -45,10 +47,8 @@ fn is_moment(text: &str, ty: PgType) -> bool {
     let is_word = |word: &str| {
         ["now", "today", "tomorrow", "yesterday"].iter().any(|own| word.eq_ignore_ascii_case(own))
     };
-    matches!(
-        ty,
-        Date | Time | Timestamp | TimestampTz | PgType::Simple(quorate_types::Simple::TimeTz)
-    ) && text.split_whitespace().any(is_word)
+    matches!(ty, Date | Time | Timestamp | TimestampTz | PgType::Simple(Simple::TimeTz))
+        && text.split_whitespace().any(is_word)
 }
 
 impl Binder<'_> {
@@ -78,6 +78,11 @@ impl Binder<'_> {
         };
         match (from, to) {
             (PgType::RegClass, _) if to.is_string() => through(self, RELATION_NAME, expr),
+            (PgType::Simple(Simple::RegProc), _) if to.is_string() => {
+                let oid = cast(expr, PgType::Oid, false);
+                let name = self.call(OBJECT_NAME, vec![oid, Expr::text("regproc")])?;
+                self.convert(name, to, is_explicit)
+            }
             (_, PgType::RegClass) if from.is_string() => through(self, RELATION_OID, expr),
             (_, PgType::RegType) if from.is_string() => through(self, TYPE_OID, expr),
             _ if keeps_value(from, to) => Ok(expr),
@@ -139,6 +144,9 @@ impl Binder<'_> {
                 }
             },
             PgType::RegType => oid(type_oid(text, self.names())?),
+            PgType::Simple(Simple::RegProc) if let Some(routine) = self.routine_literal(text) => {
+                return Ok(routine);
+            }
             _ if is_moment(text, ty) => {
                 self.has_moments = true;
                 return Ok(cast(Expr::text(text), ty, true));
@@ -146,6 +154,12 @@ impl Binder<'_> {
             _ => from_text(text, ty)?,
         };
         Ok(Expr::constant(value, ty))
+    }
+
+    /// The `regproc` value of a text that names a user's routine.
+    fn routine_literal(&self, text: &str) -> Option<Expr> {
+        let def = routine_named(text, self.names()).ok()?.find(self.context.catalog).ok()?;
+        Some(Expr::constant(procedure::bytes_of(def.id.oid()), PgType::Simple(Simple::RegProc)))
     }
 
     /// Converts a value for a column.
@@ -308,7 +322,13 @@ impl Binder<'_> {
     fn object_cast(&mut self, operand: &ast::Expr, kind: &str) -> SqlResult<Expr> {
         let operand = self.expr(operand)?;
         match operand.as_arg().text() {
-            // The catalog has functions by their names.
+            Some(text)
+                if kind == "regprocedure"
+                    && let Some(routine) = self.routine_literal(text) =>
+            {
+                Ok(routine)
+            }
+            // The catalog has built-in functions by their names.
             Some(text) if kind == "regprocedure" => {
                 let name = text.split('(').next().unwrap_or_default().trim();
                 Ok(Expr::text(name.trim_start_matches("pg_catalog.")))

@@ -160,6 +160,15 @@ impl Binder<'_> {
         table: &Arc<TableDef>,
         old: (Vec<Col>, Col),
     ) -> SqlResult<Modify> {
+        for def in self.context.catalog.with_partitions(table) {
+            super::relations::refuse_row_security(&def)?;
+            if let Some(trigger) = def.rules.triggers.first() {
+                return Err(SqlError::unsupported(format_args!(
+                    "the trigger \"{}\"",
+                    trigger.name
+                )));
+            }
+        }
         let leaves =
             self.leaves(table).iter().map(|leaf| self.row_shape(leaf)).collect::<SqlResult<_>>()?;
         Ok(Modify {

@@ -53,6 +53,14 @@ pub(super) struct Opened {
     pub key: Col,
 }
 
+/// A table that a later release has given row-level security cannot be used without it.
+pub(super) fn refuse_row_security(def: &TableDef) -> SqlResult<()> {
+    match def.rules.has_row_security {
+        true => Err(SqlError::unsupported(format_args!("row-level security on \"{}\"", def.name))),
+        false => Ok(()),
+    }
+}
+
 impl<'a> Binder<'a> {
     /// Records that the current reader needs a privilege. An empty list of columns means any one.
     pub(super) fn require(
@@ -224,6 +232,7 @@ impl<'a> Binder<'a> {
         alias: Option<&str>,
         rights: Rights,
     ) -> SqlResult<Opened> {
+        refuse_row_security(def)?;
         let def = TableDef::readable(def);
         let (schema, local) = full_name::parts(&def.name);
         let name = alias.unwrap_or(local);

@@ -1,4 +1,4 @@
-//! Kinds of objects that Quorate lacks: functions, triggers, policies and so on. Creating one is
+//! Kinds of objects that Quorate lacks: operators, triggers, policies and so on. Creating one is
 //! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -10,9 +10,6 @@ use crate::StatementKind;
 
 /// The name of each kind, and the SQLSTATE for a missing object of that kind.
 const KINDS: &[(&str, SqlState)] = &[
-    ("function", SqlState::UNDEFINED_FUNCTION),
-    ("procedure", SqlState::UNDEFINED_FUNCTION),
-    ("routine", SqlState::UNDEFINED_FUNCTION),
     ("aggregate", SqlState::UNDEFINED_FUNCTION),
     ("operator", SqlState::UNDEFINED_FUNCTION),
     ("event trigger", SqlState::UNDEFINED_OBJECT),
@@ -77,9 +74,6 @@ pub(super) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sta
         _ => {
             let error = SqlError::unsupported(command);
             Err(match *kind {
-                "function" | "procedure" | "trigger" | "rule" => {
-                    error.with_hint("Quorate runs no code of its users: have the program do it.")
-                }
                 "policy" => error.with_hint("Grant rights on a view of the rows instead."),
                 _ => error,
             })

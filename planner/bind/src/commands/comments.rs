@@ -1,5 +1,6 @@
 //! `COMMENT ON`
 
+use quorate_catalog::routines::changes::RoutineOp;
 use quorate_catalog::schemas::SchemaOp;
 use quorate_catalog::{Commented, DdlOp};
 use quorate_types::error::SqlResult;
@@ -7,11 +8,19 @@ use sqlparser::tokenizer::Token;
 
 use super::objects::ReadObjects;
 use super::reader::Reader;
+use super::routines;
 
 /// The statement after `COMMENT`.
 pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
     if !r.take("on") {
         return Err(r.error());
+    }
+    if let Some(kind) = routines::kind(r) {
+        let name = routines::name(r, kind)?;
+        return match r.take("is") {
+            true => Ok(DdlOp::Routine(RoutineOp::Comment(name, text(r)?))),
+            false => Err(r.error()),
+        };
     }
     let kind = r.name()?;
     let on = match kind.as_str() {

@@ -16,6 +16,7 @@ mod objects;
 pub(crate) mod reader;
 mod reindex;
 mod roles;
+mod routines;
 mod schedules;
 mod schemas;
 pub(crate) mod sequences;
@@ -44,6 +45,7 @@ pub use cursors::{Declare, Direction, Fetch};
 pub use maintenance::Maintenance;
 pub use quorate_syntax::locking::IsolationLevel;
 pub use reindex::Reindex;
+pub use routines::{routine_named, written_type};
 pub use schedules::ScheduleCommand;
 pub use sets::SetValue;
 pub use split::{SplitTarget, key_prefix, split_keys};
@@ -196,6 +198,7 @@ fn of_catalog(first: &str, r: &mut Reader<'_>) -> Option<SqlResult<Option<Statem
                 databases::statement,
                 roles::statement,
                 user_types::statement,
+                routines::statement,
             ];
             let op = readers.into_iter().find_map(|read| {
                 r.at = 1;
@@ -246,6 +249,10 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     }
     r.at = 1;
     if let Some(op) = roles::statement("alter", r)? {
+        return Ok(Some(StatementKind::Ddl(op)));
+    }
+    r.at = 1;
+    if let Some(op) = routines::statement("alter", r)? {
         return Ok(Some(StatementKind::Ddl(op)));
     }
     r.at = 1;

@@ -4,11 +4,13 @@ use quorate_catalog::DdlOp;
 use quorate_catalog::grants::{AccessOp, Issuer, Named, Objects};
 use quorate_catalog::role_ops::{CURRENT, NewPassword, RoleOp, RoleOptions};
 use quorate_catalog::roles::{RIGHTS, Rights, Sort};
+use quorate_catalog::routines::RoutineKind;
 use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
 
 use super::objects::ReadObjects;
 use super::reader::Reader;
+use super::routines;
 use crate::StatementKind;
 
 /// The statement after `CREATE`, `ALTER` or `DROP`; `None` if it is about something else.
@@ -291,34 +293,38 @@ fn privileges(r: &mut Reader<'_>) -> SqlResult<Vec<Named>> {
     }
 }
 
-/// The sort of `TABLES`, `SEQUENCES` and so on; `None` for kinds that Quorate lacks.
-fn several(r: &mut Reader<'_>) -> SqlResult<Option<Sort>> {
+/// The sort of `TABLES`, `SEQUENCES` and so on, and for routines their kind.
+fn several(r: &mut Reader<'_>) -> SqlResult<(Sort, Option<RoutineKind>)> {
     let sorts = [
-        ("tables", Some(Sort::Table)),
-        ("sequences", Some(Sort::Sequence)),
-        ("types", Some(Sort::Type)),
-        ("schemas", Some(Sort::Schema)),
-        ("functions", None),
-        ("routines", None),
-        ("procedures", None),
+        ("tables", Sort::Table, None),
+        ("sequences", Sort::Sequence, None),
+        ("types", Sort::Type, None),
+        ("schemas", Sort::Schema, None),
+        ("functions", Sort::Routine, Some(RoutineKind::Function)),
+        ("procedures", Sort::Routine, Some(RoutineKind::Procedure)),
+        ("routines", Sort::Routine, None),
     ];
-    let found = sorts.iter().find(|(word, _)| r.take(word));
-    found.map(|(_, sort)| *sort).ok_or_else(|| r.error())
+    let found = sorts.into_iter().find(|(word, ..)| r.take(word));
+    found.map(|(_, sort, kind)| (sort, kind)).ok_or_else(|| r.error())
 }
 
-/// The objects of a grant; `None` for functions and other kinds that Quorate lacks.
+/// The objects of a grant; `None` for kinds on which Quorate has no privileges.
 fn objects(r: &mut Reader<'_>) -> SqlResult<Option<Objects>> {
     if r.take("all") {
-        let sort = several(r)?;
+        let (sort, kind) = several(r)?;
         if !r.take_all(&["in", "schema"]) {
             return Err(r.error());
         }
         let schemas = names(r, Sort::Schema)?;
-        return Ok(sort.map(|sort| Objects::AllIn(sort, schemas)));
+        return Ok(Some(match sort {
+            Sort::Routine => Objects::RoutinesIn(kind, schemas),
+            _ => Objects::AllIn(sort, schemas),
+        }));
     }
-    let nothing =
-        ["function", "procedure", "routine", "language", "large", "foreign", "tablespace"];
-    if nothing.iter().any(|word| r.take(word)) || r.take("parameter") {
+    if let Some(kind) = routines::kind(r) {
+        return Ok(Some(Objects::Routines(routines::names(r, kind, false)?)));
+    }
+    if ["language", "large", "foreign", "tablespace", "parameter"].iter().any(|word| r.take(word)) {
         return Ok(None);
     }
     let sorts = [
@@ -374,10 +380,7 @@ pub(super) fn default_privileges(r: &mut Reader<'_>) -> SqlResult<Option<Stateme
     if !r.take("on") {
         return Err(r.error());
     }
-    let Some(sort) = several(r)? else {
-        r.rest();
-        return Ok(Some(StatementKind::Nothing("ALTER DEFAULT PRIVILEGES")));
-    };
+    let (sort, _) = several(r)?;
     let on = Objects::Later { sort, makers, schemas };
     let op = to_whom(what, on, (revoke, option), r)?;
     r.end()?;
@@ -399,7 +402,7 @@ pub(super) fn reassign(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
 }
 
 /// Kinds of objects that `OWNER TO` accepts, with the command tag; no sort if Quorate lacks them.
-const OWNED: [(&str, &str, Option<Sort>); 13] = [
+const OWNED: [(&str, &str, Option<Sort>); 11] = [
     ("table", "ALTER TABLE", Some(Sort::Table)),
     ("materialized view", "ALTER MATERIALIZED VIEW", Some(Sort::Table)),
     ("view", "ALTER VIEW", Some(Sort::Table)),
@@ -408,15 +411,29 @@ const OWNED: [(&str, &str, Option<Sort>); 13] = [
     ("sequence", "ALTER SEQUENCE", Some(Sort::Sequence)),
     ("schema", "ALTER SCHEMA", Some(Sort::Schema)),
     ("database", "ALTER DATABASE", Some(Sort::Database)),
-    ("function", "ALTER FUNCTION", None),
     ("aggregate", "ALTER AGGREGATE", None),
-    ("procedure", "ALTER PROCEDURE", None),
     ("extension", "ALTER EXTENSION", None),
     ("language", "ALTER LANGUAGE", None),
 ];
 
 /// `… OWNER TO` after `ALTER`; `None` if it is another statement.
 pub(super) fn owner(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
+    if let Some(kind) = routines::kind(r) {
+        let routine = routines::name(r, kind)?;
+        if !r.take_all(&["owner", "to"]) {
+            return Ok(None);
+        }
+        let op = AccessOp::Owner {
+            sort: Sort::Routine,
+            name: routine.written.join("."),
+            tag: format!("ALTER {}", routine.word().to_uppercase()),
+            routine: Some(routine),
+            if_exists: false,
+            to: role(r)?,
+            issuer: Issuer::default(),
+        };
+        return r.end().map(|()| Some(StatementKind::Ddl(DdlOp::Access(op))));
+    }
     let takes =
         |(kind, ..): &&(&str, &str, Option<Sort>)| r.take_all(&kind.split(' ').collect::<Vec<_>>());
     let Some((_, tag, sort)) = OWNED.iter().find(takes) else { return Ok(None) };
@@ -441,7 +458,7 @@ pub(super) fn owner(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
         return Ok(None);
     }
     r.end()?;
-    let op = AccessOp::Owner { sort, name, if_exists, to, tag, issuer };
+    let op = AccessOp::Owner { sort, name, routine: None, if_exists, to, tag, issuer };
     Ok(Some(StatementKind::Ddl(DdlOp::Access(op))))
 }
 
@@ -449,7 +466,7 @@ pub(super) fn owner(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
 pub(super) fn table_owner(r: &mut Reader<'_>, name: &str, if_exists: bool) -> SqlResult<DdlOp> {
     let (name, tag, issuer) = (name.to_owned(), String::from("ALTER TABLE"), Issuer::default());
     let (sort, to) = (Sort::Table, role(r)?);
-    Ok(DdlOp::Access(AccessOp::Owner { sort, name, if_exists, to, tag, issuer }))
+    Ok(DdlOp::Access(AccessOp::Owner { sort, name, routine: None, if_exists, to, tag, issuer }))
 }
 
 #[cfg(test)]

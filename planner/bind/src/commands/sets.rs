@@ -243,12 +243,6 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_none_of_is_given_up_in_silence() {
-        let done = kind("ALTER FUNCTION f(int) OWNER TO somebody");
-        assert_eq!(done, Ok(StatementKind::Nothing("ALTER FUNCTION")));
-    }
-
-    #[test]
     fn a_long_name_is_cut_at_a_character() {
         let name = format!("a{}", "ä".repeat(40));
         let statement = parse(&format!("SET {name} = 1")).expect("parses").remove(0);

@@ -1,8 +1,6 @@
-//! Keys of collations, and functions by their names.
+//! Keys of collations.
 
 use quorate_types::collation;
-use quorate_types::keyenc::Datum;
-use quorate_types::simple::procedure;
 
 use crate::registry::Registry;
 
@@ -10,10 +8,6 @@ pub(crate) fn define(all: &mut Registry) {
     all.add("pg_collation_key(text, text) text", |_, v| {
         let [text, name] = [v[0].bytes()?, v[1].bytes()?].map(String::from_utf8_lossy);
         Ok(collation::key(&text, &name)?.into_bytes().into())
-    });
-    all.add("to_regproc(text) regproc stable", |_, v| {
-        let found = procedure::find(&String::from_utf8_lossy(v[0].bytes()?));
-        Ok(found.map_or(Datum::Null, Datum::from))
     });
     all.add("pg_collated_text(text) text", |_, v| {
         Ok(collation::text_of(&String::from_utf8_lossy(v[0].bytes()?)).as_bytes().to_vec().into())

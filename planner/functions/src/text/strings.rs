@@ -553,7 +553,9 @@ fn shown_type(_: &Call<'_>, v: &[Datum<'_>]) -> SqlResult<Datum<'static>> {
 /// A type with its modifier as `format_type` shows it.
 pub fn format_type(oid: u32, typmod: Option<i64>) -> String {
     let Some(ty) = PgType::by_oid(oid) else {
-        let named = quorate_types::enums::domain_named(oid);
+        let pseudo = quorate_types::pseudo::Pseudo::all().find(|pseudo| pseudo.oid() == oid);
+        let pseudo = || pseudo.map(|pseudo| pseudo.name().to_owned());
+        let named = quorate_types::enums::domain_named(oid).or_else(pseudo);
         return named.unwrap_or_else(|| String::from(if oid == 0 { "-" } else { "???" }));
     };
     let given = typmod.filter(|typmod| *typmod >= 4).and_then(|own| u32::try_from(own - 4).ok());

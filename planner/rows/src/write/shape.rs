@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_bind::tree::{CheckKind, RowShape};
 use quorate_catalog::TableDef;
-use quorate_catalog::operations::RESOLVED_FORMAT;
+use quorate_catalog::formats::RESOLVED_FORMAT;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::numeric::DECIMAL_NAN;

@@ -82,7 +82,7 @@ pub(super) fn write(bytes: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
         }
         Some(name) => full_name::sql(name),
         None if oid == 0 => String::from("-"),
-        None => oid.to_string(),
+        None => crate::relations::name_of(oid),
     };
     out.extend_from_slice(text.as_bytes());
     Ok(())

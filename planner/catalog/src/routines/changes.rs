@@ -1,0 +1,418 @@
+//! `CREATE`, `ALTER`, `DROP` and `COMMENT` for functions and procedures.
+
+use quorate_types::PgType;
+use quorate_types::array::element_of;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, beside, local, parts};
+use quorate_types::pseudo::Pseudo;
+use serde::{Deserialize, Serialize};
+
+use super::lookup::{RoutineName, WrittenType};
+use super::{
+    Argument, Language, Mode, Parallel, Properties, RoutineDef, RoutineKind, RoutineType,
+    Volatility,
+};
+use crate::change::CatalogChange;
+use crate::codec;
+use crate::defs::ObjectId;
+use crate::kv::WriteOp;
+use crate::snapshot::CatalogSnapshot;
+
+/// The most arguments of a routine, as in PostgreSQL.
+pub const ARGUMENTS_MAX: usize = 100;
+
+/// A clause that `CREATE FUNCTION` and `ALTER FUNCTION` both take.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Property {
+    /// `IMMUTABLE`, `STABLE` or `VOLATILE`
+    Volatility(Volatility),
+    /// `STRICT` or `CALLED ON NULL INPUT`
+    Strict(bool),
+    /// `SECURITY DEFINER` or `SECURITY INVOKER`
+    SecurityDefiner(bool),
+    /// `LEAKPROOF` or `NOT LEAKPROOF`
+    Leakproof(bool),
+    /// `PARALLEL`
+    Parallel(Parallel),
+    /// `COST`
+    Cost(String),
+    /// `ROWS`
+    Rows(String),
+    /// `SET`: a setting and its values; none for `FROM CURRENT`.
+    Set(String, Vec<String>),
+    /// `SET`, once the session has checked the values and joined them to one.
+    Setting(String, String),
+    /// `RESET`; `None` for `ALL`.
+    Reset(Option<String>),
+}
+
+/// What `CREATE FUNCTION` or `CREATE PROCEDURE` says.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewRoutine {
+    /// The full name.
+    pub name: String,
+    /// The kind.
+    pub kind: RoutineKind,
+    /// `OR REPLACE`
+    pub replaces: bool,
+    /// The arguments, with the columns of `RETURNS TABLE`.
+    pub arguments: Vec<Argument<WrittenType>>,
+    /// The type after `RETURNS`.
+    pub result: Option<WrittenType>,
+    /// `SETOF` or `TABLE`
+    pub returns_set: bool,
+    /// The language.
+    pub language: Language,
+    /// The body.
+    pub body: String,
+    /// The other clauses.
+    pub properties: Vec<Property>,
+}
+
+/// What `ALTER FUNCTION` does.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RoutineAlteration {
+    /// `RENAME TO`
+    Rename(String),
+    /// `SET SCHEMA`
+    SetSchema(String),
+    /// Any other clauses.
+    Set(Vec<Property>),
+}
+
+/// A change of routines.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RoutineOp {
+    /// `CREATE`
+    Create(NewRoutine),
+    /// `ALTER`
+    Alter(RoutineName, RoutineAlteration),
+    /// `DROP`
+    Drop {
+        /// The routines; at least one.
+        names: Vec<RoutineName>,
+        /// `IF EXISTS`
+        if_exists: bool,
+        /// `CASCADE`
+        cascade: bool,
+    },
+    /// `COMMENT ON`
+    Comment(RoutineName, Option<String>),
+}
+
+fn invalid<T>(message: impl Into<String>) -> SqlResult<T> {
+    Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message))
+}
+
+/// The notice for a statement about a built-in function, which has no effect.
+pub(crate) fn built_in_notice(name: &RoutineName) -> SqlError {
+    let message = format!("function {} is built in, skipping", name.written.join("."));
+    SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
+}
+
+impl Properties {
+    fn set(&mut self, name: String, value: String) {
+        match self.settings.iter_mut().find(|(known, _)| known.eq_ignore_ascii_case(&name)) {
+            Some((_, old)) => *old = value,
+            None => self.settings.push((name, value)),
+        }
+    }
+}
+
+impl RoutineDef {
+    fn set(&mut self, clauses: &[Property]) -> SqlResult<()> {
+        let properties = &mut self.properties;
+        for clause in clauses {
+            let is_for_any = matches!(
+                clause,
+                Property::SecurityDefiner(_)
+                    | Property::Set(..)
+                    | Property::Reset(_)
+                    | Property::Setting(..)
+            );
+            match clause.clone() {
+                _ if self.kind == RoutineKind::Procedure && !is_for_any => {
+                    return invalid("invalid attribute in procedure definition");
+                }
+                Property::Rows(_) if !self.returns_set => {
+                    let message = "ROWS is not applicable when function does not return a set";
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                }
+                Property::Volatility(volatility) => properties.volatility = volatility,
+                Property::Strict(is_on) => properties.is_strict = is_on,
+                Property::SecurityDefiner(is_on) => properties.is_security_definer = is_on,
+                Property::Leakproof(is_on) => properties.is_leakproof = is_on,
+                Property::Parallel(parallel) => properties.parallel = parallel,
+                Property::Cost(digits) => properties.cost = Some(digits),
+                Property::Rows(digits) => properties.rows = Some(digits),
+                Property::Set(name, values) => properties.set(name, values.join(", ")),
+                Property::Setting(name, value) => properties.set(name, value),
+                Property::Reset(name) => properties.settings.retain(|(known, _)| {
+                    name.as_ref().is_some_and(|name| !name.eq_ignore_ascii_case(known))
+                }),
+            }
+        }
+        Ok(())
+    }
+
+    fn check_arguments(&self, catalog: &CatalogSnapshot) -> SqlResult<()> {
+        if self.inputs().count() > ARGUMENTS_MAX {
+            let message = format!("functions cannot have more than {ARGUMENTS_MAX} arguments");
+            return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message));
+        }
+        for (place, argument) in self.arguments.iter().enumerate() {
+            let (earlier, mode) = (&self.arguments[..place], argument.mode);
+            let clashes = |other: &Argument| {
+                other.name == argument.name
+                    && (other.mode.is_input() && mode.is_input()
+                        || other.mode.is_output() && mode.is_output())
+            };
+            if let Some(name) = argument.name.as_ref().filter(|_| earlier.iter().any(clashes)) {
+                return invalid(format!("parameter name \"{name}\" used more than once"));
+            }
+            let is_passed = mode.is_input() || self.kind == RoutineKind::Procedure;
+            let follows_default = earlier.iter().any(|other| other.default.is_some());
+            let is_array = match argument.ty {
+                RoutineType::Pseudo(it) => {
+                    matches!(it, Pseudo::AnyArray | Pseudo::AnyCompatibleArray)
+                }
+                ty => ty.values(catalog)?.and_then(element_of).is_some(),
+            };
+            if is_passed && earlier.iter().any(|other| other.mode == Mode::Variadic) {
+                return invalid("VARIADIC parameter must be the last input parameter");
+            } else if mode == Mode::Variadic && !is_array {
+                return invalid("VARIADIC parameter must be an array");
+            } else if argument.default.is_some() && !mode.is_input() {
+                return invalid("only input parameters can have default values");
+            } else if is_passed && follows_default && argument.default.is_none() {
+                return invalid(
+                    "input parameters after one with a default value must also have defaults",
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn check_pseudo_types(&self) -> SqlResult<()> {
+        let mut results = self.outputs().map(|argument| argument.ty).chain([self.result]);
+        if results.any(RoutineType::is_polymorphic)
+            && !self.inputs().any(|argument| argument.ty.is_polymorphic())
+        {
+            return invalid("cannot determine result data type");
+        }
+        let takes = |pseudo| self.arguments.iter().any(|it| it.ty == RoutineType::Pseudo(pseudo));
+        match self.language {
+            Language::Sql if self.is_trigger() => {
+                invalid("SQL functions cannot return type trigger")
+            }
+            Language::Sql if takes(Pseudo::Trigger) || takes(Pseudo::Record) => {
+                invalid("SQL functions cannot have arguments of a pseudo-type")
+            }
+            _ if takes(Pseudo::Trigger) => {
+                Err(SqlError::unsupported("an argument of type trigger"))
+            }
+            _ if self.is_trigger() && !self.arguments.is_empty() => {
+                invalid("trigger functions cannot have declared arguments")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a replacement that would break the callers of `old`.
+    fn check_replaces(&self, old: &Self, catalog: &CatalogSnapshot) -> SqlResult<()> {
+        if self.kind != old.kind {
+            let detail = format!("\"{}\" is a {}.", local(&old.name), old.kind.word());
+            let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind");
+            return Err(error.with_detail(detail));
+        }
+        let fields = |def: &Self| -> Vec<_> {
+            let outputs =
+                def.outputs().filter(|_| def.result == RoutineType::Pseudo(Pseudo::Record));
+            outputs.map(|argument| (argument.name.clone(), argument.ty)).collect()
+        };
+        let renamed = old.inputs().zip(self.inputs()).find_map(|(old, new)| {
+            old.name.as_ref().filter(|name| new.name.as_ref() != Some(name))
+        });
+        let message = if (self.result, self.returns_set) != (old.result, old.returns_set)
+            || fields(self) != fields(old)
+        {
+            String::from("cannot change return type of existing function")
+        } else if let Some(name) = renamed {
+            format!("cannot change name of input parameter \"{name}\"")
+        } else if self.texts().count() < old.texts().count() {
+            String::from("cannot remove parameter defaults from existing function")
+        } else {
+            return Ok(());
+        };
+        let (word, signature) =
+            (old.kind.word().to_uppercase(), old.signature(catalog, &[PUBLIC.to_owned()]));
+        invalid(message).map_err(|e| e.with_hint(format!("Use DROP {word} {signature} first.")))
+    }
+}
+
+fn free_overload(catalog: &CatalogSnapshot, name: &str) -> u32 {
+    let is_free = |number: &u32| catalog.routines_named(name).all(|def| def.overload != *number);
+    (0..).find(is_free).unwrap_or(u32::MAX)
+}
+
+impl NewRoutine {
+    /// The definition, with the identity of the routine that it replaces or else with `id`.
+    ///
+    /// # Errors
+    /// `42P13` for a definition that contradicts itself or its predecessor, `42723`, `42704`.
+    pub fn definition(&self, catalog: &CatalogSnapshot, id: ObjectId) -> SqlResult<RoutineDef> {
+        let resolved = |Argument { name, mode, ty, default }: &Argument<WrittenType>| {
+            let (name, default) = (name.clone(), default.clone());
+            Ok(Argument { name, mode: *mode, ty: ty.resolve(catalog)?, default })
+        };
+        let arguments: Vec<Argument> =
+            self.arguments.iter().map(resolved).collect::<SqlResult<_>>()?;
+        let mut def = RoutineDef {
+            id,
+            name: self.name.clone(),
+            overload: free_overload(catalog, &self.name),
+            kind: self.kind,
+            result: self.result(&arguments, catalog)?,
+            arguments,
+            returns_set: self.returns_set,
+            language: self.language,
+            body: self.body.clone(),
+            properties: Properties::default(),
+            comment: None,
+        };
+        def.check_arguments(catalog)?;
+        def.check_pseudo_types()?;
+        def.set(&self.properties)?;
+        let types = def.input_types();
+        match catalog.routines_named(&self.name).find(|old| old.input_types() == types) {
+            None => Ok(def),
+            Some(old) if self.replaces => {
+                def.check_replaces(old, catalog)?;
+                let (id, overload, comment) = (old.id, old.overload, old.comment.clone());
+                Ok(RoutineDef { id, overload, comment, ..def })
+            }
+            Some(_) => {
+                let name = local(&self.name);
+                let message =
+                    format!("function \"{name}\" already exists with same argument types");
+                Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message))
+            }
+        }
+    }
+
+    fn result(&self, arguments: &[Argument], catalog: &CatalogSnapshot) -> SqlResult<RoutineType> {
+        let outputs: Vec<_> = arguments.iter().filter(|it| it.mode.is_output()).collect();
+        let implied = match (self.kind, outputs.as_slice()) {
+            (RoutineKind::Procedure, []) => Some(RoutineType::BuiltIn(PgType::Void)),
+            (RoutineKind::Function, []) => None,
+            (RoutineKind::Function, [only]) => Some(only.ty),
+            _ => Some(RoutineType::Pseudo(Pseudo::Record)),
+        };
+        match (self.result.as_ref().map(|ty| ty.resolve(catalog)).transpose()?, implied) {
+            (None, None) => invalid("function result type must be specified"),
+            (Some(written), Some(implied)) if written != implied => {
+                let ty = implied.sql(catalog, &[PUBLIC.to_owned()]);
+                invalid(format!("function result type must be {ty} because of OUT parameters"))
+            }
+            (Some(ty), _) | (_, Some(ty)) => Ok(ty),
+        }
+    }
+}
+
+impl RoutineOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &'static str {
+        let (tags, kind) = match self {
+            Self::Comment(..) => return "COMMENT",
+            Self::Create(new) => (["CREATE FUNCTION", "CREATE PROCEDURE", ""], Some(new.kind)),
+            Self::Alter(name, _) => {
+                (["ALTER FUNCTION", "ALTER PROCEDURE", "ALTER ROUTINE"], name.kind)
+            }
+            Self::Drop { names, .. } => (
+                ["DROP FUNCTION", "DROP PROCEDURE", "DROP ROUTINE"],
+                names.first().and_then(|name| name.kind),
+            ),
+        };
+        tags[kind.map_or(2, |kind| kind as usize)]
+    }
+
+    /// The clauses that the statement sets.
+    pub fn properties_mut(&mut self) -> &mut [Property] {
+        match self {
+            Self::Create(NewRoutine { properties, .. })
+            | Self::Alter(_, RoutineAlteration::Set(properties)) => properties,
+            _ => &mut [],
+        }
+    }
+
+    pub(crate) fn apply(
+        &self,
+        catalog: &CatalogSnapshot,
+        id: ObjectId,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let def = match self {
+            Self::Create(new) => new.definition(catalog, id)?,
+            Self::Alter(name, alteration) => altered(catalog, name.find(catalog)?, alteration)?,
+            Self::Comment(name, text) => {
+                let Some(def) = name.find_defined(catalog)? else {
+                    change.notices.push(built_in_notice(name));
+                    return Ok(());
+                };
+                let comment = text.clone().filter(|text| !text.is_empty());
+                RoutineDef { comment, ..RoutineDef::clone(def) }
+            }
+            Self::Drop { names, if_exists, .. } => {
+                return names.iter().try_for_each(|name| drop(catalog, name, *if_exists, change));
+            }
+        };
+        change.writes.push(codec::put_routine(&def)?);
+        Ok(())
+    }
+}
+
+fn altered(
+    catalog: &CatalogSnapshot,
+    old: &RoutineDef,
+    alteration: &RoutineAlteration,
+) -> SqlResult<RoutineDef> {
+    let mut def = old.clone();
+    def.name = match alteration {
+        RoutineAlteration::Set(properties) => return def.set(properties).map(|()| def),
+        RoutineAlteration::SetSchema(schema) if schema == parts(&old.name).0 => return Ok(def),
+        RoutineAlteration::SetSchema(schema) => {
+            crate::named::moved_name(catalog, &old.name, schema)?
+        }
+        RoutineAlteration::Rename(name) => beside(&old.name, name),
+    };
+    if catalog.routines_named(&def.name).any(|other| other.input_types() == def.input_types()) {
+        let schema = parts(&def.name).0.to_owned();
+        let signature = def.signature(catalog, std::slice::from_ref(&schema));
+        let message = format!("function {signature} already exists in schema \"{schema}\"");
+        return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
+    }
+    Ok(RoutineDef { overload: free_overload(catalog, &def.name), ..def })
+}
+
+fn drop(
+    catalog: &CatalogSnapshot,
+    name: &RoutineName,
+    if_exists: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let missing = [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_OBJECT];
+    match name.find(catalog) {
+        Ok(def) => change.writes.push(WriteOp::delete(codec::routine_key(def.id))),
+        Err(error) if if_exists && missing.contains(&error.sqlstate) => {
+            let message = match name.arguments {
+                Some(_) => format!("{}, skipping", error.message),
+                None => {
+                    format!("{} {}() does not exist, skipping", name.word(), name.written.join("."))
+                }
+            };
+            change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}

@@ -1,0 +1,219 @@
+//! Functions and procedures. This file has their definitions, [`lookup`] finds them by the names
+//! and types that a statement writes, and [`changes`] has the statements that change them.
+
+pub mod changes;
+pub mod lookup;
+
+use quorate_types::PgType;
+use quorate_types::pseudo::Pseudo;
+use serde::{Deserialize, Serialize};
+
+use crate::defs::ObjectId;
+
+/// Whether a routine is called in an expression or by `CALL`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RoutineKind {
+    /// `FUNCTION`
+    Function,
+    /// `PROCEDURE`
+    Procedure,
+}
+
+impl RoutineKind {
+    /// The kind's name in messages.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Function => "function",
+            Self::Procedure => "procedure",
+        }
+    }
+}
+
+/// The type of an argument or a result. It has no modifier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RoutineType {
+    /// A built-in type.
+    BuiltIn(PgType),
+    /// A pseudo-type.
+    Pseudo(Pseudo),
+    /// A user's type, or the type of a relation's rows. The catalog has its current definition.
+    Defined {
+        /// The type or the relation.
+        id: ObjectId,
+        /// Whether the values are arrays of it.
+        is_array: bool,
+    },
+}
+
+/// The direction in which an argument is passed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Mode {
+    /// `IN`
+    In,
+    /// `OUT`
+    Out,
+    /// `INOUT`
+    InOut,
+    /// `VARIADIC`
+    Variadic,
+    /// A column of `RETURNS TABLE`.
+    Table,
+}
+
+impl Mode {
+    /// Whether the caller gives the value.
+    pub fn is_input(self) -> bool {
+        matches!(self, Self::In | Self::InOut | Self::Variadic)
+    }
+
+    /// Whether the value is part of the result.
+    pub fn is_output(self) -> bool {
+        matches!(self, Self::Out | Self::InOut | Self::Table)
+    }
+}
+
+/// An argument. `T` is its type, as it is stored or as a statement writes it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Argument<T = RoutineType> {
+    /// The name, if it has one.
+    pub name: Option<String>,
+    /// The mode.
+    pub mode: Mode,
+    /// The type.
+    pub ty: T,
+    /// The default, as resolved SQL.
+    pub default: Option<String>,
+}
+
+/// The language of a body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Language {
+    /// A list of SQL statements.
+    Sql,
+    /// PL/pgSQL.
+    PlPgSql,
+}
+
+impl Language {
+    /// `pg_language.lanname`
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Sql => "sql",
+            Self::PlPgSql => "plpgsql",
+        }
+    }
+}
+
+/// What the author of a function promises about its results.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
+)]
+pub enum Volatility {
+    /// Equal arguments always give the same result.
+    Immutable,
+    /// Equal arguments give the same result within a statement.
+    Stable,
+    /// Each call may give another result, or write.
+    #[default]
+    Volatile,
+}
+
+/// `PARALLEL`. It is kept for the catalog; a call always runs in its session's gateway.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants are the words of the clause")]
+pub enum Parallel {
+    #[default]
+    Unsafe,
+    Restricted,
+    Safe,
+}
+
+/// What `ALTER FUNCTION` can change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Properties {
+    /// The volatility.
+    pub volatility: Volatility,
+    /// `STRICT`: a NULL argument gives NULL without a call.
+    pub is_strict: bool,
+    /// `SECURITY DEFINER`
+    pub is_security_definer: bool,
+    /// `LEAKPROOF`
+    pub is_leakproof: bool,
+    /// `PARALLEL`
+    pub parallel: Parallel,
+    /// The digits of `COST`.
+    pub cost: Option<String>,
+    /// The digits of `ROWS`.
+    pub rows: Option<String>,
+    /// The settings that apply during a call.
+    pub settings: Vec<(String, String)>,
+}
+
+/// A function or a procedure.
+///
+/// # Invariants
+///
+/// * Routines of one name differ in their `overload`, and in the types of their inputs.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoutineDef {
+    /// The id, from which `pg_proc.oid` is derived.
+    pub id: ObjectId,
+    /// The full name.
+    pub name: String,
+    /// The number by which a stored text tells the routine from others of its name. Unlike the
+    /// id, it stays the same in a restored copy.
+    pub overload: u32,
+    /// The kind.
+    pub kind: RoutineKind,
+    /// The arguments of all modes.
+    pub arguments: Vec<Argument>,
+    /// The type of the result: `record` for several outputs, `void` for none.
+    pub result: RoutineType,
+    /// `SETOF` or `TABLE`
+    pub returns_set: bool,
+    /// The language of the body.
+    pub language: Language,
+    /// The body as it was written. Its names are looked up when it runs.
+    pub body: String,
+    /// The other clauses.
+    pub properties: Properties,
+    /// `COMMENT ON FUNCTION`
+    pub comment: Option<String>,
+}
+
+impl RoutineDef {
+    /// The arguments that a caller gives.
+    pub fn inputs(&self) -> impl Iterator<Item = &Argument> + Clone {
+        self.arguments.iter().filter(|argument| argument.mode.is_input())
+    }
+
+    /// The arguments that form the result.
+    pub fn outputs(&self) -> impl Iterator<Item = &Argument> + Clone {
+        self.arguments.iter().filter(|argument| argument.mode.is_output())
+    }
+
+    /// The types that identify the routine among those of its name.
+    pub fn input_types(&self) -> Vec<RoutineType> {
+        self.inputs().map(|argument| argument.ty).collect()
+    }
+
+    /// The types and relations that the arguments and the result are made of.
+    pub fn defined_types(&self) -> impl Iterator<Item = ObjectId> {
+        let types = self.arguments.iter().map(|argument| argument.ty).chain([self.result]);
+        types.filter_map(|ty| match ty {
+            RoutineType::Defined { id, .. } => Some(id),
+            RoutineType::BuiltIn(_) | RoutineType::Pseudo(_) => None,
+        })
+    }
+
+    /// The defaults of the arguments.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        self.arguments.iter().filter_map(|argument| argument.default.as_deref())
+    }
+
+    /// Whether the routine is a trigger function.
+    pub fn is_trigger(&self) -> bool {
+        self.result == RoutineType::Pseudo(Pseudo::Trigger)
+    }
+}

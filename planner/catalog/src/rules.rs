@@ -1,0 +1,149 @@
+//! The stored shapes of triggers and of row-level security.
+
+use serde::{Deserialize, Serialize};
+
+use crate::defs::{ColumnId, ObjectId};
+
+/// The triggers and policies of a table or view.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rules {
+    /// The triggers in the order of their names, in which they fire.
+    pub triggers: Vec<TriggerDef>,
+    /// The policies.
+    pub policies: Vec<PolicyDef>,
+    /// `ENABLE ROW LEVEL SECURITY`
+    pub has_row_security: bool,
+    /// `FORCE ROW LEVEL SECURITY`
+    pub forces_row_security: bool,
+}
+
+impl Rules {
+    /// Whether there is nothing to store.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// When a trigger fires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Timing {
+    /// `BEFORE`
+    Before,
+    /// `AFTER`
+    After,
+    /// `INSTEAD OF`
+    InsteadOf,
+}
+
+/// What fires a trigger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TriggerEvent {
+    /// `INSERT`
+    Insert,
+    /// `DELETE`
+    Delete,
+    /// `UPDATE`
+    Update,
+    /// `TRUNCATE`
+    Truncate,
+}
+
+/// The values of `session_replication_role` under which a trigger fires.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Enabled {
+    /// `origin` and `local`
+    #[default]
+    Origin,
+    /// `replica`
+    Replica,
+    /// All values.
+    Always,
+    /// None.
+    Never,
+}
+
+/// The function that a trigger calls.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TriggerFunction {
+    /// A user's function.
+    Routine(ObjectId),
+    /// A function of `pg_catalog`.
+    BuiltIn(String),
+}
+
+/// A trigger.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TriggerDef {
+    /// The id, from which `pg_trigger.oid` is derived.
+    pub id: ObjectId,
+    /// The name, unique among the triggers of the relation.
+    pub name: String,
+    /// When it fires.
+    pub timing: Timing,
+    /// What fires it, in ascending order.
+    pub events: Vec<TriggerEvent>,
+    /// `UPDATE OF`
+    pub columns: Vec<ColumnId>,
+    /// `FOR EACH ROW`
+    pub is_for_each_row: bool,
+    /// `WHEN`, as resolved SQL over `old` and `new`.
+    pub condition: Option<String>,
+    /// The function.
+    pub function: TriggerFunction,
+    /// `TG_ARGV`
+    pub arguments: Vec<String>,
+    /// Whether it is enabled.
+    pub enabled: Enabled,
+    /// Set for a constraint trigger.
+    pub constraint: Option<Deferral>,
+    /// `REFERENCING OLD TABLE`
+    pub old_table: Option<String>,
+    /// `REFERENCING NEW TABLE`
+    pub new_table: Option<String>,
+    /// `COMMENT ON TRIGGER`
+    pub comment: Option<String>,
+}
+
+/// When a constraint trigger fires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Deferral {
+    /// At the end of the statement.
+    NotDeferrable,
+    /// At the end of the statement, unless `SET CONSTRAINTS` defers it.
+    InitiallyImmediate,
+    /// At the commit, unless `SET CONSTRAINTS` makes it immediate.
+    InitiallyDeferred,
+}
+
+/// The commands to which a policy applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants are the words of CREATE POLICY")]
+pub enum PolicyCommand {
+    All,
+    Select,
+    Insert,
+    Update,
+    Delete,
+}
+
+/// A policy of row-level security.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PolicyDef {
+    /// The id, from which `pg_policy.oid` is derived.
+    pub id: ObjectId,
+    /// The name, unique among the policies of the table.
+    pub name: String,
+    /// `FOR`
+    pub command: PolicyCommand,
+    /// `AS RESTRICTIVE`
+    pub is_restrictive: bool,
+    /// `TO`; none for `PUBLIC`.
+    pub roles: Vec<ObjectId>,
+    /// `USING`, as resolved SQL.
+    pub using: Option<String>,
+    /// `WITH CHECK`, as resolved SQL.
+    pub check: Option<String>,
+    /// `COMMENT ON POLICY`
+    pub comment: Option<String>,
+}

@@ -1,0 +1,298 @@
+//! Functions and procedures in `pg_catalog` and `information_schema`, and their definitions in SQL.
+
+use quorate_catalog::roles::On;
+use quorate_catalog::routines::lookup::visible_name;
+use quorate_catalog::routines::{
+    Argument, Language, Mode, Parallel, RoutineDef, RoutineKind, RoutineType, Volatility,
+};
+use quorate_syntax::deparse::name;
+use quorate_syntax::print::literal;
+use quorate_types::PgType::{self, Bool, Byte, Float4, Int2, Name, Oid, Text};
+use quorate_types::array::{PgArray, element_of};
+use quorate_types::full_name::local;
+use quorate_types::keyenc::Datum;
+
+use super::layout::OWNER_OID;
+use super::shown::Shown;
+use super::{
+    About, OID_VECTOR, OIDS, PUBLIC_OID, Relation, TEXTS, array, boolean, float, oid, roles, text,
+    texts, vector, yes,
+};
+
+/// The names and oids of the languages. Users can write in the last two.
+const LANGUAGES: [(&str, u32); 4] = [("internal", 12), ("c", 13), ("sql", 14), ("plpgsql", 13_500)];
+
+pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
+    match name {
+        "pg_proc" => Some(pg_proc(about)),
+        "pg_language" => Some(pg_language()),
+        _ => None,
+    }
+}
+
+fn pg_language() -> Relation {
+    let mut out = Relation::new(&[
+        ("oid", Oid),
+        ("lanname", Name),
+        ("lanowner", Oid),
+        ("lanispl", Bool),
+        ("lanpltrusted", Bool),
+    ]);
+    for (place, (name, id)) in LANGUAGES.into_iter().enumerate() {
+        let (is_procedural, is_trusted) = (name == Language::PlPgSql.name(), place >= 2);
+        out.push(vec![
+            oid(id),
+            text(name),
+            oid(OWNER_OID),
+            boolean(is_procedural),
+            boolean(is_trusted),
+        ]);
+    }
+    out
+}
+
+const PROC_COLUMNS: &[(&str, PgType)] = &[
+    ("oid", Oid),
+    ("proname", Name),
+    ("pronamespace", Oid),
+    ("proowner", Oid),
+    ("prolang", Oid),
+    ("procost", Float4),
+    ("prorows", Float4),
+    ("provariadic", Oid),
+    ("prosupport", Text),
+    ("prokind", Byte),
+    ("prosecdef", Bool),
+    ("proleakproof", Bool),
+    ("proisstrict", Bool),
+    ("proretset", Bool),
+    ("provolatile", Byte),
+    ("proparallel", Byte),
+    ("pronargs", Int2),
+    ("pronargdefaults", Int2),
+    ("prorettype", Oid),
+    ("proargtypes", OID_VECTOR),
+    ("proallargtypes", OIDS),
+    ("proargmodes", TEXTS),
+    ("proargnames", TEXTS),
+    ("proargdefaults", Text),
+    ("prosrc", Text),
+    ("proconfig", TEXTS),
+    ("proacl", TEXTS),
+];
+
+fn pg_proc(about: &About<'_>) -> Relation {
+    let (mut out, catalog) = (Relation::new(PROC_COLUMNS), about.catalog);
+    for def in catalog.routines() {
+        let (properties, arguments, on) = (&def.properties, &def.arguments, On::Object(def.id));
+        let number = |digits: &Option<String>, default| {
+            float(digits.as_ref().and_then(|digits| digits.parse().ok()).unwrap_or(default))
+        };
+        let only_if = |is_set: bool, value| if is_set { value } else { Datum::Null };
+        let has_modes = arguments.iter().any(|argument| argument.mode != Mode::In);
+        let variadic = arguments.iter().find(|argument| argument.mode == Mode::Variadic);
+        let element = variadic.and_then(|it| element_of(it.ty.values(catalog).ok()??));
+        let all_types = arguments.iter().map(|argument| oid(argument.ty.oid(catalog))).collect();
+        let mode = |argument: &Argument| ["i", "o", "b", "v", "t"][argument.mode as usize].into();
+        let names = arguments.iter().map(|argument| argument.name.clone().unwrap_or_default());
+        let language = LANGUAGES.iter().find(|(name, _)| *name == def.language.name());
+        let defaults: Vec<&str> = def.texts().collect();
+        let settings = properties.settings.iter().map(|(name, value)| format!("{name}={value}"));
+        out.push(vec![
+            oid(def.id.oid()),
+            text(&def.name),
+            oid(PUBLIC_OID),
+            roles::owner(about, on),
+            oid(language.map_or(0, |(_, id)| *id)),
+            number(&properties.cost, 100.0),
+            number(&properties.rows, if def.returns_set { 1000.0 } else { 0.0 }),
+            oid(element.map_or(0, |ty| ty.oid())),
+            text("-"),
+            text(&def.kind.word()[..1]),
+            boolean(properties.is_security_definer),
+            boolean(properties.is_leakproof),
+            boolean(properties.is_strict),
+            boolean(def.returns_set),
+            text(["i", "s", "v"][properties.volatility as usize]),
+            text(["u", "r", "s"][properties.parallel as usize]),
+            Datum::Int(def.inputs().count() as i64),
+            Datum::Int(defaults.len() as i64),
+            oid(def.result.oid(catalog)),
+            vector(def.inputs().map(|argument| argument.ty.oid(catalog).into()), Oid),
+            only_if(has_modes, array(&PgArray::of(all_types), Oid)),
+            only_if(has_modes, texts(arguments.iter().map(mode))),
+            only_if(arguments.iter().any(|argument| argument.name.is_some()), texts(names)),
+            only_if(!defaults.is_empty(), text(defaults.join(", "))),
+            text(&def.body),
+            only_if(!properties.settings.is_empty(), texts(settings)),
+            roles::rights(about, on),
+        ]);
+    }
+    out
+}
+
+/// `information_schema.routines.specific_name`, with the schema.
+fn specific_name(def: &RoutineDef) -> String {
+    format!("{}_{}", def.name, def.id.oid())
+}
+
+/// `data_type`, `udt_schema` and `udt_name` of a type.
+fn type_names(about: &About<'_>, ty: RoutineType) -> [Datum<'static>; 3] {
+    let (shown, name) = match ty {
+        RoutineType::Pseudo(pseudo) => (pseudo.name(), pseudo.name().to_owned()),
+        RoutineType::BuiltIn(ty) => {
+            (element_of(ty).map_or(ty.sql_name(), |_| "ARRAY"), ty.typname().to_owned())
+        }
+        RoutineType::Defined { id, is_array } => {
+            let name = about.catalog.name_by_id(id).unwrap_or_default();
+            let of_array = quorate_types::full_name::map_local(name, |name| format!("_{name}"));
+            let (shown, name) =
+                if is_array { ("ARRAY", &*of_array) } else { ("USER-DEFINED", name) };
+            return [text(shown), text("public"), text(name)];
+        }
+    };
+    [text(shown), text("pg_catalog"), text(name)]
+}
+
+/// `information_schema.routines`
+pub(super) fn information(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("specific_catalog", Text),
+        ("specific_schema", Text),
+        ("specific_name", Text),
+        ("routine_catalog", Text),
+        ("routine_schema", Text),
+        ("routine_name", Text),
+        ("routine_type", Text),
+        ("data_type", Text),
+        ("type_udt_schema", Text),
+        ("type_udt_name", Text),
+        ("routine_body", Text),
+        ("routine_definition", Text),
+        ("external_name", Text),
+        ("external_language", Text),
+        ("parameter_style", Text),
+        ("is_deterministic", Text),
+        ("sql_data_access", Text),
+        ("is_null_call", Text),
+        ("security_type", Text),
+    ]);
+    for def in about.catalog.routines() {
+        let (properties, database) = (&def.properties, about.database);
+        let of_function =
+            |value| if def.kind == RoutineKind::Function { value } else { Datum::Null };
+        let mut row = vec![text(database), text("public"), text(specific_name(def))];
+        row.extend([text(database), text("public"), text(&def.name)]);
+        row.push(text(def.kind.word().to_uppercase()));
+        row.extend(type_names(about, def.result).map(of_function));
+        row.extend([
+            text(if def.language == Language::Sql { "SQL" } else { "EXTERNAL" }),
+            text(&def.body),
+            Datum::Null,
+            text(def.language.name().to_uppercase()),
+            text("GENERAL"),
+            yes(properties.volatility == Volatility::Immutable),
+            text("MODIFIES"),
+            of_function(yes(properties.is_strict)),
+            text(if properties.is_security_definer { "DEFINER" } else { "INVOKER" }),
+        ]);
+        out.push(row);
+    }
+    out
+}
+
+/// The elements of a setting that is a list of names, such as `search_path`.
+fn list_elements(value: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let elements = value.split(|c| {
+        is_quoted ^= c == '"';
+        c == ',' && !is_quoted
+    });
+    let unquoted = |element: &str| match element.trim().strip_prefix('"') {
+        Some(rest) => rest.strip_suffix('"').unwrap_or(rest).replace("\"\"", "\""),
+        None => element.trim().to_owned(),
+    };
+    elements.map(unquoted).collect()
+}
+
+impl Shown<'_> {
+    fn argument(&self, def: &RoutineDef, argument: &Argument, with_default: bool) -> String {
+        let mode = match argument.mode {
+            Mode::In if def.kind == RoutineKind::Procedure => "IN ",
+            Mode::In | Mode::Table => "",
+            Mode::Out => "OUT ",
+            Mode::InOut => "INOUT ",
+            Mode::Variadic => "VARIADIC ",
+        };
+        let written = argument.name.as_ref().map(|it| name(it) + " ").unwrap_or_default();
+        let default = argument.default.as_ref().filter(|_| with_default);
+        let default = default.map(|sql| format!(" DEFAULT {}", self.expression(sql)));
+        let ty = argument.ty.sql(self.catalog, self.path);
+        format!("{mode}{written}{ty}{}", default.unwrap_or_default())
+    }
+
+    /// The list in the brackets of `CREATE FUNCTION`.
+    pub fn arguments(&self, def: &RoutineDef, with_defaults: bool) -> String {
+        let listed = def.arguments.iter().filter(|argument| argument.mode != Mode::Table);
+        listed.map(|it| self.argument(def, it, with_defaults)).collect::<Vec<_>>().join(", ")
+    }
+
+    /// What follows `RETURNS`; `None` for a procedure.
+    pub fn result(&self, def: &RoutineDef) -> Option<String> {
+        let columns = def.arguments.iter().filter(|argument| argument.mode == Mode::Table);
+        let columns: Vec<_> = columns.map(|it| self.argument(def, it, false)).collect();
+        let ty = def.result.sql(self.catalog, self.path);
+        (def.kind == RoutineKind::Function).then(|| match def.returns_set {
+            _ if !columns.is_empty() => format!("TABLE({})", columns.join(", ")),
+            true => format!("SETOF {ty}"),
+            false => ty,
+        })
+    }
+
+    /// The statement that creates a routine.
+    pub fn routine(&self, def: &RoutineDef) -> String {
+        let (word, properties) = (def.kind.word(), &def.properties);
+        let mut lines = vec![format!(
+            "CREATE OR REPLACE {} {}({})",
+            word.to_uppercase(),
+            visible_name(&def.name, &[]),
+            self.arguments(def, true)
+        )];
+        lines.extend(self.result(def).map(|result| format!(" RETURNS {result}")));
+        lines.push(format!(" LANGUAGE {}", def.language.name()));
+        let words = [
+            (properties.volatility == Volatility::Immutable, " IMMUTABLE"),
+            (properties.volatility == Volatility::Stable, " STABLE"),
+            (properties.parallel == Parallel::Safe, " PARALLEL SAFE"),
+            (properties.parallel == Parallel::Restricted, " PARALLEL RESTRICTED"),
+            (properties.is_strict, " STRICT"),
+            (properties.is_security_definer, " SECURITY DEFINER"),
+            (properties.is_leakproof, " LEAKPROOF"),
+        ];
+        let mut clauses: String = words.iter().filter(|it| it.0).map(|it| it.1).collect();
+        let cost = properties.cost.iter().filter(|cost| *cost != "100");
+        clauses.extend(cost.map(|cost| format!(" COST {cost}")));
+        let rows = properties.rows.iter().filter(|rows| *rows != "1000");
+        clauses.extend(rows.map(|rows| format!(" ROWS {rows}")));
+        lines.extend(Some(clauses).filter(|clauses| !clauses.is_empty()));
+        for (setting, value) in &properties.settings {
+            let values =
+                if setting == "search_path" { list_elements(value) } else { vec![value.clone()] };
+            let values: Vec<String> = values.iter().map(|value| literal(value)).collect();
+            lines.push(format!(" SET {} TO {}", name(setting), values.join(", ")));
+        }
+        let mut quote = format!("${word}");
+        while def.body.contains(&quote) {
+            quote.push('x');
+        }
+        lines.push(format!("AS {quote}${}{quote}$\n", def.body));
+        lines.join("\n")
+    }
+}
+
+/// Whether a call without a schema finds a routine.
+pub(crate) fn is_visible(def: &RoutineDef, shown: Shown<'_>) -> bool {
+    let names = quorate_catalog::named::Names::new(shown.catalog, shown.path);
+    let candidates = names.of_routine(&[local(&def.name).to_owned()]).unwrap_or_default();
+    shown.catalog.visible_routines(&candidates).iter().any(|found| found.id == def.id)
+}
