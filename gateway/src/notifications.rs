@@ -72,6 +72,19 @@ fn too_long(what: &str) -> SqlError {
 }
 
 impl NotifyAccess for PendingNotifications {
+    fn mark(&self) -> (usize, usize) {
+        let pending = self.0.lock();
+        (pending.queued.len(), pending.channels.len())
+    }
+
+    fn back_to(&self, (queued, channels): (usize, usize)) {
+        let mut pending = self.0.lock();
+        for later in pending.queued.split_off(queued) {
+            pending.known.remove(&later);
+        }
+        pending.channels.truncate(channels);
+    }
+
     fn notify(&self, channel: &str, payload: &str) -> Result<(), SqlError> {
         if channel.len() >= CHANNEL_BYTES_MAX {
             return Err(too_long("channel name"));
@@ -93,21 +106,6 @@ impl PendingNotifications {
     /// Records a `LISTEN` or `UNLISTEN` for the commit; `None` stands for all channels.
     pub fn listen(&self, channel: Option<String>, listens: bool) {
         self.0.lock().channels.push((channel, listens));
-    }
-
-    /// A mark for [`PendingNotifications::back_to`].
-    pub fn mark(&self) -> (usize, usize) {
-        let pending = self.0.lock();
-        (pending.queued.len(), pending.channels.len())
-    }
-
-    /// Discards everything after a mark.
-    pub fn back_to(&self, (queued, channels): (usize, usize)) {
-        let mut pending = self.0.lock();
-        for later in pending.queued.split_off(queued) {
-            pending.known.remove(&later);
-        }
-        pending.channels.truncate(channels);
     }
 
     /// The channel changes for the session to apply.

@@ -190,6 +190,7 @@ struct Last {
 }
 
 /// A statement's access to the sequences of its catalog.
+#[derive(Clone)]
 pub struct Access {
     sequences: Arc<Sequences>,
     catalog: Arc<CatalogSnapshot>,
@@ -326,6 +327,10 @@ fn later(
 }
 
 impl SequenceAccess for Access {
+    fn as_role(&self, role: ObjectId) -> Arc<dyn SequenceAccess> {
+        Arc::new(Self { role, ..self.clone() })
+    }
+
     fn next(self: Arc<Self>, of: SequenceName<'_>, is_identity: bool) -> Result<Reply, SqlError> {
         let def = if is_identity { self.find(of)? } else { self.find_for(of, NEXT)? };
         if self.keeper(def).is_none()

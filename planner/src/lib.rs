@@ -11,6 +11,7 @@
 //! | [`quorate_bind`] | commands from text; the binder and its typed tree |
 //! | [`quorate_rows`] | plans, the row executor, writes |
 //! | [`quorate_batch`] | large subtrees on DataFusion, scan programs |
+//! | [`quorate_procedural`] | the bodies of functions and procedures |
 //! | this one | the plan cache, `EXPLAIN`, `COPY`, system tables, the session's functions |
 //!
 //! Here, [`plan`] prepares a statement and keeps it in the [`cache`]; [`ddl`] binds definitions.

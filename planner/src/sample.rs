@@ -8,7 +8,7 @@ use quorate_bind::tree::RowShape;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_rows::statistics::{Gatherer, TableStatistics};
-use quorate_rows::{Run, supervised};
+use quorate_rows::supervised;
 use quorate_types::error::SqlResult;
 use quorate_types::{FormatSettings, style};
 
@@ -43,8 +43,8 @@ impl Sample {
     /// Any error of the read, or of an index's expression.
     pub async fn read_page(&mut self, txn: Arc<dyn KvTxn>) -> SqlResult<bool> {
         let mut rows = self.sampler.next(&*txn, self.gatherer.halvings()).await?;
-        let session = Arc::new(SessionValues::default());
-        let run = Run { txn, session, catalog: Arc::clone(&self.catalog) };
+        let session = Arc::new(SessionValues::of_owner(&self.catalog, self.shape.bound.def.id));
+        let run = crate::ddl::backfill::background_run(txn, session, &self.catalog);
         let (mut detached, mut shape) = compiled(&self.shape, &run)?;
         let work = async {
             for row in &mut rows {

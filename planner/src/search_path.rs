@@ -72,6 +72,23 @@ impl SearchPath {
         Some(Self(names(text)?.into()))
     }
 
+    /// Like [`Self::in_catalog`], with a session's temporary schema: in the place of `pg_temp`, or
+    /// else first.
+    pub fn with_temporary(
+        &self,
+        catalog: &CatalogSnapshot,
+        user: &str,
+        temporary: Option<&String>,
+    ) -> Path {
+        let Some(temporary) = temporary else { return self.in_catalog(catalog, user) };
+        let mut names = self.0.to_vec();
+        match names.iter_mut().find(|name| *name == "pg_temp") {
+            Some(name) => name.clone_from(temporary),
+            None => names.insert(0, temporary.clone()),
+        }
+        Self(names.into()).in_catalog(catalog, user)
+    }
+
     /// The schemas of the path that are in a catalog, for a user.
     pub fn in_catalog(&self, catalog: &CatalogSnapshot, user: &str) -> Path {
         if catalog.kept_schemas().next().is_none() && *self == *DEFAULT {

@@ -254,6 +254,11 @@ impl WriteBuffer {
         within(&self.writes, span).any(|(_, buffered)| !buffered.must_be_absent)
     }
 
+    /// Whether a key has a write that a view does not see.
+    pub fn is_written_since(&self, key: &[u8], view: &View) -> bool {
+        self.writes.get(key).is_some_and(|buffered| buffered.last.command >= *view.0)
+    }
+
     /// Whether the transaction has inserted the row.
     pub fn is_new(&self, key: &[u8]) -> bool {
         self.writes.get(key).is_some_and(|buffered| buffered.must_be_absent)

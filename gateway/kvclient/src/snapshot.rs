@@ -69,6 +69,8 @@ pub struct Times {
     pub earlier: ReadSet,
     /// The reads of the current statement.
     pub reads: ReadSet,
+    /// The number of statements before the current one.
+    pub statements: u64,
     /// Keys found to have been changed after `read_ts`: they cannot be written any more.
     pub changed: BTreeSet<Bytes>,
 }
@@ -77,6 +79,7 @@ impl Times {
     /// Moves the current statement's reads to the earlier ones.
     pub fn next_statement(&mut self) {
         self.earlier.absorb(std::mem::take(&mut self.reads));
+        self.statements += 1;
     }
 
     /// The number of reads added; a different count means that there are new reads.
@@ -102,6 +105,7 @@ impl Snapshot {
     pub fn historical(timestamp: Timestamp, clock: &NodeClock) -> Self {
         Self {
             times: Mutex::new(Times {
+                statements: 0,
                 read_ts: timestamp,
                 uncertain_upto: timestamp,
                 earlier: ReadSet::default(),
@@ -162,6 +166,7 @@ impl Snapshot {
         let uncertain_upto = read_ts.bound_after(clock.max_offset());
         Self {
             times: Mutex::new(Times {
+                statements: 0,
                 read_ts,
                 uncertain_upto,
                 earlier: ReadSet::default(),

@@ -69,6 +69,10 @@ pub(super) struct Current {
     locked_rows: Mutex<BTreeSet<Bytes>>,
     /// How often the statement has advanced the read timestamp.
     pub(super) moves: AtomicU64,
+    /// The number of earlier statements that have used the snapshot.
+    number: u64,
+    /// Other statements have run inside this one, and their locks must stay.
+    has_nested: AtomicBool,
 }
 
 /// The state of the transaction that does not depend on its snapshot.
@@ -193,6 +197,7 @@ impl Txn {
         if first && own.as_of.is_none() {
             own.reader = Some(self.kv.running.enter(snapshot.times.lock().read_ts));
         }
+        let number = snapshot.times.lock().statements;
         Self {
             kv: self.kv.clone(),
             own: self.own.clone(),
@@ -200,6 +205,7 @@ impl Txn {
             snapshot,
             current: Arc::new(Current {
                 info,
+                number,
                 row_locks_before: self.locks.mark(),
                 ..Current::default()
             }),
@@ -255,7 +261,14 @@ impl Txn {
     pub fn mark_returned(&self) {
         self.current.given.store(true, Ordering::Relaxed);
         let kept = std::mem::take(&mut *self.current.locked_rows.lock());
-        self.locks.keep_since(self.current.row_locks_before, &kept);
+        if !self.current.has_nested.load(Ordering::Relaxed) {
+            self.locks.keep_since(self.current.row_locks_before, &kept);
+        }
+    }
+
+    /// Makes the statement keep the locks that statements inside it acquire.
+    pub fn keep_all_locks(&self) {
+        self.current.has_nested.store(true, Ordering::Relaxed);
     }
 
     /// Ends the transaction and releases its row locks.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::{IndexState, TableDef, alter_table};
+use quorate_planner::catalog::{IndexState, ObjectId, TableDef, alter_table};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::KvTxn;
@@ -17,7 +17,7 @@ use super::privileges::Privileges;
 use super::transaction::Restrictions;
 
 /// The state of a session that decides which plans may run, as of the start of a statement.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Admission {
     pub privileges: Privileges,
     pub restrictions: Restrictions,
@@ -65,6 +65,12 @@ impl Admission {
 }
 
 impl Admit for Admission {
+    fn as_role(&self, role: ObjectId) -> Arc<dyn Admit> {
+        let mut admission = self.clone();
+        admission.privileges.role = role;
+        Arc::new(admission)
+    }
+
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> Result<(), SqlError> {
         self.check_read_only(demands)?;
         self.written(demands).try_for_each(|table| check_not_held(table))?;

@@ -15,6 +15,14 @@ const WAITING_MAX: usize = 10_000;
 pub(crate) struct Notices(Mutex<Vec<Notice>>);
 
 impl NoticeSink for Notices {
+    fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    fn truncate(&self, count: usize) {
+        self.0.lock().truncate(count);
+    }
+
     fn raise(&self, notice: Notice) {
         let mut waiting = self.0.lock();
         if waiting.len() < WAITING_MAX {
@@ -38,16 +46,6 @@ impl Notices {
     /// Adds a `WARNING` for each text.
     pub(super) fn warn_all(&self, warnings: impl IntoIterator<Item = String>) {
         warnings.into_iter().for_each(|text| self.warn(SqlState::WARNING, text));
-    }
-
-    /// The number of waiting notices, for [`Self::truncate`].
-    pub(super) fn count(&self) -> usize {
-        self.0.lock().len()
-    }
-
-    /// Drops all notices after the first `count`.
-    pub(super) fn truncate(&self, count: usize) {
-        self.0.lock().truncate(count);
     }
 
     /// Removes all notices, and returns those that `client_min_messages` lets through.

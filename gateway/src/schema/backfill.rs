@@ -111,13 +111,11 @@ impl Backfiller {
         let Author { role, style } = author;
         let access =
             sequences::Access::new(self.sequences.clone(), catalog.clone(), Arc::default(), role);
-        let names = Some((catalog.clone(), quorate_planner::catalog::named::public_alone()));
+
         Arc::new(SessionValues {
             sequences: Some(Arc::new(access)),
-            names,
-            role,
             style,
-            ..SessionValues::default()
+            ..SessionValues::in_background(catalog, role)
         })
     }
 

@@ -287,6 +287,17 @@ impl KvTxn for MemTxn {
         self.state.marks.lock().retain(|command, _| *command < mark.command);
     }
 
+    fn live(&self) -> Arc<dyn KvTxn> {
+        let (store, snapshot) = (Arc::clone(&self.store), Arc::clone(&self.snapshot));
+        Arc::new(Self { store, snapshot, state: Arc::clone(&self.state), frozen: None, ..*self })
+    }
+
+    fn is_written_since(&self, key: &[u8]) -> bool {
+        self.frozen
+            .as_ref()
+            .is_some_and(|frozen| frozen.get(key) != self.state.writes.lock().get(key))
+    }
+
     fn view(&self) -> Arc<dyn KvTxn> {
         Arc::new(Self {
             store: Arc::clone(&self.store),

@@ -18,6 +18,9 @@ pub mod resolve;
 pub mod settings;
 pub mod tree;
 
-pub use binder::{Binder, Context, Definition, Purpose, Referring, SystemTables, Violation};
+pub use binder::{
+    Binder, BoundValue, Context, Declared, Definition, Precedence, Purpose, Referring,
+    SystemTables, Variables, Violation,
+};
 pub use kind::StatementKind;
 pub use statement::{Statement, parse};

@@ -74,8 +74,8 @@ pub fn check_needs(catalog: &CatalogSnapshot, who: ObjectId, needs: &[Need]) -> 
             return Err(denied("table", name));
         }
         let Some((sort, word, name)) = relation(catalog, need.relation) else { continue };
-        // A view's names were looked up when it was made.
-        if need.role_of.is_none() {
+        // A view's names were looked up when it was made. A call has another need for its name.
+        if need.role_of.is_none() && need.rights != Rights::EXECUTE {
             check_schema(catalog, who, name)?;
         }
         let own = access.rights(who, On::Object(need.relation), sort);

@@ -69,3 +69,48 @@ impl Formula {
         }
     }
 }
+
+/// An expression over parameters, which may need the session but has no subquery.
+pub struct Scalar {
+    frame: Frame,
+    program: Program,
+    result: Slot,
+}
+
+impl Scalar {
+    /// Compiles an expression with so many parameters.
+    pub fn new(expr: &Expr, params: usize) -> SqlResult<Self> {
+        let (mut frame, planned) =
+            (Frame::new(0, params), Arc::new(Planned::of_columns(Vec::new())));
+        let (program, slots) = Builder::new(&mut frame, &planned, false).program([expr])?;
+        Ok(Self { frame, program, result: slots[0] })
+    }
+
+    /// The value of a parameter.
+    #[inline]
+    pub fn param(&mut self, place: usize) -> &mut Datum<'static> {
+        let slot = self.frame.params[place];
+        &mut self.frame[slot]
+    }
+
+    /// Gives the expression its session, until [`Self::release`].
+    pub fn start(&mut self, run: Run) {
+        self.frame.start(run, []);
+    }
+
+    /// Computes the value, or goes on where it had to wait. After an error it must be dropped.
+    #[inline]
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SqlResult<Datum<'static>>> {
+        if self.program.is_empty() {
+            return Poll::Ready(Ok(self.frame[self.result].clone()));
+        }
+        let done = self.program.poll(&mut self.frame, cx);
+        done.map_ok(|()| std::mem::replace(&mut self.frame[self.result], Datum::Null))
+    }
+
+    /// Drops the session, and any large values.
+    pub fn release(&mut self) {
+        self.program.reset(crate::ops::Reset::Release);
+        self.frame.release();
+    }
+}

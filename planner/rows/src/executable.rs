@@ -43,6 +43,8 @@ struct Instance {
     writes: Vec<(CteId, Writer)>,
     /// The `WITH` queries whose rows the statement reads.
     read_ctes: Vec<CteId>,
+    /// Routines run between the rows, and must see those that are written already.
+    is_eager: bool,
 }
 
 enum Root {
@@ -167,15 +169,19 @@ impl Executable {
         let read_ctes = builder.read_ctes;
         (frame.shared, frame.is_spent) = (shared, counts);
         self.built.fetch_add(1, Ordering::Relaxed);
-        Ok(Box::new(Instance { frame, root, writes, read_ctes }))
+        Ok(Box::new(Instance { frame, root, writes, read_ctes, is_eager: planned.calls.may_write }))
     }
 
     fn lend(
         self: &Arc<Self>,
-        run: Run,
+        mut run: Run,
         params: impl IntoIterator<Item = Datum<'static>>,
         counts: bool,
     ) -> SqlResult<Loan> {
+        if self.planned.calls.may_write {
+            // The statement must not see what its routines write, nor what it writes for them.
+            run.txn = run.txn.view();
+        }
         let pooled = if counts { None } else { self.pool.lock().pop() };
         let mut instance = pooled.map_or_else(|| self.build(counts), Ok)?;
         instance.frame.start(run, params);
@@ -191,13 +197,16 @@ impl Executable {
     ) -> SqlResult<Execution> {
         let session = Arc::clone(&run.session);
         let mut loan = self.lend(run, params, counts)?;
-        if self.planned.writing().next().is_none() {
+        if self.planned.writing().next().is_none() && !self.planned.calls.may_write {
             return Ok(Execution::Rows(Rows(Source::Running(loan, session))));
         }
         let mut instance = loan.instance.take().expect("it has just been lent");
         let work = async {
             let (execution, events) = instance.write().await?;
-            self.actions.run(events, &instance.frame.run()?.clone()).await.map(|()| execution)
+            let run = instance.frame.run()?.clone();
+            let run =
+                if self.planned.calls.may_write { Run { txn: run.txn.live(), ..run } } else { run };
+            self.actions.run(events, &run).await.map(|()| execution)
         };
         let execution = Box::pin(supervised(&*session, work)).await?;
         loan.instance = Some(instance);
@@ -238,11 +247,11 @@ impl Executable {
 }
 
 impl Instance {
-    /// Runs all parts of a statement that writes. Nothing is written before the last row is read,
-    /// so each part sees the tables as they were before the statement.
+    /// Runs all parts of a statement that writes. Each part sees the tables as they were before the
+    /// statement: it reads through a view if it `is_eager`, and else writes after the last row.
     async fn write(&mut self) -> SqlResult<(Execution, Events)> {
-        let Self { frame, root, writes, read_ctes } = self;
-        let mut pending = Pending::default();
+        let Self { frame, root, writes, read_ctes, is_eager } = self;
+        let mut pending = Pending::new(*is_eager);
         // PostgreSQL runs a `WITH` query that nobody reads after the rest, the last one first. Its
         // foreign-key events take that place.
         let mut late_events = Vec::new();

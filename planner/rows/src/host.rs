@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use quorate_bind::tree::{Col, SystemTable};
+use quorate_bind::tree::{Col, RoutineCall, SystemTable};
 use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::kv::{KvTxn, ScanProgram};
 use quorate_functions::call::Call;
@@ -29,6 +29,36 @@ pub struct Run {
     pub session: Arc<dyn Session>,
     /// The catalog that the statement is bound to.
     pub catalog: Arc<CatalogSnapshot>,
+    /// The routines inside which the statement runs.
+    pub nesting: Nesting,
+}
+
+impl Run {
+    /// The surroundings of a statement that runs inside no other.
+    pub fn new(
+        txn: Arc<dyn KvTxn>,
+        session: Arc<dyn Session>,
+        catalog: Arc<CatalogSnapshot>,
+    ) -> Self {
+        Self { txn, session, catalog, nesting: Nesting::default() }
+    }
+}
+
+/// The routines inside which a statement runs.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Nesting {
+    /// Their number.
+    pub depth: u16,
+    /// One of them is not volatile. The statement must not write, and sees what its caller sees.
+    pub is_read_only: bool,
+}
+
+/// The result of a routine.
+pub enum Returned {
+    /// A value, which may be composite.
+    Value(Datum<'static>),
+    /// A set, with one value in each row.
+    Set(RowBuffer),
 }
 
 /// The result of a function that may have to wait.
@@ -46,6 +76,14 @@ pub trait Session: Debug + Send + Sync {
 
     /// Calls a function that reads or changes the session.
     fn call(&self, call: &Call<'_>, args: &[Datum<'_>]) -> SqlResult<Reply>;
+
+    /// Calls a user's routine from a statement.
+    fn call_routine(
+        self: Arc<Self>,
+        call: Arc<RoutineCall>,
+        args: Vec<Datum<'static>>,
+        caller: &Run,
+    ) -> BoxFuture<'static, SqlResult<Returned>>;
 
     /// The current rows of a system table that shows sessions or settings.
     fn rows_of(&self, table: &SystemTable) -> SqlResult<Vec<Vec<Datum<'static>>>>;

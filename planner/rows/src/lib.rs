@@ -27,7 +27,7 @@ pub mod statistics;
 pub mod write;
 
 pub use demands::Demands;
-pub use detached::{Detached, Formula};
+pub use detached::{Detached, Formula, Scalar};
 pub use executable::{Executable, Execution, Rows, supervised};
 pub use frame::{Frame, Reservation, RowBuffer, Slot};
-pub use host::{Engine, Placement, Pushed, Reply, Run, Session};
+pub use host::{Engine, Nesting, Placement, Pushed, Reply, Returned, Run, Session};

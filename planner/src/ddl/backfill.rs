@@ -57,6 +57,17 @@ pub(crate) fn index_shape(
     Build { catalog, path: &public_alone(), database: "" }.plain().indexes(table)
 }
 
+/// The surroundings of expressions over stored rows. Their routines cannot write.
+pub(crate) fn background_run(
+    txn: Arc<dyn KvTxn>,
+    session: Arc<SessionValues>,
+    catalog: &Arc<CatalogSnapshot>,
+) -> Run {
+    let mut run = Run::new(txn, session, Arc::clone(catalog));
+    run.nesting.is_read_only = true;
+    run
+}
+
 pub(crate) fn compiled(shape: &Definition<RowShape>, run: &Run) -> SqlResult<(Detached, Shape)> {
     let mut detached = Detached::new(shape.columns.clone());
     let shape = Shape::new(&mut detached.builder(), &shape.bound)?;
@@ -113,11 +124,8 @@ impl Backfill {
         rows: &Page,
         txn: &Arc<dyn KvTxn>,
     ) -> SqlResult<Vec<WriteOp>> {
-        let run = Run {
-            txn: Arc::clone(txn),
-            session: Arc::new(SessionValues::default()),
-            catalog: Arc::clone(&self.catalog),
-        };
+        let session = SessionValues::of_owner(&self.catalog, self.shape.bound.def.id);
+        let run = background_run(Arc::clone(txn), Arc::new(session), &self.catalog);
         let (mut detached, mut shape) = compiled(&self.shape, &run)?;
         let (mut seen, mut ops) = (HashSet::new(), Vec::with_capacity(rows.len()));
         let work = async {
@@ -242,11 +250,7 @@ impl Copying {
         txn: &Arc<dyn KvTxn>,
         session: &Arc<SessionValues>,
     ) -> SqlResult<Vec<WriteOp>> {
-        let run = Run {
-            txn: Arc::clone(txn),
-            session: session.clone(),
-            catalog: Arc::clone(&self.catalog),
-        };
+        let run = background_run(Arc::clone(txn), Arc::clone(session), &self.catalog);
         let (mut old, (columns, fills)) =
             (Detached::new(self.fills.columns.clone()), &self.fills.bound);
         let (mut program, computed) = old.builder().program(fills)?;

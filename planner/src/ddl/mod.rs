@@ -10,7 +10,7 @@ mod bounds;
 mod conversion;
 pub mod reindex;
 mod renames;
-mod routines;
+pub(crate) mod routines;
 mod texts;
 mod validate;
 mod views;
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_bind::resolve::Resolver;
-use quorate_bind::tree::{Expr, Kind};
+use quorate_bind::tree::Expr;
 use quorate_bind::{Binder, Context, Purpose};
 use quorate_catalog::after::{after, finished};
 use quorate_catalog::alter_table::drop_column;
@@ -28,6 +28,7 @@ use quorate_catalog::expressions::columns_of;
 use quorate_catalog::indexes::NewIndex;
 use quorate_catalog::named::Path;
 use quorate_catalog::operations::{Alteration, CatalogChange};
+use quorate_catalog::routines::Volatility;
 use quorate_catalog::routines::changes::RoutineOp;
 use quorate_catalog::texts::Role;
 use quorate_catalog::type_ddl::{NewKind, TypeAlteration};
@@ -102,11 +103,7 @@ impl<'a> Build<'a> {
     ) -> SqlResult<PgType> {
         let own = self.plain().over_row(table, &[(sql, None)], place)?;
         let value = &own.bound.1[0];
-        if own.has_moments
-            || value.is_volatile()
-            || value.needs_session()
-            || value.contains(&|part| matches!(part.kind, Kind::Session(_)))
-        {
+        if own.has_moments || value.volatility() != Volatility::Immutable {
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, not_immutable));
         }
         Ok(value.ty)
@@ -329,7 +326,7 @@ fn settle_alterations(
             Alteration::AddColumn { column, value, computed, .. } => {
                 *value = settle_column(column, build)?;
                 let default = column.default.as_ref();
-                *computed = default.is_some_and(|own| changes_each_time(&own.sql));
+                *computed = default.is_some_and(|own| changes_each_time(&own.sql, build.catalog));
             }
             Alteration::SetDefault(name, Some(default)) => {
                 let found = table.and_then(|table| table.column_named(name));
@@ -500,7 +497,7 @@ pub fn open_defaults(op: &DdlOp, catalog: &CatalogSnapshot) -> SqlResult<Vec<Ope
         if default.sql.eq_ignore_ascii_case("null") {
             continue;
         }
-        if changes_each_time(&default.sql) {
+        if changes_each_time(&default.sql, catalog) {
             continue;
         }
         let (ty, _) = column.ty.resolve(catalog)?;
@@ -545,7 +542,11 @@ pub fn with_values(mut op: DdlOp, values: Vec<(PgType, Datum<'static>)>) -> SqlR
     Ok(op)
 }
 
-fn changes_each_time(sql: &str) -> bool {
+fn changes_each_time(sql: &str, catalog: &CatalogSnapshot) -> bool {
+    let mut routines = catalog.named_in(sql).into_iter().filter_map(|id| catalog.routine_by_id(id));
+    if routines.any(|def| def.properties.volatility == Volatility::Volatile) {
+        return true;
+    }
     let Ok(expr) = expressions::parse(sql) else { return true };
     let volatile = walk::expressions(&expr, |part| match part {
         ast::Expr::Function(call)

@@ -11,7 +11,7 @@ use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{FormatSettings, full_name};
 
-use crate::plan::{ExecContext, Execution, Planner, Settings};
+use crate::plan::{ExecContext, Execution, Planner};
 use crate::session::SessionValues;
 
 impl Planner {
@@ -33,9 +33,8 @@ impl Planner {
                 txn: Arc::clone(&txn),
                 params: vec![],
                 session: Arc::new(SessionValues {
-                    names: Some((Arc::clone(catalog), Settings::default().path)),
                     style,
-                    ..SessionValues::default()
+                    ..SessionValues::of_owner(catalog, table.id)
                 }),
                 catalog: Arc::clone(catalog),
             };

@@ -58,6 +58,14 @@ impl Shown<'_> {
         };
         let is_built_in = |local: &str| kind == Kind::Type && PgType::by_name(local).is_some();
         let first = |local: &str| self.path.iter().find(|schema| exists(schema, local));
+        if kind == Kind::Function && self.catalog.stored_routine(parts).is_some() {
+            let has_name = |schema: &&String| {
+                self.catalog.routines_named(&in_schema(schema, &parts[2])).next().is_some()
+            };
+            let is_visible =
+                self.path.iter().find(has_name) == Some(&parts[1]) && !postgres::knows(&parts[2]);
+            return drop(parts.drain(..=usize::from(is_visible)));
+        }
         let needs_public = match (kind, parts.as_slice()) {
             (Kind::Function, [local]) => {
                 let is_extension = !postgres::knows(local) && !REGISTRY.named(local).is_empty();

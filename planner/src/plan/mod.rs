@@ -66,7 +66,7 @@ pub struct ExecContext {
 impl ExecContext {
     /// The surroundings, without the parameters.
     pub fn into_run(self) -> Run {
-        Run { txn: self.txn, session: self.session, catalog: self.catalog }
+        Run::new(self.txn, self.session, self.catalog)
     }
 }
 
@@ -105,6 +105,11 @@ impl Prepared {
     /// buffered writes.
     pub fn can_nest(&self) -> bool {
         self.runs() && self.plans.first().planned().can_nest()
+    }
+
+    /// Whether the statement may call routines, also through the actions of foreign keys.
+    pub fn may_call_routines(&self) -> bool {
+        self.can_nest() || self.plans.first().planned().calls.has_routines
     }
 
     /// Whether the statement is `EXPLAIN ANALYZE` of a write.

@@ -23,6 +23,7 @@ use sqlparser::ast;
 use super::{Prepared, explain};
 use crate::cache::{CacheStats, PlanCache};
 use crate::ddl::{self, Build};
+use crate::session::host::{Bodies, Routines};
 
 /// Settings of a session that change what a statement means.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -42,6 +43,8 @@ pub struct Settings {
     pub cursor: bool,
     /// Which executor runs what both can run.
     pub placement: Placement,
+    /// `check_function_bodies`
+    pub checks_bodies: bool,
 }
 
 impl Settings {
@@ -64,6 +67,7 @@ impl Default for Settings {
             fills: false,
             cursor: false,
             placement: Placement::BySize,
+            checks_bodies: true,
         }
     }
 }
@@ -98,6 +102,7 @@ pub struct Planner {
     engine: Arc<dyn Engine>,
     cache: PlanCache<CacheKey, Prepared>,
     statistics: Arc<Statistics>,
+    bodies: Bodies,
 }
 
 impl Planner {
@@ -107,12 +112,18 @@ impl Planner {
             engine: Arc::new(DataFusion),
             cache: PlanCache::new(config.cached_statements_max),
             statistics: Arc::default(),
+            bodies: Bodies::default(),
         }
     }
 
     /// What it knows of the rows of tables.
     pub fn statistics(&self) -> &Arc<Statistics> {
         &self.statistics
+    }
+
+    /// How a session with these settings runs routines.
+    pub fn routines(&self, settings: &Settings) -> Routines {
+        Routines::new(self.bodies.clone(), settings.past, settings.placement)
     }
 
     /// A plan that is kept, unless newer statistics may give a better one.
@@ -177,7 +188,15 @@ impl Planner {
         catalog: &Arc<CatalogSnapshot>,
         settings: &Settings,
     ) -> SqlResult<DdlOp> {
-        let settle = || guarded(|| ddl::settle(op, &settings.build(catalog))).flatten();
+        let build = settings.build(catalog);
+        let settled = || {
+            let op = ddl::settle(op, &build)?;
+            if settings.checks_bodies {
+                ddl::routines::check_body(&op, &build)?;
+            }
+            Ok(op)
+        };
+        let settle = || guarded(settled).flatten();
         style::with(settings.style, settle)
     }
 

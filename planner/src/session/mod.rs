@@ -8,6 +8,7 @@
 pub mod activity;
 pub mod advisory;
 mod built_in;
+pub mod host;
 pub mod nested;
 pub mod node;
 pub mod notify;
@@ -21,7 +22,7 @@ mod statistics;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use quorate_bind::tree::SystemTable;
+use quorate_bind::tree::{RoutineCall, SystemTable};
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::named::Path;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
@@ -30,7 +31,7 @@ use quorate_functions::cast::string;
 use quorate_functions::session::{self as names, SessionValue};
 use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
-use quorate_rows::{Demands, Reply, Session};
+use quorate_rows::{Demands, Reply, Returned, Run, Session};
 use quorate_types::FormatSettings;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -88,6 +89,8 @@ pub struct SessionValues {
     pub deferred: Option<Arc<Deferred>>,
     /// Checks the plans that run inside the statement. A statement that cannot nest needs none.
     pub admission: Option<Arc<dyn nested::Admit>>,
+    /// How users' routines are run. A statement that calls none does not need it.
+    pub routines: Option<host::Routines>,
     /// The notices for the client.
     pub notices: Option<Arc<dyn nested::NoticeSink>>,
     /// The session's timeout and cancel requests.
@@ -192,6 +195,20 @@ impl Session for SessionValues {
             name => return advisory::call(self, name, args),
         };
         value.map(Reply::Ready)
+    }
+
+    fn call_routine(
+        self: Arc<Self>,
+        call: Arc<RoutineCall>,
+        args: Vec<Datum<'static>>,
+        caller: &Run,
+    ) -> BoxFuture<'static, SqlResult<Returned>> {
+        if self.routines.is_none() || self.names.is_none() {
+            return Box::pin(std::future::ready(Err(SqlError::unsupported(
+                "calling a routine here",
+            ))));
+        }
+        quorate_procedural::call(self, call, args, caller)
     }
 
     fn rows_of(&self, table: &SystemTable) -> SqlResult<Rows> {

@@ -2,7 +2,9 @@
 //! it, and the delivery of notices.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
+use quorate_catalog::ObjectId;
 use quorate_catalog::kv::KvTxn;
 use quorate_rows::Demands;
 use quorate_types::error::SqlResult;
@@ -15,10 +17,19 @@ pub trait Admit: Debug + Send + Sync {
     /// # Errors
     /// `25006` in a read-only transaction, `55006` for a table that is held, `42501`.
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()>;
+
+    /// The same checks with the privileges of another role.
+    fn as_role(&self, role: ObjectId) -> Arc<dyn Admit>;
 }
 
 /// Collects the notices for a session's client.
 pub trait NoticeSink: Debug + Send + Sync {
     /// Queues a notice.
     fn raise(&self, notice: Notice);
+
+    /// The number of waiting notices.
+    fn count(&self) -> usize;
+
+    /// Drops all notices after the first `count`.
+    fn truncate(&self, count: usize);
 }

@@ -14,6 +14,12 @@ pub trait NotifyAccess: fmt::Debug + Send + Sync {
     /// # Errors
     /// `22023` for a name or a text that is too long.
     fn notify(&self, channel: &str, payload: &str) -> SqlResult<()>;
+
+    /// The numbers of notifications and of changes of channels so far.
+    fn mark(&self) -> (usize, usize);
+
+    /// Discards everything after a mark.
+    fn back_to(&self, mark: (usize, usize));
 }
 
 pub(super) fn call(session: &SessionValues, args: &[Datum<'_>]) -> SqlResult<Datum<'static>> {

@@ -56,6 +56,9 @@ pub trait SequenceAccess: fmt::Debug + Send + Sync {
     /// # Errors
     /// `22003` for a value that the sequence cannot have.
     fn set(self: Arc<Self>, of: SequenceName<'_>, value: i64, called: bool) -> SqlResult<Reply>;
+
+    /// The same access with the privileges of another role.
+    fn as_role(&self, role: quorate_catalog::ObjectId) -> Arc<dyn SequenceAccess>;
 }
 
 pub(super) fn call(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> SqlResult<Reply> {

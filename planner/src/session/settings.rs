@@ -132,6 +132,14 @@ pub(super) fn call(
     function: &str,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
+    let mut overrides = session.routines.iter().flat_map(|routines| &routines.overrides.settings);
+    if function != SET_CONFIG
+        && let Some(name) = args.first()
+        && let Some((_, value)) =
+            overrides.find(|(known, _)| known.eq_ignore_ascii_case(text_of(name)))
+    {
+        return Ok(text(value));
+    }
     let access =
         session.settings.as_ref().ok_or_else(|| SqlError::unsupported("a setting here"))?;
     let is_on = |place: usize| args.get(place) == Some(&Datum::Bool(true));

@@ -110,6 +110,7 @@ impl MemDb {
             node_started_us: now,
             names: Some((self.catalog()?, public_alone())),
             statistics: Some(Arc::clone(self.planner.statistics())),
+            routines: Some(self.planner.routines(&self.settings)),
             ..SessionValues::default()
         };
         Ok(ExecContext { txn, params, session: Arc::new(session), catalog: self.catalog()? })
@@ -239,7 +240,7 @@ impl MemDb {
             let done = Arc::new(finished(&catalog, work, Timestamp::ZERO)?);
             let table = done.table_by_id(def.id).ok_or_else(missing)?;
             let copying = self.planner.copying(def, table, &done)?;
-            let session = Arc::default();
+            let session = Arc::new(SessionValues::of_owner(&done, def.id));
             self.store.load(copying.entries(&rows, &txn, &session).await?);
             return self.planner.look_at_rows(def, &done, txn, FormatSettings::default()).await;
         }

@@ -82,6 +82,7 @@ INVALID_ARGUMENT_FOR_NTILE = "22014", "a window cut into no parts";
     NO_ACTIVE_SQL_TRANSACTION = "25P01", "no transaction is open";
     IN_FAILED_SQL_TRANSACTION = "25P02", "the transaction failed before";
     INVALID_SQL_STATEMENT_NAME = "26000", "no prepared statement of that name";
+    TRIGGERED_DATA_CHANGE_VIOLATION = "27000", "a row that a trigger has changed already";
     INVALID_AUTHORIZATION = "28000", "not allowed in";
     INVALID_PASSWORD = "28P01", "wrong password";
     INVALID_CURSOR_NAME = "34000", "no portal of that name";

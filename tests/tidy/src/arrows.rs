@@ -60,8 +60,14 @@ const ARROWS: &[Arrow] = &[
         knows_nothing_of: WITHOUT_IO,
     },
     Arrow {
+        crate_folder: "planner/procedural",
+        may_use: &["rows", "bind", "catalog", "syntax", "functions", "types"],
+        knows_nothing_of: WITHOUT_DATAFUSION,
+    },
+    Arrow {
         crate_folder: "planner",
         may_use: &[
+            "procedural",
             "batch",
             "rows",
             "bind",

@@ -87,6 +87,7 @@ fn few_files_import_one_another() {
         ("planner/bind", 8),
         ("planner/rows", 23),
         ("planner/batch", 12),
+        ("planner/procedural", 8),
         ("gateway", 8),
         ("gateway/kvclient", 8),
         ("shard", 4),

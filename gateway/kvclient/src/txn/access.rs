@@ -22,6 +22,7 @@ use crate::pages::{Past, progress};
 use crate::reads::ReadSet;
 use crate::runtime;
 use crate::sender::{Failure, Outgoing};
+use crate::statement_info::StatementInfo;
 
 impl Txn {
     /// Resolves the cause of a failed read, so that the read can be retried.
@@ -71,7 +72,10 @@ impl Txn {
         let mut times = self.snapshot.times.lock();
         let current = times.read_ts == read_ts;
         if current {
-            add(&mut times.reads);
+            // A restart forgets the reads of the newest statement, and must not forget a cursor's
+            // or those of a statement around it.
+            let is_newest = times.statements == self.current.number;
+            add(if is_newest { &mut times.reads } else { &mut times.earlier });
         }
         current
     }
@@ -270,6 +274,23 @@ impl KvTxn for Txn {
 
     fn view(&self) -> Arc<dyn KvTxn> {
         Arc::new(self.snapshot_of_writes())
+    }
+
+    fn live(&self) -> Arc<dyn KvTxn> {
+        Arc::new(Self { current: self.current.clone(), ..self.with_info(StatementInfo::default()) })
+    }
+
+    fn nested(&self) -> Arc<dyn KvTxn> {
+        self.keep_all_locks();
+        Arc::new(self.statement(self.current.info.clone()))
+    }
+
+    fn restarted(&self) -> Option<Arc<dyn KvTxn>> {
+        Some(Arc::new(self.again()?))
+    }
+
+    fn is_written_since(&self, key: &[u8]) -> bool {
+        self.frozen.as_ref().is_some_and(|view| self.own.lock().buffer.is_written_since(key, view))
     }
 
     fn will_write(&self, bytes: usize) -> Result<(), SqlError> {

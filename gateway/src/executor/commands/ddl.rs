@@ -12,6 +12,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Reindex, parse};
+use quorate_planner::session::nested::NoticeSink as _;
 use quorate_proto::OLDEST_FORMAT;
 
 use crate::executor::Executor;

@@ -18,6 +18,8 @@ pub struct CachedSettings {
     pub repeats_statements: bool,
     /// Whether blocks are retried after a conflict.
     pub repeats_transactions: bool,
+    /// Whether `CREATE FUNCTION` checks the body.
+    pub checks_bodies: bool,
     /// How long a statement may wait for a lock.
     pub lock_timeout: Option<Duration>,
     /// How long a statement may take.
@@ -41,6 +43,7 @@ impl CachedSettings {
         let limit = |name| span(&settings.builtin(name)).filter(|limit| !limit.is_zero());
         let role = settings.builtin(ROLE);
         Self {
+            checks_bodies: is_on("check_function_bodies"),
             read_only: is_on("transaction_read_only"),
             isolation: match &*settings.builtin("transaction_isolation") {
                 "serializable" => IsolationLevel::Serializable,

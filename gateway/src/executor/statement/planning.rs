@@ -128,6 +128,7 @@ fn names_nothing(error: &SqlError) -> bool {
         SqlState::UNDEFINED_TABLE,
         SqlState::UNDEFINED_COLUMN,
         SqlState::UNDEFINED_OBJECT,
+        SqlState::UNDEFINED_FUNCTION,
         SqlState::DUPLICATE_TABLE,
     ]
     .contains(&error.sqlstate)

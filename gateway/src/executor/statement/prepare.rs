@@ -114,6 +114,7 @@ impl Executor {
         self.planner().update_path();
         self.planner_settings.past = self.txn.reads_history(statement);
         self.planner_settings.cursor = statement.of_cursor;
+        self.planner_settings.checks_bodies = self.settings.cached().checks_bodies;
     }
 
     /// Prepares the body of a `PREPARE` and returns it with its name; `None` for other statements.

@@ -8,7 +8,7 @@ use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{ExecContext, Execution, Prepared};
 use quorate_planner::session::SessionValues;
-use quorate_planner::session::nested::Admit;
+use quorate_planner::session::nested::{Admit, NoticeSink as _};
 use quorate_planner::session::settings::SettingsAccess;
 use quorate_txn::injected_bugs::Bug;
 
@@ -130,7 +130,7 @@ impl Executor {
     ) -> Result<Outcome, SqlError> {
         let (admission, txn) = (self.admission(), &self.txn.running()?.txn);
         admission.admit(&plan.demands, &**txn)?;
-        let admission = plan.can_nest().then(|| Arc::new(admission) as Arc<dyn Admit>);
+        let admission = plan.may_call_routines().then(|| Arc::new(admission) as Arc<dyn Admit>);
         self.recorder.begin_statement(statement, txn);
         self.txn.defer(&self.settings).await?;
         self.txn.next_statement(&self.settings, &statement.text);
@@ -139,7 +139,7 @@ impl Executor {
         let (mark, notice_count) = (self.txn.running()?.mark(with_writes), self.notices.count());
         let mut restarts = 0;
         let outcome = loop {
-            if plan.asks_for_advisory_locks() {
+            if plan.asks_for_advisory_locks() || plan.may_call_routines() {
                 let info = self.txn.statement_info(&self.settings, &statement.text);
                 self.advisory.begins(info, self.situation.had_conflict || restarts > 0);
             }
@@ -210,6 +210,9 @@ impl Executor {
                 addresses: self.client.addresses,
                 advisory: Some(self.advisory.clone()),
                 deferred: Some(open.deferred.clone()),
+                routines: admission
+                    .as_ref()
+                    .map(|_| self.gateway.planner().routines(&self.planner_settings)),
                 admission,
                 notices: Some(self.notices.clone()),
                 interrupt: Some(self.client.interrupts.clone()),

@@ -3,6 +3,8 @@
 use quorate_planner::kv::{KvTxn as _, Mark};
 use quorate_planner::rows::write::queue::DeferredMark;
 
+use quorate_planner::session::notify::NotifyAccess as _;
+
 use super::open::Open;
 
 /// The work that a transaction had done at some point.

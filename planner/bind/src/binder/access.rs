@@ -15,6 +15,8 @@ pub(super) struct Reader {
     pub path: Path,
     /// Whether the text is a stored definition, which has no parameters.
     pub is_stored: bool,
+    /// Whether the text calls users' routines only by their stored names.
+    pub is_resolved: bool,
     /// The relations as they were when the definition was made.
     pub known: Reads,
     /// The outermost query level, and the first `WITH` query, that the text can see.
@@ -29,6 +31,7 @@ impl Reader {
             role_of: None,
             path: Arc::clone(path),
             is_stored: false,
+            is_resolved: false,
             known: Vec::new(),
             first_level: 0,
             first_named: 0,

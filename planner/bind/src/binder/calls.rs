@@ -24,6 +24,7 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 use super::expr::name_parts;
 use super::literals::unknown;
 use super::operators::share;
+use super::overloads::Arguments;
 use super::parts::Call;
 use super::{Binder, error};
 use crate::tree::{CompareOp, Expr, Function, Kind, SetCall, SubqueryKind, WindowFunction};
@@ -110,13 +111,6 @@ pub(super) fn returns_set(name: &str) -> bool {
         || !REGISTRY.named(&format!("{}{name}", names::ROWS_OF)).is_empty()
 }
 
-/// The bound arguments of a call.
-struct Arguments {
-    values: Vec<Expr>,
-    /// Whether the last one is an array that `VARIADIC` precedes.
-    is_variadic: bool,
-}
-
 impl Binder<'_> {
     /// The name of a function in the registry. Extensions put theirs into `public`.
     pub(super) fn function_name(&self, name: &ast::ObjectName) -> SqlResult<String> {
@@ -145,20 +139,25 @@ impl Binder<'_> {
                 None => Err(SqlError::syntax("syntax error at or near \"SELECT\"")),
             };
         }
-        if let Ok(names) = self.names().of_routine(&name_parts(call.name))
-            && self.reader.depth == 0
-            && REGISTRY.named(&name).is_empty()
-            && !self.context.catalog.visible_routines(&names).is_empty()
-        {
-            return Err(SqlError::unsupported("calling a user-defined function"));
-        }
         if let Some(over) = call.over {
             return self.window_call(&name, call, over);
         }
         if aggregates::is_one(&name) || name == "grouping" || !call.within_group.is_empty() {
             return self.aggregate(&name, call);
         }
-        let Arguments { values, is_variadic } = self.arguments(&name, call.args)?;
+        let written = self.arguments(&name, call.args)?;
+        if let Some(value) = self.routine_call(call.name, &written, None)? {
+            super::aggregates::refuse_clauses(&name, call)?;
+            return match value.as_set_routine() {
+                Some(_) => {
+                    let rows = self.single(&name, value);
+                    self.add_set(rows)
+                }
+                None => Ok(value),
+            };
+        }
+        let is_variadic = written.is_variadic;
+        let values = in_order(&name, written.positional, written.named)?;
         if WindowFunction::named(&name).is_some() {
             return error(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -187,11 +186,14 @@ impl Binder<'_> {
         function: &str,
         args: &[FunctionArg],
     ) -> SqlResult<Vec<Expr>> {
-        let Arguments { values, is_variadic } = self.arguments(function, args)?;
-        refuse_present(&[(is_variadic, "VARIADIC in this place")]).map(|()| values)
+        self.arguments(function, args).and_then(|written| fixed(function, written))
     }
 
-    fn arguments(&mut self, function: &str, args: &[FunctionArg]) -> SqlResult<Arguments> {
+    pub(super) fn arguments(
+        &mut self,
+        function: &str,
+        args: &[FunctionArg],
+    ) -> SqlResult<Arguments> {
         let (mut values, mut named, mut is_variadic) = (Vec::new(), Vec::new(), false);
         for (place, arg) in args.iter().enumerate() {
             let (name, value) = split_argument(arg);
@@ -222,7 +224,7 @@ impl Binder<'_> {
                 }
             }
         }
-        Ok(Arguments { values: in_order(function, values, named)?, is_variadic })
+        Ok(Arguments { positional: values, named, is_variadic })
     }
 
     /// A call of a scalar function by a name that SQL text has.
@@ -292,7 +294,9 @@ impl Binder<'_> {
         let hides_public = !self.context.path.iter().any(|schema| schema == PUBLIC);
         match (name, args.as_slice()) {
             // The value may change during the statement, so it cannot be read once.
-            (CURRENT_SETTING, _) if self.configures => self.call(CHANGED_SETTING, args),
+            (CURRENT_SETTING, _) if self.calls.configures || self.calls.may_write => {
+                self.call(CHANGED_SETTING, args)
+            }
             ("pg_get_viewdef", [view, ..]) if view.ty.is_string() || view.ty == PgType::Unknown => {
                 args[0] = self.cast(args[0].clone(), PgType::RegClass)?;
                 self.call(name, args)
@@ -353,7 +357,7 @@ impl Binder<'_> {
     /// A call of a scalar function of the registry.
     pub(super) fn call(&mut self, name: &str, args: Vec<Expr>) -> SqlResult<Expr> {
         let (function, args, ty) = self.resolve(name, args)?;
-        self.configures |= name == SET_CONFIG;
+        self.calls.configures |= name == SET_CONFIG;
         self.waits |= quorate_functions::advisory::Function::named(name).is_some();
         match &function.0.code {
             Code::Row(_) | Code::Session => Ok(Expr::new(Kind::Call(function), ty, args)),
@@ -389,7 +393,10 @@ impl Binder<'_> {
 
     /// A set-returning function in a select list.
     pub(super) fn set_in_list(&mut self, name: &str, args: Vec<Expr>) -> SqlResult<Expr> {
-        let call = self.set_call(name, args)?;
+        self.set_call(name, args).and_then(|call| self.add_set(call))
+    }
+
+    fn add_set(&mut self, call: SetCall) -> SqlResult<Expr> {
         let level = self.level();
         if !level.place.has_sets {
             let message =
@@ -518,6 +525,12 @@ impl Binder<'_> {
         let args = self.exprs(args)?;
         self.call(name, args)
     }
+}
+
+/// The arguments of a built-in function in a place where `VARIADIC` is not supported.
+pub(super) fn fixed(function: &str, written: Arguments) -> SqlResult<Vec<Expr>> {
+    refuse_present(&[(written.is_variadic, "VARIADIC in this place")])?;
+    in_order(function, written.positional, written.named)
 }
 
 /// Puts named arguments in their places after the positional ones.

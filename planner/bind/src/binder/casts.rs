@@ -339,7 +339,7 @@ impl Binder<'_> {
     }
 
     /// The value, once it has passed the constraints of a domain.
-    fn in_domain(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
+    pub(super) fn in_domain(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
         let ty = value.ty;
         let operand = Expr::new(Kind::Operand(Scope::Domain, 0), ty, Vec::new());
         let mut conditions = Vec::new();
@@ -363,6 +363,6 @@ impl Binder<'_> {
     }
 }
 
-fn is_assignable(expr: &Expr, to: PgType, context: Context) -> bool {
+pub(super) fn is_assignable(expr: &Expr, to: PgType, context: Context) -> bool {
     allowed(expr.ty, to).is_some_and(|needed| needed <= context)
 }

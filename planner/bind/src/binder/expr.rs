@@ -288,11 +288,17 @@ impl Binder<'_> {
     /// `t.*` as one value.
     pub(super) fn starred_row(&mut self, qualifier: &ast::ObjectName) -> SqlResult<Expr> {
         let qualifier = self.starred(qualifier);
+        if let Some(row) = self.starred_variable(&qualifier)? {
+            return Ok(row);
+        }
         self.whole_row(&self.item(&qualifier)?.clone())
     }
 
     pub(super) fn star(&mut self, qualifier: &ast::ObjectName) -> SqlResult<Vec<Output>> {
         let qualifier = self.starred(qualifier);
+        if let Some(fields) = self.fields_of_variable(&qualifier)? {
+            return Ok(fields);
+        }
         let columns = self.item(&qualifier)?.columns.clone();
         Ok(columns
             .iter()
@@ -459,7 +465,7 @@ impl Binder<'_> {
 }
 
 /// A field of a composite value.
-fn field(row: Expr, name: &str) -> SqlResult<Expr> {
+pub(super) fn field(row: Expr, name: &str) -> SqlResult<Expr> {
     let shown = row.ty.sql_name();
     let Some(ty) = RowType::in_type(row.ty) else {
         let message = format!(

@@ -85,7 +85,11 @@ impl Binder<'_> {
         else {
             return Err(SqlError::syntax(format!("syntax error at or near \"{name}\"")));
         };
-        if !(1..=PARAMS_MAX).contains(&number) || self.reader.is_stored {
+        if let Some(value) = self.variable(&[name.to_owned()])? {
+            return Ok(value);
+        }
+        if !(1..=PARAMS_MAX).contains(&number) || self.reader.is_stored || self.variables.is_some()
+        {
             return error(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {name}"));
         }
         if self.params.len() < number {

@@ -4,6 +4,7 @@
 //! * Names: `items`, `scope`; relations and privileges: `relations`, `access`; joins: `from`.
 //! * Expressions: `expr`, `operators`, `calls`, `casts`, `literals`, `aggregates`,
 //!   `hypothetical`, `windows`.
+//! * Users' routines: `routines`, `overloads`, `inlining`; the names in their bodies: `variables`.
 //! * Queries: `query`, `select`, `grouping`, `qualify`, `with`, `walks`.
 //! * Writes: `modify`, `insert`, `merge`; definitions: `stored`, `partitions`, `notes`.
 
@@ -15,6 +16,7 @@ mod expr;
 mod from;
 mod grouping;
 mod hypothetical;
+mod inlining;
 mod insert;
 mod items;
 mod literals;
@@ -22,15 +24,18 @@ mod merge;
 mod modify;
 mod notes;
 mod operators;
+mod overloads;
 mod partitions;
 mod parts;
 mod qualify;
 mod query;
 mod relations;
+mod routines;
 mod scope;
 mod select;
 mod stored;
 mod table_functions;
+mod variables;
 mod violations;
 mod walks;
 mod windows;
@@ -49,8 +54,8 @@ use sqlparser::ast;
 use sqlparser::tokenizer::Location;
 
 use crate::tree::{
-    Body, Bound, Col, Cols, ColumnInfo, Cte, CteId, Expr, Kind, Modify, OutColumn, Query,
-    SystemTable,
+    Body, Bound, Calls, Col, Cols, ColumnInfo, Cte, CteId, Expr, Input, Kind, Modify, OutColumn,
+    Query, SystemTable,
 };
 use access::{Access, Reader};
 use items::{Level, Named, Output};
@@ -60,6 +65,7 @@ pub(crate) use literals::signed_number;
 pub use modify::Referring;
 pub(crate) use notes::{ItemNote, Notes};
 pub use stored::Definition;
+pub use variables::{BoundValue, Declared, Precedence, Variables};
 pub use violations::Violation;
 
 /// The tables of `pg_catalog` and `information_schema`.
@@ -143,8 +149,13 @@ pub struct Binder<'a> {
     inlined: usize,
     waits: bool,
     shows_statistics: bool,
-    /// Whether the statement has called `set_config` so far.
-    configures: bool,
+    /// What the statement has called so far.
+    calls: Calls,
+    /// The variables of the routine whose body is being bound.
+    variables: Option<&'a dyn Variables>,
+    inputs: Vec<Input>,
+    /// The routines whose bodies enclose the text, because they are being inlined.
+    inlining: Vec<ObjectId>,
 }
 
 /// An error with a code and a message.
@@ -176,7 +187,10 @@ impl<'a> Binder<'a> {
             inlined: 0,
             waits: false,
             shows_statistics: false,
-            configures: false,
+            calls: Calls::default(),
+            variables: None,
+            inputs: Vec::new(),
+            inlining: Vec::new(),
         }
     }
 
@@ -190,6 +204,7 @@ impl<'a> Binder<'a> {
     /// Looks names up as for a stored definition, which does not depend on the session's path.
     pub(crate) fn without_path(mut self) -> Self {
         self.reader.path = quorate_catalog::named::public_alone();
+        self.reader.is_resolved = true;
         self
     }
 
@@ -295,6 +310,8 @@ impl<'a> Binder<'a> {
             has_moments: self.has_moments,
             waits: self.waits,
             shows_statistics: self.shows_statistics,
+            calls: self.calls,
+            inputs: self.inputs,
         })
     }
 

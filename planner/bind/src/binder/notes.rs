@@ -54,6 +54,8 @@ pub(crate) struct Notes {
     pub literals: HashMap<At, Option<Expr>>,
     /// The object that names a type.
     pub user_types: HashMap<At, ObjectId>,
+    /// The routine that a name calls.
+    pub routines: HashMap<At, ObjectId>,
     /// The type of each expression, by its address.
     pub types: HashMap<usize, PgType>,
     /// The tables whose primary key lets a grouped query read their other columns.
@@ -199,6 +201,10 @@ impl Binder<'_> {
             }
             _ => {}
         }
+    }
+
+    pub(super) fn note_routine(&mut self, name: &ast::ObjectName, id: ObjectId) {
+        self.note(|notes| _ = notes.routines.insert(at_name(name), id));
     }
 
     /// A literal without a type remembers its place, until its context gives it one.

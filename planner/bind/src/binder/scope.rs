@@ -133,6 +133,9 @@ impl Binder<'_> {
         let Some((last, qualifier)) = name.split_last() else {
             return Err(SqlError::internal("a name without parts"));
         };
+        if let Some(value) = self.variable(name)? {
+            return Ok(value);
+        }
         let found = match qualifier {
             [] => self.find_column(last)?,
             _ => self.item(qualifier)?.find(last)?.cloned(),

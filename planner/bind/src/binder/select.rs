@@ -446,9 +446,13 @@ impl Binder<'_> {
             let mut ready: Vec<SetCall> = sets.extract_if(.., is_ready).collect();
             // A volatile argument is computed for each row, even if it reads no column.
             let mut values = Vec::new();
-            for arg in
-                ready.iter_mut().flat_map(|call| &mut call.args).filter(|arg| arg.is_volatile())
-            {
+            let args = ready.iter_mut().flat_map(|call| &mut call.args).flat_map(|arg| {
+                match arg.as_set_routine() {
+                    Some(_) => &mut arg.args[..],
+                    None => std::slice::from_mut(arg),
+                }
+            });
+            for arg in args.filter(|arg| arg.is_volatile()) {
                 let col = self.column_for("argument", arg);
                 values.push((col, std::mem::replace(arg, self.column(col))));
             }

@@ -119,12 +119,15 @@ impl Binder<'_> {
         def: &mut Arc<TableDef>,
         row: &[Col],
     ) -> Vec<(ColumnId, Expr)> {
-        let mut parts = Vec::new();
+        let (mut parts, calls, access_count) = (Vec::new(), self.calls, self.accesses.len());
         for part in &def.computed {
             let bound = self.index_part(def, row, part).ok();
             let bound = bound.filter(|value| def.resolved || !may_have_differed(value));
             parts.extend(bound.map(|value| (part.id, as_seen_with(value, &style::current()))));
         }
+        // A query calls none of their functions unless it names them itself.
+        self.calls = calls;
+        self.accesses.truncate(access_count);
         let is_lost = |id| def.column(id).is_none() && parts.iter().all(|(known, _)| *known != id);
         let is_hidden = |index: &&IndexDef| {
             let mut ids = index.columns.iter().map(|part| part.column).chain(index.predicate);

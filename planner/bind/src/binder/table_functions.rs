@@ -9,7 +9,7 @@ use quorate_types::{PgType, RowType};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::aggregates::refuse_clauses;
-use super::calls::returns_set;
+use super::calls::{fixed, returns_set};
 use super::items::{Attribute, Item};
 use super::parts::{Alias, Call, FunctionItem};
 use super::query::Output;
@@ -37,7 +37,7 @@ impl Binder<'_> {
         FunctionItem { name, args, is_numbered }: &FunctionItem<'_>,
         alias: Option<&Alias<'_>>,
     ) -> SqlResult<(Rel, Item)> {
-        let name = self.function_name(name)?;
+        let (written, name) = (name, self.function_name(name)?);
         if !is_numbered && let Some((rel, item)) = self.system_function(&name, args)? {
             return Ok((rel, Item { name: Some(name), schema: None, ..item }.aliased(alias)?));
         }
@@ -46,7 +46,7 @@ impl Binder<'_> {
             defined.push((folded(column), self.data_type(ty)?));
         }
         let (calls, mut outputs): (Vec<SetCall>, Vec<Vec<Output>>) =
-            self.table_calls(&name, args, &defined)?.into_iter().unzip();
+            self.table_calls(written, args, &defined)?.into_iter().unzip();
         self.refuse_sets_since(0, "functions in FROM")?;
         let own_name = outputs
             .first()
@@ -59,7 +59,7 @@ impl Binder<'_> {
         let is_scalar = calls.len() == 1
             && outputs[0].len() == 1
             && outputs[0][0].expr.as_column() == Some(calls[0].column);
-        if let (true, Some(alias)) = (is_scalar && output_of(&name).is_none(), alias) {
+        if let (true, Some(alias)) = (is_scalar && outputs[0][0].name == own_name, alias) {
             outputs[0][0].name = folded(alias.name);
         }
         let (mut values, mut columns) = (Vec::new(), Vec::new());
@@ -79,11 +79,11 @@ impl Binder<'_> {
     /// The calls that run side by side: those of `ROWS FROM`, or one for each array of `unnest`.
     fn table_calls(
         &mut self,
-        name: &str,
+        written: &ast::ObjectName,
         args: &[FunctionArg],
         defined: &[(String, PgType)],
     ) -> SqlResult<Vec<Called>> {
-        let mut calls = Vec::new();
+        let (name, mut calls) = (&self.function_name(written)?, Vec::new());
         if name == ROWS_FROM {
             for arg in args {
                 let FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Function(call))) = arg
@@ -96,17 +96,36 @@ impl Binder<'_> {
                     return Err(SqlError::syntax(format!("syntax error at or near \"{arg}\"")));
                 }
                 refuse_clauses(&name, &call)?;
-                calls.extend(self.table_calls(&name, call.args, defined)?);
+                calls.extend(self.table_calls(call.name, call.args, defined)?);
             }
         } else if name == "unnest" && args.len() > 1 {
             for arg in args.chunks(1) {
-                calls.extend(self.table_calls(name, arg, defined)?);
+                calls.extend(self.table_calls(written, arg, defined)?);
             }
         } else {
-            let args = self.fixed_arguments(name, args)?;
-            calls.push(self.table_call(name, args, defined)?);
+            let args = self.arguments(name, args)?;
+            calls.push(match self.routine_call(written, &args, Some(defined))? {
+                Some(value) => self.routine_rows(written, value)?,
+                None => self.table_call(name, fixed(name, args)?, defined)?,
+            });
         }
         Ok(calls)
+    }
+
+    /// The call of a user's function, with a column for each of its outputs.
+    fn routine_rows(&mut self, written: &ast::ObjectName, value: Expr) -> SqlResult<Called> {
+        let mut name = super::expr::name_parts(written).pop().unwrap_or_default();
+        if let Kind::Routine(call) = &value.kind
+            && let Some(output) = call.def.outputs().find_map(|it| it.name.as_ref())
+        {
+            name.clone_from(output);
+        }
+        let call = self.single(&name, value);
+        let expr = self.column(call.column);
+        match RowType::in_type(expr.ty) {
+            Some(_) => Ok((call, self.all_fields(expr)?)),
+            None => Ok((call, vec![Output { name, expr }])),
+        }
     }
 
     fn table_call(
@@ -145,7 +164,7 @@ impl Binder<'_> {
     }
 
     /// A scalar value as a set of one row.
-    fn single(&mut self, name: &str, value: Expr) -> SetCall {
+    pub(super) fn single(&mut self, name: &str, value: Expr) -> SetCall {
         SetCall { function: None, column: self.column_for(name, &value), args: vec![value] }
     }
 

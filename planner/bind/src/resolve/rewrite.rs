@@ -338,7 +338,17 @@ impl<'r> Rewriter<'r> {
         }
     }
 
+    /// Gives a user's routine its stored name.
+    fn routine(&self, name: &mut ast::ObjectName) {
+        let id = self.notes.routines.get(&at_name(name));
+        if let Some(def) = id.and_then(|id| self.catalog.routine_by_id(*id)) {
+            let span = name.0[0].as_ident().map_or(Span::empty(), |first| first.span);
+            *name = def.stored_name().map(|part| Ident { span, ..ident(&part) }).to_vec().into();
+        }
+    }
+
     fn call(&self, call: &mut ast::Function) {
+        self.routine(&mut call.name);
         let is_row = call.name.to_string().eq_ignore_ascii_case("row");
         let ast::FunctionArguments::List(list) = &mut call.args else { return };
         let unnamed = |expr| FunctionArg::Unnamed(FunctionArgExpr::Expr(expr));
@@ -492,6 +502,11 @@ impl VisitorMut for Rewriter<'_> {
 
     fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> Flow {
         let at = at_factor(factor);
+        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } =
+            factor
+        {
+            self.routine(name);
+        }
         let note = self.notes.items.iter().find(|note| note.at == at);
         let Some((item, note)) = self.items.get(&at).zip(note) else { return Flow::Continue(()) };
         let (written, lists_columns) = match factor {

@@ -1,12 +1,16 @@
 //! Typed expressions.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
+use quorate_catalog::routines::{self, RoutineDef};
 use quorate_functions::call::Arg;
 use quorate_functions::registry::{self, Code, Volatility};
 use quorate_functions::session::SessionValue;
+use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
-use quorate_types::{FormatSettings, PgType};
+use quorate_types::pseudo::Pseudo;
+use quorate_types::{FormatSettings, PgType, RowType};
 
 use super::{Col, Cols, Rel};
 
@@ -49,6 +53,9 @@ pub enum Kind {
     Call(Function),
     /// A call whose last argument is an array of further arguments.
     Variadic(Function),
+    /// A call of a user's routine with its inputs. One that returns a set is the only argument of
+    /// a [`SetCall`](super::SetCall) without a function.
+    Routine(Arc<RoutineCall>),
     /// A conversion of the argument to the expression's type.
     Cast {
         /// An explicit cast truncates where an assignment fails.
@@ -132,6 +139,51 @@ impl PartialEq for Function {
 impl std::fmt::Debug for Function {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.0.name)
+    }
+}
+
+/// A routine with the types that a call gives it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RoutineCall {
+    /// The definition.
+    pub def: Arc<RoutineDef>,
+    /// The types of its arguments of all modes.
+    pub types: Arc<[PgType]>,
+    /// The type of the result, or of each of its rows.
+    pub result: PgType,
+}
+
+impl RoutineCall {
+    /// A call with these types of arguments. Several outputs form a row; `declared` is the type of
+    /// any other result.
+    ///
+    /// # Errors
+    /// `54001` if that row is nested too deeply.
+    pub fn new(def: Arc<RoutineDef>, types: Arc<[PgType]>, declared: PgType) -> SqlResult<Self> {
+        let outputs = def
+            .arguments
+            .iter()
+            .zip(types.iter())
+            .filter(|(argument, _)| argument.mode.is_output());
+        let fields: Vec<_> = (1..)
+            .zip(outputs)
+            .map(|(number, (argument, ty))| {
+                (argument.name.clone().unwrap_or_else(|| format!("column{number}")), *ty)
+            })
+            .collect();
+        let is_row =
+            def.result == routines::RoutineType::Pseudo(Pseudo::Record) && !fields.is_empty();
+        RowType::check(&fields)?;
+        Ok(Self {
+            result: if is_row { RowType::anonymous(fields).ty() } else { declared },
+            def,
+            types,
+        })
+    }
+
+    /// Whether the routine may write.
+    pub fn is_volatile(&self) -> bool {
+        self.def.properties.volatility == routines::Volatility::Volatile
     }
 }
 
@@ -336,6 +388,7 @@ impl Expr {
     pub fn is_volatile(&self) -> bool {
         self.contains(&|part| match &part.kind {
             Kind::Call(own) | Kind::Variadic(own) => own.0.volatility == Volatility::Volatile,
+            Kind::Routine(call) => call.is_volatile(),
             Kind::Subquery(own) => own.value.is_volatile() || own.rel.is_volatile(),
             _ => false,
         })
@@ -343,9 +396,35 @@ impl Expr {
 
     /// Whether the expression calls a function that needs the session.
     pub fn needs_session(&self) -> bool {
-        self.contains(
-            &|part| matches!(&part.kind, Kind::Call(own) if matches!(own.0.code, Code::Session)),
-        )
+        self.contains(&|part| match &part.kind {
+            Kind::Call(function) => matches!(function.0.code, Code::Session),
+            kind => matches!(kind, Kind::Routine(_)),
+        })
+    }
+
+    /// The highest volatility of the expression's parts, outside subqueries.
+    #[recursive::recursive]
+    pub fn volatility(&self) -> routines::Volatility {
+        use routines::Volatility::{Immutable, Stable, Volatile};
+        let of_top = match &self.kind {
+            Kind::Routine(call) => call.def.properties.volatility,
+            Kind::Call(function) | Kind::Variadic(function) => match function.0.volatility {
+                Volatility::Volatile => Volatile,
+                _ if matches!(function.0.code, Code::Session) => Stable,
+                _ => Immutable,
+            },
+            Kind::Session(_) => Stable,
+            _ => Immutable,
+        };
+        self.args.iter().map(Self::volatility).fold(of_top, Ord::max)
+    }
+
+    /// The routine that the expression calls, if that returns a set.
+    pub fn as_set_routine(&self) -> Option<&Arc<RoutineCall>> {
+        match &self.kind {
+            Kind::Routine(call) if call.def.returns_set => Some(call),
+            _ => None,
+        }
     }
 
     /// Adds the columns that the expression reads from outside itself.

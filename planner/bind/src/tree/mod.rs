@@ -11,14 +11,16 @@ mod statement;
 
 use std::collections::BTreeSet;
 
-pub use expr::{CompareOp, Expr, Function, Kind, Offset, Scope, Subquery, SubqueryKind};
+pub use expr::{
+    CompareOp, Expr, Function, Kind, Offset, RoutineCall, Scope, Subquery, SubqueryKind,
+};
 pub use rel::{
     AggregateCall, Edge, Frame, JoinKind, Op, Rel, SetCall, SetOperator, SortKey, SystemRows,
     SystemTable, Table, Units, Window, WindowCall, WindowFunction,
 };
 pub use statement::{
-    Action, Body, Bound, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect, Modify,
-    OutColumn, Query, RowShape,
+    Action, Body, Bound, Calls, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect,
+    Input, Modify, OutColumn, Query, RowShape,
 };
 
 /// A column of a statement.

@@ -155,6 +155,18 @@ pub struct SetCall {
     pub column: Col,
 }
 
+impl SetCall {
+    /// The user's function that gives the rows.
+    pub fn routine(&self) -> Option<&std::sync::Arc<super::RoutineCall>> {
+        self.args.first()?.as_set_routine()
+    }
+
+    /// The expressions that are evaluated before the call.
+    pub fn inputs(&self) -> &[Expr] {
+        if self.routine().is_some() { &self.args[0].args } else { &self.args }
+    }
+}
+
 /// The kind of a join. A right join is bound as a left join with exchanged inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JoinKind {

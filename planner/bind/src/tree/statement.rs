@@ -41,6 +41,32 @@ pub struct Bound {
     pub waits: bool,
     /// Whether the statement reads `pg_stats`.
     pub shows_statistics: bool,
+    /// The routines that the statement calls.
+    pub calls: Calls,
+    /// In the body of a routine: what each parameter stands for.
+    pub inputs: Vec<Input>,
+}
+
+/// What the calls of a statement may do.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Calls {
+    /// The statement calls a user's routine.
+    pub has_routines: bool,
+    /// One of them is volatile, and so may write.
+    pub may_write: bool,
+    /// The statement calls `set_config`.
+    pub configures: bool,
+}
+
+/// A variable, or a field of one, that a statement in a routine reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Input {
+    /// The variable's number.
+    pub variable: usize,
+    /// The place of the field.
+    pub field: Option<usize>,
+    /// The variable's type. That of a record changes with its value.
+    pub ty: PgType,
 }
 
 /// What a statement does.

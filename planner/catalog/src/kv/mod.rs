@@ -57,6 +57,23 @@ pub trait KvTxn: Send + Sync + Debug {
     /// writes go to the same transaction.
     fn view(&self) -> Arc<dyn KvTxn>;
 
+    /// A handle of the same statement that reads all writes, even if this one is a view.
+    fn live(&self) -> Arc<dyn KvTxn>;
+
+    /// The handle for a statement that runs inside this one. It reads all writes, and under READ
+    /// COMMITTED it takes a new snapshot.
+    fn nested(&self) -> Arc<dyn KvTxn> {
+        self.live()
+    }
+
+    /// The handle for another attempt at the statement, if a row changed before it was locked.
+    fn restarted(&self) -> Option<Arc<dyn KvTxn>> {
+        None
+    }
+
+    /// Whether this handle is a view, and a key has been written since it was made.
+    fn is_written_since(&self, key: &[u8]) -> bool;
+
     /// Locks rows that the statement has read, for the rest of the transaction. Returns the keys
     /// that were skipped because other transactions hold them. An error may mean that a row has
     /// changed since: then the statement is restarted.

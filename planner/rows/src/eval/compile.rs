@@ -9,7 +9,7 @@ use quorate_types::{PgType, RowType, style, watchdog};
 use super::elements::SomeElement;
 use super::members::Members;
 use super::subquery::Subplan;
-use super::{Invocation, Kind, Program, Step, Test, When};
+use super::{Invocation, Kind, Program, RoutineInvocation, Step, Test, When};
 use crate::Slot;
 use crate::ops::Builder;
 
@@ -183,6 +183,7 @@ impl Builder<'_> {
                 is_variadic: matches!(kind, K::Variadic(_)),
                 waiting: None,
             })),
+            (K::Routine(call), _) => Kind::Routine(Box::new(RoutineInvocation::new(call, slots))),
             (K::Cast { is_explicit }, [value]) => Kind::Cast {
                 value: slots[0],
                 from: value.ty,

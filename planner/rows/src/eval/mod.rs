@@ -6,6 +6,7 @@
 mod compile;
 mod elements;
 mod members;
+mod routine;
 mod row_set;
 mod subquery;
 
@@ -23,9 +24,10 @@ use quorate_types::order::Comparator;
 use quorate_types::{FormatSettings, PgType, RowType, style, watchdog};
 
 use crate::ops::Reset;
-use crate::{Frame, Reply, Slot};
+use crate::{Frame, Reply, Returned, Slot};
 use elements::SomeElement;
 use members::Members;
+pub(crate) use routine::RoutineInvocation;
 use subquery::Subplan;
 
 /// A compiled list of expressions.
@@ -45,6 +47,7 @@ struct Step {
 enum Kind {
     Copy(Slot),
     Call(Box<Invocation>),
+    Routine(Box<RoutineInvocation>),
     Cast {
         value: Slot,
         from: PgType,
@@ -228,6 +231,10 @@ impl Program {
                 }
                 Kind::SomeElement(each) => ready!(each.poll(to, frame, cx))?,
                 Kind::Call(invocation) => frame[to] = ready!(invocation.poll(frame, cx))?,
+                Kind::Routine(invocation) => match ready!(invocation.poll(frame, cx))? {
+                    Returned::Value(value) => frame[to] = value,
+                    Returned::Set(_) => Err(SqlError::internal("a set in the place of a value"))?,
+                },
                 Kind::Members(members) => frame[to] = members.test(frame)?,
                 other => frame[to] = other.value(frame)?,
             }
@@ -248,7 +255,14 @@ impl Program {
             && self.at == 0
             && !matches!(
                 self.steps.first(),
-                Some(Step { kind: Kind::Subquery(_) | Kind::Call(_) | Kind::SomeElement(_), .. })
+                Some(Step {
+                    kind: Kind::Subquery(_)
+                        | Kind::Call(_)
+                        | Kind::SomeElement(_)
+                        | Kind::Routine(_)
+                        | Kind::Settings(_),
+                    ..
+                })
             )
         {
             return;
@@ -257,6 +271,7 @@ impl Program {
         for step in &mut self.steps {
             match &mut step.kind {
                 Kind::Call(invocation) => invocation.waiting = None,
+                Kind::Routine(invocation) => invocation.reset(),
                 Kind::Subquery(subplan) => subplan.reset(how),
                 Kind::SomeElement(each) => each.reset(how),
                 Kind::Settings(inner) => inner.1.reset(how),

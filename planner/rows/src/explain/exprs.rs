@@ -100,6 +100,7 @@ impl<'p> Names<'p> {
                 infix(operator_symbol(own.0.name))
             }
             Kind::Call(own) | Kind::Variadic(own) => call(sql_name(own.0.name)),
+            Kind::Routine(routine) => call(quorate_types::full_name::local(&routine.def.name)),
             Kind::Cast { .. } => format!("({})::{}", args[0], expr.ty),
             Kind::Collate(name) => format!("({} COLLATE {})", args[0], sql(name)),
             Kind::Compare(op) => infix(op.symbol()),

@@ -12,9 +12,9 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted, row, slots};
-use crate::eval::{Program, Test, with_values};
+use crate::eval::{Program, RoutineInvocation, Test, with_values};
 use crate::plan::Plan;
-use crate::{Frame, Slot};
+use crate::{Frame, Returned, Slot};
 
 struct Compute {
     input: Boxed,
@@ -265,6 +265,7 @@ impl Operator for Input {
 
 struct Generator {
     function: Option<Function>,
+    routine: Option<RoutineInvocation>,
     args: Vec<Slot>,
     types: Vec<PgType>,
     to: (Slot, PgType),
@@ -291,6 +292,8 @@ impl Generator {
 struct Sets {
     program: Program,
     calls: Vec<Generator>,
+    /// How many of the calls have been made; `None` until their arguments are computed.
+    started: Option<usize>,
     number: Option<Slot>,
     /// The rows so far; `None` before the functions have been called.
     count: Option<i64>,
@@ -299,9 +302,21 @@ struct Sets {
 impl Operator for Sets {
     fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
         if self.count.is_none() {
-            ready!(self.program.poll(frame, cx))?;
-            for call in &mut self.calls {
-                call.rows = with_values(frame, &call.args, |args| call.start(args))?;
+            if self.started.is_none() {
+                ready!(self.program.poll(frame, cx))?;
+            }
+            let started = self.started.get_or_insert(0);
+            while let Some(call) = self.calls.get_mut(*started) {
+                call.rows = match &mut call.routine {
+                    Some(routine) => match ready!(routine.poll(frame, cx))? {
+                        Returned::Set(rows) => Some(Box::new(
+                            (0..rows.len()).map(move |row| Ok(rows.row(row)[0].clone())),
+                        )),
+                        Returned::Value(value) => Some(Box::new(std::iter::once(Ok(value)))),
+                    },
+                    None => with_values(frame, &call.args, |args| call.start(args))?,
+                };
+                *started += 1;
             }
         }
         let count = self.count.get_or_insert(0);
@@ -317,9 +332,12 @@ impl Operator for Sets {
     }
 
     fn reset(&mut self, how: Reset) {
-        self.count = None;
+        (self.count, self.started) = (None, None);
         self.program.reset(how);
-        self.calls.iter_mut().for_each(|call| call.rows = None);
+        for call in &mut self.calls {
+            call.rows = None;
+            call.routine.iter_mut().for_each(RoutineInvocation::reset);
+        }
     }
 }
 
@@ -358,17 +376,24 @@ impl Builder<'_> {
     }
 
     pub(super) fn sets(&mut self, calls: &[SetCall], number: Option<Col>) -> SqlResult<Boxed> {
-        let (program, slots) = self.program(calls.iter().flat_map(|call| &call.args))?;
+        let (program, slots) = self.program(calls.iter().flat_map(SetCall::inputs))?;
         let mut slots = slots.into_iter();
-        let generator = |call: &SetCall| Generator {
-            function: call.function,
-            args: slots.by_ref().take(call.args.len()).collect(),
-            types: call.args.iter().map(|arg| arg.ty.plain()).collect(),
-            to: (call.column.into(), self.planned.columns[call.column.index()].ty),
-            rows: None,
+        let generator = |call: &SetCall| {
+            let args: Vec<Slot> = slots.by_ref().take(call.inputs().len()).collect();
+            Generator {
+                function: call.function,
+                routine: call
+                    .routine()
+                    .map(|routine| RoutineInvocation::new(routine, args.clone())),
+                args,
+                types: call.args.iter().map(|arg| arg.ty.plain()).collect(),
+                to: (call.column.into(), self.planned.columns[call.column.index()].ty),
+                rows: None,
+            }
         };
         Ok(Box::new(Sets {
             program,
+            started: None,
             calls: calls.iter().map(generator).collect(),
             number: number.map(Slot::from),
             count: None,

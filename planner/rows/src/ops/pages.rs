@@ -248,6 +248,14 @@ mod tests {
             unreachable!("pages are scanned")
         }
 
+        fn live(&self) -> Arc<dyn KvTxn> {
+            self.view()
+        }
+
+        fn is_written_since(&self, _: &[u8]) -> bool {
+            false
+        }
+
         fn view(&self) -> Arc<dyn KvTxn> {
             unreachable!("pages are scanned")
         }

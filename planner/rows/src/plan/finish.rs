@@ -38,7 +38,7 @@ impl Planning<'_> {
         bound: Bound,
         values: Values<'_>,
     ) -> SqlResult<(Planned, Answers)> {
-        let Bound { body, ctes, writes, columns, params, .. } = bound;
+        let Bound { body, ctes, writes, columns, params, calls, .. } = bound;
         let (mut planner, mut queries) = (Planner::new(self, values), Vec::new());
         for query in ctes {
             let own = query.map(|query| planner.selection(query)).transpose()?;
@@ -57,6 +57,7 @@ impl Planning<'_> {
             ctes: queries,
             writes,
             params: params.len(),
+            calls,
             engine: self.engine.filter(|_| self.placement != Placement::Rows).cloned(),
             placement: self.placement,
             bases: planner.estimator.bases,

@@ -213,6 +213,7 @@ fn calls_in(expr: &Expr) -> usize {
         expr.kind,
         Kind::Call(_)
             | Kind::Variadic(_)
+            | Kind::Routine(_)
             | Kind::Cast { .. }
             | Kind::Compare(_)
             | Kind::In

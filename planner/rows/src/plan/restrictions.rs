@@ -31,7 +31,9 @@ pub(super) enum Restriction<'e> {
 pub(super) fn varies(expr: &Expr) -> bool {
     match &expr.kind {
         Kind::Subquery(own) if expr.args.is_empty() && own.outer_columns().is_empty() => false,
-        Kind::Subquery(_) | Kind::Call(_) | Kind::Variadic(_) => expr.is_volatile(),
+        Kind::Subquery(_) | Kind::Call(_) | Kind::Variadic(_) | Kind::Routine(_) => {
+            expr.is_volatile()
+        }
         _ => expr.args.iter().any(varies),
     }
 }

@@ -128,6 +128,8 @@ pub struct Planned {
     /// All columns, by [`Col`].
     pub columns: Vec<ColumnInfo>,
     pub(crate) params: usize,
+    /// What the statement's calls may do.
+    pub calls: quorate_bind::tree::Calls,
     pub(crate) engine: Option<Arc<dyn Engine>>,
     /// When the batch engine is used.
     pub placement: Placement,
@@ -161,6 +163,7 @@ impl Planned {
             subplans,
             columns,
             params: 0,
+            calls: Default::default(),
             engine: None,
             placement: Placement::Rows,
             bases,
@@ -184,7 +187,8 @@ impl Planned {
 
     /// Whether other statements may run inside this one, after it has buffered writes.
     pub fn can_nest(&self) -> bool {
-        self.changes().flat_map(|change| &change.targets).any(|target| target.can_nest())
+        self.calls.may_write
+            || self.changes().flat_map(|change| &change.targets).any(|target| target.can_nest())
     }
 
     fn changes(&self) -> impl Iterator<Item = &Change> {

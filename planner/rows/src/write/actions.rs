@@ -113,6 +113,9 @@ impl ActionPlans {
 
     /// Runs the events of a statement, and all that follow from them.
     pub async fn run(&self, events: Events, run: &Run) -> SqlResult<()> {
+        if events.is_empty() {
+            return Ok(());
+        }
         let events = events.into_ordered()?.into();
         Queue { plans: self, run, events, changed_tables: HashSet::new() }.drain().await
     }

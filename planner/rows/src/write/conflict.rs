@@ -84,7 +84,8 @@ impl Writer {
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<()> {
-        let txn = Arc::clone(&frame.run()?.txn);
+        let txn = &frame.run()?.txn;
+        let txn = if pending.is_eager { txn.live() } else { Arc::clone(txn) };
         let strength = self
             .conflict
             .as_ref()
@@ -113,7 +114,10 @@ impl Writer {
         }
         for proposed in all {
             let keys = self.arbiter_keys(&proposed);
-            let is_claimed = keys.iter().any(|(_, key)| pending.claimed.contains(*key));
+            let is_claimed = keys.iter().any(|(_, key)| {
+                pending.claimed.contains(*key)
+                    && (!pending.is_eager || obstacles.contains_key(*key))
+            });
             let obstacle = keys
                 .iter()
                 .filter(|(_, key)| !pending.writes.deletes(key))

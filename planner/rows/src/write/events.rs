@@ -151,6 +151,10 @@ fn identity(foreign_key: &Arc<ForeignKey>) -> usize {
 }
 
 impl Events {
+    pub(super) fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
     /// Appends the events of more rows.
     pub fn append(&mut self, more: Self) {
         more.list.into_iter().for_each(|event| self.push(event));

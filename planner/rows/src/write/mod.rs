@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::tree::{Action, Effect, Modify};
-use quorate_catalog::kv::LockStrength;
+use quorate_catalog::kv::{KvTxn, LockStrength};
 use quorate_catalog::row::Encoding;
 use quorate_catalog::{CatalogSnapshot, TableDef, describe_key};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -96,6 +96,10 @@ pub(crate) struct Pending {
     /// The unique keys that the statement's rows have claimed.
     claimed: HashSet<Bytes>,
     pub events: Events,
+    /// Each row is handed to the transaction at once, which the statement reads through a view.
+    is_eager: bool,
+    /// The unique keys that have been handed over, and that the view must not have.
+    unchecked: Vec<Bytes>,
 }
 
 fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
@@ -105,25 +109,73 @@ fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
     describe_key(catalog, key).map_or_else(plain, |description| description.unique_violation())
 }
 
+async fn check_absent(keys: &[Bytes], txn: &dyn KvTxn, catalog: &CatalogSnapshot) -> SqlResult<()> {
+    for some in keys.chunks(GETS_PER_REQUEST) {
+        let values = txn.get(some.to_vec()).await?;
+        if let Some(at) = values.iter().position(Option::is_some) {
+            return Err(duplicate(catalog, &some[at]));
+        }
+    }
+    Ok(())
+}
+
 impl Pending {
+    pub fn new(is_eager: bool) -> Self {
+        Self { is_eager, ..Self::default() }
+    }
+
+    /// Hands the writes so far to the transaction, if the statement is eager. Unique keys are read
+    /// later and together, unless the transaction has written them since the statement began.
+    async fn flush(&mut self, run: &Run) -> SqlResult<()> {
+        if !self.is_eager {
+            return Ok(());
+        }
+        let writes = std::mem::take(&mut self.writes);
+        let (written, others): (Vec<_>, Vec<_>) =
+            writes.wanted().into_iter().partition(|key| run.txn.is_written_since(key));
+        self.unchecked.extend(others);
+        if !written.is_empty() {
+            check_absent(&written, &*run.txn.live(), &run.catalog).await?;
+        }
+        writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))
+    }
+
+    /// Refuses to change a row that a routine has changed since the statement read it.
+    async fn check_untouched(&self, key: &[u8], verb: &str, run: &Run) -> SqlResult<()> {
+        if !self.is_eager || !run.txn.is_written_since(key) {
+            return Ok(());
+        }
+        // An earlier row of the statement may have taken the key.
+        check_absent(&self.unchecked, &*run.txn, &run.catalog).await?;
+        let message = format!(
+            "tuple to be {verb} was already modified by an operation triggered by the current \
+command"
+        );
+        let hint = "Consider using an AFTER trigger instead of a BEFORE trigger to propagate \
+changes to other rows.";
+        Err(SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).with_hint(hint))
+    }
+
     /// Claims the unique keys of a row. A second row of the statement with one of them is refused.
     fn claim(&mut self, entries: &Entries, catalog: &CatalogSnapshot) -> SqlResult<()> {
         let keys =
             entries.iter().filter(|entry| entry.is_unique).filter_map(|entry| entry.pair.as_ref());
         keys.into_iter().try_for_each(|(key, _)| {
-            if self.claimed.insert(key.clone()) { Ok(()) } else { Err(duplicate(catalog, key)) }
+            // A routine may have freed the key again, so the transaction decides.
+            if self.claimed.insert(key.clone()) || self.is_eager {
+                Ok(())
+            } else {
+                Err(duplicate(catalog, key))
+            }
         })
     }
 
     /// Checks the unique keys unless the commit may do that, and buffers the writes.
     pub async fn apply(self, run: &Run, must_check: bool) -> SqlResult<Events> {
-        if must_check || !run.txn.checks_at_commit() {
-            for some in self.writes.wanted().chunks(GETS_PER_REQUEST) {
-                let values = run.txn.get(some.to_vec()).await?;
-                if let Some(at) = values.iter().position(Option::is_some) {
-                    return Err(duplicate(&run.catalog, &some[at]));
-                }
-            }
+        check_absent(&self.unchecked, &*run.txn, &run.catalog).await?;
+        // A routine may handle the error.
+        if must_check || run.nesting.depth > 0 || !run.txn.checks_at_commit() {
+            check_absent(&self.writes.wanted(), &*run.txn, &run.catalog).await?;
         }
         self.writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))?;
         Ok(self.events)

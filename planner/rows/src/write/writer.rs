@@ -210,7 +210,7 @@ impl Writer {
                     break;
                 }
             }
-            if proposed.len() == GETS_PER_REQUEST {
+            if proposed.len() == if pending.is_eager { 1 } else { GETS_PER_REQUEST } {
                 Box::pin(self.upsert(std::mem::take(&mut proposed), frame, pending)).await?;
             }
             if pending.writes.bytes() >= charged + (64 << 10) {
@@ -331,6 +331,7 @@ impl Writer {
         pending: &mut Pending,
     ) -> SqlResult<()> {
         pending.insert(&self.leaves[leaf].target, &row, entries, frame)?;
+        pending.flush(frame.run()?).await?;
         if self.returning.is_some() && self.command == Command::Insert {
             frame.set_null(&self.old);
         }
@@ -349,6 +350,9 @@ impl Writer {
             Some(new) => Some(self.completed(new, Some((leaf, key)), frame).await?),
             None => None,
         };
+        pending
+            .check_untouched(key, if new.is_some() { "updated" } else { "deleted" }, frame.run()?)
+            .await?;
         self.leaves[leaf].identify(&mut old, Some(key), frame)?;
         self.leaves[leaf].shape.add_parts(&mut old, frame).await?;
         let (target, stays) = (
@@ -371,6 +375,7 @@ impl Writer {
             }
             (None, None) => pending.writes.delete(before),
         }
+        pending.flush(frame.run()?).await?;
         self.written(new.as_ref().map(|(leaf, row)| (*leaf, row)), frame).await
     }
 

@@ -1,0 +1,148 @@
+//! Replaces the call of a simple SQL function by its body, so that the planner can fold its
+//! constants and find indexes for it.
+
+use std::cell::Cell;
+
+use quorate_catalog::routines::{Language, Volatility};
+use quorate_functions::cast::Context;
+use quorate_types::{PgType, RowType};
+
+use super::casts::is_assignable;
+use super::variables::{Declared, Precedence, Variables};
+use super::{Binder, Purpose};
+use crate::settings::read_by;
+use crate::tree::{Expr, Kind, RoutineCall};
+use crate::{StatementKind, parse};
+
+/// How many bodies may be inlined into one another.
+const DEPTH_MAX: usize = 8;
+
+/// The most parts of an argument that the body may repeat.
+const REPEATED_PARTS_MAX: usize = 8;
+
+/// The inputs of a call, numbered from 0.
+struct Inputs<'c>(&'c RoutineCall);
+
+impl Variables for Inputs<'_> {
+    fn find(&self, name: &[String]) -> Option<(usize, usize)> {
+        let def = &self.0.def;
+        let place = |name: &String| match name
+            .strip_prefix('$')
+            .and_then(|digits| digits.parse::<usize>().ok())
+        {
+            Some(number) => number.checked_sub(1).filter(|place| *place < def.inputs().count()),
+            None => def.inputs().position(|argument| argument.name.as_ref() == Some(name)),
+        };
+        let is_qualified = name[0] == quorate_types::full_name::local(&def.name);
+        let qualified = name.get(1).filter(|_| is_qualified).and_then(place);
+        qualified.map(|place| (place, 2)).or_else(|| Some((place(&name[0])?, 1)))
+    }
+
+    fn type_of(&self, variable: usize) -> PgType {
+        let all = self.0.def.arguments.iter().zip(self.0.types.iter());
+        all.filter(|(argument, _)| argument.mode.is_input())
+            .nth(variable)
+            .map_or(PgType::Unknown, |(_, ty)| *ty)
+    }
+
+    fn precedence(&self) -> Precedence {
+        Precedence::Column
+    }
+}
+
+fn count(expr: &Expr, test: impl Fn(&Expr) -> bool) -> usize {
+    let count = Cell::new(0);
+    expr.contains(&|part| {
+        count.set(count.get() + usize::from(test(part)));
+        false
+    });
+    count.get()
+}
+
+/// Whether an operation is NULL if any of its operands is.
+fn is_strict(part: &Expr) -> bool {
+    match &part.kind {
+        Kind::Call(function) => function.0.is_strict,
+        Kind::Routine(call) => call.def.properties.is_strict,
+        kind => {
+            part.args.is_empty()
+                || matches!(kind, Kind::Cast { .. } | Kind::Compare(_) | Kind::Not | Kind::Field(_))
+        }
+    }
+}
+
+impl Binder<'_> {
+    /// The body in the place of a call; `None` if it is no single expression, or if it would then
+    /// behave differently. A body with an error is left to fail when it is called.
+    pub(super) fn inlined_call(&mut self, call: &RoutineCall, args: &[Expr]) -> Option<Expr> {
+        let (def, properties) = (&call.def, &call.def.properties);
+        let is_plain = def.language == Language::Sql
+            && !def.returns_set
+            && !properties.is_security_definer
+            && properties.settings.is_empty()
+            && call.result != PgType::Void
+            && RowType::in_type(call.result).is_none();
+        if !is_plain
+            || self.notes.is_some()
+            || self.inlining.len() == DEPTH_MAX
+            || self.inlining.contains(&def.id)
+        {
+            return None;
+        }
+        let statements = parse(&def.body).ok()?;
+        let [statement] = statements.as_slice() else { return None };
+        let tree = (statement.kind == StatementKind::Plan)
+            .then(|| statement.tree_with_literals().ok())??;
+        let inputs = Inputs(call);
+        let mut binder =
+            Binder::new(self.context, Purpose::default(), Vec::new()).with_variables(&inputs);
+        binder.inlining = [&self.inlining[..], &[def.id]].concat();
+        let body = binder.only_value(&tree).and_then(|value| binder.known(value).ok())?;
+        let body =
+            Some(body).filter(|body| is_assignable(body, call.result, Context::Assignment))?;
+        let mut body = binder
+            .coerced(body, &Declared::of(def.result, call.result, self.context.catalog))
+            .ok()?;
+        let depends_on_session = binder.has_moments || !read_by(&body).is_empty();
+        if body.volatility() > properties.volatility
+            || depends_on_session && properties.volatility == Volatility::Immutable
+            || properties.is_strict && body.contains(&|part| !is_strict(part))
+        {
+            return None;
+        }
+        for (place, arg) in args.iter().enumerate() {
+            let uses = count(
+                &body,
+                |part| matches!(part.kind, Kind::Param(at) if binder.inputs[at].variable == place),
+            );
+            let is_large = count(arg, |_| true) > REPEATED_PARTS_MAX || arg.has_subquery();
+            // The body could capture an operand.
+            if arg.is_volatile()
+                || arg.contains(&|part| matches!(part.kind, Kind::Operand(..)))
+                || uses > 1 && is_large
+                || uses == 0 && properties.is_strict
+            {
+                return None;
+            }
+        }
+        body.replace(&mut |part| {
+            let Kind::Param(at) = part.kind else { return None };
+            let (input, arg) = (binder.inputs[at], args[binder.inputs[at].variable].clone());
+            Some(match input.field {
+                Some(field) => Expr::new(Kind::Field(field), part.ty, vec![arg]),
+                None => arg,
+            })
+        });
+        self.accesses.append(&mut binder.accesses);
+        self.has_moments |= binder.has_moments;
+        self.waits |= binder.waits;
+        self.calls.has_routines |= binder.calls.has_routines;
+        self.calls.may_write |= binder.calls.may_write;
+        self.calls.configures |= binder.calls.configures;
+        // The result of a function has no modifier.
+        match self.declared_type(&body) == call.result {
+            true => Some(body),
+            false => self.cast(body, call.result).ok(),
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Calls of the functions that users define.
+
+use std::sync::Arc;
+
+use quorate_catalog::privileges::Need;
+use quorate_catalog::roles::Rights;
+use quorate_catalog::routines::lookup::marked_overload;
+use quorate_catalog::routines::{RoutineDef, RoutineKind, RoutineType};
+use quorate_functions::resolve::{self, postgres};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::pseudo::Pseudo;
+use quorate_types::{PgType, RowType};
+use sqlparser::ast;
+
+use super::access::Access;
+use super::expr::name_parts;
+use super::overloads::{Arguments, Candidate, chosen};
+use super::stored::DEFAULT;
+use super::variables::Declared;
+use super::{Binder, error};
+use crate::tree::{Expr, Kind, RoutineCall};
+
+/// The list of columns after a function in `FROM`; `None` elsewhere.
+type Columns<'c> = Option<&'c [(String, PgType)]>;
+
+/// Whether PostgreSQL would prefer its own function of that name, which comes first in any path.
+fn is_hidden(name: &[String], written: &Arguments, candidate: &Candidate) -> bool {
+    let [name] = name else { return false };
+    if !postgres::knows(name) || !written.named.is_empty() {
+        return false;
+    }
+    let args: Vec<_> = written.values().map(Expr::as_arg).collect();
+    let is_exact = |types: &[PgType]| {
+        args.iter()
+            .map(|arg| arg.ty.without_modifier())
+            .eq(types.iter().map(|ty| ty.without_modifier()))
+    };
+    let Some(first) = quorate_functions::REGISTRY.named(name).first() else { return false };
+    resolve::function(first.name, &args)
+        .is_ok_and(|found| is_exact(&found.args) || !is_exact(&candidate.wanted))
+}
+
+/// The type of the rows that a list of columns declares, if there is one.
+fn listed_type(def: &RoutineDef, columns: Columns<'_>) -> SqlResult<Option<PgType>> {
+    let (is_record, has_outputs) =
+        (def.result == RoutineType::Pseudo(Pseudo::Record), def.outputs().next().is_some());
+    let why = match columns {
+        Some([]) if is_record && !has_outputs => "is required for functions returning \"record\"",
+        Some([]) | None => return Ok(None),
+        Some(_) if has_outputs => "is redundant for a function with OUT parameters",
+        Some(_) if !is_record => "is only allowed for functions returning \"record\"",
+        Some(fields) => {
+            return RowType::check(fields).map(|()| Some(RowType::anonymous(fields.to_vec()).ty()));
+        }
+    };
+    Err(SqlError::syntax(format!("a column definition list {why}")))
+}
+
+impl Binder<'_> {
+    /// The routine that a call means, unless it means a built-in function or none.
+    pub(super) fn routine(
+        &mut self,
+        name: &ast::ObjectName,
+        written: &Arguments,
+    ) -> SqlResult<Option<Candidate>> {
+        let (parts, catalog) = (name_parts(name), self.context.catalog);
+        let is_marked = marked_overload(&parts).is_some();
+        let routines = match is_marked {
+            true => Vec::from_iter(catalog.stored_routine(&parts)),
+            false if self.reader.is_resolved || catalog.routines().next().is_none() => {
+                return Ok(None);
+            }
+            false => catalog.visible_routines(&self.names().of_routine(&parts).unwrap_or_default()),
+        };
+        let shown = parts[usize::from(is_marked)..].join(".");
+        let found = chosen(&routines, (&shown, written), catalog)?;
+        let Some(found) = found.filter(|candidate| !is_hidden(&parts, written, candidate)) else {
+            let is_built_in = matches!(parts.as_slice(), [name] if postgres::knows(name));
+            if is_marked || !routines.is_empty() && !is_built_in && !written.named.is_empty() {
+                return error(
+                    SqlState::UNDEFINED_FUNCTION,
+                    format!("function {} does not exist", written.shown(&shown)),
+                );
+            }
+            return Ok(None);
+        };
+        self.note_routine(name, found.def.id);
+        self.require_name(found.def.id.oid());
+        // The user of a view, not its owner, must be allowed to execute its functions.
+        let need =
+            Need { relation: found.def.id, rights: Rights::EXECUTE, columns: None, role_of: None };
+        self.accesses.push(Access { need, is_needed: true, through: None });
+        Ok(Some(found))
+    }
+
+    /// The call of a user's function; `None` if the name means none.
+    pub(super) fn routine_call(
+        &mut self,
+        name: &ast::ObjectName,
+        written: &Arguments,
+        columns: Columns<'_>,
+    ) -> SqlResult<Option<Expr>> {
+        let Some(found) = self.routine(name, written)? else { return Ok(None) };
+        if found.def.kind == RoutineKind::Procedure {
+            let message = format!("{} is a procedure", written.shown(&name_parts(name).join(".")));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("To call a procedure, use CALL."));
+        } else if found.def.is_trigger() {
+            return error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "trigger functions can only be called as triggers",
+            );
+        } else if found.def.language != quorate_catalog::routines::Language::Sql {
+            return Err(SqlError::unsupported("calling a function in PL/pgSQL"));
+        }
+        let (call, args) = self.with_inputs(&found, written, columns)?;
+        // In `FROM` a function runs once, and may name its output.
+        let inlined = if columns.is_none() { self.inlined_call(&call, &args) } else { None };
+        Ok(Some(inlined.unwrap_or_else(|| self.invocation(call, args))))
+    }
+
+    pub(super) fn invocation(&mut self, call: RoutineCall, args: Vec<Expr>) -> Expr {
+        self.calls.has_routines = true;
+        self.calls.may_write |= call.is_volatile();
+        let ty = call.result;
+        Expr::new(Kind::Routine(Arc::new(call)), ty, args)
+    }
+
+    /// The types of a call, and the values of its inputs in the order of their declaration.
+    pub(super) fn with_inputs(
+        &mut self,
+        found: &Candidate,
+        written: &Arguments,
+        columns: Columns<'_>,
+    ) -> SqlResult<(RoutineCall, Vec<Expr>)> {
+        let (def, catalog) = (Arc::clone(&found.def), self.context.catalog);
+        let (mut types, mut args) = (Vec::new(), Vec::new());
+        for (place, argument) in def.arguments.iter().enumerate() {
+            let mut ty = found.type_of(argument.ty, catalog)?;
+            let all = found.places.iter().zip(written.values().zip(&found.wanted));
+            let mut values = Vec::new();
+            for (_, (value, wanted)) in all.filter(|(known, _)| **known == place) {
+                values.push(self.convert(value.clone(), *wanted, false)?);
+                ty = if found.is_element(place) { ty } else { *wanted };
+            }
+            types.push(ty);
+            let value = match (values.pop(), &argument.default) {
+                (Some(last), _) if found.is_element(place) => {
+                    values.push(last);
+                    self.call("pg_array", values)?
+                }
+                (Some(value), _) if argument.mode.is_input() => value,
+                (None, Some(sql)) => self
+                    .stored_expr((sql, DEFAULT), None, |binder, expr| binder.expr_for(expr, ty))?,
+                _ => continue,
+            };
+            args.push(self.coerced(value, &Declared::of(argument.ty, ty, catalog))?);
+        }
+        let result =
+            listed_type(&def, columns)?.map_or_else(|| found.type_of(def.result, catalog), Ok)?;
+        Ok((RoutineCall::new(def, types.into(), result)?, args))
+    }
+}

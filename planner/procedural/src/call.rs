@@ -1,0 +1,101 @@
+//! Starts a call, and keeps nested calls from exhausting the stack.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+use quorate_bind::tree::RoutineCall;
+use quorate_catalog::kv::KvTxn;
+use quorate_rows::{Nesting, Returned, RowBuffer, Run};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
+
+use crate::Host;
+use crate::activation::Activation;
+use crate::values::Value;
+
+/// The most routines that may run inside one another.
+const DEPTH_MAX: u16 = 2000;
+
+/// A future that is polled and dropped on a stack that grows as needed.
+struct Nested<T>(Option<BoxFuture<'static, T>>);
+
+impl<T> Future for Nested<T> {
+    type Output = T;
+
+    #[recursive::recursive]
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        self.0.as_mut().map_or(Poll::Pending, |future| future.as_mut().poll(cx))
+    }
+}
+
+impl<T> Drop for Nested<T> {
+    #[recursive::recursive]
+    fn drop(&mut self) {
+        self.0 = None;
+    }
+}
+
+fn nested<T: 'static>(future: impl Future<Output = T> + Send + 'static) -> BoxFuture<'static, T> {
+    Box::pin(Nested(Some(Box::pin(future))))
+}
+
+impl Activation {
+    /// An activation whose variables are NULL.
+    fn new(
+        host: Arc<dyn Host>,
+        call: &RoutineCall,
+        txn: Arc<dyn KvTxn>,
+        outer: Nesting,
+    ) -> SqlResult<Self> {
+        if outer.depth == DEPTH_MAX {
+            let hint = format!("At most {DEPTH_MAX} calls of routines can be nested.");
+            return Err(SqlError::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "stack depth limit exceeded",
+            )
+            .with_hint(hint));
+        }
+        let host = host.within(&call.def)?;
+        let compiled = host.compiled(call)?;
+        Ok(Self {
+            nesting: Nesting {
+                depth: outer.depth + 1,
+                is_read_only: outer.is_read_only || !call.is_volatile(),
+            },
+            plans: Arc::clone(&compiled.plans),
+            values: compiled.declared.iter().map(|declared| Value::null(declared.ty)).collect(),
+            at: 0,
+            result: Datum::Null,
+            set: RowBuffer::default(),
+            host,
+            txn,
+            compiled,
+        })
+    }
+}
+
+/// Calls a routine with the values of its inputs.
+pub fn call(
+    host: Arc<dyn Host>,
+    call: Arc<RoutineCall>,
+    args: Vec<Datum<'static>>,
+    caller: &Run,
+) -> BoxFuture<'static, SqlResult<Returned>> {
+    let (txn, outer) = (Arc::clone(&caller.txn), caller.nesting);
+    nested(async move {
+        let mut activation = Activation::new(host, &call, txn, outer)?;
+        let arguments = call.def.arguments.iter().zip(&mut activation.values);
+        for ((_, variable), value) in
+            arguments.filter(|(argument, _)| argument.mode.is_input()).zip(args)
+        {
+            *variable = Value::new(value, variable.ty)?;
+        }
+        activation.interpret().await?;
+        Ok(match call.def.returns_set {
+            true => Returned::Set(std::mem::take(&mut activation.set)),
+            false => Returned::Value(std::mem::replace(&mut activation.result, Datum::Null)),
+        })
+    })
+}

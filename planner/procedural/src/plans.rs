@@ -1,0 +1,210 @@
+//! The plans of the SQL in a body, and their cache.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock};
+use quorate_bind::tree::{Body, Calls, Expr, Input, Kind, Op, OutColumn};
+use quorate_bind::{
+    Binder, BoundValue, Declared, Precedence, Statement, StatementKind, Variables, parse,
+};
+use quorate_rows::plan::{Variants, simplify};
+use quorate_rows::statistics::Basis;
+use quorate_rows::{Demands, Scalar};
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::{PgType, RowType};
+
+use crate::Host;
+use crate::program::{Program, QueryId, Scope};
+use crate::values::Value;
+
+/// The plans that one query keeps for different types of its records.
+const PLANS_MAX: usize = 8;
+
+/// The instances that an expression keeps for its next evaluations.
+const POOL_MAX: usize = 16;
+
+/// The variables that a query can read.
+pub(crate) struct Visible<'a> {
+    pub program: &'a Program,
+    pub scope: Scope,
+    pub values: &'a [Value],
+}
+
+impl Variables for Visible<'_> {
+    fn find(&self, name: &[String]) -> Option<(usize, usize)> {
+        let has_fields = |variable: usize| {
+            let ty = self.values[variable].ty;
+            ty == PgType::Unknown || RowType::in_type(ty).is_some()
+        };
+        self.program.find(self.scope, name, has_fields)
+    }
+
+    fn type_of(&self, variable: usize) -> PgType {
+        self.values[variable].ty
+    }
+
+    fn precedence(&self) -> Precedence {
+        self.program.precedence
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub inputs: Vec<Input>,
+    pub demands: Demands,
+    pub calls: Calls,
+    pub work: Work,
+}
+
+#[derive(Debug)]
+pub(crate) enum Work {
+    Expression(Expression),
+    Statement {
+        plans: Variants,
+        columns: Option<Vec<OutColumn>>,
+    },
+    /// A statement without a plan, such as DDL.
+    Command,
+}
+
+/// An expression that is evaluated without a plan.
+pub(crate) struct Expression {
+    expr: Expr,
+    /// Whether it needs the session or privileges.
+    pub needs_session: bool,
+    pool: Mutex<Vec<Scalar>>,
+}
+
+impl std::fmt::Debug for Expression {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.expr.fmt(f)
+    }
+}
+
+impl Expression {
+    pub fn lend(&self, params: usize) -> SqlResult<Scalar> {
+        let pooled = self.pool.lock().pop();
+        pooled.map_or_else(|| Scalar::new(&self.expr, params), Ok)
+    }
+
+    pub fn give_back(&self, mut scalar: Scalar) {
+        scalar.release();
+        let mut pool = self.pool.lock();
+        if pool.len() < POOL_MAX {
+            pool.push(scalar);
+        }
+    }
+}
+
+/// The only statement of a text.
+pub(crate) fn parsed(text: &str) -> SqlResult<Statement> {
+    parse(text)?.pop().ok_or_else(|| SqlError::internal("a text without a statement"))
+}
+
+pub(crate) fn binder(host: &dyn Host) -> Binder<'_> {
+    Binder::new(host.context(), host.purpose(), Vec::new())
+}
+
+impl Plan {
+    /// Plans a statement. A query returns no more than `limit` rows.
+    pub fn statement(
+        text: &str,
+        visible: &Visible<'_>,
+        limit: Option<i32>,
+        host: &dyn Host,
+    ) -> SqlResult<Self> {
+        let statement = parsed(text)?;
+        if statement.kind != StatementKind::Plan {
+            let (inputs, demands, calls) = Default::default();
+            return Ok(Self { inputs, demands, calls, work: Work::Command });
+        } else if statement.as_of.is_some() {
+            return Err(SqlError::unsupported("AS OF SYSTEM TIME in a routine"));
+        }
+        let mut bound =
+            binder(host).with_variables(visible).statement(&statement.tree_with_literals()?)?;
+        if bound.current_of.is_some() {
+            return Err(SqlError::unsupported("WHERE CURRENT OF in a routine"));
+        }
+        if let (Body::Query(query), Some(rows)) = (&mut bound.body, limit) {
+            let (count, offset) = (Expr::int(rows), Expr::null(PgType::Int8));
+            query.rel =
+                std::mem::take(&mut query.rel).then(Op::Limit { count, offset, ties: Vec::new() });
+        }
+        let (inputs, columns) = (std::mem::take(&mut bound.inputs), bound.results.take());
+        let (demands, calls) = (Demands::of(&bound), bound.calls);
+        let plans = Variants::new(host.planning(), bound, &[], false)?;
+        Ok(Self { inputs, demands, calls, work: Work::Statement { plans, columns } })
+    }
+
+    pub fn expression(
+        BoundValue { mut expr, inputs, needs, calls }: BoundValue,
+    ) -> SqlResult<Self> {
+        simplify(&mut expr)?;
+        let needs_session = !needs.is_empty()
+            || expr.needs_session()
+            || expr.contains(&|part| matches!(part.kind, Kind::Session(_)));
+        let work = Work::Expression(Expression { expr, needs_session, pool: Mutex::default() });
+        Ok(Self { inputs, demands: Demands { needs, ..Demands::default() }, calls, work })
+    }
+
+    /// The result columns, if the statement returns rows.
+    pub fn columns(&self) -> Option<&[OutColumn]> {
+        if let Work::Statement { columns, .. } = &self.work { columns.as_deref() } else { None }
+    }
+
+    /// Whether the variables still have the types, and the tables the statistics, of the plan.
+    #[inline]
+    pub fn fits(&self, values: &[Value]) -> bool {
+        self.inputs.iter().all(|input| values[input.variable].ty == input.ty)
+            && match &self.work {
+                Work::Statement { plans, .. } => {
+                    plans.first().planned().bases.iter().all(Basis::holds)
+                }
+                Work::Expression(_) | Work::Command => true,
+            }
+    }
+}
+
+/// The plans of a program under one catalog and one set of settings.
+#[derive(Debug)]
+pub(crate) struct Plans {
+    queries: Vec<RwLock<Vec<Arc<Plan>>>>,
+    conversions: RwLock<HashMap<PgType, Vec<(Declared, Arc<Plan>)>>>,
+}
+
+impl Plans {
+    pub fn new(program: &Program) -> Arc<Self> {
+        Arc::new(Self {
+            queries: program.queries.iter().map(|_| RwLock::default()).collect(),
+            conversions: RwLock::default(),
+        })
+    }
+
+    /// The plan of a query for the current types of its variables.
+    pub fn of(
+        &self,
+        query: QueryId,
+        values: &[Value],
+        make: impl FnOnce() -> SqlResult<Plan>,
+    ) -> SqlResult<Arc<Plan>> {
+        if let Some(plan) = self.queries[query].read().iter().find(|plan| plan.fits(values)) {
+            return Ok(Arc::clone(plan));
+        }
+        let (plan, mut kept) = (Arc::new(make()?), self.queries[query].write());
+        kept.truncate(PLANS_MAX - 1);
+        kept.insert(0, Arc::clone(&plan));
+        Ok(plan)
+    }
+
+    pub fn conversion(&self, from: PgType, to: &Declared, host: &dyn Host) -> SqlResult<Arc<Plan>> {
+        if let Some((_, plan)) =
+            self.conversions.read().get(&from).into_iter().flatten().find(|(known, _)| known == to)
+        {
+            return Ok(Arc::clone(plan));
+        }
+        let plan = Arc::new(Plan::expression(binder(host).conversion(from, to)?)?);
+        self.conversions.write().entry(from).or_default().push((to.clone(), Arc::clone(&plan)));
+        Ok(plan)
+    }
+}

@@ -1,0 +1,238 @@
+//! The session as the host of routines: it caches their bodies, and gives each call the role and
+//! the settings that its definition asks for.
+
+use std::sync::{Arc, LazyLock};
+
+use quorate_batch::DataFusion;
+use quorate_bind::tree::RoutineCall;
+use quorate_bind::{Context, Purpose};
+use quorate_catalog::kv::KvTxn;
+use quorate_catalog::named::{Path, is_temporary, public_alone};
+use quorate_catalog::privileges::check_needs;
+use quorate_catalog::roles::On;
+use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_procedural::{Compiled, Host, Undo};
+use quorate_rows::plan::Planning;
+use quorate_rows::{Demands, Engine, Placement};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{PUBLIC, local, parts};
+use quorate_types::{FormatSettings, PgType, style};
+
+use super::SessionValues;
+use super::nested::Admit;
+use crate::cache::PlanCache;
+use crate::infoschema::System;
+use crate::search_path::SearchPath;
+
+/// The compiled bodies that a cache keeps.
+const BODIES_MAX: usize = 2048;
+
+static ENGINE: LazyLock<Arc<dyn Engine>> = LazyLock::new(|| Arc::new(DataFusion));
+
+/// What a compiled body depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Key {
+    routine: ObjectId,
+    types: Arc<[PgType]>,
+    result: PgType,
+    catalog: (u64, u64),
+    path: Path,
+    style: FormatSettings,
+    past: bool,
+    placement: Placement,
+}
+
+/// The compiled bodies of routines, shared by sessions.
+#[derive(Debug, Clone)]
+pub(crate) struct Bodies(Arc<PlanCache<Key, Compiled>>);
+
+impl Default for Bodies {
+    fn default() -> Self {
+        Self(Arc::new(PlanCache::new(BODIES_MAX)))
+    }
+}
+
+/// How a session runs routines.
+#[derive(Debug, Clone, Default)]
+pub struct Routines {
+    pub(crate) bodies: Bodies,
+    pub(crate) past: bool,
+    pub(crate) placement: Placement,
+    /// No client's search path applies, so a body finds names in its routine's schema.
+    is_background: bool,
+    /// What the enclosing calls have changed.
+    pub overrides: Overrides,
+}
+
+/// The role and the settings that apply until a call ends.
+#[derive(Debug, Clone, Default)]
+pub struct Overrides {
+    /// The owner of the innermost `SECURITY DEFINER` routine.
+    pub role: Option<ObjectId>,
+    /// The `SET` clauses, the innermost last.
+    pub settings: Vec<(String, String)>,
+}
+
+impl Routines {
+    pub(crate) fn new(bodies: Bodies, past: bool, placement: Placement) -> Self {
+        Self { bodies, past, placement, is_background: false, overrides: Overrides::default() }
+    }
+}
+
+/// Lets the routines of background work read what a role may read.
+#[derive(Debug)]
+struct Reader(Arc<CatalogSnapshot>, ObjectId);
+
+impl Admit for Reader {
+    fn admit(&self, demands: &Demands, _: &dyn KvTxn) -> SqlResult<()> {
+        if demands.command.is_some() || demands.locks.is_some() {
+            return Err(SqlError::unsupported(
+                "writing or locking rows while a table is checked or rewritten",
+            ));
+        }
+        check_needs(&self.0, self.1, &demands.needs)
+    }
+
+    fn as_role(&self, role: ObjectId) -> Arc<dyn Admit> {
+        Arc::new(Self(Arc::clone(&self.0), role))
+    }
+}
+
+impl SessionValues {
+    /// The session for work on stored rows, such as an index build, with the rights of a role.
+    pub fn in_background(catalog: &Arc<CatalogSnapshot>, role: ObjectId) -> Self {
+        let user = catalog.access().name_of(role).to_owned();
+        Self {
+            session_user: user.clone(),
+            user,
+            role,
+            names: Some((Arc::clone(catalog), public_alone())),
+            admission: Some(Arc::new(Reader(Arc::clone(catalog), role))),
+            routines: Some(Routines { is_background: true, ..Routines::default() }),
+            ..Self::default()
+        }
+    }
+
+    /// The session for work on the rows of a table, with the rights of its owner.
+    pub(crate) fn of_owner(catalog: &Arc<CatalogSnapshot>, table: ObjectId) -> Self {
+        Self::in_background(catalog, catalog.access().owner(On::Object(table)))
+    }
+
+    fn hosting(&self) -> (&Routines, &Arc<CatalogSnapshot>, &Path) {
+        let (routines, (catalog, path)) = self
+            .routines
+            .as_ref()
+            .zip(self.names.as_ref())
+            .expect("only such a session calls routines");
+        (routines, catalog, path)
+    }
+
+    /// The session with another role and other settings.
+    fn overridden(&self, role: Option<ObjectId>, settings: &[(String, String)]) -> Self {
+        let (routines, catalog, path) = self.hosting();
+        let (mut session, mut routines, mut path) =
+            (self.clone(), routines.clone(), Arc::clone(path));
+        let named = settings
+            .iter()
+            .find(|(name, _)| name == "role")
+            .and_then(|(_, name)| catalog.access().role_named(name));
+        if let Some(role) = role.or(named.map(|role| role.id)) {
+            (session.role, session.user) = (role, catalog.access().name_of(role).to_owned());
+            session.admission = self.admission.as_ref().map(|admission| admission.as_role(role));
+            session.sequences = self.sequences.as_ref().map(|sequences| sequences.as_role(role));
+            routines.overrides.role = Some(role);
+        }
+        for (name, value) in settings {
+            if name == "search_path"
+                && let Some(written) = SearchPath::parse(value)
+            {
+                let temporary = path.iter().find(|schema| is_temporary(schema));
+                path = written.with_temporary(catalog, &session.user, temporary);
+                routines.is_background = false;
+            }
+            // Most settings do not concern the text of values.
+            let _ = quorate_bind::settings::assign(&mut session.style, &format!("{name}={value}"));
+            routines.overrides.settings.retain(|(known, _)| known != name);
+            routines.overrides.settings.push((name.clone(), value.clone()));
+        }
+        Self { names: Some((Arc::clone(catalog), path)), routines: Some(routines), ..session }
+    }
+}
+
+impl Host for SessionValues {
+    fn context(&self) -> Context<'_> {
+        let (_, catalog, path) = self.hosting();
+        Context { catalog, path, database: &self.database, system: &System }
+    }
+
+    fn purpose(&self) -> Purpose {
+        Purpose { past: self.hosting().0.past, ..Purpose::default() }
+    }
+
+    fn planning(&self) -> Planning<'_> {
+        let (routines, catalog, _) = self.hosting();
+        Planning {
+            catalog,
+            statistics: self.statistics.as_ref(),
+            engine: Some(&ENGINE),
+            placement: routines.placement,
+        }
+    }
+
+    fn compiled(&self, call: &RoutineCall) -> SqlResult<Arc<Compiled>> {
+        let (Routines { bodies, past, placement, .. }, catalog, path) = self.hosting();
+        let key = Key {
+            routine: call.def.id,
+            types: Arc::clone(&call.types),
+            result: call.result,
+            catalog: catalog.stamp(),
+            path: Arc::clone(path),
+            style: self.style,
+            past: *past,
+            placement: *placement,
+        };
+        if let Some(known) = bodies.0.get(&key) {
+            return Ok(known);
+        }
+        // A command in the caller's statement may have changed the routine.
+        let def = catalog.routine_by_id(call.def.id).cloned().ok_or_else(|| {
+            SqlError::new(
+                SqlState::UNDEFINED_FUNCTION,
+                format!("function {} does not exist", local(&call.def.name)),
+            )
+        })?;
+        let (size, call) = (def.body.len(), RoutineCall { def, ..call.clone() });
+        let compiled = style::with(self.style, || Compiled::new(&call, self))?;
+        Ok(bodies.0.insert(key, Arc::new(compiled), size))
+    }
+
+    fn within(self: Arc<Self>, def: &RoutineDef) -> SqlResult<Arc<dyn Host>> {
+        let (routines, catalog, _) = self.hosting();
+        let (properties, schema) = (&def.properties, parts(&def.name).0);
+        if !properties.is_security_definer
+            && properties.settings.is_empty()
+            && (!routines.is_background || schema == PUBLIC)
+        {
+            return Ok(self);
+        }
+        let owner =
+            properties.is_security_definer.then(|| catalog.access().owner(On::Object(def.id)));
+        let mut session = self.overridden(owner, &properties.settings);
+        if session.hosting().0.is_background {
+            session.names = Some((Arc::clone(catalog), [schema, PUBLIC].map(String::from).into()));
+        }
+        Ok(Arc::new(session))
+    }
+
+    fn mark(&self) -> Undo {
+        let deferred = self.deferred.clone().map(|checks| (checks.mark(), checks));
+        let notify = self.notify.clone().map(|queue| (queue.mark(), queue));
+        let notices = self.notices.clone().map(|notices| (notices.count(), notices));
+        Box::new(move || {
+            deferred.iter().for_each(|(mark, checks)| checks.roll_back(*mark));
+            notify.iter().for_each(|(mark, queue)| queue.back_to(*mark));
+            notices.iter().for_each(|(count, notices)| notices.truncate(*count));
+        })
+    }
+}
