@@ -65,6 +65,10 @@ impl Admission {
 }
 
 impl Admit for Admission {
+    fn redact(&self, error: &SqlError) -> SqlError {
+        self.privileges.redact(error)
+    }
+
     fn as_role(&self, role: ObjectId) -> Arc<dyn Admit> {
         let mut admission = self.clone();
         admission.privileges.role = role;

@@ -114,6 +114,10 @@ pub struct Executor {
     planner_settings: Settings,
     /// The circumstances of the running statement.
     situation: Situation,
+    /// The routines for which the running statement is a command.
+    nesting: quorate_planner::rows::Nesting,
+    /// Whether the client's last statement has committed work, and so must not be retried.
+    pub(crate) has_committed: bool,
     /// The settings as the functions of the running statement see them.
     in_use: Option<Arc<InUse>>,
     /// Whether `set_config` was called since [`Self::take_configured`].
@@ -160,6 +164,8 @@ impl Executor {
             sequences: Arc::default(),
             releases: Arc::default(),
             situation: Situation::default(),
+            nesting: Default::default(),
+            has_committed: false,
             in_use: None,
             configured: false,
             deallocated: Vec::new(),

@@ -24,7 +24,7 @@ pub(crate) struct Temporary {
     /// The name of the temporary schema.
     pub(super) schema: String,
     /// The running statement creates a temporary object.
-    making: bool,
+    pub(super) making: bool,
     /// Shows other gateways that the schema is in use.
     pub(super) in_use: Option<BuildGuard>,
     /// The `ON COMMIT` action of each table.
@@ -46,12 +46,26 @@ impl Temporary {
         }
     }
 
-    /// Prepends the temporary schema to the path, if the session has one or is about to create it.
-    pub(super) fn before(&self, path: Path, catalog: &CatalogSnapshot) -> Path {
-        if !self.making && (self.in_use.is_none() || catalog.schema(&self.schema).is_none()) {
-            return path;
+    /// The schemas of a path with the temporary one, if the session has it or is about to create
+    /// it.
+    pub(super) fn in_path(
+        &self,
+        path: &quorate_planner::parse::SearchPath,
+        catalog: &CatalogSnapshot,
+        user: &str,
+    ) -> Path {
+        match self.making {
+            true => std::iter::once(&self.schema)
+                .chain(path.in_catalog(catalog, user).iter())
+                .cloned()
+                .collect(),
+            false => path.with_temporary(
+                catalog,
+                user,
+                Some(&self.schema)
+                    .filter(|schema| self.in_use.is_some() && catalog.schema(schema).is_some()),
+            ),
         }
-        std::iter::once(&self.schema).chain(path.iter()).cloned().collect()
     }
 
     /// Records whether a statement creates a temporary object.

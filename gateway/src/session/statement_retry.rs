@@ -79,7 +79,9 @@ impl Session {
         retry: &mut Retry,
         out: &mut O,
     ) -> Result<(), Failure> {
-        let Failure::Sql(error) = &failure else { return Err(failure) };
+        let (Failure::Sql(error), false) = (&failure, self.executor.has_committed) else {
+            return Err(failure);
+        };
         let unseen = out.length_since(before).is_some() || Bug::RetriedAfterSending.is_injected();
         let now = self.executor.recorder.now();
         let Next::Again { pause, .. } = retry.failed(error.sqlstate, Scope::Statement, unseen, now)

@@ -6,8 +6,8 @@ use quorate_catalog::DdlOp;
 use quorate_types::error::SqlError;
 
 use crate::commands::{
-    BackupCommand, ChannelCommand, ClusterCommand, Declare, DoBlock, Fetch, LockTable, Maintenance,
-    Reindex, ScheduleCommand, SetValue, SplitTarget, TxnModes, TxnStatusCall,
+    BackupCommand, ChannelCommand, ClusterCommand, Declare, Fetch, LockTable, Maintenance, Reindex,
+    ScheduleCommand, SetValue, SplitTarget, TxnModes, TxnStatusCall,
 };
 use crate::copy::Copy;
 
@@ -89,8 +89,8 @@ pub enum StatementKind {
     UnsplitAt(SplitTarget, Option<Vec<Vec<Option<String>>>>),
     /// `BACKUP`, `RESTORE`, `SHOW BACKUPS`
     Backup(BackupCommand),
-    /// `DO`
-    Do(Box<DoBlock>),
+    /// `DO`, with its body. It is planned as the call of a procedure.
+    Do(Arc<str>),
     /// A schedule of backups.
     Schedule(ScheduleCommand),
     /// `SHOW NODES`, `ALTER RANGE`, `DECOMMISSION NODE` and so on

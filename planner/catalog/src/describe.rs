@@ -87,7 +87,7 @@ fn describe(catalog: &CatalogSnapshot, key: &[u8], whole: bool) -> Option<KeyDes
             false => text::to_text(&value, column.ty).ok()?,
         };
         columns.push(match column.hidden {
-            true => column.name.clone(),
+            true => crate::routines::lookup::without_marks(&column.name),
             false => full_name::sql(&column.name),
         });
         values.push(shown.unwrap_or_else(|| "null".into()));

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use quorate_bind::tree::RoutineCall;
 use quorate_catalog::kv::KvTxn;
+use quorate_catalog::routines::RoutineKind;
 use quorate_rows::{Nesting, Returned, RowBuffer, Run};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
@@ -19,9 +20,9 @@ use crate::values::Value;
 const DEPTH_MAX: u16 = 2000;
 
 /// A future that is polled and dropped on a stack that grows as needed.
-struct Nested<T>(Option<BoxFuture<'static, T>>);
+struct Nested<'a, T>(Option<BoxFuture<'a, T>>);
 
-impl<T> Future for Nested<T> {
+impl<T> Future for Nested<'_, T> {
     type Output = T;
 
     #[recursive::recursive]
@@ -30,14 +31,15 @@ impl<T> Future for Nested<T> {
     }
 }
 
-impl<T> Drop for Nested<T> {
+impl<T> Drop for Nested<'_, T> {
     #[recursive::recursive]
     fn drop(&mut self) {
         self.0 = None;
     }
 }
 
-fn nested<T: 'static>(future: impl Future<Output = T> + Send + 'static) -> BoxFuture<'static, T> {
+/// Wraps work that may contain itself to any depth.
+pub fn nested<'a, T: 'a>(future: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
     Box::pin(Nested(Some(Box::pin(future))))
 }
 
@@ -49,7 +51,7 @@ impl Activation {
         txn: Arc<dyn KvTxn>,
         outer: Nesting,
     ) -> SqlResult<Self> {
-        if outer.depth == DEPTH_MAX {
+        if outer.depth >= DEPTH_MAX {
             let hint = format!("At most {DEPTH_MAX} calls of routines can be nested.");
             return Err(SqlError::new(
                 SqlState::STATEMENT_TOO_COMPLEX,
@@ -57,22 +59,37 @@ impl Activation {
             )
             .with_hint(hint));
         }
-        let host = host.within(&call.def)?;
+        let (def, is_read_only) = (&call.def, outer.is_read_only || !call.is_volatile());
+        let (host, txn) = match host.refreshed() {
+            Some((host, newer)) => (host, if is_read_only { txn } else { newer }),
+            None => (host, txn),
+        };
+        let host = host.within(def)?;
         let compiled = host.compiled(call)?;
-        Ok(Self {
-            nesting: Nesting {
-                depth: outer.depth + 1,
-                is_read_only: outer.is_read_only || !call.is_volatile(),
-            },
+        let is_atomic = outer.is_atomic
+            || def.kind == RoutineKind::Function
+            || def.properties.is_security_definer
+            || !def.properties.settings.is_empty();
+        let program = &compiled.program;
+        let mut activation = Self {
+            nesting: Nesting { depth: outer.depth + 1, is_read_only, is_atomic },
             plans: Arc::clone(&compiled.plans),
             values: compiled.declared.iter().map(|declared| Value::null(declared.ty)).collect(),
+            lent: program.queries.iter().map(|_| None).collect(),
+            loops: (0..program.loops).map(|_| None).collect(),
+            guarded: Vec::new(),
+            caught: vec![None; program.handlers],
             at: 0,
-            result: Datum::Null,
+            row_count: 0,
+            charge: None,
+            result: Value::null(call.result),
             set: RowBuffer::default(),
             host,
             txn,
             compiled,
-        })
+        };
+        activation.set_found(false);
+        Ok(activation)
     }
 }
 
@@ -95,7 +112,7 @@ pub fn call(
         activation.interpret().await?;
         Ok(match call.def.returns_set {
             true => Returned::Set(std::mem::take(&mut activation.set)),
-            false => Returned::Value(std::mem::replace(&mut activation.result, Datum::Null)),
+            false => Returned::Value(activation.result.datum(None)?),
         })
     })
 }

@@ -11,7 +11,10 @@ use quorate_types::full_name::local;
 use crate::plans::{Plan, Plans, Visible};
 use crate::program::{Op, Program, TypeSource};
 use crate::values::Value;
-use crate::{Host, results, sql_body};
+use crate::{Host, parser, results, sql_body};
+use quorate_catalog::named::Names;
+
+use quorate_types::{PgType, RowType};
 
 /// A compiled routine. Any number of sessions may run it at once.
 #[derive(Debug)]
@@ -20,8 +23,57 @@ pub struct Compiled {
     pub(crate) program: Program,
     /// The types of the variables.
     pub(crate) declared: Vec<Declared>,
+    /// For each variable, whether it is a scalar that needs no check of its own.
+    pub(crate) is_plain: Vec<bool>,
     pub(crate) result: Declared,
     pub(crate) plans: Arc<Plans>,
+}
+
+fn type_of(
+    source: &TypeSource,
+    earlier: &[Declared],
+    call: &RoutineCall,
+    host: &dyn Host,
+) -> SqlResult<Declared> {
+    let (def, context) = (&call.def, host.context());
+    let (catalog, names) = (context.catalog, Names::new(context.catalog, context.path));
+    Ok(match source {
+        TypeSource::Argument(place) => {
+            Declared::of(def.arguments[*place].ty, call.types[*place], catalog)
+        }
+        TypeSource::Result => call.result.into(),
+        TypeSource::Known(ty) => (*ty).into(),
+        TypeSource::Record | TypeSource::Any => PgType::Unknown.into(),
+        TypeSource::Written(text) => crate::plans::binder(host).declared(text)?,
+        TypeSource::Like(variable, None) => earlier[*variable].clone(),
+        TypeSource::Like(variable, Some(field)) => {
+            let row = RowType::in_type(earlier[*variable].ty)
+                .ok_or_else(|| SqlError::syntax(format!("invalid type name \"{field}%TYPE\"")))?;
+            crate::values::field_of(row, field, "record")?.1.into()
+        }
+        TypeSource::Column(relation, name) => {
+            let column = catalog.column_of(&names.existing(relation)?, name)?;
+            Declared { ty: column.ty, domain: column.domain }
+        }
+        TypeSource::Row(relation) => {
+            let name = names.existing(relation)?;
+            match catalog
+                .row_type(&name)
+                .map(RowType::ty)
+                .or_else(|| Some(catalog.user_type(&name)?.ty()))
+            {
+                Some(ty) => ty.into(),
+                // A system table has no row type, so its variable is a record.
+                None if context.system.oid(local(&name)).is_some() => PgType::Unknown.into(),
+                None => {
+                    return Err(SqlError::new(
+                        SqlState::UNDEFINED_TABLE,
+                        format!("relation \"{name}\" does not exist"),
+                    ));
+                }
+            }
+        }
+    })
 }
 
 impl Compiled {
@@ -33,20 +85,41 @@ impl Compiled {
         let (def, catalog) = (Arc::clone(&call.def), host.context().catalog);
         let program = match def.language {
             Language::Sql => sql_body::compile(&def)?,
-            Language::PlPgSql => return Err(SqlError::unsupported("PL/pgSQL")),
+            Language::PlPgSql => parser::compile(&def)?,
         };
-        let declared = program
-            .variables
-            .iter()
-            .map(|variable| match variable.ty {
-                TypeSource::Argument(place) => {
-                    Declared::of(def.arguments[place].ty, call.types[place], catalog)
-                }
-            })
-            .collect();
+        let mut declared = Vec::new();
+        for variable in &program.variables {
+            declared.push(type_of(&variable.ty, &declared, call, host)?);
+        }
         let (result, plans) =
             (Declared::of(def.result, call.result, catalog), Plans::new(&program));
-        Ok(Self { def, program, declared, result, plans })
+        let is_plain = program
+            .variables
+            .iter()
+            .zip(&declared)
+            .map(|(variable, Declared { ty, .. })| {
+                !variable.is_not_null && *ty != PgType::Unknown && RowType::in_type(*ty).is_none()
+            })
+            .collect();
+        Ok(Self { def, program, declared, is_plain, result, plans })
+    }
+
+    /// The names in PL/pgSQL are looked up only when a statement runs.
+    fn check_syntax(&self) -> SqlResult<()> {
+        for query in &self.program.queries {
+            let tree =
+                crate::plans::parsed(&query.text).and_then(|statement| match statement.kind {
+                    quorate_bind::StatementKind::Plan => statement.tree_with_literals().map(drop),
+                    _ => Ok(()),
+                });
+            if let Err(mut error) = tree
+                && error.sqlstate == SqlState::SYNTAX_ERROR
+            {
+                error.position = None;
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Finds the errors that `CREATE FUNCTION` reports. A feature that Quorate lacks is refused
@@ -55,21 +128,24 @@ impl Compiled {
     /// # Errors
     /// Those of binding the statements of an SQL function; `42P13` if its result does not fit.
     pub fn validate(&self, host: &dyn Host) -> SqlResult<()> {
+        if self.def.language == Language::PlPgSql {
+            return self.check_syntax();
+        }
         let values: Vec<Value> =
             self.declared.iter().map(|declared| Value::null(declared.ty)).collect();
         let is_polymorphic = self.def.inputs().any(|argument| argument.ty.is_polymorphic());
         for instruction in &self.program.code {
-            let (Op::Perform(query) | Op::ReturnRows(query)) = instruction.op;
+            let (Op::Perform(query) | Op::ReturnRows(query)) = instruction.op else { continue };
             let sql = &self.program.queries[query];
             let visible = Visible { program: &self.program, scope: sql.scope, values: &values };
             let checked = match is_polymorphic {
                 true => crate::plans::parsed(&sql.text).map(drop),
-                false => Plan::statement(&sql.text, &visible, None, host).and_then(|plan| {
-                    match instruction.op {
+                false => crate::plans::parsed(&sql.text)
+                    .and_then(|statement| Plan::statement(statement, &visible, None, host))
+                    .and_then(|plan| match instruction.op {
                         Op::ReturnRows(_) => results::check_columns(self, plan.columns()).map(drop),
-                        Op::Perform(_) => Ok(()),
-                    }
-                }),
+                        _ => Ok(()),
+                    }),
             };
             match checked {
                 Err(error) if error.sqlstate != SqlState::FEATURE_NOT_SUPPORTED => {

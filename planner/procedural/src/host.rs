@@ -2,17 +2,61 @@
 
 use std::sync::Arc;
 
-use quorate_bind::tree::RoutineCall;
-use quorate_bind::{Context, Purpose};
+use futures::future::BoxFuture;
+use quorate_bind::tree::{OutColumn, RoutineCall};
+use quorate_bind::{Context, Purpose, Statement};
+use quorate_catalog::kv::KvTxn;
 use quorate_catalog::routines::RoutineDef;
-use quorate_rows::Session;
 use quorate_rows::plan::Planning;
-use quorate_types::error::SqlResult;
+use quorate_rows::{Nesting, RowBuffer, Rows, Session};
+use quorate_types::error::{SqlError, SqlResult};
 
 use crate::Compiled;
 
 /// Drops the notices, notifications and deferred checks since it was made.
 pub type Undo = Box<dyn Fn() + Send + Sync>;
+
+/// Work that only the session itself can do. The calling statement waits meanwhile.
+pub enum Request {
+    /// Runs a statement that has no plan, such as DDL.
+    Command(Box<Statement>),
+    /// Applies what `set_config` has changed.
+    Refresh,
+    /// Sets a savepoint for a block with handlers.
+    Savepoint,
+    /// Ends the last such savepoint, after rolling back to it unless its work is kept.
+    Release {
+        /// Whether its work is kept.
+        keeps: bool,
+    },
+    /// Ends the transaction, and begins another.
+    EndTransaction {
+        /// `COMMIT`, or else `ROLLBACK`.
+        commits: bool,
+    },
+    /// Makes rows available under the name of a cursor.
+    OpenCursor {
+        /// The name.
+        name: String,
+        /// The columns of the rows.
+        columns: Arc<[OutColumn]>,
+        /// The rows.
+        rows: Rows,
+        /// `SCROLL` or `NO SCROLL`
+        scrolls: Option<bool>,
+    },
+}
+
+/// The result of a request.
+#[derive(Debug, Default)]
+pub struct Response {
+    /// The number in the command's tag.
+    pub count: u64,
+    /// The columns, if the command returns rows.
+    pub columns: Option<Arc<[OutColumn]>>,
+    /// Those rows.
+    pub rows: RowBuffer,
+}
 
 /// A session with its catalog, search path and role at some moment.
 pub trait Host: Session {
@@ -33,4 +77,23 @@ pub trait Host: Session {
 
     /// Marks the start of a statement that may be restarted.
     fn mark(&self) -> Undo;
+
+    /// Asks the session for something.
+    fn request(
+        &self,
+        request: Request,
+        nesting: Nesting,
+    ) -> BoxFuture<'static, SqlResult<Response>>;
+
+    /// How many commands the session has run for the statement. They are not undone by a restart.
+    fn commands_run(&self) -> u64;
+
+    /// The host and the transaction that replace these, if a request has changed the session.
+    fn refreshed(&self) -> Option<(Arc<dyn Host>, Arc<dyn KvTxn>)>;
+
+    /// An error without the row values that the role may not read.
+    fn redacted(&self, error: SqlError) -> SqlError;
+
+    /// Whether `plpgsql.check_asserts` is on.
+    fn checks_asserts(&self) -> bool;
 }

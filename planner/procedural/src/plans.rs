@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use quorate_bind::tree::{Body, Calls, Expr, Input, Kind, Op, OutColumn};
+use quorate_bind::tree::{Body, Calls, Expr, Input, Kind, Op, OutColumn, Procedure};
 use quorate_bind::{
     Binder, BoundValue, Declared, Precedence, Statement, StatementKind, Variables, parse,
 };
@@ -49,6 +49,24 @@ impl Variables for Visible<'_> {
     }
 }
 
+/// The values after `USING`, which a dynamic statement reads as `$n`.
+pub(crate) struct Using<'a>(pub &'a [Value]);
+
+impl Variables for Using<'_> {
+    fn find(&self, name: &[String]) -> Option<(usize, usize)> {
+        let place = name[0].strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)?;
+        (place < self.0.len()).then_some((place, 1))
+    }
+
+    fn type_of(&self, variable: usize) -> PgType {
+        self.0[variable].ty
+    }
+
+    fn precedence(&self) -> Precedence {
+        Precedence::Column
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub inputs: Vec<Input>,
@@ -62,15 +80,17 @@ pub(crate) enum Work {
     Expression(Expression),
     Statement {
         plans: Variants,
-        columns: Option<Vec<OutColumn>>,
+        columns: Option<Arc<[OutColumn]>>,
+        procedure: Option<Procedure>,
     },
-    /// A statement without a plan, such as DDL.
-    Command,
+    /// A statement without a plan, such as DDL, and the variables that its query may read.
+    Command(Box<Statement>, Scope),
 }
 
 /// An expression that is evaluated without a plan.
 pub(crate) struct Expression {
     expr: Expr,
+    pub ty: PgType,
     /// Whether it needs the session or privileges.
     pub needs_session: bool,
     pool: Mutex<Vec<Scalar>>,
@@ -82,17 +102,39 @@ impl std::fmt::Debug for Expression {
     }
 }
 
-impl Expression {
-    pub fn lend(&self, params: usize) -> SqlResult<Scalar> {
-        let pooled = self.pool.lock().pop();
-        pooled.map_or_else(|| Scalar::new(&self.expr, params), Ok)
-    }
+/// An instance of an expression, which goes back to the pool unless an evaluation has failed.
+pub(crate) struct Lent {
+    pub plan: Arc<Plan>,
+    pub scalar: Option<Scalar>,
+    pub ty: PgType,
+    pub needs_session: bool,
+}
 
-    pub fn give_back(&self, mut scalar: Scalar) {
-        scalar.release();
-        let mut pool = self.pool.lock();
-        if pool.len() < POOL_MAX {
-            pool.push(scalar);
+impl Lent {
+    /// `None` if the plan is that of a statement.
+    pub fn of(plan: &Arc<Plan>) -> SqlResult<Option<Box<Self>>> {
+        let Work::Expression(expression) = &plan.work else { return Ok(None) };
+        let pooled = expression.pool.lock().pop();
+        let scalar = pooled.map_or_else(|| Scalar::new(&expression.expr, plan.inputs.len()), Ok)?;
+        Ok(Some(Box::new(Self {
+            plan: Arc::clone(plan),
+            scalar: Some(scalar),
+            ty: expression.ty,
+            needs_session: expression.needs_session,
+        })))
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        if let (Work::Expression(expression), Some(mut scalar)) =
+            (&self.plan.work, self.scalar.take())
+        {
+            scalar.release();
+            let mut pool = expression.pool.lock();
+            if pool.len() < POOL_MAX {
+                pool.push(scalar);
+            }
         }
     }
 }
@@ -109,20 +151,33 @@ pub(crate) fn binder(host: &dyn Host) -> Binder<'_> {
 impl Plan {
     /// Plans a statement. A query returns no more than `limit` rows.
     pub fn statement(
-        text: &str,
-        visible: &Visible<'_>,
+        statement: Statement,
+        variables: &dyn Variables,
         limit: Option<i32>,
         host: &dyn Host,
     ) -> SqlResult<Self> {
-        let statement = parsed(text)?;
-        if statement.kind != StatementKind::Plan {
-            let (inputs, demands, calls) = Default::default();
-            return Ok(Self { inputs, demands, calls, work: Work::Command });
-        } else if statement.as_of.is_some() {
-            return Err(SqlError::unsupported("AS OF SYSTEM TIME in a routine"));
-        }
-        let mut bound =
-            binder(host).with_variables(visible).statement(&statement.tree_with_literals()?)?;
+        let (binder, explains) = (
+            binder(host).with_variables(variables),
+            statement.text.get(..7).is_some_and(|it| it.eq_ignore_ascii_case("explain")),
+        );
+        let mut bound = match &statement.kind {
+            _ if statement.as_of.is_some() => {
+                return Err(SqlError::unsupported("AS OF SYSTEM TIME in a routine"));
+            }
+            StatementKind::Do(body) => binder.block(body)?,
+            StatementKind::Plan if !explains => {
+                binder.statement(&statement.tree_with_literals()?)?
+            }
+            _ => {
+                let (inputs, demands, calls) = Default::default();
+                return Ok(Self {
+                    inputs,
+                    demands,
+                    calls,
+                    work: Work::Command(Box::new(statement), None),
+                });
+            }
+        };
         if bound.current_of.is_some() {
             return Err(SqlError::unsupported("WHERE CURRENT OF in a routine"));
         }
@@ -131,21 +186,31 @@ impl Plan {
             query.rel =
                 std::mem::take(&mut query.rel).then(Op::Limit { count, offset, ties: Vec::new() });
         }
-        let (inputs, columns) = (std::mem::take(&mut bound.inputs), bound.results.take());
-        let (demands, calls) = (Demands::of(&bound), bound.calls);
+        let (inputs, columns) =
+            (std::mem::take(&mut bound.inputs), bound.results.take().map(Arc::from));
+        let (demands, calls, procedure) =
+            (Demands::of(&bound), bound.calls, bound.procedure.take());
         let plans = Variants::new(host.planning(), bound, &[], false)?;
-        Ok(Self { inputs, demands, calls, work: Work::Statement { plans, columns } })
+        Ok(Self { inputs, demands, calls, work: Work::Statement { plans, columns, procedure } })
     }
 
     pub fn expression(
         BoundValue { mut expr, inputs, needs, calls }: BoundValue,
     ) -> SqlResult<Self> {
+        let ty = expr.ty;
         simplify(&mut expr)?;
         let needs_session = !needs.is_empty()
             || expr.needs_session()
             || expr.contains(&|part| matches!(part.kind, Kind::Session(_)));
-        let work = Work::Expression(Expression { expr, needs_session, pool: Mutex::default() });
+        let work = Work::Expression(Expression { expr, ty, needs_session, pool: Mutex::default() });
         Ok(Self { inputs, demands: Demands { needs, ..Demands::default() }, calls, work })
+    }
+
+    pub fn in_scope(mut self, visible: Scope) -> Self {
+        if let Work::Command(_, scope) = &mut self.work {
+            *scope = visible;
+        }
+        self
     }
 
     /// The result columns, if the statement returns rows.
@@ -161,16 +226,19 @@ impl Plan {
                 Work::Statement { plans, .. } => {
                     plans.first().planned().bases.iter().all(Basis::holds)
                 }
-                Work::Expression(_) | Work::Command => true,
+                Work::Expression(_) | Work::Command(..) => true,
             }
     }
 }
+
+/// A type, and the plan that converts to it.
+type Conversion = (Declared, Arc<Plan>);
 
 /// The plans of a program under one catalog and one set of settings.
 #[derive(Debug)]
 pub(crate) struct Plans {
     queries: Vec<RwLock<Vec<Arc<Plan>>>>,
-    conversions: RwLock<HashMap<PgType, Vec<(Declared, Arc<Plan>)>>>,
+    conversions: RwLock<HashMap<PgType, Vec<Conversion>>>,
 }
 
 impl Plans {

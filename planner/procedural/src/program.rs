@@ -2,7 +2,12 @@
 
 use quorate_bind::Precedence;
 use quorate_catalog::routines::RoutineDef;
+use quorate_types::PgType;
+use quorate_types::error::SqlState;
 use quorate_types::full_name::local;
+
+/// What an instruction is part of that gives a variable its first value.
+pub(crate) const INITIALIZATION: &str = "statement block local variable initialization";
 
 /// The place of a variable in [`Program::variables`].
 pub(crate) type VariableId = usize;
@@ -21,18 +26,45 @@ pub(crate) struct Program {
     pub queries: Vec<Query>,
     pub code: Vec<Instruction>,
     pub precedence: Precedence,
+    /// `FOUND`
+    pub found: Option<VariableId>,
+    /// `NEW`, which the other variables of a trigger function follow.
+    pub first_of_trigger: Option<VariableId>,
+    /// The numbers of loops with a state, and of blocks with handlers.
+    pub loops: usize,
+    pub handlers: usize,
+    /// Whether the transaction may end while the program runs.
+    pub may_commit: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Variable {
+    pub name: String,
     pub ty: TypeSource,
+    pub is_constant: bool,
+    pub is_not_null: bool,
 }
 
 /// Where the type of a variable comes from.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) enum TypeSource {
     /// The argument at this place.
     Argument(usize),
+    /// The routine's result.
+    Result,
+    Known(PgType),
+    /// The name of a type.
+    Written(String),
+    /// `%TYPE` of a variable, or of one of its fields.
+    Like(VariableId, Option<String>),
+    /// `%TYPE` of a column.
+    Column(Vec<String>, String),
+    /// `%ROWTYPE`
+    Row(Vec<String>),
+    /// The type of any row that is assigned.
+    Record,
+    /// The type of any value that is assigned.
+    Any,
 }
 
 /// A name of a variable, or the label with which a block begins.
@@ -55,16 +87,144 @@ pub(crate) struct Query {
 #[derive(Debug)]
 pub(crate) struct Instruction {
     pub op: Op,
-    /// The number of its statement.
+    /// The line of its statement; in an SQL function, the statement's number.
     pub line: usize,
+    /// The statement, as the context of an error names it.
+    pub what: &'static str,
 }
 
+/// An operation. A `usize` is the place of an instruction, unless it is called a `slot`.
 #[derive(Debug)]
 pub(crate) enum Op {
     /// Runs a statement, and ignores its rows.
     Perform(QueryId),
     /// Runs the last statement of an SQL function, whose rows are the result.
     ReturnRows(QueryId),
+    /// Runs a statement, whose rows need a destination unless it is dynamic.
+    Run(Source, Option<Destination>),
+    Clear(VariableId),
+    Assign(Target, QueryId),
+    Jump(usize),
+    JumpUnless(QueryId, usize),
+    /// Starts a loop, and keeps its state in a slot.
+    Open {
+        slot: usize,
+        over: Iteration,
+    },
+    /// Assigns a loop's next values, or jumps to `done`.
+    Next {
+        slot: usize,
+        targets: Vec<Target>,
+        done: usize,
+    },
+    Close {
+        slot: usize,
+    },
+    Return(Option<QueryId>),
+    ReturnVariable(VariableId),
+    ReturnNext(Option<QueryId>),
+    ReturnQuery(Source),
+    Raise(Box<Raise>),
+    /// Raises the error that a handler has caught.
+    RaiseAgain {
+        slot: usize,
+    },
+    Assert(QueryId, Option<QueryId>),
+    Fail(SqlState, &'static str),
+    /// `GET DIAGNOSTICS`; with a slot, of the error that a handler has caught.
+    Diagnostics {
+        slot: Option<usize>,
+        items: Vec<(Target, &'static str)>,
+    },
+    /// Begins a block with handlers.
+    Try(Handlers),
+    EndTry,
+    EndTransaction {
+        commits: bool,
+    },
+    OpenCursor {
+        cursor: VariableId,
+        source: Source,
+        scrolls: Option<bool>,
+    },
+    /// `FETCH`, or `MOVE` without targets.
+    Fetch {
+        cursor: VariableId,
+        direction: String,
+        count: Option<QueryId>,
+        targets: Vec<Target>,
+    },
+    CloseCursor(VariableId),
+}
+
+/// The text of a statement.
+#[derive(Debug)]
+pub(crate) enum Source {
+    Static(QueryId),
+    /// `EXECUTE … USING`
+    Dynamic(QueryId, Vec<QueryId>),
+}
+
+/// `INTO`
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub targets: Vec<Target>,
+    pub is_strict: bool,
+}
+
+/// A variable or a part of one.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub variable: VariableId,
+    pub path: Vec<Step>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Step {
+    Field(String),
+    Subscripts(Vec<QueryId>),
+}
+
+impl From<VariableId> for Target {
+    fn from(variable: VariableId) -> Self {
+        Self { variable, path: Vec::new() }
+    }
+}
+
+/// What a loop goes over.
+#[derive(Debug)]
+pub(crate) enum Iteration {
+    Range {
+        bounds: [QueryId; 2],
+        step: Option<QueryId>,
+        is_reverse: bool,
+    },
+    Rows(Source),
+    /// The elements of an array, or its slices with so many dimensions.
+    Array(QueryId, usize),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Raise {
+    /// The severity of a notice; `None` for an error.
+    pub severity: Option<&'static str>,
+    /// The condition as it is written, and its code.
+    pub condition: Option<(String, SqlState)>,
+    /// The parts of the message, between which the values stand.
+    pub parts: Vec<String>,
+    pub values: Vec<QueryId>,
+    /// `USING`
+    pub options: Vec<(&'static str, QueryId)>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Handlers {
+    /// Where the caught error is kept.
+    pub slot: usize,
+    /// `SQLSTATE`, which `SQLERRM` follows.
+    pub sqlstate: VariableId,
+    /// Each condition with the first instruction of its handler. `None` is `OTHERS`.
+    pub conditions: Vec<(Option<SqlState>, usize)>,
 }
 
 impl Program {
@@ -73,7 +233,10 @@ impl Program {
         let mut program = Self::default();
         let (mut scope, mut number) = (program.add_name(None, local(&def.name), None), 0);
         for (place, argument) in def.arguments.iter().enumerate() {
-            program.variables.push(Variable { ty: TypeSource::Argument(place) });
+            program.add_variable(
+                argument.name.as_deref().unwrap_or_default(),
+                TypeSource::Argument(place),
+            );
             if argument.mode.is_input() || are_outputs_visible {
                 number += 1;
                 for name in [&format!("${number}")].into_iter().chain(&argument.name) {
@@ -82,6 +245,16 @@ impl Program {
             }
         }
         (program, scope)
+    }
+
+    pub fn add_variable(&mut self, name: &str, ty: TypeSource) -> VariableId {
+        self.variables.push(Variable {
+            name: name.to_owned(),
+            ty,
+            is_constant: false,
+            is_not_null: false,
+        });
+        self.variables.len() - 1
     }
 
     pub fn add_name(&mut self, outer: Scope, text: &str, variable: Option<VariableId>) -> Scope {

@@ -24,7 +24,7 @@ pub(crate) fn compile(def: &RoutineDef) -> SqlResult<Program> {
         } else {
             Op::Perform(query)
         };
-        program.code.push(Instruction { op, line });
+        program.code.push(Instruction { op, line, what: "" });
     }
     Ok(program)
 }

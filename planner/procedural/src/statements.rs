@@ -2,47 +2,27 @@
 
 use std::sync::Arc;
 
+use quorate_bind::{Statement, StatementKind, parse};
 use quorate_catalog::kv::KvTxn;
+use quorate_catalog::routines::Language;
 use quorate_rows::plan::Variants;
 use quorate_rows::{Execution, RowBuffer, Rows};
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
-use crate::activation::Activation;
-use crate::plans::{Plan, Visible, Work};
-use crate::program::QueryId;
+use crate::Request;
+use crate::activation::{Activation, Outcome};
+use crate::compiled::with_context;
+use crate::literals::with_values;
+use crate::plans::{Plan, Using, Visible, Work, parsed};
+use crate::program::{Destination, QueryId, Source, Target};
+use crate::values::Value;
 
 /// How often a statement is restarted because rows changed before it locked them.
 const RESTARTS_MAX: usize = 100;
 
-/// The result of a statement.
-pub(crate) struct Outcome {
-    pub plan: Arc<Plan>,
-    /// The number of rows that a command has written.
-    pub written: Option<u64>,
-    pub rows: Option<Rows>,
-}
-
-impl Outcome {
-    /// The values of the next row, with their types.
-    pub async fn next(&mut self) -> SqlResult<Option<Vec<(Datum<'static>, PgType)>>> {
-        let Some(rows) = &mut self.rows else { return Ok(None) };
-        let types = self.plan.columns().unwrap_or_default().iter().map(|column| column.ty);
-        Ok(rows.next().await?.then(|| rows.values().cloned().zip(types).collect()))
-    }
-
-    /// Computes all rows, and returns the number of rows that were written or returned.
-    pub async fn count(mut self) -> SqlResult<u64> {
-        let mut count = 0;
-        while let Some(rows) = &mut self.rows
-            && rows.next().await?
-        {
-            count += 1;
-        }
-        Ok(self.written.unwrap_or(count))
-    }
-}
+/// The number of rows that a plan has written, and the rows that it returns.
+type Attempt = SqlResult<(Option<u64>, Option<Rows>)>;
 
 async fn buffered(mut rows: Rows) -> SqlResult<Rows> {
     let mut buffer = RowBuffer::default();
@@ -52,72 +32,280 @@ async fn buffered(mut rows: Rows) -> SqlResult<Rows> {
     Ok(buffer.into())
 }
 
+fn not_volatile(command: &str) -> SqlError {
+    SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("{command} is not allowed in a non-volatile function"),
+    )
+}
+
+fn in_statement(error: SqlError, text: &str) -> SqlError {
+    with_context(error, &format!("SQL statement \"{text}\""))
+}
+
 impl Activation {
     pub fn plan_of(&self, query: QueryId, limit: Option<i32>) -> SqlResult<Arc<Plan>> {
         let (program, values) = (&self.compiled.program, &self.values);
         let sql = &program.queries[query];
         let visible = Visible { program, scope: sql.scope, values };
-        self.plans.of(query, values, || Plan::statement(&sql.text, &visible, limit, &*self.host))
+        self.plans.of(query, values, || {
+            Plan::statement(parsed(&sql.text)?, &visible, limit, &*self.host)
+                .map(|plan| plan.in_scope(sql.scope))
+        })
     }
 
-    /// Runs a statement to its end, and returns its number of rows.
-    pub async fn perform(&mut self, query: QueryId) -> SqlResult<u64> {
-        let plan = self.plan_of(query, None)?;
-        self.execute(plan).await?.count().await
-    }
-
-    fn check_read_only(&self, plan: &Plan) -> SqlResult<()> {
-        let locks = || plan.demands.locks.map(|strength| format!("SELECT {}", strength.clause()));
-        match plan.demands.command.map(String::from).or_else(locks) {
-            Some(command) if self.nesting.is_read_only => {
-                let message = format!("{command} is not allowed in a non-volatile function");
-                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+    /// Runs a statement. A query returns no more than `limit` rows. If other statements run before
+    /// they are read, it `is_for_later`.
+    pub async fn outcome(
+        &mut self,
+        source: &Source,
+        limit: Option<i32>,
+        is_for_later: bool,
+    ) -> SqlResult<Outcome> {
+        let (text, using) = match source {
+            Source::Static(query) => {
+                let done = match self.plan_of(*query, limit) {
+                    Ok(plan) => self.execute(&plan, None, is_for_later).await,
+                    Err(error) => Err(error),
+                };
+                return match self.compiled.def.language {
+                    Language::PlPgSql => done.map_err(|error| {
+                        in_statement(error, &self.compiled.program.queries[*query].text)
+                    }),
+                    Language::Sql => done,
+                };
             }
-            _ => Ok(()),
+            Source::Dynamic(text, using) => (text, using),
+        };
+        let null = || {
+            SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "query string argument of EXECUTE is null",
+            )
+        };
+        let (text, mut values, mut outcome) =
+            (self.text(*text).await?.ok_or_else(null)?, Vec::new(), Outcome::default());
+        for value in using {
+            let (value, ty) = self.evaluate(*value, None).await?;
+            values.push(Value::new(value, ty)?);
         }
+        for statement in parse(&text)?.into_iter().filter(|it| it.kind != StatementKind::Empty) {
+            outcome.count().await?;
+            let plan = Plan::statement(statement, &Using(&values), limit, &*self.host)?;
+            outcome = self
+                .execute(&plan, Some(&values), is_for_later)
+                .await
+                .map_err(|error| in_statement(error, &text))?;
+        }
+        Ok(outcome)
     }
 
-    /// Executes a plan. If a row changes before the statement has locked it, only this statement is
-    /// rolled back and restarted (rule K4).
-    pub async fn execute(&mut self, plan: Arc<Plan>) -> SqlResult<Outcome> {
-        let Work::Statement { plans, .. } = &plan.work else {
-            return Err(SqlError::unsupported("this command in a routine"));
-        };
-        let params = plan.inputs.iter().map(|input| self.values[input.variable].datum(input.field));
-        let params: Vec<_> = params.collect::<SqlResult<_>>()?;
-        self.check_read_only(&plan)?;
-        let mut txn = self.next_txn();
-        self.host.admit(&plan.demands, &*txn)?;
-        if plan.demands.command.is_none() && plan.demands.locks.is_none() {
-            let (written, rows) = self.attempt(plans, txn, params, false).await?;
-            return Ok(Outcome { plan, written, rows });
+    /// The rows for a loop or a cursor. They are computed as they are read, unless the transaction
+    /// may end before that.
+    pub async fn rows_for_later(&mut self, source: &Source) -> SqlResult<Outcome> {
+        let mut outcome = self.outcome(source, None, true).await?;
+        if outcome.columns.is_none() {
+            return Err(SqlError::new(
+                SqlState::INVALID_CURSOR_DEFINITION,
+                "cannot open a statement without rows as cursor",
+            ));
         }
+        if self.compiled.program.may_commit
+            && !self.nesting.is_atomic
+            && let Some(rows) = outcome.rows.take()
+        {
+            outcome.rows = Some(buffered(rows).await?);
+        }
+        Ok(outcome)
+    }
+
+    /// Runs a statement to its end, and ignores its rows.
+    pub async fn perform(&mut self, query: QueryId) -> SqlResult<()> {
+        let count = self.outcome(&Source::Static(query), None, false).await?.count().await?;
+        self.set_count(count);
+        Ok(())
+    }
+
+    /// Runs a statement, and stores its row.
+    pub async fn run(
+        &mut self,
+        source: &Source,
+        destination: Option<&Destination>,
+    ) -> SqlResult<()> {
+        let limit = destination.map(|it| if it.is_strict { 2 } else { 1 });
+        let plan = if let Source::Static(query) = source {
+            Some(self.plan_of(*query, limit)?)
+        } else {
+            None
+        };
+        let outputs = plan.as_ref().map(|plan| self.outputs_of_call(plan)).transpose()?.flatten();
+        let mut outcome = self.outcome(source, limit, false).await?;
+        let count = match (destination, outputs) {
+            (_, Some(targets)) => {
+                return self.store_each(&targets, outcome.next().await?.unwrap_or_default()).await;
+            }
+            (Some(_), _) if outcome.columns.is_none() => {
+                return Err(SqlError::syntax("INTO used with a command that cannot return data"));
+            }
+            (Some(Destination { targets, is_strict }), _) => {
+                let (first, is_write) = (
+                    outcome.next().await?,
+                    plan.as_ref().is_some_and(|it| it.demands.command.is_some()),
+                );
+                if first.is_none() && *is_strict {
+                    return Err(SqlError::new(SqlState::NO_DATA_FOUND, "query returned no rows"));
+                }
+                if (*is_strict || is_write) && outcome.next().await?.is_some() {
+                    let error =
+                        SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row");
+                    return Err(error
+                        .with_hint("Make sure the query returns a single row, or use LIMIT 1."));
+                }
+                let count = outcome.written.unwrap_or(first.is_some().into());
+                self.store_row(targets, first.unwrap_or_default(), &outcome.columns())
+                    .await
+                    .map(|()| count)?
+            }
+            (None, _) if plan.is_some() && outcome.columns.is_some() => {
+                let error = SqlError::syntax("query has no destination for result data");
+                return Err(error.with_hint(
+                    "If you want to discard the results of a SELECT, use PERFORM instead.",
+                ));
+            }
+            (None, _) => outcome.count().await?,
+        };
+        match plan.as_ref().map(|plan| &plan.work) {
+            Some(Work::Statement { .. }) => self.set_count(count),
+            _ => self.row_count = count,
+        }
+        Ok(())
+    }
+
+    /// For a `CALL` or a `DO`: the variables that take the outputs.
+    fn outputs_of_call(&self, plan: &Plan) -> SqlResult<Option<Vec<Target>>> {
+        let Work::Statement { procedure: Some(procedure), .. } = &plan.work else {
+            return Ok(None);
+        };
+        let target = |(param, column): (&Option<usize>, &quorate_bind::tree::OutColumn)| {
+            let input = param.map(|param| plan.inputs[param]).filter(|it| {
+                it.field.is_none() && !self.compiled.program.variables[it.variable].is_constant
+            });
+            input.map(|input| input.variable.into()).ok_or_else(|| SqlError::syntax(format!(
+"procedure parameter \"{}\" is an output parameter but corresponding argument is not \
+ writable", column.name)))
+        };
+        procedure
+            .outputs
+            .iter()
+            .zip(plan.columns().unwrap_or_default())
+            .map(target)
+            .collect::<SqlResult<_>>()
+            .map(Some)
+    }
+
+    /// Has the session run a statement without a plan.
+    pub async fn command(&mut self, statement: Box<Statement>) -> SqlResult<Outcome> {
+        if self.nesting.is_read_only {
+            return Err(not_volatile(
+                &statement.text.split_whitespace().next().unwrap_or_default().to_uppercase(),
+            ));
+        }
+        let response = self.request(Request::Command(statement)).await?;
+        Ok(Outcome {
+            written: Some(response.count),
+            columns: response.columns,
+            rows: Some(response.rows.into()),
+        })
+    }
+
+    /// Executes a plan, whose inputs are the variables or else the values after `USING`.
+    pub async fn execute(
+        &mut self,
+        plan: &Plan,
+        using: Option<&[Value]>,
+        is_for_later: bool,
+    ) -> SqlResult<Outcome> {
+        let (plans, columns) = match &plan.work {
+            Work::Statement { plans, columns, .. } => (plans, columns.clone()),
+            Work::Command(statement, scope) => {
+                let visible = Visible {
+                    program: &self.compiled.program,
+                    scope: *scope,
+                    values: &self.values,
+                };
+                let statement = match using {
+                    Some(values) => with_values(statement, &Using(values), values, &*self.host)?,
+                    None => with_values(statement, &visible, &self.values, &*self.host)?,
+                };
+                return self.command(Box::new(statement)).await;
+            }
+            Work::Expression(_) => return Err(SqlError::internal("an expression as a statement")),
+        };
+        let (demands, values) = (&plan.demands, using.unwrap_or(&self.values));
+        let params = plan
+            .inputs
+            .iter()
+            .map(|input| values[input.variable].datum(input.field))
+            .collect::<SqlResult<_>>()?;
+        let locks = || demands.locks.map(|strength| format!("SELECT {}", strength.clause()));
+        let effect = demands.command.map(String::from).or_else(locks);
+        if let Some(command) = effect.as_ref().filter(|_| self.nesting.is_read_only) {
+            return Err(not_volatile(command));
+        }
+        let (txn, catalog) = (self.next_txn(), Arc::clone(self.host.context().catalog));
+        self.host.admit(demands, &*txn)?;
+        let done = match effect {
+            Some(_) => self.with_restarts(plans, txn, params).await,
+            None => {
+                self.attempt(
+                    plans,
+                    if is_for_later { txn.view() } else { txn },
+                    params,
+                    plan.calls.configures,
+                )
+                .await
+            }
+        };
+        let (written, rows) = self.follow(plan.calls).await.and(done)?;
+        demands.check_undisturbed(&catalog, self.host.context().catalog)?;
+        Ok(Outcome { written, columns, rows })
+    }
+
+    /// If a row changes before the statement has locked it, only this statement is rolled back and
+    /// restarted (rule K4).
+    async fn with_restarts(
+        &mut self,
+        plans: &Variants,
+        mut txn: Arc<dyn KvTxn>,
+        params: Vec<Datum<'static>>,
+    ) -> Attempt {
         let (mark, undo) =
             (plans.first().planned().can_nest().then(|| txn.mark()), self.host.mark());
-        let mut restarts = 0;
+        let (commands, mut restarts) = (self.host.commands_run(), 0);
         let done = loop {
             let done = self.attempt(plans, Arc::clone(&txn), params.clone(), true).await;
-            let may_restart = done.is_err() && restarts < RESTARTS_MAX;
+            let may_restart =
+                done.is_err() && restarts < RESTARTS_MAX && self.host.commands_run() == commands;
             let Some(again) = may_restart.then(|| txn.restarted()).flatten() else { break done };
             mark.into_iter().for_each(|mark| txn.roll_back(mark));
             undo();
             (txn, restarts) = (again, restarts + 1);
         };
         mark.into_iter().for_each(|mark| txn.release(mark));
-        done.map(|(written, rows)| Outcome { plan: Arc::clone(&plan), written, rows })
+        done
     }
 
-    /// A statement that `locks` computes all its rows at once, because it may have to restart.
+    /// A query that `has_effects` computes all its rows at once.
     async fn attempt(
-        &self,
+        &mut self,
         plans: &Variants,
         txn: Arc<dyn KvTxn>,
         params: Vec<Datum<'static>>,
-        locks: bool,
-    ) -> SqlResult<(Option<u64>, Option<Rows>)> {
+        has_effects: bool,
+    ) -> Attempt {
         let run = self.run_with(txn);
         Ok(match plans.for_values(&run, &params, false)?.execute(run, params, false).await? {
-            Execution::Rows(rows) if locks => (None, Some(buffered(rows).await?)),
+            Execution::Rows(rows) if has_effects => (None, Some(buffered(rows).await?)),
             Execution::Rows(rows) => (None, Some(rows)),
             Execution::Command { count, returning, .. } => (Some(count), returning),
         })

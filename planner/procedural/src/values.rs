@@ -1,6 +1,6 @@
 //! The value of a variable. A row is kept as its fields, so that one field is cheap to read or set.
 
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::{PgType, RowType};
 
@@ -18,7 +18,45 @@ pub(crate) enum Content {
     Fields(Vec<Datum<'static>>),
 }
 
+/// A value with its type.
+pub(crate) type Typed = (Datum<'static>, PgType);
+
+/// The type of a record with these columns.
+pub(crate) fn record_of(columns: &[quorate_bind::tree::OutColumn]) -> SqlResult<RowType> {
+    let fields: Vec<_> = columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+    RowType::check(&fields).map(|()| RowType::anonymous(fields))
+}
+
+/// The place and the type of a field in a record of some name.
+pub(crate) fn field_of(row: RowType, field: &str, record: &str) -> SqlResult<(usize, PgType)> {
+    let found = row.def().fields.iter().enumerate().find(|(_, (name, _))| name == field);
+    found.map(|(place, (_, ty))| (place, *ty)).ok_or_else(|| {
+        SqlError::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("record \"{record}\" has no field \"{field}\""),
+        )
+    })
+}
+
 impl Value {
+    pub fn bytes(&self) -> usize {
+        match &self.content {
+            Content::Scalar(value) => value.length(),
+            Content::Fields(fields) => fields.iter().map(Datum::length).sum(),
+        }
+    }
+
+    /// The fields of a row. NULL becomes a row of NULLs.
+    pub fn fields_mut(&mut self, row: RowType) -> &mut [Datum<'static>] {
+        if let Content::Scalar(_) = self.content {
+            self.content = Content::Fields(vec![Datum::Null; row.types().len()]);
+        }
+        match &mut self.content {
+            Content::Fields(fields) => fields,
+            Content::Scalar(_) => &mut [],
+        }
+    }
+
     pub fn null(ty: PgType) -> Self {
         Self { ty, content: Content::Scalar(Datum::Null) }
     }

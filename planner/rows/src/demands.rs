@@ -1,9 +1,11 @@
 //! What a plan demands of the session that runs it.
 
 use quorate_bind::tree::{Body, Bound};
-use quorate_catalog::ObjectId;
+use quorate_catalog::foreign_keys::referring;
 use quorate_catalog::kv::LockStrength;
 use quorate_catalog::privileges::Need;
+use quorate_catalog::{CatalogSnapshot, ObjectId};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 /// The rights that a plan needs. The session checks them before each execution, whether the plan is
 /// a client's statement or runs inside one.
@@ -30,6 +32,37 @@ impl Demands {
             locks: bound.locks,
             ..Self::of_explaining(bound)
         }
+    }
+
+    /// Checks a statement inside which the catalog has changed. It has written by the earlier
+    /// definitions of its tables, and of those that their foreign keys lead to.
+    ///
+    /// # Errors
+    /// `55006` if one of them has changed.
+    pub fn check_undisturbed(
+        &self,
+        before: &CatalogSnapshot,
+        after: &CatalogSnapshot,
+    ) -> SqlResult<()> {
+        if before.stamp() == after.stamp() {
+            return Ok(());
+        }
+        let (mut left, mut seen) = (self.tables.clone(), std::collections::BTreeSet::new());
+        while let Some(id) = left.pop() {
+            if !seen.insert(id) {
+                continue;
+            }
+            if before.table_by_id(id) != after.table_by_id(id) {
+                let name = before.name_by_id(id).or(after.name_by_id(id)).unwrap_or_default();
+                let message = format!(
+                    "cannot change \"{name}\" because it is being used by active queries in this \
+session"
+                );
+                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+            }
+            left.extend(referring(after, id).map(|(child, _)| child.id));
+        }
+        Ok(())
     }
 
     /// The demands of showing a statement's plan without running it.

@@ -51,6 +51,8 @@ pub struct Nesting {
     pub depth: u16,
     /// One of them is not volatile. The statement must not write, and sees what its caller sees.
     pub is_read_only: bool,
+    /// One of them may not end the transaction, so the others may not either.
+    pub is_atomic: bool,
 }
 
 /// The result of a routine.

@@ -33,21 +33,26 @@ pub(super) fn settle(new: &mut NewRoutine, build: &Build<'_>) -> SqlResult<()> {
 /// Finds the errors in the body of a new routine, which may call itself.
 pub(crate) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     let DdlOp::Routine(RoutineOp::Create(new)) = op else { return Ok(()) };
-    let Some(change) = super::trial(|ids| op.apply(build.catalog, ids, Timestamp::ZERO))
-        .filter(|_| new.language == Language::Sql)
-    else {
+    let Some(change) = super::trial(|ids| op.apply(build.catalog, ids, Timestamp::ZERO)) else {
         return Ok(());
     };
     let def = Arc::new(new.definition(build.catalog, ObjectId(u64::MAX))?);
     // The catalog with the routine is costly to make, and only a recursive body needs it.
     let name = quorate_types::full_name::local(&def.name).to_lowercase();
-    let catalog = match def.body.to_lowercase().contains(&name) {
+    let catalog = match def.language == Language::Sql && def.body.to_lowercase().contains(&name) {
         true => Arc::new(after(build.catalog, &change)?),
         false => Arc::clone(build.catalog),
     };
     let type_of = |ty: RoutineType| Ok(ty.values(&catalog)?.unwrap_or(PgType::Text));
+    let of_argument = |ty| {
+        if ty == RoutineType::Pseudo(quorate_types::pseudo::Pseudo::Record) {
+            Ok(PgType::Unknown)
+        } else {
+            type_of(ty)
+        }
+    };
     let types: Arc<[PgType]> =
-        def.arguments.iter().map(|it| type_of(it.ty)).collect::<SqlResult<_>>()?;
+        def.arguments.iter().map(|it| of_argument(it.ty)).collect::<SqlResult<_>>()?;
     let call = RoutineCall::new(Arc::clone(&def), types, type_of(def.result)?)?;
     let session = SessionValues {
         role: FIRST,
@@ -58,5 +63,10 @@ pub(crate) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
         ..SessionValues::default()
     };
     let host = Arc::new(session).within(&def)?;
-    style::with(host.style(), || Compiled::new(&call, &*host)?.validate(&*host))
+    match style::with(host.style(), || Compiled::new(&call, &*host)?.validate(&*host)) {
+        Err(error) if error.sqlstate == quorate_types::error::SqlState::FEATURE_NOT_SUPPORTED => {
+            Ok(())
+        }
+        checked => checked,
+    }
 }

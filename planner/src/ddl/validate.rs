@@ -32,6 +32,7 @@ impl Planner {
             let context = ExecContext {
                 txn: Arc::clone(&txn),
                 params: vec![],
+                nesting: quorate_rows::Nesting { is_read_only: true, ..Default::default() },
                 session: Arc::new(SessionValues {
                     style,
                     ..SessionValues::of_owner(catalog, table.id)

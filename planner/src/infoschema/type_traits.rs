@@ -68,31 +68,20 @@ fn alignment(ty: PgType) -> &'static str {
 /// The rows of `pg_type` for the types that no column has.
 pub(super) fn pseudo_types() -> impl Iterator<Item = Vec<Datum<'static>>> {
     let types = [
-        (705, "unknown", -2, 0, "p", "X", "c", "unknown"),
-        (2249, "record", -1, 2287, "x", "P", "d", "record_"),
-        (2278, "void", 4, 0, "p", "P", "i", "void_"),
+        (705, "unknown", -2, 0, "p", "X", "c"),
+        (2249, "record", -1, 2287, "x", "P", "d"),
+        (2278, "void", 4, 0, "p", "P", "i"),
     ];
     let others = Pseudo::all().filter(|pseudo| *pseudo != Pseudo::Record);
-    let others = others.map(|it| (it.oid(), it.name(), 4, 0, "p", "P", "i", ""));
-    types.into_iter().chain(others).map(
-        |(id, name, length, array, storage, category, align, prefix)| {
-            let prefix = if prefix.is_empty() { format!("{name}_") } else { prefix.to_owned() };
-            let mut row = vec![oid(id), text(name), oid(PG_CATALOG_OID), oid(OWNER_OID)];
-            row.extend([
-                Datum::Int(length),
-                text("p"),
-                oid(0),
-                oid(0),
-                oid(array),
-                oid(0),
-                text(","),
-            ]);
-            row.extend([oid(0), boolean(false), Datum::Int(-1), boolean(true), Datum::Null]);
-            row.extend([text(storage), text(category), boolean(false), boolean(length > 0)]);
-            row.push(text(align));
-            row.extend(["in", "out", "recv", "send"].map(|end| text(format!("{prefix}{end}"))));
-            row.push(Datum::Null);
-            row
-        },
-    )
+    let others = others.map(|it| (it.oid(), it.name(), 4, 0, "p", "P", "i"));
+    types.into_iter().chain(others).map(|(id, name, length, array, storage, category, align)| {
+        let mut row = vec![oid(id), text(name), oid(PG_CATALOG_OID), oid(OWNER_OID)];
+        row.extend([Datum::Int(length), text("p"), oid(0), oid(0), oid(array), oid(0), text(",")]);
+        row.extend([oid(0), boolean(false), Datum::Int(-1), boolean(true), Datum::Null]);
+        row.extend([text(storage), text(category), boolean(false), boolean(length > 0)]);
+        row.push(text(align));
+        row.extend(super::io_functions::names(name, "p", ""));
+        row.push(Datum::Null);
+        row
+    })
 }

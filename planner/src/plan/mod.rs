@@ -38,6 +38,8 @@ pub struct Prepared {
     lifted_types: Vec<PgType>,
     /// Whether the statement calls `pg_advisory_lock` or a related function.
     advisory: bool,
+    /// The command tag of `CALL` or `DO`.
+    tag: Option<&'static str>,
     plans: Variants,
     explain: Option<Options>,
     /// Whether the result depends on the statistics of tables.
@@ -61,12 +63,14 @@ pub struct ExecContext {
     pub session: Arc<SessionValues>,
     /// The catalog that the statement is planned for.
     pub catalog: Arc<CatalogSnapshot>,
+    /// The routines for which the session runs the statement.
+    pub nesting: quorate_rows::Nesting,
 }
 
 impl ExecContext {
     /// The surroundings, without the parameters.
     pub fn into_run(self) -> Run {
-        Run::new(self.txn, self.session, self.catalog)
+        Run { txn: self.txn, session: self.session, catalog: self.catalog, nesting: self.nesting }
     }
 }
 
@@ -168,6 +172,10 @@ impl Prepared {
         }
         let plan = self.plans.for_values(&run, &params, false)?;
         Ok(match plan.execute(run, params, false).await? {
+            quorate_rows::Execution::Rows(rows) if let Some(tag) = self.tag => Execution::Command {
+                tag: tag.to_owned(),
+                returning: self.columns.is_some().then_some(rows),
+            },
             quorate_rows::Execution::Rows(rows) => Execution::Rows(rows),
             quorate_rows::Execution::Command { command: Command::Insert, count, returning } => {
                 Execution::Command { tag: format!("INSERT 0 {count}"), returning }

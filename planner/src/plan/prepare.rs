@@ -24,6 +24,7 @@ use super::{Prepared, explain};
 use crate::cache::{CacheStats, PlanCache};
 use crate::ddl::{self, Build};
 use crate::session::host::{Bodies, Routines};
+use crate::session::link::Link;
 
 /// Settings of a session that change what a statement means.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -122,8 +123,8 @@ impl Planner {
     }
 
     /// How a session with these settings runs routines.
-    pub fn routines(&self, settings: &Settings) -> Routines {
-        Routines::new(self.bodies.clone(), settings.past, settings.placement)
+    pub fn routines(&self, settings: &Settings, link: Option<Arc<Link>>) -> Routines {
+        Routines::new(self.bodies.clone(), settings, link)
     }
 
     /// A plan that is kept, unless newer statistics may give a better one.
@@ -155,7 +156,12 @@ impl Planner {
         settings: &Settings,
         params: &[Option<PgType>],
     ) -> SqlResult<Arc<Prepared>> {
-        if statement.kind != StatementKind::Plan {
+        if let StatementKind::Do(body) = &statement.kind {
+            let bound =
+                settings.build(catalog).binder(settings.purpose(), Vec::new()).block(body)?;
+            return Prepared::of(bound, self.planning(catalog, settings), None, (0..0, &[]))
+                .map(Arc::new);
+        } else if statement.kind != StatementKind::Plan {
             return Err(SqlError::internal("a statement without a plan"));
         }
         let plan = || self.prepare_plan(statement, catalog, settings, params);
@@ -292,6 +298,7 @@ impl Prepared {
             lifted_types: bound.params[lifted].to_vec(),
             columns: explain.map(explain::columns).or(bound.results.take()).map(Arc::from),
             advisory: bound.waits,
+            tag: bound.procedure.as_ref().map(|procedure| procedure.tag),
             explain,
             demands: match explain.is_none_or(|explain| explain.analyze) {
                 true => Demands::of(&bound),

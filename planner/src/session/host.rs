@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use futures::future::BoxFuture;
 use quorate_batch::DataFusion;
 use quorate_bind::tree::RoutineCall;
 use quorate_bind::{Context, Purpose};
@@ -12,14 +13,15 @@ use quorate_catalog::privileges::check_needs;
 use quorate_catalog::roles::On;
 use quorate_catalog::routines::RoutineDef;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
-use quorate_procedural::{Compiled, Host, Undo};
+use quorate_procedural::{Compiled, Host, Request, Response, Undo};
 use quorate_rows::plan::Planning;
-use quorate_rows::{Demands, Engine, Placement};
+use quorate_rows::{Demands, Engine, Nesting, Placement};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{PUBLIC, local, parts};
 use quorate_types::{FormatSettings, PgType, style};
 
 use super::SessionValues;
+use super::link::{Link, Overrides};
 use super::nested::Admit;
 use crate::cache::PlanCache;
 use crate::infoschema::System;
@@ -62,21 +64,22 @@ pub struct Routines {
     /// No client's search path applies, so a body finds names in its routine's schema.
     is_background: bool,
     /// What the enclosing calls have changed.
-    pub overrides: Overrides,
-}
-
-/// The role and the settings that apply until a call ends.
-#[derive(Debug, Clone, Default)]
-pub struct Overrides {
-    /// The owner of the innermost `SECURITY DEFINER` routine.
-    pub role: Option<ObjectId>,
-    /// The `SET` clauses, the innermost last.
-    pub settings: Vec<(String, String)>,
+    pub(super) overrides: Overrides,
+    /// The way to the session, for a statement whose routines may need it.
+    link: Option<Arc<Link>>,
+    /// The generation of the link that these values belong to.
+    pub(super) generation: u64,
 }
 
 impl Routines {
-    pub(crate) fn new(bodies: Bodies, past: bool, placement: Placement) -> Self {
-        Self { bodies, past, placement, is_background: false, overrides: Overrides::default() }
+    pub(crate) fn new(
+        bodies: Bodies,
+        settings: &crate::plan::Settings,
+        link: Option<Arc<Link>>,
+    ) -> Self {
+        let (past, placement, overrides) =
+            (settings.past, settings.placement, Overrides::default());
+        Self { bodies, past, placement, is_background: false, overrides, link, generation: 0 }
     }
 }
 
@@ -92,6 +95,10 @@ impl Admit for Reader {
             ));
         }
         check_needs(&self.0, self.1, &demands.needs)
+    }
+
+    fn redact(&self, error: &SqlError) -> SqlError {
+        error.clone()
     }
 
     fn as_role(&self, role: ObjectId) -> Arc<dyn Admit> {
@@ -181,6 +188,9 @@ impl Host for SessionValues {
     }
 
     fn compiled(&self, call: &RoutineCall) -> SqlResult<Arc<Compiled>> {
+        if call.def.is_anonymous() {
+            return Compiled::new(call, self).map(Arc::new);
+        }
         let (Routines { bodies, past, placement, .. }, catalog, path) = self.hosting();
         let key = Key {
             routine: call.def.id,
@@ -223,6 +233,46 @@ impl Host for SessionValues {
             session.names = Some((Arc::clone(catalog), [schema, PUBLIC].map(String::from).into()));
         }
         Ok(Arc::new(session))
+    }
+
+    fn request(
+        &self,
+        request: Request,
+        nesting: Nesting,
+    ) -> BoxFuture<'static, SqlResult<Response>> {
+        let Routines { link, overrides, .. } = self.hosting().0;
+        match link {
+            Some(link) => Box::pin(link.post(request, overrides.clone(), nesting)),
+            None => Box::pin(async {
+                Err(SqlError::unsupported("a command or an exception handler in a routine here"))
+            }),
+        }
+    }
+
+    fn commands_run(&self) -> u64 {
+        self.hosting().0.link.as_ref().map_or(0, |link| link.commands_run())
+    }
+
+    fn refreshed(&self) -> Option<(Arc<dyn Host>, Arc<dyn KvTxn>)> {
+        let Routines { link, generation, overrides: Overrides { role, settings }, .. } =
+            self.hosting().0;
+        let (session, txn) =
+            link.as_ref().filter(|link| link.generation() != *generation)?.newest()?;
+        let is_plain = role.is_none() && settings.is_empty();
+        Some((if is_plain { session } else { Arc::new(session.overridden(*role, settings)) }, txn))
+    }
+
+    fn redacted(&self, error: SqlError) -> SqlError {
+        self.admission.as_ref().map_or(error.clone(), |admission| admission.redact(&error))
+    }
+
+    fn checks_asserts(&self) -> bool {
+        let setting =
+            self.settings.as_ref().and_then(|settings| settings.get("plpgsql.check_asserts").ok());
+        setting.is_none_or(|value| {
+            quorate_types::text::from_text(&value, PgType::Bool).ok()
+                != Some(quorate_types::keyenc::Datum::Bool(false))
+        })
     }
 
     fn mark(&self) -> Undo {

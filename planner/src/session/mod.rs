@@ -9,6 +9,7 @@ pub mod activity;
 pub mod advisory;
 mod built_in;
 pub mod host;
+pub mod link;
 pub mod nested;
 pub mod node;
 pub mod notify;

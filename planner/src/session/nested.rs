@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_catalog::ObjectId;
 use quorate_catalog::kv::KvTxn;
 use quorate_rows::Demands;
-use quorate_types::error::SqlResult;
+use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::notice::Notice;
 
 /// Decides whether plans may run in a session.
@@ -17,6 +17,9 @@ pub trait Admit: Debug + Send + Sync {
     /// # Errors
     /// `25006` in a read-only transaction, `55006` for a table that is held, `42501`.
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()>;
+
+    /// An error without the row values that the role may not read.
+    fn redact(&self, error: &SqlError) -> SqlError;
 
     /// The same checks with the privileges of another role.
     fn as_role(&self, role: ObjectId) -> Arc<dyn Admit>;

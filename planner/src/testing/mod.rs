@@ -110,10 +110,16 @@ impl MemDb {
             node_started_us: now,
             names: Some((self.catalog()?, public_alone())),
             statistics: Some(Arc::clone(self.planner.statistics())),
-            routines: Some(self.planner.routines(&self.settings)),
+            routines: Some(self.planner.routines(&self.settings, None)),
             ..SessionValues::default()
         };
-        Ok(ExecContext { txn, params, session: Arc::new(session), catalog: self.catalog()? })
+        Ok(ExecContext {
+            txn,
+            params,
+            session: Arc::new(session),
+            catalog: self.catalog()?,
+            nesting: Default::default(),
+        })
     }
 
     /// Runs one statement, without parameters.

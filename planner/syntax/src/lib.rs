@@ -31,7 +31,7 @@ pub mod locate;
 pub mod locking;
 pub mod names;
 pub mod objects;
-mod offsets;
+pub mod offsets;
 pub mod only;
 mod operators;
 pub mod print;

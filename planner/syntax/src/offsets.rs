@@ -16,6 +16,7 @@ pub struct Offsets<'a> {
 }
 
 impl<'a> Offsets<'a> {
+    /// A converter for the places in a text.
     pub fn of(text: &'a str) -> Self {
         let start = Location { line: 1, column: 1 };
         Self { rest: text.chars(), place: start, offsets: start }

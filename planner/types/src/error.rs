@@ -149,6 +149,16 @@ GROUPING_ERROR = "42803", "a column outside GROUP BY and aggregates";
     IO_ERROR = "58030", "input or output failed";
     UNDEFINED_FILE = "58P01", "no such file";
     DUPLICATE_FILE = "58P02", "a file of that name exists";
+    STACKED_DIAGNOSTICS_WITHOUT_HANDLER = "0Z002", "no exception is being handled";
+    INVALID_CURSOR_DEFINITION = "42P11", "a cursor over a statement without rows";
+    CASE_NOT_FOUND = "20000", "a CASE statement without a branch for its value";
+    ERROR_IN_ASSIGNMENT = "22005", "an assignment to a constant";
+    INVALID_TRANSACTION_TERMINATION = "2D000", "COMMIT or ROLLBACK where a routine may not";
+    NO_RETURN_STATEMENT = "2F005", "a function ended without RETURN";
+    RAISE_EXCEPTION = "P0001", "an error that a routine raised";
+    NO_DATA_FOUND = "P0002", "no row for INTO STRICT";
+    TOO_MANY_ROWS = "P0003", "several rows for INTO STRICT";
+    ASSERT_FAILURE = "P0004", "an ASSERT that is not true";
     INTERNAL_ERROR = "XX000", "a bug";
     DATA_CORRUPTED = "XX001", "bytes that are no row";
 }

@@ -112,7 +112,7 @@ impl Ledger {
     }
 
     /// Opens a charge for a statement while it is parsed or planned, or computes a batch of rows.
-    pub(crate) fn working_memory(&'static self) -> Charge {
+    pub fn working_memory(&'static self) -> Charge {
         Charge { ledger: self, budget: Budget::Working, bytes: 0 }
     }
 }

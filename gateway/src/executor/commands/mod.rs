@@ -3,7 +3,7 @@
 mod commit;
 mod ddl;
 mod declare;
-mod do_block;
+
 mod set;
 
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Executor {
     ) -> Result<Outcome, SqlError> {
         use StatementKind as Kind;
         match &prepared.statement.kind {
-            Kind::Empty | Kind::Plan | Kind::Execute { .. } => Ok(Outcome::Empty),
+            Kind::Empty | Kind::Plan | Kind::Do(_) | Kind::Execute { .. } => Ok(Outcome::Empty),
             // The session stores prepared statements.
             Kind::Prepare { .. } => Ok(tag("PREPARE")),
             Kind::Ddl(op) => self.ddl(op).await,
@@ -87,7 +87,7 @@ impl Executor {
                 self.admin().unsplit_ranges(target, rows.as_deref()).await
             }
             Kind::Backup(command) => Box::pin(self.admin().backup_command(command)).await,
-            Kind::Do(block) => Box::pin(self.do_block(block)).await,
+
             Kind::Schedule(command) => Box::pin(self.admin().schedule_command(command)).await,
             Kind::Cluster(command) => Box::pin(self.admin().cluster_command(command)).await,
             Kind::Channel(command) => self.channel(command),

@@ -49,6 +49,12 @@ impl InUse {
         })))
     }
 
+    /// Takes over the session's settings after a routine has had them changed.
+    pub fn replace(&self, settings: SessionSettings, privileges: Privileges) {
+        let mut state = self.0.lock();
+        (state.settings, state.privileges) = (settings, privileges);
+    }
+
     /// Removes and returns the changes that `set_config` has made.
     pub fn take_changes(&self) -> Vec<Change> {
         std::mem::take(&mut self.0.lock().changes)

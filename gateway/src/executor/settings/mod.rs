@@ -381,7 +381,9 @@ impl SessionSettings {
     /// Whether `client_min_messages` lets a message of this severity through.
     pub fn wants_notice(&self, severity: &str) -> bool {
         let rank = |level: &str| MESSAGE_LEVELS.iter().position(|l| l.eq_ignore_ascii_case(level));
-        rank(severity) >= rank(&self.builtin("client_min_messages"))
+        severity == "INFO"
+            || rank(if severity == "DEBUG" { "debug1" } else { severity })
+                >= rank(&self.builtin("client_min_messages"))
     }
 
     /// Whether a rollback would change any setting.

@@ -5,4 +5,5 @@ pub(super) mod listed;
 pub(super) mod planning;
 mod prepare;
 pub(super) mod prepared;
+pub(super) mod requests;
 mod run;

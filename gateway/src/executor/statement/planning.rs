@@ -73,8 +73,8 @@ impl StatementPlanner<'_> {
     pub(crate) fn update_path(&mut self) {
         self.txn.use_newest_catalog();
         let catalog = self.txn.catalog();
-        let path = self.settings.path().in_catalog(&catalog, &self.client.user);
-        self.options.path = self.temporary.before(path, &catalog);
+        self.options.path =
+            self.temporary.in_path(self.settings.path(), &catalog, &self.client.user);
     }
 
     /// Plans a statement. Unknown names are looked up again in the newest catalog.

@@ -37,7 +37,10 @@ impl Executor {
         param_types: &[Option<PgType>],
     ) -> Result<Arc<PreparedStatement>, SqlError> {
         self.txn.refuse_when_failed(&statement)?;
-        if matches!(statement.kind, StatementKind::Plan | StatementKind::Begin(_)) {
+        if matches!(
+            statement.kind,
+            StatementKind::Plan | StatementKind::Begin(_) | StatementKind::Do(_)
+        ) {
             self.gateway.ready().await?;
         }
         self.update_plan_settings(&statement);
@@ -45,7 +48,7 @@ impl Executor {
         let param_types = param_types.to_vec();
         let mut latest = None;
         let (plan, columns) = match &statement.kind {
-            StatementKind::Plan => {
+            StatementKind::Plan | StatementKind::Do(_) => {
                 let (plan, catalog) =
                     self.planner().plan_and_catalog(&statement, &param_types).await?;
                 latest = Some(self.planner().planned(&plan, &catalog));
@@ -106,12 +109,17 @@ impl Executor {
         self.prepare(statement, &types).await
     }
 
-    /// Updates the planner's settings for a statement.
-    pub(crate) fn update_plan_settings(&mut self, statement: &Statement) {
+    /// Updates the planner's settings that do not depend on the statement.
+    pub(crate) fn follow_settings(&mut self) {
         self.follow_role();
         self.planner_settings.style = self.settings.style();
-        self.temporary.settle(statement);
         self.planner().update_path();
+    }
+
+    /// Updates the planner's settings for a statement.
+    pub(crate) fn update_plan_settings(&mut self, statement: &Statement) {
+        self.temporary.settle(statement);
+        self.follow_settings();
         self.planner_settings.past = self.txn.reads_history(statement);
         self.planner_settings.cursor = statement.of_cursor;
         self.planner_settings.checks_bodies = self.settings.cached().checks_bodies;

@@ -13,6 +13,7 @@ use quorate_planner::session::settings::SettingsAccess;
 use quorate_txn::injected_bugs::Bug;
 
 use super::prepared::PreparedStatement;
+use super::requests::Serving;
 use crate::executor::outcome::Outcome;
 use crate::executor::privileges::Privileges;
 use crate::executor::rows::{Params, RowSource};
@@ -35,6 +36,7 @@ impl Executor {
         situation: Situation,
     ) -> Result<Outcome, SqlError> {
         self.situation = situation;
+        self.has_committed &= self.nesting.depth > 0;
         self.advisory.check()?;
         self.releases.done().await;
         let statement = &prepared.statement;
@@ -134,8 +136,10 @@ impl Executor {
         self.recorder.begin_statement(statement, txn);
         self.txn.defer(&self.settings).await?;
         self.txn.next_statement(&self.settings, &statement.text);
-        // A statement that cannot nest acquires its last lock before it buffers its first write.
-        let with_writes = plan.can_nest() && !Bug::RestartKeepsWrites.is_injected();
+        // A statement that cannot nest acquires its last lock before it buffers its first write,
+        // and one without locks is never restarted.
+        let locks = plan.writes_by().is_some() || plan.locks_rows().is_some();
+        let with_writes = plan.can_nest() && locks && !Bug::RestartKeepsWrites.is_injected();
         let (mark, notice_count) = (self.txn.running()?.mark(with_writes), self.notices.count());
         let mut restarts = 0;
         let outcome = loop {
@@ -144,13 +148,26 @@ impl Executor {
                 self.advisory.begins(info, self.situation.had_conflict || restarts > 0);
             }
             self.in_use = Some(self.settings_in_use());
-            let context = self.context(params.clone(), portions, admission.clone())?;
-            let outcome = attempt(plan, context, statement).await;
+            let mut serving = plan.can_nest().then(Box::<Serving>::default);
+            let context =
+                self.context(params.clone(), portions, admission.clone(), serving.as_deref())?;
+            let outcome = match &mut serving {
+                Some(serving) => {
+                    Box::pin(self.serving(
+                        serving,
+                        &plan.demands,
+                        attempt(plan, context, statement),
+                    ))
+                    .await
+                }
+                None => attempt(plan, context, statement).await,
+            };
             if outcome.is_ok() {
                 break outcome;
             }
             self.txn.running()?.roll_back(mark);
-            if restarts == RESTARTS_MAX || !self.txn.was_overtaken() {
+            let has_run_commands = serving.is_some_and(|it| it.requests.link.commands_run() > 0);
+            if restarts == RESTARTS_MAX || has_run_commands || !self.txn.was_overtaken() {
                 break outcome;
             }
             self.notices.truncate(notice_count);
@@ -170,6 +187,7 @@ impl Executor {
         params: Params,
         portions: bool,
         admission: Option<Arc<dyn Admit>>,
+        serving: Option<&Serving>,
     ) -> Result<ExecContext, SqlError> {
         let open = self.txn.running()?;
         let begun = open.txn.begun_at().to_micros();
@@ -210,20 +228,32 @@ impl Executor {
                 addresses: self.client.addresses,
                 advisory: Some(self.advisory.clone()),
                 deferred: Some(open.deferred.clone()),
-                routines: admission
-                    .as_ref()
-                    .map(|_| self.gateway.planner().routines(&self.planner_settings)),
+                routines: admission.as_ref().map(|_| {
+                    self.gateway.planner().routines(
+                        &self.planner_settings,
+                        serving.map(|it| it.requests.link.clone()),
+                    )
+                }),
                 admission,
                 notices: Some(self.notices.clone()),
                 interrupt: Some(self.client.interrupts.clone()),
             }),
             catalog: open.catalog().clone(),
+            nesting: self.nesting,
         })
     }
 
     /// The surroundings for work of the current statement that has no plan of its own.
     pub(crate) fn surroundings(&self) -> Result<ExecContext, SqlError> {
-        self.context(Params::new(), false, Some(Arc::new(self.admission())))
+        self.surroundings_for(None)
+    }
+
+    /// The same for work whose routines may post requests.
+    pub(crate) fn surroundings_for(
+        &self,
+        serving: Option<&Serving>,
+    ) -> Result<ExecContext, SqlError> {
+        self.context(Params::new(), false, Some(Arc::new(self.admission())), serving)
     }
 }
 

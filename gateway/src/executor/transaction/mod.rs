@@ -23,6 +23,7 @@ use crate::schema::catalog::CatalogStore;
 
 pub(super) use modes::{Modes, on_or_off, spelled};
 pub(super) use open::Open;
+pub(super) use savepoints::Savepoint;
 
 /// The status in `ReadyForQuery`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,9 +55,9 @@ pub(crate) struct Transaction {
     home: DatabaseName,
     advisory: Arc<Advisory>,
     pub(super) state: State,
-    /// Whether the block is an implicit transaction in which a `DO` is running. A timeout drops the
-    /// `DO`, which then cannot restore the state itself.
-    pub(super) is_block_implicit: bool,
+    /// Whether the block is an implicit transaction in which a routine runs commands. A timeout
+    /// drops the statement, which then cannot restore the state itself.
+    is_block_implicit: bool,
     /// The modes of the block that has failed, for `AND CHAIN`.
     failed_modes: Modes,
     /// The number of savepoints that the session has set.
@@ -94,7 +95,22 @@ impl Transaction {
         self.open().ok_or_else(|| SqlError::internal("a plan runs without a transaction"))
     }
 
-    /// Makes the transaction implicit again if it is a block only for a `DO`.
+    /// Makes an implicit transaction a block, which more commands accept. Returns whether it was
+    /// one.
+    pub(super) fn enter_implicit_block(&mut self) -> bool {
+        let is_implicit = self.is_implicit();
+        self.state = match std::mem::replace(&mut self.state, State::Idle) {
+            State::Implicit(open) => {
+                open.txn.becomes_block();
+                State::Block(open)
+            }
+            other => other,
+        };
+        self.is_block_implicit |= is_implicit;
+        is_implicit
+    }
+
+    /// Makes the transaction implicit again if it is a block only for a routine's commands.
     pub(super) fn leave_implicit_block(&mut self) {
         if std::mem::take(&mut self.is_block_implicit) {
             self.state = match std::mem::replace(&mut self.state, State::Idle) {

@@ -46,17 +46,49 @@ impl Transaction {
         settings: &SessionSettings,
         name: &str,
     ) -> Result<(), SqlError> {
-        let State::Block(open) = &mut self.state else { return Err(outside_a_block("SAVEPOINT")) };
+        if !matches!(self.state, State::Block(_)) {
+            return Err(outside_a_block("SAVEPOINT"));
+        }
+        let savepoint = self.new_savepoint(settings, name)?;
+        if let State::Block(open) = &mut self.state {
+            open.savepoints.push(savepoint);
+        }
+        Ok(())
+    }
+
+    /// A savepoint that the caller keeps.
+    pub(crate) fn new_savepoint(
+        &mut self,
+        settings: &SessionSettings,
+        name: &str,
+    ) -> Result<Savepoint, SqlError> {
         self.savepoints_set += 1;
-        open.savepoints.push(Savepoint {
+        let open = self.running()?;
+        Ok(Savepoint {
             name: name.to_string(),
             number: self.savepoints_set,
             mark: open.mark(true),
             row_lock_count: open.txn.row_lock_count(),
             settings: settings.saved(),
             schema: open.schema.clone(),
-        });
-        Ok(())
+        })
+    }
+
+    /// Ends such a savepoint, and undoes its work unless that is kept. Returns its number.
+    pub(crate) fn end_savepoint(
+        &mut self,
+        settings: &mut SessionSettings,
+        savepoint: &Savepoint,
+        keeps: bool,
+    ) -> Result<u64, SqlError> {
+        if let (State::Block(open) | State::Implicit(open), false) = (&mut self.state, keeps) {
+            open.roll_back(savepoint.mark);
+            savepoint.release_locks_since(&open.txn);
+            open.schema = savepoint.schema.clone();
+            settings.back_to(&savepoint.settings);
+        }
+        self.running()?.release(savepoint.mark);
+        Ok(savepoint.number)
     }
 
     /// Undoes everything after a savepoint, and returns its number. This also resumes a failed

@@ -258,10 +258,12 @@ impl Binder<'_> {
     pub(super) fn cast_to(&mut self, operand: Expr, target: &ast::DataType) -> SqlResult<Expr> {
         let ty = self.data_type(target)?;
         let value = self.cast(operand, ty)?;
-        let ast::DataType::Custom(name, _) = target else { return Ok(value) };
-        let name = object_name(name, self.names());
-        let domain = name.ok().and_then(|name| self.context.catalog.user_type(&name)?.domain());
-        domain.map_or(Ok(value.clone()), |domain| self.in_domain(value, &domain))
+        self.domain_named(target).map_or(Ok(value.clone()), |domain| self.in_domain(value, &domain))
+    }
+
+    pub(super) fn domain_named(&self, ty: &ast::DataType) -> Option<DomainUse> {
+        let ast::DataType::Custom(name, _) = ty else { return None };
+        self.context.catalog.user_type(&object_name(name, self.names()).ok()?)?.domain()
     }
 
     pub(super) fn cast(&mut self, operand: Expr, ty: PgType) -> SqlResult<Expr> {

@@ -33,7 +33,10 @@ fn is_star(step: &AccessExpr) -> bool {
 impl Binder<'_> {
     #[recursive::recursive]
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
-        self.expr_by_syntax(expr).inspect(|bound| self.note_expr(expr, bound))
+        self.expr_by_syntax(expr).inspect(|bound| {
+            self.note_expr(expr, bound);
+            self.note_input(expr, bound);
+        })
     }
 
     fn expr_by_syntax(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {

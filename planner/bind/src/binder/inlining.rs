@@ -71,6 +71,14 @@ fn is_strict(part: &Expr) -> bool {
     }
 }
 
+/// Whether an argument may take the place of so many uses in a body.
+fn may_substitute(arg: &Expr, uses: usize, is_strict: bool) -> bool {
+    let is_large = count(arg, |_| true) > REPEATED_PARTS_MAX || arg.has_subquery();
+    // The body could capture an operand.
+    let has_operand = arg.contains(&|part| matches!(part.kind, Kind::Operand(..)));
+    !(arg.is_volatile() || has_operand || uses > 1 && is_large || uses == 0 && is_strict)
+}
+
 impl Binder<'_> {
     /// The body in the place of a call; `None` if it is no single expression, or if it would then
     /// behave differently. A body with an error is left to fail when it is called.
@@ -110,21 +118,9 @@ impl Binder<'_> {
         {
             return None;
         }
-        for (place, arg) in args.iter().enumerate() {
-            let uses = count(
-                &body,
-                |part| matches!(part.kind, Kind::Param(at) if binder.inputs[at].variable == place),
-            );
-            let is_large = count(arg, |_| true) > REPEATED_PARTS_MAX || arg.has_subquery();
-            // The body could capture an operand.
-            if arg.is_volatile()
-                || arg.contains(&|part| matches!(part.kind, Kind::Operand(..)))
-                || uses > 1 && is_large
-                || uses == 0 && properties.is_strict
-            {
-                return None;
-            }
-        }
+        if !(0..).zip(args).all(|(place, arg)| {
+let is_use = |part: &Expr| matches!(part.kind, Kind::Param(at) if binder.inputs[at].variable == place);
+may_substitute(arg, count(&body, is_use), properties.is_strict) }) { return None; }
         body.replace(&mut |part| {
             let Kind::Param(at) = part.kind else { return None };
             let (input, arg) = (binder.inputs[at], args[binder.inputs[at].variable].clone());

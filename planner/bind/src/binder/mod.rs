@@ -154,6 +154,8 @@ pub struct Binder<'a> {
     /// The variables of the routine whose body is being bound.
     variables: Option<&'a dyn Variables>,
     inputs: Vec<Input>,
+    /// Where each of them stands in the text.
+    input_places: Vec<(std::ops::Range<usize>, usize)>,
     /// The routines whose bodies enclose the text, because they are being inlined.
     inlining: Vec<ObjectId>,
 }
@@ -190,6 +192,7 @@ impl<'a> Binder<'a> {
             calls: Calls::default(),
             variables: None,
             inputs: Vec::new(),
+            input_places: Vec::new(),
             inlining: Vec::new(),
         }
     }
@@ -215,6 +218,7 @@ impl<'a> Binder<'a> {
                 let bound = self.typed_query(query)?;
                 return self.top_query(bound);
             }
+            ast::Statement::Call(call) => return self.call_statement(call),
             ast::Statement::Query(query) => self.modifying_query(query)?,
             other => self.modify(other)?,
         };
@@ -312,6 +316,7 @@ impl<'a> Binder<'a> {
             shows_statistics: self.shows_statistics,
             calls: self.calls,
             inputs: self.inputs,
+            procedure: None,
         })
     }
 

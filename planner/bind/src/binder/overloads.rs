@@ -178,7 +178,8 @@ pub(super) fn chosen(
             .map(|row| row.types().len());
         let mut rows =
             overloads.iter().filter_map(|overload| RowType::in_type(overload.args[place]));
-        let fitting = rows.find(|row| Some(row.types().len()) == width);
+        let is_exact = overloads.iter().any(|overload| overload.args[place] == value.ty);
+        let fitting = rows.find(|row| !is_exact && Some(row.types().len()) == width);
         fitting.map_or_else(|| value.as_arg(), |row| Arg { ty: row.ty(), literal: None })
     };
     let args: Vec<Arg> = written.values().enumerate().map(as_arg).collect();

@@ -14,11 +14,13 @@ use sqlparser::ast;
 
 use super::access::Access;
 use super::expr::name_parts;
+use super::items::Place;
 use super::overloads::{Arguments, Candidate, chosen};
+use super::parts::Call;
 use super::stored::DEFAULT;
 use super::variables::Declared;
 use super::{Binder, error};
-use crate::tree::{Expr, Kind, RoutineCall};
+use crate::tree::{Body, Bound, Expr, Kind, Op, Procedure, Query, Rel, RoutineCall};
 
 /// The list of columns after a function in `FROM`; `None` elsewhere.
 type Columns<'c> = Option<&'c [(String, PgType)]>;
@@ -110,13 +112,69 @@ impl Binder<'_> {
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "trigger functions can only be called as triggers",
             );
-        } else if found.def.language != quorate_catalog::routines::Language::Sql {
-            return Err(SqlError::unsupported("calling a function in PL/pgSQL"));
         }
         let (call, args) = self.with_inputs(&found, written, columns)?;
         // In `FROM` a function runs once, and may name its output.
         let inlined = if columns.is_none() { self.inlined_call(&call, &args) } else { None };
         Ok(Some(inlined.unwrap_or_else(|| self.invocation(call, args))))
+    }
+
+    /// `CALL`
+    pub(super) fn call_statement(mut self, written: &ast::Function) -> SqlResult<Bound> {
+        let (call, args, outputs) = self.in_level(Place::stored("CALL arguments"), |binder| {
+            let call = Call::of(written)?;
+            let (name, written) =
+                (name_parts(call.name).join("."), binder.arguments("", call.args)?);
+            let Some(found) = binder.routine(call.name, &written)? else {
+                return error(
+                    SqlState::UNDEFINED_FUNCTION,
+                    format!("procedure {} does not exist", written.shown(&name)),
+                );
+            };
+            if found.def.kind != RoutineKind::Procedure {
+                let error = SqlError::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("{} is not a procedure", written.shown(&name)),
+                );
+                return Err(error.with_hint("To call a function, use SELECT."));
+            }
+            let param = |place| {
+                let (_, value) =
+                    found.places.iter().zip(written.values()).find(|(it, _)| **it == place)?;
+                if let Kind::Param(param) = value.kind { Some(param) } else { None }
+            };
+            let outputs =
+                found.def.arguments.iter().enumerate().filter(|(_, it)| it.mode.is_output());
+            let outputs = outputs.map(|(place, _)| param(place)).collect();
+            binder.with_inputs(&found, &written, None).map(|(call, args)| (call, args, outputs))
+        })?;
+        self.procedure(call, args, Procedure { tag: "CALL", outputs })
+    }
+
+    /// Binds a `DO` block.
+    pub fn block(self, body: &str) -> SqlResult<Bound> {
+        let call =
+            RoutineCall::new(Arc::new(RoutineDef::anonymous(body)), Arc::default(), PgType::Void)?;
+        self.procedure(call, Vec::new(), Procedure { tag: "DO", outputs: Vec::new() })
+    }
+
+    /// A query whose only row has the outputs of a procedure.
+    fn procedure(
+        mut self,
+        call: RoutineCall,
+        args: Vec<Expr>,
+        procedure: Procedure,
+    ) -> SqlResult<Bound> {
+        let value = self.invocation(call, args);
+        let call = self.single("result", value);
+        let outputs = self.all_fields(self.column(call.column)).ok();
+        let results = outputs.as_ref().map(|outputs| self.results(outputs));
+        let (rel, outputs) =
+            (Rel::leaf(Op::Sets(vec![call], None)), self.as_declared(outputs.unwrap_or_default())?);
+        Ok(Bound {
+            procedure: Some(procedure),
+            ..self.finish(Body::Query(Query { rel, outputs }), results, None)?
+        })
     }
 
     pub(super) fn invocation(&mut self, call: RoutineCall, args: Vec<Expr>) -> Expr {

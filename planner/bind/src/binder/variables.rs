@@ -1,10 +1,13 @@
 //! The statements and expressions in the body of a routine. Each variable that they read becomes a
 //! parameter.
 
+use std::ops::Range;
+
 use quorate_catalog::privileges::Need;
 use quorate_catalog::routines::RoutineType;
 use quorate_catalog::{CatalogSnapshot, DomainUse};
 use quorate_functions::cast::Context;
+use quorate_syntax::offsets::byte_at;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::{PgType, RowType};
 use sqlparser::ast;
@@ -237,6 +240,48 @@ impl<'a> Binder<'a> {
             None => self.known(value),
         };
         Some(self.finish_value(value.ok()?))
+    }
+
+    pub(super) fn note_input(&mut self, expr: &ast::Expr, bound: &Expr) {
+        let (Kind::Param(param), Some(_)) = (&bound.kind, self.visible_variables()) else { return };
+        let (first, last) = match expr {
+            ast::Expr::Identifier(name) => (name.span, name.span),
+            ast::Expr::CompoundIdentifier(parts) => (parts[0].span, parts[parts.len() - 1].span),
+            ast::Expr::Value(value) => (value.span, value.span),
+            _ => return,
+        };
+        self.input_places.push((byte_at(first.start)..byte_at(last.end), *param));
+    }
+
+    /// The bytes of a query's text at which it reads variables, the last first.
+    pub fn places_of_inputs(
+        mut self,
+        statement: &ast::Statement,
+    ) -> SqlResult<Vec<(Range<usize>, Input)>> {
+        match statement {
+            ast::Statement::Query(query) if super::modify::written_by(&query.body).is_none() => {
+                drop(self.typed_query(query)?)
+            }
+            ast::Statement::Query(query) => drop(self.modifying_query(query)?),
+            other => drop(self.modify(other)?),
+        }
+        self.input_places.sort_by_key(|(place, _)| std::cmp::Reverse(place.start));
+        self.input_places.dedup();
+        Ok(self
+            .input_places
+            .into_iter()
+            .map(|(place, param)| (place, self.inputs[param]))
+            .collect())
+    }
+
+    /// The type of a variable, from its name.
+    pub fn declared(mut self, name: &str) -> SqlResult<Declared> {
+        let ast::Expr::Cast { data_type, kind: _, expr: _, array: _, format: _ } =
+            quorate_syntax::tree::expression(&format!("CAST(NULL AS {name})"))?
+        else {
+            return Err(SqlError::syntax(format!("invalid type name \"{name}\"")));
+        };
+        Ok(Declared { ty: self.data_type(&data_type)?, domain: self.domain_named(&data_type) })
     }
 
     /// Binds the conversion of the first parameter.

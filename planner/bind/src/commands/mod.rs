@@ -3,7 +3,7 @@
 mod absent;
 pub(crate) mod alterations;
 mod backups;
-mod blocks;
+
 mod channels;
 mod cluster;
 mod comments;
@@ -38,7 +38,7 @@ use reader::Reader;
 
 pub use absent::LockTable;
 pub use backups::BackupCommand;
-pub use blocks::{DoBlock, Handler, Step};
+
 pub use channels::ChannelCommand;
 pub use cluster::{ClusterCommand, JobAction};
 pub use cursors::{Declare, Direction, Fetch};
@@ -77,7 +77,7 @@ pub fn after_create_domain(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan
 }
 
 /// First words of statements that are refused.
-const REFUSED: &[&str] = &["call", "import", "security"];
+const REFUSED: &[&str] = &["import", "security"];
 
 /// The command that tokens are; `None` if they are something to be parsed.
 pub fn command(
@@ -109,7 +109,7 @@ pub fn command(
             None => return Ok(views::select_into(tokens, text, names)?.map(StatementKind::Ddl)),
         },
         "with" => return Ok(views::select_into(tokens, text, names)?.map(StatementKind::Ddl)),
-        "do" => StatementKind::Do(blocks::read(&mut r)?.into()),
+        "do" => StatementKind::Do(routines::block(&mut r)?.into()),
         "copy" => StatementKind::Copy(copying::copy(&mut r)?.into()),
         "backup" => StatementKind::Backup(backups::backup(&mut r)?),
         "restore" => StatementKind::Backup(backups::restore(&mut r)?),

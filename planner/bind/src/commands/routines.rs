@@ -222,8 +222,22 @@ fn standard_body(r: &mut Reader<'_>) -> SqlResult<Option<String>> {
     Ok(Some(statements.collect::<Vec<_>>().join(";\n")))
 }
 
+/// The body after `DO`.
+pub(super) fn block(r: &mut Reader<'_>) -> SqlResult<String> {
+    let check_language =
+        |r: &mut Reader<'_>| match r.take("language") && language(r)? == Language::Sql {
+            true => Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "language \"sql\" does not support inline code execution",
+            )),
+            false => Ok(()),
+        };
+    let body = check_language(r).and_then(|()| r.string())?;
+    check_language(r).map(|()| body)
+}
+
 /// The name after `LANGUAGE`.
-pub(super) fn language(r: &mut Reader<'_>) -> SqlResult<Language> {
+fn language(r: &mut Reader<'_>) -> SqlResult<Language> {
     let name = r.string().or_else(|_| r.name())?;
     match name.to_lowercase().as_str() {
         "sql" => Ok(Language::Sql),

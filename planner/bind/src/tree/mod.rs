@@ -20,7 +20,7 @@ pub use rel::{
 };
 pub use statement::{
     Action, Body, Bound, Calls, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect,
-    Input, Modify, OutColumn, Query, RowShape,
+    Input, Modify, OutColumn, Procedure, Query, RowShape,
 };
 
 /// A column of a statement.

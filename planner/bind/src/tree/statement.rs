@@ -45,6 +45,17 @@ pub struct Bound {
     pub calls: Calls,
     /// In the body of a routine: what each parameter stands for.
     pub inputs: Vec<Input>,
+    /// Set for `CALL` and `DO`.
+    pub procedure: Option<Procedure>,
+}
+
+/// The call of a procedure as a statement.
+#[derive(Debug, Clone)]
+pub struct Procedure {
+    /// The command tag.
+    pub tag: &'static str,
+    /// For each output, the parameter that was written in its place.
+    pub outputs: Vec<Option<usize>>,
 }
 
 /// What the calls of a statement may do.

@@ -150,6 +150,22 @@ pub fn marked_overload(parts: &[String]) -> Option<u32> {
     mark.strip_prefix('#')?.parse().ok()
 }
 
+/// A stored expression as messages show it: without the marks of overloads, and without `public`
+/// before a routine.
+pub fn without_marks(sql: &str) -> String {
+    let Some(mut expr) =
+        sql.contains("\"#").then(|| quorate_syntax::tree::expression(sql).ok()).flatten()
+    else {
+        return sql.to_owned();
+    };
+    quorate_syntax::objects::visit_mut(&mut expr, &mut |_, parts| {
+        if marked_overload(parts).is_some() {
+            parts.drain(..=usize::from(parts[1] == PUBLIC));
+        }
+    });
+    quorate_syntax::deparse::expression(&expr, quorate_syntax::deparse::Brackets::Needed)
+}
+
 /// An existing routine as a statement names it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoutineName {

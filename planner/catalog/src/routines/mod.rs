@@ -217,3 +217,30 @@ impl RoutineDef {
         self.result == RoutineType::Pseudo(Pseudo::Trigger)
     }
 }
+
+/// The id of a routine that is not in the catalog.
+const ANONYMOUS: ObjectId = ObjectId(u64::MAX - 1);
+
+impl RoutineDef {
+    /// The procedure that a `DO` block stands for.
+    pub fn anonymous(body: &str) -> Self {
+        Self {
+            id: ANONYMOUS,
+            name: String::from("inline_code_block"),
+            overload: 0,
+            kind: RoutineKind::Procedure,
+            arguments: Vec::new(),
+            result: RoutineType::BuiltIn(PgType::Void),
+            returns_set: false,
+            language: Language::PlPgSql,
+            body: body.to_owned(),
+            properties: Properties::default(),
+            comment: None,
+        }
+    }
+
+    /// Whether the routine is a `DO` block.
+    pub fn is_anonymous(&self) -> bool {
+        self.id == ANONYMOUS
+    }
+}

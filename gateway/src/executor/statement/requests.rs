@@ -1,0 +1,260 @@
+//! Serves the requests of routines while their statement waits: commands, the savepoints of blocks
+//! with handlers, cursors, and the end of a transaction within a procedure.
+//!
+//! A timeout drops the statement at any point. [`Executor::fail`] then restores the session.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::KvTxn as _;
+use quorate_planner::parse::{Statement, StatementKind};
+use quorate_planner::rows::{Demands, Nesting};
+use quorate_planner::session::link::{Overrides, Posted, Request, Requests, Response, nested};
+use quorate_planner::session::nested::NoticeSink as _;
+use quorate_planner::session::settings::CursorRow;
+
+use crate::executor::outcome::Outcome;
+use crate::executor::rows::RowSource;
+use crate::executor::settings::defs::ROLE;
+use crate::executor::transaction::{Savepoint, State};
+use crate::executor::{Executor, Situation};
+
+/// The calls that a command counts as. Its own routines need much memory to nest further.
+const COMMAND_DEPTH: u16 = 20;
+
+/// What the session keeps for the routines of one statement.
+#[derive(Default)]
+pub(crate) struct Serving {
+    pub requests: Requests,
+    savepoints: Vec<Savepoint>,
+    /// The transaction is a block only because a command has run in it.
+    has_begun_block: bool,
+}
+
+fn cannot_end(message: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_TRANSACTION_TERMINATION, message)
+}
+
+fn check_allowed(kind: &StatementKind, overrides: &Overrides) -> Result<(), SqlError> {
+    use StatementKind as Kind;
+    match kind {
+        Kind::Begin(_)
+        | Kind::Commit(_)
+        | Kind::Rollback(_)
+        | Kind::Savepoint(_)
+        | Kind::RollbackTo(_)
+        | Kind::Release(_) => Err(SqlError::unsupported("this transaction command in a routine")),
+        Kind::Prepare { .. } | Kind::Execute { .. } | Kind::Copy(_) => {
+            Err(SqlError::unsupported("PREPARE, EXECUTE or COPY in a routine"))
+        }
+        Kind::Set(name, ..) | Kind::Reset(Some(name))
+            if overrides.role.is_some() && name.eq_ignore_ascii_case(ROLE) =>
+        {
+            Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "cannot set parameter \"role\" within security-definer function",
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Executor {
+    /// Runs work that may call routines and has these demands.
+    pub(crate) async fn serving<T>(
+        &mut self,
+        serving: &mut Serving,
+        demands: &Demands,
+        work: impl Future<Output = Result<T, SqlError>>,
+    ) -> Result<T, SqlError> {
+        let (catalog, mut work) = (self.txn.catalog(), pin!(work));
+        let done = loop {
+            tokio::select! {
+                biased;
+                done = &mut work => break done,
+                posted = serving.requests.next() => self.serve(serving, posted).await,
+            }
+        };
+        if std::mem::take(&mut serving.has_begun_block) {
+            self.txn.leave_implicit_block();
+        }
+        done.and_then(|value| {
+            demands.check_undisturbed(&catalog, &self.txn.catalog()).map(|()| value)
+        })
+    }
+
+    /// Boxed, because a command may run a statement whose routines post requests of their own.
+    fn serve<'a>(
+        &'a mut self,
+        serving: &'a mut Serving,
+        posted: Posted,
+    ) -> futures::future::BoxFuture<'a, ()> {
+        nested(async move {
+            let Posted { request, overrides, nesting, reply } = posted;
+            self.take_over_settings();
+            let changes_session =
+                !matches!(request, Request::Savepoint | Request::Release { keeps: true });
+            let outer = (self.in_use.clone(), self.situation, self.nesting);
+            self.nesting =
+                Nesting { depth: nesting.depth + COMMAND_DEPTH, is_atomic: true, ..nesting };
+            let response = self.respond(serving, request, &overrides, outer.2).await;
+            (self.in_use, self.situation, self.nesting) = outer;
+            let published = if changes_session { self.publish(serving) } else { Ok(()) };
+            // The statement is waiting for it.
+            let _ = reply.send(response.and_then(|response| published.map(|()| response)));
+        })
+    }
+
+    /// Gives the routines the session as it is now.
+    fn publish(&mut self, serving: &Serving) -> Result<(), SqlError> {
+        self.temporary.making = false;
+        self.follow_settings();
+        self.in_use
+            .iter()
+            .for_each(|in_use| in_use.replace(self.settings.clone(), self.privileges()));
+        let context = self.surroundings_for(Some(serving))?;
+        serving.requests.publish(context.session, context.txn);
+        Ok(())
+    }
+
+    async fn respond(
+        &mut self,
+        serving: &mut Serving,
+        request: Request,
+        overrides: &Overrides,
+        outer: Nesting,
+    ) -> Result<Response, SqlError> {
+        match request {
+            Request::Refresh => {}
+            Request::Savepoint => {
+                serving.savepoints.push(self.txn.new_savepoint(&self.settings, "")?)
+            }
+            Request::Release { keeps } => {
+                let savepoint = serving
+                    .savepoints
+                    .pop()
+                    .ok_or_else(|| SqlError::internal("a block without a savepoint"))?;
+                let number = self.txn.end_savepoint(&mut self.settings, &savepoint, keeps)?;
+                if !keeps {
+                    self.cursors.end_since(number);
+                }
+            }
+            Request::OpenCursor { name, columns, rows, scrolls } => {
+                if self.cursors.columns(&name).is_some() {
+                    return Err(SqlError::new(
+                        SqlState::DUPLICATE_CURSOR,
+                        format!("cursor \"{name}\" already in use"),
+                    ));
+                }
+                let declared_us = self.gateway.kv().clock().physical().to_micros();
+                let shown = CursorRow {
+                    name,
+                    scrolls: scrolls == Some(true),
+                    declared_us,
+                    ..CursorRow::default()
+                };
+                self.configured = true;
+                self.cursors.insert(
+                    shown,
+                    (RowSource::new(columns, rows), scrolls != Some(false)),
+                    None,
+                    self.txn.savepoints_set(),
+                );
+            }
+            Request::EndTransaction { commits } if !serving.savepoints.is_empty() => {
+                return Err(cannot_end(&format!(
+                    "cannot {} while a subtransaction is active",
+                    if commits { "commit" } else { "roll back" }
+                )));
+            }
+            Request::EndTransaction { commits } => {
+                if outer.depth > 0
+                    || self.situation.in_list
+                    || !self.txn.is_implicit() && !serving.has_begun_block
+                {
+                    return Err(cannot_end("invalid transaction termination"));
+                }
+                serving.has_begun_block = false;
+                self.end_within_procedure(commits).await?;
+            }
+            Request::Command(statement) => {
+                check_allowed(&statement.kind, overrides)?;
+                serving.has_begun_block |= self.txn.enter_implicit_block();
+                return self.command_for_routine(*statement, overrides).await;
+            }
+        }
+        Ok(Response::default())
+    }
+
+    async fn end_within_procedure(&mut self, commits: bool) -> Result<(), SqlError> {
+        self.txn.leave_implicit_block();
+        let ended = if commits {
+            self.finish_implicit().await
+        } else {
+            self.fail();
+            Ok(())
+        };
+        self.has_committed |= commits && ended.is_ok();
+        self.begin_implicit();
+        self.txn.next_statement(&self.settings, &Arc::from("CALL"));
+        // The statement can no longer be retried after a conflict.
+        self.txn.running()?.txn.lock_before_writing();
+        ended
+    }
+
+    /// Runs a command with the role and the settings of the routines around it.
+    async fn command_for_routine(
+        &mut self,
+        statement: Statement,
+        overrides: &Overrides,
+    ) -> Result<Response, SqlError> {
+        let (outer, notice_count) = (self.txn.running()?.txn.clone(), self.notices.count());
+        outer.keep_all_locks();
+        // A replay of the block would not repeat the command's effects on the session.
+        self.configured = true;
+        let sets = matches!(statement.kind, StatementKind::Set(..) | StatementKind::Reset(_));
+        let role = overrides
+            .role
+            .map(|role| (ROLE.to_owned(), self.txn.catalog().access().name_of(role).to_owned()));
+        let settings: Vec<_> = overrides.settings.iter().chain(&role).filter(|_| !sets).collect();
+        let saved = (!settings.is_empty()).then(|| self.settings.saved());
+        let response = match settings
+            .into_iter()
+            .try_for_each(|(name, value)| self.settings.set(name, Some(value), true, true))
+        {
+            Ok(()) => self.run_to_end(statement).await,
+            Err(error) => Err(error),
+        };
+        if !self.settings.wants_notice("NOTICE") && saved.is_some() {
+            self.notices.truncate(notice_count);
+        }
+        saved.iter().for_each(|saved| self.settings.back_to(saved));
+        if let State::Block(open) | State::Implicit(open) = &mut self.txn.state {
+            open.txn = outer;
+        }
+        response
+    }
+
+    async fn run_to_end(&mut self, statement: Statement) -> Result<Response, SqlError> {
+        let prepared = self.prepare(statement, &[]).await?;
+        let situation = Situation { in_list: true, ..Situation::default() };
+        let (tag, rows) = match self.run(&prepared, Vec::new(), situation).await? {
+            Outcome::Rows(rows) => (String::new(), Some(rows)),
+            Outcome::Command { tag, rows } => (tag, rows),
+            Outcome::Empty | Outcome::Copy(_) => return Ok(Response::default()),
+        };
+        let mut response = Response::default();
+        if let Some(mut rows) = rows {
+            (response.rows, response.columns) =
+                (rows.take(usize::MAX, usize::MAX).await?, Some(rows.columns));
+        }
+        response.count = tag
+            .rsplit(' ')
+            .next()
+            .and_then(|number| number.parse().ok())
+            .unwrap_or(response.rows.len() as u64);
+        self.take_over_settings();
+        Ok(response)
+    }
+}

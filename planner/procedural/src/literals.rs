@@ -1,0 +1,70 @@
+//! Commands take no parameters, so the variables in their queries are written as literals.
+
+use quorate_bind::{Statement, StatementKind, Variables};
+use quorate_catalog::DdlOp;
+use quorate_syntax::print::literal;
+use quorate_types::error::{SqlResult, SqlState};
+use quorate_types::text::to_text;
+use quorate_types::{PgType, RowType};
+
+use crate::Host;
+use crate::plans::{binder, parsed};
+use crate::values::Value;
+
+/// The query at the end of a `CREATE TABLE … AS` or an `EXPLAIN`.
+fn query_in(statement: &Statement) -> Option<&str> {
+    match &statement.kind {
+        StatementKind::Ddl(DdlOp::CreateOf(new))
+            if new.kind == quorate_catalog::views::RelationKind::Table =>
+        {
+            Some(&new.query.sql)
+        }
+        StatementKind::Plan => {
+            let tokens = quorate_syntax::tokens::tokenize(&statement.text).ok()?;
+            let begins = |token| {
+                ["select", "with", "insert", "update", "delete", "merge"]
+                    .iter()
+                    .any(|word| quorate_syntax::tokens::is_word(Some(token), word))
+            };
+            let first = tokens.iter().position(begins)?;
+            Some(quorate_syntax::tokens::text_of(&statement.text, &tokens[first..]))
+        }
+        _ => None,
+    }
+}
+
+/// A command with the current values in the place of its variables.
+pub(crate) fn with_values(
+    statement: &Statement,
+    variables: &dyn Variables,
+    values: &[Value],
+    host: &dyn Host,
+) -> SqlResult<Statement> {
+    let Some((sql, start)) =
+        query_in(statement).and_then(|sql| Some((sql, statement.text.rfind(sql)?)))
+    else {
+        return Ok(statement.clone());
+    };
+    let tree = parsed(sql).and_then(|query| query.tree_with_literals());
+    let places = match tree
+        .and_then(|tree| binder(host).with_variables(variables).places_of_inputs(&tree))
+    {
+        Err(error) if error.sqlstate == SqlState::AMBIGUOUS_COLUMN => return Err(error),
+        // The command reports any other error itself.
+        places => places.unwrap_or_default(),
+    };
+    let mut text = statement.text.to_string();
+    for (place, input) in places {
+        let field = RowType::in_type(input.ty)
+            .zip(input.field)
+            .map(|(row, place)| row.def().fields[place].1);
+        let ty = field.unwrap_or(if input.ty == PgType::Unknown { PgType::Text } else { input.ty });
+        let value = to_text(&values[input.variable].datum(input.field)?, ty)?;
+        let value = value.map_or(String::from("NULL"), |value| literal(&value));
+        text.replace_range(
+            start + place.start..start + place.end,
+            &format!("CAST({value} AS {ty})"),
+        );
+    }
+    parsed(&text)
+}

@@ -1,0 +1,108 @@
+//! Loops over numbers, rows and arrays.
+
+use quorate_types::array::{PgArray, element_of};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::{PgType, RowType};
+
+use crate::activation::{Activation, Loop, Rest};
+use crate::program::{Iteration, QueryId, Target};
+
+impl Activation {
+    async fn bound(&mut self, query: QueryId, what: &str) -> SqlResult<i64> {
+        let null = |_| {
+            SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                format!("{what} of FOR loop cannot be null"),
+            )
+        };
+        self.value_as(query, PgType::Int4).await?.int().map_err(null)
+    }
+
+    pub async fn open_loop(&mut self, slot: usize, over: &Iteration) -> SqlResult<()> {
+        let rest = match over {
+            Iteration::Range { bounds, step, is_reverse } => {
+                let (next, last) = (
+                    self.bound(bounds[0], "lower bound").await?,
+                    self.bound(bounds[1], "upper bound").await?,
+                );
+                let step = match step {
+                    Some(step) => self.bound(*step, "BY value").await?,
+                    None => 1,
+                };
+                if step <= 0 {
+                    return Err(SqlError::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        "BY value of FOR loop must be greater than zero",
+                    ));
+                }
+                Rest::Range { next, last, step: if *is_reverse { -step } else { step } }
+            }
+            Iteration::Rows(source) => Rest::Rows(self.rows_for_later(source).await?),
+            Iteration::Array(array, slice) => self.elements(*array, *slice).await?,
+        };
+        self.loops[slot] = Some(Loop { rest, has_run: false });
+        Ok(())
+    }
+
+    async fn elements(&mut self, array: QueryId, slice: usize) -> SqlResult<Rest> {
+        let (value, ty) = self.evaluate(array, None).await?;
+        if value.is_null() {
+            return Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "FOREACH expression must not be null",
+            ));
+        }
+        let Some(element) = element_of(ty) else {
+            return Err(SqlError::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!("FOREACH expression must yield an array, not type {}", ty.sql_name()),
+            ));
+        };
+        let PgArray { dimensions, items } = PgArray::from_bytes(value.bytes()?, element)?;
+        let Some(outer) = dimensions.len().checked_sub(slice) else {
+            let message = format!(
+                "slice dimension ({slice}) is out of the valid range 0..{}",
+                dimensions.len()
+            );
+            return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+        };
+        if slice == 0 {
+            return Ok(Rest::Elements(items.into_iter(), element));
+        }
+        let inner = &dimensions[outer..];
+        let size = inner.iter().map(|(length, _)| length.unsigned_abs() as usize).product();
+        let slices = items.chunks(size).map(|items| {
+            PgArray { dimensions: inner.to_vec(), items: items.to_vec() }.datum(element)
+        });
+        Ok(Rest::Elements(slices.collect::<SqlResult<Vec<_>>>()?.into_iter(), ty))
+    }
+
+    /// Assigns the next row or element, and returns whether there is one.
+    pub async fn next_of_loop(&mut self, slot: usize, targets: &[Target]) -> SqlResult<bool> {
+        let Some(Loop { rest, has_run }) = &mut self.loops[slot] else { return Ok(false) };
+        match rest {
+            Rest::Rows(outcome) => {
+                let (columns, values) = (outcome.columns(), outcome.next().await?);
+                let (is_found, had_run) = (values.is_some(), *has_run);
+                *has_run |= is_found;
+                // After a loop without rows, its variables are NULL.
+                if is_found || !had_run {
+                    self.store_row(targets, values.unwrap_or_default(), &columns).await?;
+                }
+                Ok(is_found)
+            }
+            Rest::Elements(elements, ty) => {
+                let (Some(value), ty) = (elements.next(), *ty) else { return Ok(false) };
+                *has_run = true;
+                let values = match RowType::in_type(ty)
+                    .filter(|_| targets.len() > 1 && !value.is_null())
+                {
+                    Some(row) => row.unpack(value.bytes()?)?.into_iter().zip(row.types()).collect(),
+                    None => vec![(value, ty)],
+                };
+                self.store_each(targets, values).await.map(|()| true)
+            }
+            Rest::Range { .. } => Err(SqlError::internal("a loop over numbers never waits")),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Carries the requests of routines to their session. A running statement cannot change the
+//! session, so it waits while the session serves the request, and then takes over the new state.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::StreamExt as _;
+use futures::channel::{mpsc, oneshot};
+use parking_lot::Mutex;
+use quorate_catalog::ObjectId;
+use quorate_catalog::kv::KvTxn;
+pub use quorate_procedural::{Request, Response, nested};
+use quorate_rows::Nesting;
+use quorate_types::error::{SqlError, SqlResult};
+
+use super::SessionValues;
+
+/// The role and the settings that apply until a call ends.
+#[derive(Debug, Clone, Default)]
+pub struct Overrides {
+    /// The owner of the innermost `SECURITY DEFINER` routine.
+    pub role: Option<ObjectId>,
+    /// The `SET` clauses, the innermost last.
+    pub settings: Vec<(String, String)>,
+}
+
+/// A request with its circumstances.
+pub struct Posted {
+    /// The request.
+    pub request: Request,
+    /// What the routines around it have changed.
+    pub overrides: Overrides,
+    /// Those routines.
+    pub nesting: Nesting,
+    /// Where the response goes.
+    pub reply: oneshot::Sender<SqlResult<Response>>,
+}
+
+/// The session and its transaction after a request.
+pub(super) type State = (Arc<SessionValues>, Arc<dyn KvTxn>);
+
+/// The routines' end of the link.
+#[derive(Debug)]
+pub struct Link {
+    requests: mpsc::UnboundedSender<Posted>,
+    newest: Mutex<Option<State>>,
+    /// How often a new state has been published.
+    generation: AtomicU64,
+    commands: AtomicU64,
+}
+
+impl Link {
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn newest(&self) -> Option<State> {
+        self.newest.lock().clone()
+    }
+
+    /// How many requests had effects that a restart would not undo.
+    pub fn commands_run(&self) -> u64 {
+        self.commands.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn post(
+        &self,
+        request: Request,
+        overrides: Overrides,
+        nesting: Nesting,
+    ) -> impl Future<Output = SqlResult<Response>> + use<> {
+        let is_command = matches!(
+            request,
+            Request::Command(_) | Request::OpenCursor { .. } | Request::EndTransaction { .. }
+        );
+        self.commands.fetch_add(is_command.into(), Ordering::Relaxed);
+        let (reply, response) = oneshot::channel();
+        // If nobody serves requests, the reply is dropped.
+        let _ = self.requests.unbounded_send(Posted { request, overrides, nesting, reply });
+        async {
+            response.await.unwrap_or_else(|_| Err(SqlError::internal("the statement has ended")))
+        }
+    }
+}
+
+/// The session's end of the link.
+pub struct Requests {
+    /// The other end.
+    pub link: Arc<Link>,
+    posted: mpsc::UnboundedReceiver<Posted>,
+}
+
+impl Default for Requests {
+    fn default() -> Self {
+        let ((requests, posted), (newest, generation, commands)) =
+            (mpsc::unbounded(), Default::default());
+        Self { link: Arc::new(Link { requests, newest, generation, commands }), posted }
+    }
+}
+
+impl Requests {
+    /// Waits for the next request.
+    pub async fn next(&mut self) -> Posted {
+        match self.posted.next().await {
+            Some(posted) => posted,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Makes the routines go on with another state.
+    pub fn publish(&self, mut session: Arc<SessionValues>, txn: Arc<dyn KvTxn>) {
+        let generation = self.link.generation.fetch_add(1, Ordering::Relaxed) + 1;
+        Arc::make_mut(&mut session).routines.iter_mut().for_each(|it| it.generation = generation);
+        *self.link.newest.lock() = Some((session, txn));
+    }
+}
+
+/// The state refers to the link.
+impl Drop for Requests {
+    fn drop(&mut self) {
+        self.link.newest.lock().take();
+    }
+}
