@@ -184,8 +184,9 @@ impl Alteration {
                 let value = (value.as_deref(), *computed);
                 add_column(catalog, table, column, *if_not_exists, value, change)
             }
-            Self::DropColumn { name, if_exists, .. } => {
+            Self::DropColumn { name, if_exists, cascade } => {
                 partitions::refuse_key_change(table, name, "drop")?;
+                table.drop_triggers_of(name, cascade.is_some())?;
                 forget_column(catalog, table, name, change)?;
                 drop_column(catalog, table, name, *if_exists, change)
             }
@@ -240,7 +241,14 @@ impl Alteration {
     ) -> SqlResult<()> {
         match self {
             Self::SetDeferral(name, deferred) => set_deferral(table, name, *deferred),
-            Self::DisableTriggers => foreign_keys::refuse_to_disable(catalog, table),
+            Self::DisableTriggers => {
+                table
+                    .rules
+                    .triggers
+                    .iter_mut()
+                    .for_each(|it| it.enabled = crate::rules::Enabled::Never);
+                foreign_keys::refuse_to_disable(catalog, table)
+            }
             Self::AddCheck(check, not_valid) => {
                 let name = add_check(table, check, false)?;
                 table.valid_then.extend((!not_valid).then_some(name));
@@ -532,6 +540,7 @@ fn rename_column(table: &mut TableDef, from: &str, to: &str) -> SqlResult<()> {
         return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
     }
     to.clone_into(&mut table.columns[at].name);
+    table.rename_in_triggers(from, to)?;
     let generated = table.columns.iter_mut().filter_map(|column| column.generated.as_mut());
     for sql in table.checks.iter_mut().map(|check| &mut check.sql).chain(generated) {
         *sql = with_column_renamed(sql, from, to)?;
@@ -612,6 +621,12 @@ fn set_type(
     let (ty, of) = ty.resolve(catalog)?;
     let domain = of.and_then(|def| def.domain());
     let (id, from) = (table.columns[at].id, table.columns[at].ty);
+    if table.rules.triggers.iter().any(|trigger| table.trigger_reads(trigger, name)) {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot alter type of a column used in a trigger definition",
+        ));
+    }
     let used = |sql: &str| columns_of(sql).iter().any(|column| column == name);
     let generated = table.columns.iter().find(|c| c.generated.as_ref().is_some_and(|s| used(s)));
     if let Some(other) = generated.filter(|_| from != ty) {

@@ -138,6 +138,7 @@ impl DdlOp {
             DdlOp::Withdraw(names) => alter_work::withdraw(catalog, names, change)?,
             DdlOp::Schema(op) => op.apply(catalog, ObjectId(ids()), change)?,
             DdlOp::Routine(op) => op.apply(catalog, ObjectId(ids()), change)?,
+            DdlOp::Trigger(op) => change_triggers(op, catalog, change)?,
             DdlOp::Database(op) => op.apply(catalog, ObjectId(ids()), change)?,
             DdlOp::Role(op) => op.apply(catalog, ObjectId(ids()), change)?,
             DdlOp::Access(op) => op.apply(catalog, change)?,
@@ -194,4 +195,31 @@ fn refuse_partitioned(catalog: &CatalogSnapshot, only: &[String]) -> SqlResult<(
     Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(
         "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
     ))
+}
+
+fn change_triggers(
+    op: &crate::triggers::TriggerOp,
+    catalog: &CatalogSnapshot,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let is_drop = matches!(op.action, crate::triggers::TriggerAction::Drop(_));
+    match op.changed(catalog) {
+        Ok(None) => Ok(()),
+        Ok(Some(table)) if table.before.is_some() || table.held => {
+            Err(crate::alter_table::under_way(&table.name))
+        }
+        Ok(Some(table)) => crate::ddl::changed(table, change),
+        Err(error)
+            if op.if_exists
+                && (error.sqlstate == SqlState::UNDEFINED_TABLE
+                    || is_drop && error.sqlstate == SqlState::UNDEFINED_OBJECT) =>
+        {
+            change.notices.push(SqlError::new(
+                SqlState::SUCCESSFUL_COMPLETION,
+                format!("{}, skipping", error.message.replace(" for table ", " for relation ")),
+            ));
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
 }

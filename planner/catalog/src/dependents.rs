@@ -18,6 +18,7 @@ use crate::expressions::may_contain;
 use crate::kv::WriteOp;
 use crate::operations::{Alteration, DdlOp};
 use crate::routines::changes::RoutineOp;
+use crate::rules::{TriggerDef, TriggerFunction};
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::{TypeDef, TypeKind};
@@ -77,6 +78,11 @@ impl Search<'_> {
         let name = |id: &ObjectId| self.before.name_by_id(*id).map(local);
         self.gone.iter().filter_map(name).find(|name| may_contain(sql, name))?;
         self.before.named_in(sql).intersection(&self.gone).next().copied()
+    }
+
+    fn dropped_function(&self, trigger: &TriggerDef) -> Option<ObjectId> {
+        let TriggerFunction::Routine(id) = trigger.function else { return None };
+        self.gone.get(&id).copied()
     }
 
     /// Whether a text names a dropped object. If so, `what` is noted as its dependent.
@@ -164,6 +170,12 @@ impl Search<'_> {
             }
         }
         self.drop_checks(&mut left.checks, &of);
+        left.rules.triggers.retain(|trigger| {
+            let what = || format!("trigger {} on {of}", trigger.name);
+            let function = self.dropped_function(trigger).map(|id| self.found.push((what(), id)));
+            function.is_none()
+                && !trigger.condition.as_ref().is_some_and(|sql| self.depends(sql, what))
+        });
         left.indexes.retain(|index| {
             let parts = index.columns.iter().map(|part| part.column).chain(index.predicate);
             let mut texts =
@@ -190,7 +202,10 @@ impl Search<'_> {
             self.before.tables().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         let of_types =
             self.before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
-        if !of_tables.chain(of_types).any(|sql| self.dropped_in(sql).is_some()) {
+        let mut triggers = self.before.tables().flat_map(|def| &def.rules.triggers);
+        if !of_tables.chain(of_types).any(|sql| self.dropped_in(sql).is_some())
+            && triggers.all(|it| self.dropped_function(it).is_none())
+        {
             return Ok(());
         }
         let left = after(self.before, change)?;

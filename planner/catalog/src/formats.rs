@@ -123,6 +123,10 @@ impl DdlOp {
 
     fn own_format(&self) -> u32 {
         if let Self::Routine(RoutineOp::Create(_))
+        | Self::Trigger(crate::triggers::TriggerOp {
+            action: crate::triggers::TriggerAction::Create(_),
+            ..
+        })
         | Self::Access(AccessOp::Grant {
             on: Objects::Later { sort: Sort::Routine, .. },
             ..

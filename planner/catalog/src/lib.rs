@@ -26,7 +26,8 @@
 //! * [`databases`]: databases other than the first.
 //! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
 //!   [`privileges`]: privilege checks; `hba`: authentication rules.
-//! * [`routines`]: functions and procedures; [`rules`]: triggers and policies.
+//! * [`routines`]: functions and procedures; [`rules`]: triggers and policies; [`triggers`]: the
+//!   statements on triggers.
 //! * [`schemas`]: schemas; [`named`]: name resolution along the search path.
 //! * [`user_types`]: enumerated types, domains and composite types; [`type_ddl`]: the statements
 //!   that change them.
@@ -82,6 +83,7 @@ pub mod snapshot;
 mod steps;
 pub mod text_formats;
 pub mod texts;
+pub mod triggers;
 pub mod type_ddl;
 pub mod use_index;
 pub mod user_types;

@@ -394,6 +394,8 @@ pub enum DdlOp {
     Schema(SchemaOp),
     /// `CREATE FUNCTION` and related statements
     Routine(RoutineOp),
+    /// A statement on triggers.
+    Trigger(crate::triggers::TriggerOp),
     /// `CREATE DATABASE`, `DROP DATABASE`
     Database(DatabaseOp),
     /// `CREATE ROLE` and related statements
@@ -469,6 +471,7 @@ impl DdlOp {
             DdlOp::DropSequence { .. } => "DROP SEQUENCE",
             DdlOp::Schema(op) => op.tag(),
             DdlOp::Routine(op) => op.tag(),
+            DdlOp::Trigger(op) => op.tag(),
             DdlOp::Database(op) => op.tag(),
             DdlOp::Role(op) => op.tag(),
             DdlOp::Access(op) => op.tag(),

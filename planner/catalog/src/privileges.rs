@@ -315,6 +315,20 @@ impl Checked<'_> {
         name.find(self.catalog).map_or(Ok(()), |def| self.owns_routine(def))
     }
 
+    fn trigger(&self, op: &crate::triggers::TriggerOp) -> SqlResult<()> {
+        let crate::triggers::TriggerAction::Create(new) = &op.action else {
+            return self.owns(Sort::Table, &op.table);
+        };
+        self.may(&op.table, Rights::TRIGGER)?;
+        let Ok(def) = new.function.find(self.catalog) else { return Ok(()) };
+        check_schema(self.catalog, self.who, &def.name)?;
+        check_needs(
+            self.catalog,
+            self.who,
+            &[Need { relation: def.id, rights: Rights::EXECUTE, columns: None, role_of: None }],
+        )
+    }
+
     fn routine(&self, op: &RoutineOp) -> SqlResult<()> {
         if op.clone().properties_mut().contains(&Property::Leakproof(true)) {
             return lacks("only superuser can define a leakproof function");
@@ -568,6 +582,7 @@ impl DdlOp {
             Self::DropSequence { names, .. } => checked.drops(Sort::Sequence, names),
             Self::Schema(op) => checked.schema(op),
             Self::Routine(op) => checked.routine(op),
+            Self::Trigger(op) => checked.trigger(op),
             Self::Database(op) => checked.database(op),
             Self::Comment { on, .. } => checked.comment(on),
             Self::Role(op) => checked.role(op),

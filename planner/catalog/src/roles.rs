@@ -52,7 +52,7 @@ impl Rights {
     pub const TRUNCATE: Self = Self(1 << 4);
     /// Reference a table in a foreign key.
     pub const REFERENCES: Self = Self(1 << 5);
-    /// Create triggers, which Quorate does not have.
+    /// Create triggers.
     pub const TRIGGER: Self = Self(1 << 6);
     /// Call a function or a procedure.
     pub const EXECUTE: Self = Self(1 << 7);

@@ -75,8 +75,6 @@ pub enum TriggerFunction {
 /// A trigger.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TriggerDef {
-    /// The id, from which `pg_trigger.oid` is derived.
-    pub id: ObjectId,
     /// The name, unique among the triggers of the relation.
     pub name: String,
     /// When it fires.
@@ -146,4 +144,33 @@ pub struct PolicyDef {
     pub check: Option<String>,
     /// `COMMENT ON POLICY`
     pub comment: Option<String>,
+}
+
+impl Timing {
+    /// The words in SQL.
+    pub fn words(self) -> &'static str {
+        ["BEFORE", "AFTER", "INSTEAD OF"][self as usize]
+    }
+}
+
+impl TriggerEvent {
+    /// All events.
+    pub const ALL: [Self; 4] = [Self::Insert, Self::Delete, Self::Update, Self::Truncate];
+
+    /// The command's name.
+    pub fn word(self) -> &'static str {
+        ["INSERT", "DELETE", "UPDATE", "TRUNCATE"][self as usize]
+    }
+}
+
+impl Enabled {
+    /// Whether a trigger fires in a session that is, or is not, a replica.
+    pub fn fires(self, is_replica: bool) -> bool {
+        match self {
+            Self::Origin => !is_replica,
+            Self::Replica => is_replica,
+            Self::Always => true,
+            Self::Never => false,
+        }
+    }
 }

@@ -26,6 +26,8 @@ pub enum Role {
     Check,
     /// A condition on `VALUE`, which has this type.
     DomainCheck(PgType),
+    /// The condition of a trigger, on the rows `old` and `new`.
+    Trigger,
     /// A part of an index.
     IndexPart,
     /// The condition of a partial index.
@@ -43,6 +45,7 @@ impl Role {
             Self::Fill(_) => "transform expressions",
             Self::Check | Self::DomainCheck(_) => "check constraints",
             Self::IndexPart => "index expressions",
+            Self::Trigger => "trigger WHEN conditions",
             Self::Predicate => "index predicates",
             Self::PartitionKey => "partition key expressions",
         }
@@ -50,7 +53,7 @@ impl Role {
 
     /// Whether the expression is evaluated with its own settings instead of the session's.
     pub fn is_fixed(&self) -> bool {
-        !matches!(self, Self::Default(_) | Self::Check | Self::DomainCheck(_))
+        !matches!(self, Self::Default(_) | Self::Check | Self::DomainCheck(_) | Self::Trigger)
     }
 
     /// Whether the planner looks for the expression in queries.
@@ -137,6 +140,9 @@ impl TableDef {
         for check in &mut self.checks {
             replace(&mut check.sql, &Role::Check, new)?;
         }
+        for sql in self.rules.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut()) {
+            replace(sql, &Role::Trigger, new)?;
+        }
         for part in &mut self.computed {
             replace(&mut part.name, &Role::IndexPart, new)?;
             part.generated = Some(part.name.clone());
@@ -160,7 +166,8 @@ impl TableDef {
         let checks = self.checks.iter().map(|check| &check.sql);
         let keys = self.partitioning.iter().flat_map(|by| &by.keys);
         let query = self.materialized.iter().map(|query| &query.sql);
-        values.chain(checks).chain(keys).chain(query).map(String::as_str)
+        let conditions = self.rules.triggers.iter().flat_map(|trigger| &trigger.condition);
+        values.chain(checks).chain(keys).chain(conditions).chain(query).map(String::as_str)
     }
 }
 

@@ -31,7 +31,6 @@ pub(crate) fn define(all: &mut Registry) {
     all.constant("version() text", version.into());
     all.constant("pg_is_in_recovery() bool", Datum::Bool(false));
 
-    all.constant("pg_trigger_depth() int4", Datum::Int(0));
     all.add("pg_encoding_to_char(int4) name", |_, args| {
         let name = usize::try_from(args[0].int()?)
             .ok()
@@ -81,7 +80,7 @@ pub(crate) fn define(all: &mut Registry) {
         [
             "pg_collation_actual_version|pg_database_collation_actual_version(...) text",
             "pg_get_function_sqlbody|pg_get_ruledef(...) text",
-            "pg_get_triggerdef|pg_get_statisticsobjdef_expressions(...) text",
+            "pg_get_statisticsobjdef_expressions(...) text",
             "pg_get_statisticsobjdef|shobj_description(...) text",
             "pg_get_statisticsobjdef_columns(...) text",
         ],

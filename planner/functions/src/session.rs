@@ -125,6 +125,11 @@ pub const ARGUMENT_DEFAULT: &str = "pg_get_function_arg_default";
 /// Functions that return the routine of a name, or NULL.
 pub const TO_REGPROC: [&str; 2] = ["to_regproc", "to_regprocedure"];
 
+/// Returns the definition of a trigger.
+pub const TRIGGER: &str = "pg_get_triggerdef";
+/// Returns the number of triggers that are running.
+pub const TRIGGER_DEPTH: &str = "pg_trigger_depth";
+
 /// Functions that look up a routine in the catalog.
 pub const OF_ROUTINES: &[&str] = &[
     ROUTINE_IS_VISIBLE,
@@ -135,6 +140,7 @@ pub const OF_ROUTINES: &[&str] = &[
     TO_REGPROC[0],
     TO_REGPROC[1],
     "pg_get_functiondef",
+    TRIGGER,
 ];
 
 /// Functions that report on roles and their privileges.
@@ -211,7 +217,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         (ARGUMENT_DEFAULT, 1) => return None,
         (COLUMN_COMMENT | ARGUMENT_DEFAULT, 2) => vec![Oid, Int4],
         (INDEX, 3) => vec![Oid, Int4, Bool],
-        (CONSTRAINT | VIEW | PARTITION, 2) => vec![Oid, Bool],
+        (CONSTRAINT | VIEW | PARTITION | TRIGGER, 2) => vec![Oid, Bool],
         (name, 1) if TO_REGPROC.contains(&name) => vec![Text],
         // A `regprocedure` of a built-in function is its name.
         (name, 1) if OF_ROUTINES.contains(&name) && args[0].ty == Text => vec![Text],
@@ -228,7 +234,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
             };
             args.iter().map(named).collect()
         }
-        (LASTVAL, 0) => vec![],
+        (LASTVAL | TRIGGER_DEPTH, 0) => vec![],
         (CLOCK | TEMPORARY_SCHEMA | CHANNELS, 0) => vec![],
         (name, 0) if name.starts_with("inet_") => vec![],
         (DATABASE_SIZE, 1) => vec![if args[0].ty.is_integer() { Oid } else { of }],
@@ -279,6 +285,7 @@ fn result_type(name: &str) -> PgType {
         OBJECT_OID | TYPE_OID => Oid,
         IS_VISIBLE | ROUTINE_IS_VISIBLE | CANCEL | TERMINATE => Bool,
         name if TO_REGPROC.contains(&name) => REGPROC,
+        TRIGGER_DEPTH => PgType::Int4,
         USER_BY_ID | CLIENT_ENCODING => PgType::Name,
         name if OF_RIGHTS.contains(&name) => Bool,
         _ => Text,
@@ -345,6 +352,7 @@ pub(crate) fn define(all: &mut Registry) {
             "pg_function_is_visible|pg_get_function_arguments|pg_get_function_result stable",
             "pg_get_function_identity_arguments|pg_get_function_arg_default stable",
             "pg_get_functiondef|to_regproc|to_regprocedure stable",
+            "pg_get_triggerdef|pg_trigger_depth stable",
             "set_config|pg_notify volatile nonstrict",
             "pg_qualified_type stable nonstrict",
         ],

@@ -72,6 +72,16 @@ impl Activation {
         self.store(target, value).await
     }
 
+    /// Gives a variable without a default its first value.
+    pub async fn clear(&mut self, variable: VariableId) -> SqlResult<()> {
+        let declared = &self.compiled.declared[variable];
+        self.values[variable] = Value::null(declared.ty);
+        match declared.domain {
+            Some(_) => Box::pin(self.store(&variable.into(), (Datum::Null, PgType::Text))).await,
+            None => Ok(()),
+        }
+    }
+
     fn put(&mut self, variable: VariableId, value: Value) -> SqlResult<()> {
         let declared = &self.compiled.program.variables[variable];
         if declared.is_not_null && matches!(value.content, Content::Scalar(Datum::Null)) {

@@ -8,13 +8,15 @@ use futures::future::BoxFuture;
 use quorate_bind::tree::RoutineCall;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::routines::RoutineKind;
-use quorate_rows::{Nesting, Returned, RowBuffer, Run};
+use quorate_rows::{Firing, Nesting, Returned, RowBuffer, Run};
+use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::parts;
 use quorate_types::keyenc::Datum;
 
 use crate::Host;
 use crate::activation::Activation;
-use crate::values::Value;
+use crate::values::{Content, Value};
 
 /// The most routines that may run inside one another.
 const DEPTH_MAX: u16 = 2000;
@@ -72,7 +74,12 @@ impl Activation {
             || !def.properties.settings.is_empty();
         let program = &compiled.program;
         let mut activation = Self {
-            nesting: Nesting { depth: outer.depth + 1, is_read_only, is_atomic },
+            nesting: Nesting {
+                depth: outer.depth + 1,
+                is_read_only,
+                is_atomic,
+                triggers: outer.triggers + u16::from(def.is_trigger()),
+            },
             plans: Arc::clone(&compiled.plans),
             values: compiled.declared.iter().map(|declared| Value::null(declared.ty)).collect(),
             lent: program.queries.iter().map(|_| None).collect(),
@@ -113,6 +120,68 @@ pub fn call(
         Ok(match call.def.returns_set {
             true => Returned::Set(std::mem::take(&mut activation.set)),
             false => Returned::Value(activation.result.datum(None)?),
+        })
+    })
+}
+
+/// The values of `TG_NAME` and the variables after it.
+fn about_trigger(Firing { trigger, event, .. }: &Firing) -> SqlResult<[Datum<'static>; 10]> {
+    let (def, (schema, table)) = (&trigger.def, parts(&trigger.table.name));
+    let text = |text: &str| Datum::from(text.to_owned());
+    let count = i32::try_from(def.arguments.len()).unwrap_or(i32::MAX);
+    let arguments = PgArray {
+        dimensions: vec![(count, 0)],
+        items: def.arguments.iter().map(|it| text(it)).collect(),
+    };
+    Ok([
+        text(&def.name),
+        text(def.timing.words()),
+        text(if def.is_for_each_row { "ROW" } else { "STATEMENT" }),
+        text(event.word()),
+        Datum::Int(trigger.table.id.oid().into()),
+        text(table),
+        text(table),
+        text(schema),
+        Datum::Int(count.into()),
+        if count == 0 { Datum::Null } else { arguments.datum(quorate_types::PgType::Text)? },
+    ])
+}
+
+/// Calls the function of a trigger, and returns the fields of its row.
+pub fn fire(
+    host: Arc<dyn Host>,
+    firing: Firing,
+    caller: &Run,
+) -> BoxFuture<'static, SqlResult<Option<Vec<Datum<'static>>>>> {
+    let (txn, outer) = (Arc::clone(&caller.txn), caller.nesting);
+    nested(async move {
+        let call = firing
+            .trigger
+            .call
+            .clone()
+            .ok_or_else(|| SqlError::internal("a built-in trigger is called"))?;
+        let mut activation = Activation::new(host, &call, txn, outer)?;
+        let first = activation
+            .compiled
+            .program
+            .first_of_trigger
+            .ok_or_else(|| SqlError::internal("no trigger function"))?;
+        let (about, [old, new]) = (about_trigger(&firing)?, firing.rows);
+        let (rows, others) = activation.values[first..].split_at_mut(2);
+        for (variable, row) in rows.iter_mut().zip([new, old]) {
+            *variable = Value {
+                ty: call.result,
+                content: row.map_or(Content::Scalar(Datum::Null), Content::Fields),
+            };
+        }
+        others
+            .iter_mut()
+            .zip(about)
+            .for_each(|(variable, value)| variable.content = Content::Scalar(value));
+        activation.interpret().await?;
+        Ok(match &mut activation.result.content {
+            Content::Fields(fields) => Some(std::mem::take(fields)),
+            Content::Scalar(_) => None,
         })
     })
 }

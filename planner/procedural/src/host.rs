@@ -54,7 +54,7 @@ pub struct Response {
     pub count: u64,
     /// The columns, if the command returns rows.
     pub columns: Option<Arc<[OutColumn]>>,
-    /// Those rows.
+    /// The rows.
     pub rows: RowBuffer,
 }
 

@@ -12,7 +12,7 @@ use quorate_types::{PgType, watchdog};
 use crate::Request;
 use crate::activation::{Activation, Loop, Rest};
 use crate::program::Op;
-use crate::values::{Content, Value};
+use crate::values::Content;
 
 /// Instructions after which a routine lets other tasks run.
 const INSTRUCTIONS_PER_TURN: usize = 16_384;
@@ -115,12 +115,7 @@ impl Activation {
                 }
             }
             Op::Assign(target, value) => self.assign(target, *value).await?,
-            Op::Clear(variable) => {
-                self.values[*variable] = Value::null(self.compiled.declared[*variable].ty);
-                if self.compiled.declared[*variable].domain.is_some() {
-                    Box::pin(self.store(&(*variable).into(), (Datum::Null, PgType::Text))).await?;
-                }
-            }
+            Op::Clear(variable) => self.clear(*variable).await?,
             Op::Perform(query) => Box::pin(self.perform(*query)).await?,
             Op::Run(source, destination) => {
                 Box::pin(self.run(source, destination.as_ref())).await?

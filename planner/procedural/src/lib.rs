@@ -30,6 +30,6 @@ mod sql_body;
 mod statements;
 mod values;
 
-pub use call::{call, nested};
+pub use call::{call, fire, nested};
 pub use compiled::Compiled;
 pub use host::{Host, Request, Response, Undo};

@@ -4,9 +4,10 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use quorate_bind::tree::{Col, RoutineCall, SystemTable};
+use quorate_bind::tree::{Col, RoutineCall, SystemTable, Trigger};
 use quorate_catalog::CatalogSnapshot;
 use quorate_catalog::kv::{KvTxn, ScanProgram};
+use quorate_catalog::rules::TriggerEvent;
 use quorate_functions::call::Call;
 use quorate_functions::session::SessionValue;
 use quorate_types::FormatSettings;
@@ -49,10 +50,23 @@ impl Run {
 pub struct Nesting {
     /// Their number.
     pub depth: u16,
+    /// The number of triggers among them.
+    pub triggers: u16,
     /// One of them is not volatile. The statement must not write, and sees what its caller sees.
     pub is_read_only: bool,
     /// One of them may not end the transaction, so the others may not either.
     pub is_atomic: bool,
+}
+
+/// The call of a trigger's function.
+#[derive(Debug, Clone)]
+pub struct Firing {
+    /// The trigger.
+    pub trigger: Arc<Trigger>,
+    /// What has fired it.
+    pub event: TriggerEvent,
+    /// The visible columns of `OLD` and of `NEW`.
+    pub rows: [Option<Vec<Datum<'static>>>; 2],
 }
 
 /// The result of a routine.
@@ -86,6 +100,16 @@ pub trait Session: Debug + Send + Sync {
         args: Vec<Datum<'static>>,
         caller: &Run,
     ) -> BoxFuture<'static, SqlResult<Returned>>;
+
+    /// Calls the function of a trigger, and returns its row.
+    fn fire(
+        self: Arc<Self>,
+        firing: Firing,
+        caller: &Run,
+    ) -> BoxFuture<'static, SqlResult<Option<Vec<Datum<'static>>>>>;
+
+    /// Whether `session_replication_role` is `replica`.
+    fn is_replica(&self) -> bool;
 
     /// The current rows of a system table that shows sessions or settings.
     fn rows_of(&self, table: &SystemTable) -> SqlResult<Vec<Vec<Datum<'static>>>>;

@@ -89,6 +89,11 @@ impl Planner {
 }
 
 impl CopyIn {
+    /// Whether writing a row calls routines that may write, as triggers do.
+    pub fn calls_routines(&self) -> bool {
+        self.insert.planned().calls.may_write
+    }
+
     /// The table.
     pub fn table(&self) -> ObjectId {
         self.table.id
@@ -111,7 +116,8 @@ impl CopyIn {
     /// Whether the rows cannot be hidden from readers until all are written: referenced rows might
     /// be deleted, and partitions would become visible one by one.
     pub fn refers(&self) -> bool {
-        !self.table.foreign_keys.is_empty()
+        self.calls_routines()
+            || !self.table.foreign_keys.is_empty()
             || self.table.partitioning.is_some()
             || self.table.indexes.iter().any(|index| index.deferred.is_some())
     }

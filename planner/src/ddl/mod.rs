@@ -31,6 +31,7 @@ use quorate_catalog::operations::{Alteration, CatalogChange};
 use quorate_catalog::routines::Volatility;
 use quorate_catalog::routines::changes::RoutineOp;
 use quorate_catalog::texts::Role;
+use quorate_catalog::triggers::{TriggerAction, TriggerOp};
 use quorate_catalog::type_ddl::{NewKind, TypeAlteration};
 use quorate_catalog::{
     CatalogSnapshot, ColumnDef, DdlOp, DefaultExpr, NewColumn, ObjectId, TableDef, Work, codec,
@@ -181,6 +182,12 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
         }
         DdlOp::AlterType { name, alteration, .. } => settle_domain(name, alteration, build)?,
         DdlOp::AlterRelation { .. } => {}
+        DdlOp::Trigger(TriggerOp { table, action: TriggerAction::Create(new), .. }) => {
+            if let Some((sql, table)) = new.def.condition.as_mut().zip(build.catalog.table(table)) {
+                build.resolve(sql, Some(table), &Role::Trigger)?;
+            }
+            return Ok(op);
+        }
         DdlOp::Routine(RoutineOp::Create(new)) => return routines::settle(new, build).map(|()| op),
         DdlOp::CreateIndex(new) => {
             // Without the table it is refused when it is done.

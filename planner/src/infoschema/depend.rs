@@ -210,6 +210,14 @@ fn dependencies(about: &About<'_>) -> Relation {
         all.add_on(ty, parts.map(|part| part.id));
         def.texts().into_iter().for_each(|sql| all.add_named(ty, sql));
     }
+    for (id, table, def) in super::triggers::all(catalog) {
+        let trigger = object("pg_trigger", id);
+        all.add(trigger, object("pg_class", table.id.oid()), 0, "a");
+        if let quorate_catalog::rules::TriggerFunction::Routine(function) = def.function {
+            all.add_on(trigger, [function]);
+        }
+        def.condition.iter().for_each(|sql| all.add_named(trigger, sql));
+    }
     for def in catalog.routines() {
         let routine = object("pg_proc", def.id.oid());
         all.add_on(routine, BTreeSet::from_iter(def.defined_types()));

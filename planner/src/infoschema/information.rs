@@ -14,6 +14,7 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
         "tables" => tables(about),
         "routines" => super::routines::information(about),
         "columns" => columns(about),
+        "triggers" => super::triggers::information(about),
         "schemata" => schemata(about),
         "sequences" => sequences(about),
         other => return super::constraints::relation(other, about),

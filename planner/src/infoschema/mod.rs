@@ -14,6 +14,7 @@ mod pg;
 mod roles;
 pub(crate) mod routines;
 pub(crate) mod shown;
+pub(crate) mod triggers;
 mod type_traits;
 mod user_types;
 mod views;
@@ -271,6 +272,7 @@ fn made(name: &str, about: &About<'_>) -> Option<Relation> {
         .or_else(|| roles::relation(name, about))
         .or_else(|| parts::relation(name, about))
         .or_else(|| routines::relation(name, about))
+        .or_else(|| triggers::relation(name, about))
         .or_else(|| user_types::relation(name, about))
         .or_else(|| depend::relation(name, about))
         .or_else(|| views::relation(name, about))

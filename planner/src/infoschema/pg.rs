@@ -82,7 +82,7 @@ fn pg_tables(about: &About<'_>) -> Relation {
             Datum::Null,
             boolean(true),
             boolean(false),
-            boolean(false),
+            boolean(!table.rules.triggers.is_empty()),
             boolean(false),
         ]);
     }
@@ -385,8 +385,9 @@ fn pg_class(about: &About<'_>) -> Relation {
         ]);
     };
     for table in about.catalog.tables() {
-        let refers =
-            !table.foreign_keys.is_empty() || referring(about.catalog, table.id).next().is_some();
+        let refers = !table.rules.triggers.is_empty()
+            || !table.foreign_keys.is_empty()
+            || referring(about.catalog, table.id).next().is_some();
         let counts = (table.visible_columns().count(), table.checks.len(), refers);
         let stored = if table.materialized.is_some() { "m" } else { "r" };
         let kind = if table.partitioning.is_some() { "p" } else { stored };

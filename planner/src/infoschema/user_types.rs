@@ -94,6 +94,9 @@ pub(super) fn comments(about: &About<'_>) -> Relation {
     for schema in about.catalog.schemas() {
         add(schema.id.oid(), SCHEMA_TABLE, 0, &schema.comment);
     }
+    for (id, _, def) in super::triggers::all(about.catalog) {
+        add(id, super::layout::oid_of("pg_trigger").unwrap_or_default(), 0, &def.comment);
+    }
     for def in about.catalog.routines() {
         add(def.id.oid(), ROUTINE_TABLE, 0, &def.comment);
     }

@@ -24,13 +24,22 @@ pub struct Overrides {
     pub settings: Vec<(String, String)>,
 }
 
+impl Overrides {
+    pub(super) fn setting(&self, name: &str) -> Option<&str> {
+        self.settings
+            .iter()
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
+    }
+}
+
 /// A request with its circumstances.
 pub struct Posted {
     /// The request.
     pub request: Request,
     /// What the routines around it have changed.
     pub overrides: Overrides,
-    /// Those routines.
+    /// The routines around it.
     pub nesting: Nesting,
     /// Where the response goes.
     pub reply: oneshot::Sender<SqlResult<Response>>,

@@ -32,7 +32,7 @@ use quorate_functions::cast::string;
 use quorate_functions::session::{self as names, SessionValue};
 use quorate_rows::statistics::Statistics;
 use quorate_rows::write::queue::Deferred;
-use quorate_rows::{Demands, Reply, Returned, Run, Session};
+use quorate_rows::{Demands, Firing, Reply, Returned, Run, Session};
 use quorate_types::FormatSettings;
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
@@ -210,6 +210,28 @@ impl Session for SessionValues {
             ))));
         }
         quorate_procedural::call(self, call, args, caller)
+    }
+
+    fn fire(
+        self: Arc<Self>,
+        firing: Firing,
+        caller: &Run,
+    ) -> BoxFuture<'static, SqlResult<Option<Vec<Datum<'static>>>>> {
+        if self.routines.is_none() || self.names.is_none() {
+            return Box::pin(std::future::ready(Err(SqlError::unsupported(
+                "firing a trigger here",
+            ))));
+        }
+        quorate_procedural::fire(self, firing, caller)
+    }
+
+    fn is_replica(&self) -> bool {
+        let overridden =
+            self.routines.as_ref().and_then(|it| it.overrides.setting("session_replication_role"));
+        overridden.map_or_else(
+            || self.settings.as_ref().is_some_and(|settings| settings.is_replica()),
+            |role| role == "replica",
+        )
     }
 
     fn rows_of(&self, table: &SystemTable) -> SqlResult<Rows> {

@@ -41,6 +41,16 @@ pub(super) fn call(
     let (shown, def) =
         (Shown { catalog, path, brackets: Brackets::All }, find(catalog, path, &args[0]));
     let text = match (name, def) {
+        (quorate_functions::session::TRIGGER, _) => {
+            let brackets = if args.get(1) == Some(&Datum::Bool(true)) {
+                Brackets::Needed
+            } else {
+                Brackets::All
+            };
+            let found = crate::infoschema::triggers::all(catalog)
+                .find(|(id, ..)| oid_of(&args[0]) == Some(*id));
+            found.map(|(_, table, def)| Shown { brackets, ..shown }.trigger(table, def))
+        }
         (name, _) if TO_REGPROC.contains(&name) => {
             let built_in = || procedure::find(text_of(&args[0]).split('(').next()?);
             let found = def.map(|def| procedure::bytes_of(def.id.oid())).or_else(built_in);

@@ -24,6 +24,9 @@ pub trait SettingsAccess: fmt::Debug + Send + Sync {
     /// As for `SET`.
     fn set(&self, name: &str, value: &str, local: bool) -> SqlResult<String>;
 
+    /// Whether `session_replication_role` is `replica`.
+    fn is_replica(&self) -> bool;
+
     /// All settings, as `pg_settings` shows them in the columns of the same names.
     fn all(&self) -> Vec<SettingRow>;
 
@@ -132,11 +135,9 @@ pub(super) fn call(
     function: &str,
     args: &[Datum<'_>],
 ) -> SqlResult<Datum<'static>> {
-    let mut overrides = session.routines.iter().flat_map(|routines| &routines.overrides.settings);
     if function != SET_CONFIG
-        && let Some(name) = args.first()
-        && let Some((_, value)) =
-            overrides.find(|(known, _)| known.eq_ignore_ascii_case(text_of(name)))
+        && let Some((name, routines)) = args.first().zip(session.routines.as_ref())
+        && let Some(value) = routines.overrides.setting(text_of(name))
     {
         return Ok(text(value));
     }

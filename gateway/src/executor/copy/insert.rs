@@ -89,7 +89,7 @@ impl BulkInsert {
         let Self { plan, events, target, rows: added, .. } = self;
         *added += match target {
             Target::Buffer | Target::Block | Target::BufferOnly => {
-                plan.write(rows, executor.surroundings()?.into_run(), events).await?
+                executor.with_routines(&plan.demands(), |run| plan.write(rows, run, events)).await?
             }
             Target::Own | Target::New(..) => {
                 // Not begun as a block: the commit detects duplicate keys, so they are not read
@@ -211,8 +211,11 @@ impl BulkInsert {
                 late.iter().for_each(|late| executor.notices.note(late));
             }
             _ => {
-                let run = executor.surroundings()?.into_run();
-                quorate_planner::rows::supervised(&*run.session, self.events.check(&run)).await?;
+                let events = self.events;
+                let check = async |run: Run| {
+                    quorate_planner::rows::supervised(&*run.session, events.check(&run)).await
+                };
+                executor.with_routines(&self.plan.demands(), check).await?;
             }
         }
         Ok(self.rows)

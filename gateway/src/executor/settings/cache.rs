@@ -20,6 +20,8 @@ pub struct CachedSettings {
     pub repeats_transactions: bool,
     /// Whether `CREATE FUNCTION` checks the body.
     pub checks_bodies: bool,
+    /// Whether `session_replication_role` is `replica`.
+    pub is_replica: bool,
     /// How long a statement may wait for a lock.
     pub lock_timeout: Option<Duration>,
     /// How long a statement may take.
@@ -44,6 +46,7 @@ impl CachedSettings {
         let role = settings.builtin(ROLE);
         Self {
             checks_bodies: is_on("check_function_bodies"),
+            is_replica: settings.builtin("session_replication_role") == "replica",
             read_only: is_on("transaction_read_only"),
             isolation: match &*settings.builtin("transaction_isolation") {
                 "serializable" => IsolationLevel::Serializable,

@@ -80,6 +80,10 @@ impl SettingsAccess for InUse {
         Ok(shown)
     }
 
+    fn is_replica(&self) -> bool {
+        self.0.lock().settings.cached().is_replica
+    }
+
     fn all(&self) -> Vec<SettingRow> {
         self.0.lock().settings.rows()
     }

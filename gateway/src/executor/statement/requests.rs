@@ -84,6 +84,19 @@ impl Executor {
         })
     }
 
+    /// The same for work that has no statement of its own.
+    pub(crate) async fn with_routines<T, F: Future<Output = Result<T, SqlError>>>(
+        &mut self,
+        demands: &Demands,
+        work: impl FnOnce(quorate_planner::rows::Run) -> F,
+    ) -> Result<T, SqlError> {
+        self.take_over_settings();
+        self.in_use = Some(self.settings_in_use());
+        let mut serving = Serving::default();
+        let run = self.surroundings_for(Some(&serving))?.into_run();
+        self.serving(&mut serving, demands, work(run)).await
+    }
+
     /// Boxed, because a command may run a statement whose routines post requests of their own.
     fn serve<'a>(
         &'a mut self,

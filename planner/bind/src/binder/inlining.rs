@@ -118,9 +118,16 @@ impl Binder<'_> {
         {
             return None;
         }
-        if !(0..).zip(args).all(|(place, arg)| {
-let is_use = |part: &Expr| matches!(part.kind, Kind::Param(at) if binder.inputs[at].variable == place);
-may_substitute(arg, count(&body, is_use), properties.is_strict) }) { return None; }
+        let variable = |part: &Expr| {
+            if let Kind::Param(at) = part.kind { Some(binder.inputs[at].variable) } else { None }
+        };
+        let uses = |place| count(&body, |part| variable(part) == Some(place));
+        if !(0..)
+            .zip(args)
+            .all(|(place, arg)| may_substitute(arg, uses(place), properties.is_strict))
+        {
+            return None;
+        }
         body.replace(&mut |part| {
             let Kind::Param(at) = part.kind else { return None };
             let (input, arg) = (binder.inputs[at], args[binder.inputs[at].variable].clone());

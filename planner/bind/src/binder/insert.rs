@@ -416,6 +416,7 @@ impl Binder<'_> {
             actions: vec![action],
             ..self.new_modify(Command::Insert, table, old)?
         };
+        let modify = self.with_triggers(modify)?;
         Ok((self.finish(Body::Modify(Box::new(modify)), None, None)?, columns))
     }
 }

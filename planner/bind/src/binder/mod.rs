@@ -6,7 +6,7 @@
 //!   `hypothetical`, `windows`.
 //! * Users' routines: `routines`, `overloads`, `inlining`; the names in their bodies: `variables`.
 //! * Queries: `query`, `select`, `grouping`, `qualify`, `with`, `walks`.
-//! * Writes: `modify`, `insert`, `merge`; definitions: `stored`, `partitions`, `notes`.
+//! * Writes: `modify`, `insert`, `merge`, `triggers`; definitions: `stored`, `partitions`, `notes`.
 
 mod access;
 mod aggregates;
@@ -35,6 +35,7 @@ mod scope;
 mod select;
 mod stored;
 mod table_functions;
+mod triggers;
 mod variables;
 mod violations;
 mod walks;

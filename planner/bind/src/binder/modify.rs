@@ -95,24 +95,25 @@ impl Binder<'_> {
     }
 
     pub(super) fn modify(&mut self, statement: &ast::Statement) -> SqlResult<Writing> {
-        self.in_level(
-            Place::plain("FROM clause of their own query level"),
-            |binder| match statement {
-                ast::Statement::Insert(insert) => binder.insert(insert),
-                ast::Statement::Update(update) => binder.update(update),
-                ast::Statement::Delete(delete) => binder.delete(delete),
-                ast::Statement::Merge(merge) => binder.merge(merge),
-                other => {
-                    let word = other
-                        .to_string()
-                        .split_whitespace()
-                        .next()
-                        .unwrap_or("this")
-                        .to_uppercase();
-                    Err(SqlError::unsupported(format_args!("the statement {word}")))
+        let (modify, outputs) =
+            self.in_level(Place::plain("FROM clause of their own query level"), |binder| {
+                match statement {
+                    ast::Statement::Insert(insert) => binder.insert(insert),
+                    ast::Statement::Update(update) => binder.update(update),
+                    ast::Statement::Delete(delete) => binder.delete(delete),
+                    ast::Statement::Merge(merge) => binder.merge(merge),
+                    other => {
+                        let word = other
+                            .to_string()
+                            .split_whitespace()
+                            .next()
+                            .unwrap_or("this")
+                            .to_uppercase();
+                        Err(SqlError::unsupported(format_args!("the statement {word}")))
+                    }
                 }
-            },
-        )
+            })?;
+        Ok((self.with_triggers(modify)?, outputs))
     }
 
     /// The table that a command writes to.
@@ -162,7 +163,9 @@ impl Binder<'_> {
     ) -> SqlResult<Modify> {
         for def in self.context.catalog.with_partitions(table) {
             super::relations::refuse_row_security(&def)?;
-            if let Some(trigger) = def.rules.triggers.first() {
+            if let Some(trigger) = def.rules.triggers.iter().find(|it| {
+                it.timing != quorate_catalog::rules::Timing::Before || !it.is_for_each_row
+            }) {
                 return Err(SqlError::unsupported(format_args!(
                     "the trigger \"{}\"",
                     trigger.name
@@ -430,10 +433,7 @@ impl Binder<'_> {
             _ => (Command::Update, Action::always(Effect::Update, values)),
         };
         let modify = self.new_modify(command, table, (target.columns, target.key))?;
-        self.finish(
-            Body::Modify(Box::new(Modify { source, actions: vec![own], ..modify })),
-            None,
-            None,
-        )
+        let modify = self.with_triggers(Modify { source, actions: vec![own], ..modify })?;
+        self.finish(Body::Modify(Box::new(modify)), None, None)
     }
 }

@@ -179,7 +179,15 @@ impl Binder<'_> {
             });
         }
         let (bound, parts) = (self.partition_bound(def, &row)?, self.index_parts(def, &row)?);
-        Ok(RowShape { def: Arc::clone(def), row, generated, checks, parts, bound })
+        Ok(RowShape {
+            def: Arc::clone(def),
+            row,
+            generated,
+            checks,
+            parts,
+            bound,
+            triggers: Default::default(),
+        })
     }
 
     fn definition<T>(self, bound: T) -> Definition<T> {
@@ -195,7 +203,15 @@ impl Binder<'_> {
     pub fn indexes(mut self, def: &Arc<TableDef>) -> SqlResult<Definition<RowShape>> {
         let (def, row) = (Arc::clone(def), self.row_columns(def, local(&def.name)));
         let (parts, generated, checks) = (self.index_parts(&def, &row)?, Vec::new(), Vec::new());
-        Ok(self.definition(RowShape { def, row, generated, checks, parts, bound: None }))
+        Ok(self.definition(RowShape {
+            def,
+            row,
+            generated,
+            checks,
+            parts,
+            bound: None,
+            triggers: Default::default(),
+        }))
     }
 
     /// Binds the default of a column.
@@ -238,7 +254,7 @@ impl Binder<'_> {
     ) -> SqlResult<(Expr, Notes)> {
         self.notes = Some(Box::default());
         let mut item = match role {
-            Role::Default(_) => None,
+            Role::Default(_) | Role::Trigger => None,
             Role::DomainCheck(ty) => {
                 let col = self.new_column("value", *ty);
                 Some(Item::new(None, vec![Attribute::new("value", self.column(col))]))
@@ -252,7 +268,12 @@ impl Binder<'_> {
         self.reader.is_stored = true;
         let value = self.in_level(Place::stored(role.place()), |binder| {
             binder.level().items.extend(item);
+            if let (Role::Trigger, Some(def)) = (role, table) {
+                let rows = binder.trigger_rows(def);
+                binder.add_trigger_rows(def, &rows);
+            }
             match role {
+                Role::Trigger => binder.condition(expr, "WHEN"),
                 Role::Default(column) | Role::Generated(column) | Role::Fill(column) => {
                     binder.value_for(expr, column)
                 }

@@ -1,4 +1,4 @@
-//! Kinds of objects that Quorate lacks: operators, triggers, policies and so on. Creating one is
+//! Kinds of objects that Quorate lacks: operators, rules, policies and so on. Creating one is
 //! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
 
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -13,7 +13,6 @@ const KINDS: &[(&str, SqlState)] = &[
     ("aggregate", SqlState::UNDEFINED_FUNCTION),
     ("operator", SqlState::UNDEFINED_FUNCTION),
     ("event trigger", SqlState::UNDEFINED_OBJECT),
-    ("trigger", SqlState::UNDEFINED_OBJECT),
     ("rule", SqlState::UNDEFINED_OBJECT),
     ("policy", SqlState::UNDEFINED_OBJECT),
     ("user mapping", SqlState::UNDEFINED_OBJECT),
@@ -51,7 +50,7 @@ pub(super) fn statement(first: &str, r: &mut Reader<'_>) -> SqlResult<Option<Sta
         return extension(first, r).map(Some);
     }
     r.take_all(&["or", "replace"]);
-    let _ = r.take("constraint") || r.take("trusted");
+    r.take("trusted");
     r.take("procedural");
     let takes = |(kind, _): &&(&str, SqlState)| r.take_all(&kind.split(' ').collect::<Vec<_>>());
     let Some((kind, missing)) = KINDS.iter().find(takes) else { return Ok(None) };

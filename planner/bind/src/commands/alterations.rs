@@ -5,7 +5,7 @@ use quorate_catalog::DdlOp;
 use quorate_catalog::ddl_parse::partition_bound;
 use quorate_catalog::operations::{Alteration, NewSequence};
 use quorate_catalog::view_options::ViewOptions;
-use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::objects::ReadObjects;
@@ -21,9 +21,6 @@ const WITHOUT_EFFECT: &[(&[&str], bool)] = &[
     (&["set", "without", "oids"], false),
     (&["set", "logged"], false),
     (&["set", "unlogged"], false),
-    (&["enable", "trigger", "all"], false),
-    (&["enable", "trigger", "user"], false),
-    (&["disable", "trigger", "user"], false),
     (&["disable", "row", "level", "security"], false),
     (&["no", "force", "row", "level", "security"], false),
 ];
@@ -133,9 +130,12 @@ fn action(
         r.object().map(|_| Alteration::Nothing)?
     } else if r.take_all(&["disable", "trigger", "all"]) {
         Alteration::DisableTriggers
-    } else if r.take_all(&["enable", "trigger"]) || r.take_all(&["disable", "trigger"]) {
-        let message = format!("trigger \"{}\" for table \"{name}\" does not exist", r.name()?);
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    } else if let Some(action) = super::triggers::enabling(r)? {
+        then(DdlOp::Trigger(quorate_catalog::triggers::TriggerOp {
+            table: name.to_owned(),
+            if_exists,
+            action,
+        }))
     } else if r.take("inherit") || r.take_all(&["no", "inherit"]) || r.take("of") {
         return Err(SqlError::unsupported("inheritance"));
     } else {
@@ -143,7 +143,7 @@ fn action(
     }))
 }
 
-fn deferral(r: &mut Reader<'_>) -> SqlResult<Option<bool>> {
+pub(super) fn deferral(r: &mut Reader<'_>) -> SqlResult<Option<bool>> {
     let never = r.take_all(&["not", "deferrable"]);
     let may = !never && r.take("deferrable");
     let deferred =

@@ -2,6 +2,7 @@
 
 use quorate_catalog::routines::changes::RoutineOp;
 use quorate_catalog::schemas::SchemaOp;
+use quorate_catalog::triggers::{TriggerAction, TriggerOp};
 use quorate_catalog::{Commented, DdlOp};
 use quorate_types::error::SqlResult;
 use sqlparser::tokenizer::Token;
@@ -21,6 +22,15 @@ pub(super) fn comment(r: &mut Reader<'_>) -> SqlResult<DdlOp> {
             true => Ok(DdlOp::Routine(RoutineOp::Comment(name, text(r)?))),
             false => Err(r.error()),
         };
+    }
+    if r.take("trigger") {
+        let (name, table) = super::triggers::named(r, false)?;
+        let text = if r.take("is") { text(r)? } else { return Err(r.error()) };
+        return Ok(DdlOp::Trigger(TriggerOp {
+            table,
+            if_exists: false,
+            action: TriggerAction::Comment(name, text),
+        }));
     }
     let kind = r.name()?;
     let on = match kind.as_str() {

@@ -23,6 +23,7 @@ pub(crate) mod sequences;
 mod sets;
 mod split;
 mod storage;
+mod triggers;
 mod txn_status;
 mod user_types;
 mod views;
@@ -199,6 +200,7 @@ fn of_catalog(first: &str, r: &mut Reader<'_>) -> Option<SqlResult<Option<Statem
                 roles::statement,
                 user_types::statement,
                 routines::statement,
+                triggers::statement,
             ];
             let op = readers.into_iter().find_map(|read| {
                 r.at = 1;
@@ -253,6 +255,10 @@ fn alter(r: &mut Reader<'_>) -> SqlResult<Option<StatementKind>> {
     }
     r.at = 1;
     if let Some(op) = routines::statement("alter", r)? {
+        return Ok(Some(StatementKind::Ddl(op)));
+    }
+    r.at = 1;
+    if let Some(op) = triggers::statement("alter", r)? {
         return Ok(Some(StatementKind::Ddl(op)));
     }
     r.at = 1;

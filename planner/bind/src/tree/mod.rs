@@ -8,6 +8,7 @@
 mod expr;
 mod rel;
 mod statement;
+mod triggers;
 
 use std::collections::BTreeSet;
 
@@ -22,6 +23,8 @@ pub use statement::{
     Action, Body, Bound, Calls, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect,
     Input, Modify, OutColumn, Procedure, Query, RowShape,
 };
+
+pub use triggers::{BoundTrigger, Trigger, Triggers};
 
 /// A column of a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

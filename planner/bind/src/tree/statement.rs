@@ -228,6 +228,8 @@ pub struct RowShape {
     pub parts: Vec<Expr>,
     /// For a partition: whether a row belongs to it.
     pub bound: Option<Expr>,
+    /// The row triggers that the statement fires.
+    pub triggers: super::Triggers,
 }
 
 /// A `CHECK` constraint.
@@ -271,6 +273,10 @@ impl RowShape {
     pub fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
         let generated = self.generated.iter_mut().map(|(_, value)| value);
         let checks = self.checks.iter_mut().map(|check| &mut check.condition);
-        generated.chain(checks).chain(&mut self.parts).chain(&mut self.bound)
+        generated
+            .chain(checks)
+            .chain(&mut self.parts)
+            .chain(&mut self.bound)
+            .chain(self.triggers.exprs_mut())
     }
 }

@@ -171,7 +171,8 @@ impl Parser<'_> {
                     format!("block label \"{label}\" cannot be used in CONTINUE")
                 }
                 (Some(label), None) => format!(
-                    "there is no label \"{label}\" attached to any block or loop enclosing this statement"
+                    "there is no label \"{label}\" attached to any block or loop enclosing this \
+                     statement"
                 ),
                 (None, _) if continues => "CONTINUE cannot be used outside a loop".to_owned(),
                 (None, _) => "EXIT cannot be used outside a loop, unless it has a label".to_owned(),

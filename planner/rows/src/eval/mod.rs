@@ -174,6 +174,9 @@ impl Invocation {
             Code::Session if function.0.is_strict && args.iter().any(Datum::is_null) => {
                 Ok(Reply::Ready(Datum::Null))
             }
+            Code::Session if function.0.name == quorate_functions::session::TRIGGER_DEPTH => {
+                Ok(Reply::Ready(Datum::Int(frame.run()?.nesting.triggers.into())))
+            }
             Code::Session => {
                 frame.run()?.session.call(&Call { name: function.0.name, types, ret: *ret }, args)
             }

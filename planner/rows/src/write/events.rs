@@ -35,6 +35,11 @@ impl References {
         let on_conflict = modify.conflict.iter().map(|conflict| &conflict.action);
         let actions: Vec<_> = modify.actions.iter().chain(on_conflict).collect();
         let has = |effect: Effect| actions.iter().any(|action| action.effect == effect);
+        // A trigger may change any column.
+        let has_triggers = modify
+            .leaves
+            .iter()
+            .any(|leaf| leaf.def.id == table.id && leaf.triggers.may_change_updates());
         let changes = |columns: &[ColumnId]| {
             let updates = actions.iter().filter(|action| action.effect == Effect::Update);
             let assigned = updates.flat_map(|action| &action.values);
@@ -43,7 +48,9 @@ impl References {
             // A row may also move to another partition, and a generated column may follow others.
             let may_follow = table.id != modify.table.id
                 || columns.iter().any(|column| column.generated.is_some());
-            names.any(|name| may_follow || columns.iter().any(|column| column.name == *name))
+            names.any(|name| {
+                may_follow || has_triggers || columns.iter().any(|column| column.name == *name)
+            })
         };
         let mut references = Self::default();
         for key in &table.foreign_keys {

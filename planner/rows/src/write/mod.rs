@@ -1,6 +1,7 @@
 //! `INSERT`, `UPDATE`, `DELETE` and `MERGE`: from the rows of a plan to the writes of a table.
 //!
-//! * `writer` takes the action for each row, and `conflict` handles `ON CONFLICT`.
+//! * `writer` takes the action for each row, `conflict` handles `ON CONFLICT`, and `triggers`
+//!   fires triggers.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
 //!   them when the statement has buffered its writes. `foreign` and `unique` know the keys.
@@ -14,6 +15,7 @@ mod events;
 mod foreign;
 pub mod queue;
 pub mod shape;
+mod triggers;
 mod unique;
 mod writer;
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::tree::{self, Command, Effect};
-use quorate_catalog::kv::LockStrength;
+use quorate_catalog::kv::{LockStrength, RowLock};
+use quorate_catalog::rules::{Timing, TriggerEvent};
 use quorate_catalog::{IndexId, TableDef};
 use quorate_functions::session::SessionValue;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -14,6 +15,7 @@ use quorate_types::keyenc::{self, Datum};
 use super::conflict::Proposed;
 use super::entries::{entries_before, entries_of};
 use super::shape::{Row, Shape, failing, row_id};
+use super::triggers::RowTriggers;
 use super::{Pending, Target, strength_of};
 use crate::eval::{Program, Test};
 use crate::ops::reads::GETS_PER_REQUEST;
@@ -60,6 +62,7 @@ impl Action {
 pub(super) struct Leaf {
     pub target: Arc<Target>,
     pub shape: Shape,
+    triggers: RowTriggers,
     /// For each of its columns, the place in the statement's table; `None` if it is that table.
     places: Option<Vec<Option<usize>>>,
     pub arbiters: Vec<IndexId>,
@@ -95,6 +98,39 @@ impl Leaf {
     pub fn leaf_row(&self, row: Row) -> Row {
         let Some(places) = &self.places else { return row };
         places.iter().map(|place| place.map_or(Datum::Null, |place| row[place].clone())).collect()
+    }
+
+    /// Fires the `BEFORE UPDATE` triggers on a row of the statement's table. Returns false if they
+    /// skip it.
+    async fn before_update(
+        &mut self,
+        old: &Row,
+        new: &mut Row,
+        frame: &mut Frame,
+    ) -> SqlResult<bool> {
+        let Some(places) = &self.places else {
+            return self.triggers.before(TriggerEvent::Update, Some(old), Some(new), frame).await;
+        };
+        let mut stored = self.leaf_row(new.clone());
+        let goes_on =
+            self.triggers.before(TriggerEvent::Update, Some(old), Some(&mut stored), frame).await?;
+        places.iter().zip(stored).for_each(|(place, value)| {
+            if let Some(place) = place {
+                new[*place] = value;
+            }
+        });
+        Ok(goes_on)
+    }
+
+    /// Fires the `BEFORE INSERT` triggers. Returns false if they skip the row.
+    async fn before_insert(&mut self, row: &mut Row, frame: &mut Frame) -> SqlResult<bool> {
+        let goes_on = self.triggers.before(TriggerEvent::Insert, None, Some(row), frame).await?;
+        if goes_on && self.places.is_some() && !self.shape.holds(row, frame).await? {
+            return Err(SqlError::unsupported(
+                "moving row to another partition during a BEFORE FOR EACH ROW trigger",
+            ));
+        }
+        Ok(goes_on)
     }
 
     /// Copies a row of this table into the slots of the statement's table.
@@ -139,6 +175,7 @@ impl Writer {
             leaves.push(Leaf {
                 target: Arc::clone(target),
                 shape: Shape::new(builder, shape)?,
+                triggers: RowTriggers::new(builder, &shape.triggers)?,
                 decoding: None,
                 places: (shape.def.id != table.id)
                     .then(|| shape.def.columns.iter().map(place).collect()),
@@ -192,7 +229,10 @@ impl Writer {
             action.shared.reset(Reset::Release);
             action.program.reset(Reset::Release);
         }
-        self.leaves.iter_mut().for_each(|leaf| leaf.shape.release());
+        for leaf in &mut self.leaves {
+            leaf.shape.release();
+            leaf.triggers.release();
+        }
         self.returning.iter_mut().for_each(|(program, _)| program.reset(Reset::Release));
     }
 
@@ -236,7 +276,9 @@ impl Writer {
             Effect::Insert => {
                 let row =
                     self.actions[number].applied(vec![Datum::Null; self.old.len()], frame).await?;
-                let (leaf, row) = self.completed(row, None, frame).await?;
+                let Some((leaf, row)) = self.completed(row, None, frame).await? else {
+                    return Ok(());
+                };
                 let entries = entries_of(&self.leaves[leaf].target, &row)?;
                 if self.conflict.is_some() {
                     proposed.push(Proposed { leaf, row, entries });
@@ -280,25 +322,48 @@ impl Writer {
     }
 
     /// The leaf that a row of the statement's table belongs to, and the row as that leaf stores it.
-    /// `was` is the leaf and the key of the row that it replaces.
+    /// `was` is the leaf, the key and the values of the row that it replaces. `None` if a trigger
+    /// skips the row.
     async fn completed(
         &mut self,
         row: Row,
-        was: Option<(usize, &[u8])>,
+        was: Option<(usize, &[u8], &Row)>,
         frame: &mut Frame,
-    ) -> SqlResult<(usize, Row)> {
-        let (count, first) = (self.leaves.len(), was.map_or(self.last_leaf, |(leaf, _)| leaf));
+    ) -> SqlResult<Option<(usize, Row)>> {
+        let (count, first) = (self.leaves.len(), was.map_or(self.last_leaf, |(leaf, ..)| leaf));
         let mut row = Some(row);
         for number in (0..count).map(|step| (first + step) % count) {
             let leaf = &mut self.leaves[number];
             let mut stored = leaf.leaf_row(
                 if leaf.places.is_some() { row.clone() } else { row.take() }.unwrap_or_default(),
             );
-            leaf.shape.generate(&mut stored, frame).await?;
-            let holds = leaf.shape.holds(&mut stored, frame).await?;
-            if !holds && leaf.places.is_some() {
-                continue;
+            if leaf.places.is_some() {
+                leaf.shape.generate(&mut stored, frame).await?;
+                if !leaf.shape.holds(&mut stored, frame).await? {
+                    continue;
+                }
             }
+            let is_new = was.is_none_or(|(leaf, ..)| leaf != number);
+            if let Some((from, _, old)) = was.filter(|_| is_new)
+                && !Box::pin(self.leaves[from].triggers.before(
+                    TriggerEvent::Delete,
+                    Some(old),
+                    None,
+                    frame,
+                ))
+                .await?
+            {
+                return Ok(None);
+            }
+            let leaf = &mut self.leaves[number];
+            let has_triggers = is_new && leaf.triggers.has(Timing::Before, TriggerEvent::Insert);
+            if has_triggers && !Box::pin(leaf.before_insert(&mut stored, frame)).await? {
+                return Ok(None);
+            }
+            if has_triggers || leaf.places.is_none() {
+                leaf.shape.generate(&mut stored, frame).await?;
+            }
+            let holds = leaf.places.is_some() || leaf.shape.holds(&mut stored, frame).await?;
             leaf.shape.check(&mut stored, frame).await?;
             if !holds {
                 let message = format!(
@@ -311,14 +376,10 @@ impl Writer {
                     &stored,
                 )?);
             }
-            leaf.identify(
-                &mut stored,
-                was.filter(|(leaf, _)| *leaf == number).map(|(_, key)| key),
-                frame,
-            )?;
+            leaf.identify(&mut stored, was.filter(|_| !is_new).map(|(_, key, _)| key), frame)?;
             leaf.shape.add_parts(&mut stored, frame).await?;
             self.last_leaf = number;
-            return Ok((number, stored));
+            return Ok(Some((number, stored)));
         }
         let message = format!("no partition of relation \"{}\" found for row", self.table.name);
         Err(SqlError::new(SqlState::CHECK_VIOLATION, message).on_table(&self.table.name))
@@ -342,12 +403,26 @@ impl Writer {
     pub(super) async fn change(
         &mut self,
         (leaf, key, mut old): (usize, &[u8], Row),
-        new: Option<Row>,
+        mut new: Option<Row>,
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<()> {
+        let (event, stored) = (
+            if new.is_some() { TriggerEvent::Update } else { TriggerEvent::Delete },
+            &mut self.leaves[leaf],
+        );
+        let has_triggers = stored.triggers.has(Timing::Before, event);
+        let goes_on = !has_triggers
+            || match &mut new {
+                Some(new) => Box::pin(stored.before_update(&old, new, frame)).await?,
+                None => Box::pin(stored.triggers.before(event, Some(&old), None, frame)).await?,
+            };
         let new = match new {
-            Some(new) => Some(self.completed(new, Some((leaf, key)), frame).await?),
+            _ if !goes_on => return Ok(()),
+            Some(new) => match self.completed(new, Some((leaf, key, &old)), frame).await? {
+                None => return Ok(()),
+                completed => completed,
+            },
             None => None,
         };
         pending
@@ -364,6 +439,9 @@ impl Writer {
         match (stays, &new) {
             (Some(row), _) => {
                 let after = entries_of(target, row)?;
+                if has_triggers {
+                    Box::pin(lock_for_keys(key, [&before, &after], frame.run()?)).await?;
+                }
                 pending.claim(&after, &frame.run()?.catalog)?;
                 pending.events.written(&target.def, &target.references, row, Some(&old))?;
                 pending.writes.update(before, after)?;
@@ -390,6 +468,26 @@ impl Writer {
         program.run(frame).await?;
         self.result.1.save(frame, outputs)
     }
+}
+
+/// Strengthens the lock on a row if a trigger has changed one of its unique keys. The statement has
+/// chosen its lock by the `SET` list.
+async fn lock_for_keys(
+    key: &[u8],
+    [before, after]: [&super::entries::Entries; 2],
+    run: &crate::Run,
+) -> SqlResult<()> {
+    let key_of = |entry: &super::entries::Entry| entry.pair.as_ref().map(|(key, _)| key.clone());
+    let differs = before
+        .iter()
+        .zip(after)
+        .any(|(old, new)| (old.is_unique || new.is_unique) && key_of(old) != key_of(new));
+    if differs && run.txn.locks_before_writing() {
+        run.txn
+            .lock(vec![Bytes::copy_from_slice(key)], RowLock::of_write(LockStrength::Update))
+            .await?;
+    }
+    Ok(())
 }
 
 impl Pending {

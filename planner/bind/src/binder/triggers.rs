@@ -1,0 +1,195 @@
+//! Finds the triggers that a command fires, and binds their conditions.
+
+use std::sync::Arc;
+
+use quorate_catalog::TableDef;
+use quorate_catalog::expressions::{columns_of, quoted};
+use quorate_catalog::rules::{Enabled, TriggerDef, TriggerEvent, TriggerFunction};
+use quorate_catalog::texts::Role;
+use quorate_catalog::triggers::{SUPPRESS_REDUNDANT, TSVECTOR_UPDATE};
+use quorate_syntax::print::literal;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use super::items::Item;
+use super::{Binder, error};
+use crate::tree::{BoundTrigger, Col, Effect, Expr, Modify, RoutineCall, Trigger, Triggers};
+
+/// What a command may do to the rows of its table.
+struct Changes {
+    events: Vec<TriggerEvent>,
+    /// The columns that an update assigns, and those that are generated from them.
+    updated: Vec<String>,
+}
+
+impl Changes {
+    fn of(modify: &Modify) -> Self {
+        let (mut events, mut updated, columns) = (Vec::new(), Vec::new(), &modify.table.columns);
+        for action in modify.actions.iter().chain(modify.conflict.iter().map(|it| &it.action)) {
+            match action.effect {
+                Effect::Insert => events.push(TriggerEvent::Insert),
+                Effect::Delete => events.push(TriggerEvent::Delete),
+                Effect::Update => {
+                    events.push(TriggerEvent::Update);
+                    updated.extend(
+                        action.values.iter().map(|(place, _)| columns[*place].name.clone()),
+                    );
+                }
+                Effect::Nothing => {}
+            }
+        }
+        for column in columns.iter().filter(|_| events.contains(&TriggerEvent::Update)) {
+            let follows = column
+                .generated
+                .iter()
+                .flat_map(|sql| columns_of(sql))
+                .any(|read| updated.contains(&read));
+            updated.extend(follows.then(|| column.name.clone()));
+        }
+        Self { events, updated }
+    }
+
+    /// The events for which a trigger fires. `owner` is the table that defines it.
+    fn firing(&self, owner: &TableDef, def: &TriggerDef) -> Vec<TriggerEvent> {
+        let is_updated = |name: &String| self.updated.contains(name);
+        let mut listed = def.columns.iter().filter_map(|id| owner.column(*id));
+        let sources = match &def.function {
+            TriggerFunction::BuiltIn(name) if name != SUPPRESS_REDUNDANT => def.arguments.get(2..),
+            _ => None,
+        };
+        let is_of_columns = (def.columns.is_empty()
+            || listed.any(|column| is_updated(&column.name)))
+            && sources.is_none_or(|all| all.iter().any(is_updated));
+        let fires = |event: &TriggerEvent| {
+            def.enabled != Enabled::Never
+                && self.events.contains(event)
+                && (*event != TriggerEvent::Update || is_of_columns)
+        };
+        def.events.iter().copied().filter(fires).collect()
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn trigger_rows(&mut self, table: &TableDef) -> [Vec<Col>; 2] {
+        ["old", "new"].map(|name| self.row_columns(table, name))
+    }
+
+    /// Makes `OLD` and `NEW` visible in the current level.
+    pub(super) fn add_trigger_rows(&mut self, table: &TableDef, rows: &[Vec<Col>; 2]) {
+        for (name, row) in ["old", "new"].into_iter().zip(rows) {
+            let item =
+                Item { name: Some(name.to_owned()), ..self.table_item(table, row, None, u32::MAX) };
+            self.level().items.push(item);
+        }
+    }
+
+    /// Adds the triggers to a command that has its actions.
+    pub(super) fn with_triggers(&mut self, mut modify: Modify) -> SqlResult<Modify> {
+        let catalog = self.context.catalog;
+        if modify.leaves.iter().all(|leaf| catalog.row_triggers(&leaf.def).is_empty()) {
+            return Ok(modify);
+        }
+        let mut changes = Changes::of(&modify);
+        if modify.table.partitioning.is_some() && changes.events.contains(&TriggerEvent::Update) {
+            // A row that moves to another partition is deleted and inserted.
+            changes.events.extend([TriggerEvent::Delete, TriggerEvent::Insert]);
+        }
+        for leaf in &mut modify.leaves {
+            leaf.triggers = self.triggers(&leaf.def, &catalog.row_triggers(&leaf.def), &changes)?;
+        }
+        Ok(modify)
+    }
+
+    fn triggers(
+        &mut self,
+        table: &Arc<TableDef>,
+        all: &[(&TableDef, &TriggerDef)],
+        changes: &Changes,
+    ) -> SqlResult<Triggers> {
+        let (mut triggers, catalog) = (Triggers::default(), self.context.catalog);
+        for (owner, def) in all {
+            let events = changes.firing(owner, def);
+            if events.is_empty() {
+                continue;
+            }
+            if triggers.list.is_empty() && def.is_for_each_row {
+                triggers.rows = self.trigger_rows(table);
+            }
+            let (mut call, mut assignment) = (None, None);
+            match &def.function {
+                TriggerFunction::Routine(id) => {
+                    let gone = || {
+                        SqlError::internal(format!(
+                            "the function of trigger \"{}\" is gone",
+                            def.name
+                        ))
+                    };
+                    let (function, row) = catalog
+                        .routine_by_id(*id)
+                        .zip(catalog.row_type(&table.name))
+                        .ok_or_else(gone)?;
+                    call = Some(Arc::new(RoutineCall::new(
+                        Arc::clone(function),
+                        Arc::default(),
+                        row.ty(),
+                    )?));
+                    (self.calls.has_routines, self.calls.may_write) = (true, true);
+                }
+                TriggerFunction::BuiltIn(name) if name == SUPPRESS_REDUNDANT => {}
+                TriggerFunction::BuiltIn(name) => {
+                    assignment =
+                        Some(self.text_vector(table, &triggers.rows, name, &def.arguments)?)
+                }
+            }
+            let condition = self.over_trigger_rows(
+                def.condition.as_deref().unwrap_or("true"),
+                table,
+                &triggers.rows,
+            )?;
+            let condition = self.argument(condition, PgType::Bool, "WHEN")?;
+            let trigger =
+                Arc::new(Trigger { def: TriggerDef::clone(def), table: Arc::clone(table), call });
+            triggers.list.push(BoundTrigger { trigger, events, condition, assignment });
+        }
+        Ok(triggers)
+    }
+
+    fn over_trigger_rows(
+        &mut self,
+        sql: &str,
+        table: &TableDef,
+        rows: &[Vec<Col>; 2],
+    ) -> SqlResult<Expr> {
+        self.stored_expr((sql, Role::Trigger.place()), None, |binder, expr| {
+            binder.add_trigger_rows(table, rows);
+            binder.expr(expr)
+        })
+    }
+
+    /// The column that a built-in trigger fills with the words of others, and its value.
+    fn text_vector(
+        &mut self,
+        table: &TableDef,
+        rows: &[Vec<Col>; 2],
+        function: &str,
+        arguments: &[String],
+    ) -> SqlResult<(usize, Expr)> {
+        let [target, config, sources @ ..] = arguments else {
+            return error(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("{function} needs a tsvector column, a configuration and text columns"),
+            );
+        };
+        let field = |name: &String| format!("new.{}", quoted(name));
+        let config = if function == TSVECTOR_UPDATE { literal(config) } else { field(config) };
+        let sources: Vec<_> = sources.iter().map(field).collect();
+        let sql =
+            format!("to_tsvector(({config})::regconfig, concat_ws(' ', {}))", sources.join(", "));
+        let place = super::modify::place_of(
+            table,
+            &vec![sqlparser::ast::Ident::with_quote('"', target)].into(),
+        )?;
+        let value = self.over_trigger_rows(&sql, table, rows)?;
+        Ok((place, self.assign(value, table.columns[place].ty, target)?))
+    }
+}

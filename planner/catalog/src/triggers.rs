@@ -1,0 +1,295 @@
+//! The statements on triggers, and what other changes of a table do to its triggers.
+//!
+//! A partition has no copies of its parents' row triggers. The binder adds them when it is written.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use quorate_syntax::names::folded;
+use quorate_syntax::walk;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+use serde::{Deserialize, Serialize};
+use sqlparser::ast::{Expr, Ident};
+
+use crate::defs::TableDef;
+use crate::expressions::{columns_of, parse, printed};
+use crate::routines::lookup::RoutineName;
+use crate::rules::{Enabled, Timing, TriggerDef, TriggerEvent, TriggerFunction};
+use crate::snapshot::CatalogSnapshot;
+
+/// Fills a `tsvector` column from text columns.
+pub const TSVECTOR_UPDATE: &str = "tsvector_update_trigger";
+/// The same with the configuration in a column.
+pub const TSVECTOR_UPDATE_COLUMN: &str = "tsvector_update_trigger_column";
+/// Skips an update that changes nothing.
+pub const SUPPRESS_REDUNDANT: &str = "suppress_redundant_updates_trigger";
+
+/// A statement on the triggers of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TriggerOp {
+    /// The table.
+    pub table: String,
+    /// `IF EXISTS`
+    pub if_exists: bool,
+    /// What is done.
+    pub action: TriggerAction,
+}
+
+/// What a statement does with triggers.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TriggerAction {
+    /// `CREATE TRIGGER`
+    Create(Box<NewTrigger>),
+    /// `DROP TRIGGER`
+    Drop(String),
+    /// `ALTER TRIGGER … RENAME TO`
+    Rename(String, String),
+    /// `COMMENT ON TRIGGER`
+    Comment(String, Option<String>),
+    /// `ALTER TABLE … ENABLE TRIGGER` and its variants; `None` for all triggers.
+    Enable(Option<String>, Enabled),
+}
+
+/// What `CREATE TRIGGER` says.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewTrigger {
+    /// `OR REPLACE`
+    pub replaces: bool,
+    /// The definition without its columns and its function.
+    pub def: TriggerDef,
+    /// `UPDATE OF`
+    pub columns: Vec<String>,
+    /// The function.
+    pub function: RoutineName,
+}
+
+fn error<T>(state: SqlState, message: impl Into<String>) -> SqlResult<T> {
+    Err(SqlError::new(state, message))
+}
+
+/// Whether a condition reads the row `old` or `new`.
+fn reads_row(condition: &str, row: &str) -> bool {
+    let is_row = |part: &Expr| match part {
+        Expr::Identifier(name) => folded(name) == row,
+        Expr::CompoundIdentifier(parts) => folded(&parts[0]) == row,
+        Expr::QualifiedWildcard(name, _) => {
+            name.0[0].as_ident().is_some_and(|it| folded(it) == row)
+        }
+        _ => false,
+    };
+    parse(condition).is_ok_and(|expr| {
+        walk::expressions(&expr, |part| {
+            if is_row(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })
+        .is_break()
+    })
+}
+
+impl NewTrigger {
+    fn check(&self) -> SqlResult<()> {
+        let def = &self.def;
+        let reads = |row| def.condition.as_ref().is_some_and(|sql| reads_row(sql, row));
+        let message = if def.is_for_each_row && def.events.contains(&TriggerEvent::Truncate) {
+            return error(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "TRUNCATE FOR EACH ROW triggers are not supported",
+            );
+        } else if def.timing != Timing::Before || !def.is_for_each_row {
+            return Err(SqlError::unsupported("a trigger that is not BEFORE and FOR EACH ROW"));
+        } else if !def.is_for_each_row && (reads("old") || reads("new")) {
+            "statement trigger's WHEN condition cannot reference column values"
+        } else if def.events.contains(&TriggerEvent::Insert) && reads("old") {
+            "INSERT trigger's WHEN condition cannot reference OLD values"
+        } else if def.events.contains(&TriggerEvent::Delete) && reads("new") {
+            "DELETE trigger's WHEN condition cannot reference NEW values"
+        } else {
+            return Ok(());
+        };
+        error(SqlState::INVALID_OBJECT_DEFINITION, message)
+    }
+
+    fn function(&self, catalog: &CatalogSnapshot) -> SqlResult<TriggerFunction> {
+        let written = self.function.written.join(".");
+        let name = written.trim_start_matches("pg_catalog.");
+        if [TSVECTOR_UPDATE, TSVECTOR_UPDATE_COLUMN, SUPPRESS_REDUNDANT].contains(&name) {
+            let (def, is_suppressing) = (&self.def, name == SUPPRESS_REDUNDANT);
+            let fits = |event: &TriggerEvent| {
+                *event == TriggerEvent::Update || *event == TriggerEvent::Insert && !is_suppressing
+            };
+            if def.timing != Timing::Before || !def.is_for_each_row || !def.events.iter().all(fits)
+            {
+                return error(
+                    SqlState::INVALID_OBJECT_DEFINITION,
+                    format!("{name} must be fired before a row is written"),
+                );
+            }
+            return Ok(TriggerFunction::BuiltIn(name.to_owned()));
+        }
+        match self.function.find(catalog)? {
+            def if def.is_trigger() => Ok(TriggerFunction::Routine(def.id)),
+            _ => error(
+                SqlState::INVALID_OBJECT_DEFINITION,
+                format!("function {written} must return type trigger"),
+            ),
+        }
+    }
+
+    fn definition(&self, catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<TriggerDef> {
+        self.check()?;
+        let id = |name: &String| catalog.column_of(&table.name, name).map(|column| column.id);
+        let columns = self.columns.iter().map(id).collect::<SqlResult<_>>()?;
+        Ok(TriggerDef { columns, function: self.function(catalog)?, ..self.def.clone() })
+    }
+}
+
+impl TriggerOp {
+    /// The command's tag.
+    pub fn tag(&self) -> &'static str {
+        match self.action {
+            TriggerAction::Create(_) => "CREATE TRIGGER",
+            TriggerAction::Drop(_) => "DROP TRIGGER",
+            TriggerAction::Rename(..) => "ALTER TRIGGER",
+            TriggerAction::Comment(..) => "COMMENT",
+            TriggerAction::Enable(..) => "ALTER TABLE",
+        }
+    }
+
+    fn table<'c>(&self, catalog: &'c CatalogSnapshot) -> SqlResult<&'c Arc<TableDef>> {
+        if catalog.view(&self.table).is_some() {
+            return match &self.action {
+                TriggerAction::Drop(name) => Err(self.missing(name)),
+                _ => Err(SqlError::unsupported("a trigger on a view")),
+            };
+        }
+        let table = catalog.expect_table(&self.table)?;
+        match &self.action {
+            TriggerAction::Create(new)
+                if table.materialized.is_some() || new.def.timing == Timing::InsteadOf =>
+            {
+                error(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("relation \"{}\" cannot have this trigger", local(&self.table)),
+                )
+            }
+            _ => Ok(table),
+        }
+    }
+
+    fn missing(&self, name: &str) -> SqlError {
+        SqlError::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("trigger \"{name}\" for table \"{}\" does not exist", local(&self.table)),
+        )
+    }
+
+    /// The table with its new triggers; `None` if they stay as they are.
+    pub(crate) fn changed(&self, catalog: &CatalogSnapshot) -> SqlResult<Option<TableDef>> {
+        let old = self.table(catalog)?;
+        let mut table = TableDef::clone(old);
+        let place = |name: &String| {
+            old.rules
+                .triggers
+                .iter()
+                .position(|it| it.name == *name)
+                .ok_or_else(|| self.missing(name))
+        };
+        let check_free = |name: &String| match place(name) {
+            Ok(_) => error(
+                SqlState::DUPLICATE_OBJECT,
+                format!("trigger \"{name}\" for relation \"{}\" already exists", local(&old.name)),
+            ),
+            Err(_) => Ok(()),
+        };
+        let triggers = &mut table.rules.triggers;
+        match &self.action {
+            TriggerAction::Create(new) => {
+                let def = new.definition(catalog, old)?;
+                let replaced = if new.replaces {
+                    place(&def.name).ok()
+                } else {
+                    check_free(&def.name).map(|()| None)?
+                };
+                let comment = replaced.and_then(|place| triggers.remove(place).comment);
+                triggers.push(TriggerDef { comment, ..def });
+            }
+            TriggerAction::Drop(name) => drop(triggers.remove(place(name)?)),
+            TriggerAction::Rename(name, to) => {
+                let place = place(name)?;
+                check_free(to)?;
+                triggers[place].name.clone_from(to);
+            }
+            TriggerAction::Comment(name, text) => {
+                triggers[place(name)?].comment = text.clone().filter(|text| !text.is_empty())
+            }
+            TriggerAction::Enable(Some(name), enabled) => triggers[place(name)?].enabled = *enabled,
+            TriggerAction::Enable(None, enabled) => {
+                triggers.iter_mut().for_each(|it| it.enabled = *enabled)
+            }
+        }
+        triggers.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok((table != **old).then_some(table))
+    }
+}
+
+impl TableDef {
+    /// Whether a trigger of the table names a column.
+    pub(crate) fn trigger_reads(&self, trigger: &TriggerDef, column: &str) -> bool {
+        self.column_named(column).is_some_and(|it| trigger.columns.contains(&it.id))
+            || trigger.condition.iter().any(|sql| columns_of(sql).iter().any(|it| it == column))
+    }
+
+    /// Gives a column its new name in the conditions of triggers.
+    pub(crate) fn rename_in_triggers(&mut self, from: &str, to: &str) -> SqlResult<()> {
+        for sql in self.rules.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut()) {
+            let mut expr = parse(sql)?;
+            let _ = walk::expressions_mut(&mut expr, |part| {
+                if let Expr::CompoundIdentifier(parts) = part
+                    && folded(&parts[1]) == from
+                {
+                    parts[1] = Ident::with_quote('"', to);
+                }
+                ControlFlow::<()>::Continue(())
+            });
+            *sql = printed(&expr);
+        }
+        Ok(())
+    }
+
+    /// Drops the triggers that name a column.
+    ///
+    /// # Errors
+    /// `2BP01` if there is one and the statement does not cascade.
+    pub(crate) fn drop_triggers_of(&mut self, column: &str, cascades: bool) -> SqlResult<()> {
+        while let Some(place) =
+            self.rules.triggers.iter().position(|it| self.trigger_reads(it, column))
+        {
+            let (trigger, table) = (self.rules.triggers.remove(place).name, &self.name);
+            if !cascades {
+                let what = format!("column {column} of table {table}");
+                return Err(SqlError::new(
+                    SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                    format!("cannot drop {what} because other objects depend on it"),
+                )
+                .with_detail(format!("trigger {trigger} on table {table} depends on {what}"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl CatalogSnapshot {
+    /// The row triggers of a table and of its parents in the order in which they fire, each with
+    /// the table that defines it.
+    pub fn row_triggers<'c>(&'c self, table: &'c TableDef) -> Vec<(&'c TableDef, &'c TriggerDef)> {
+        let parent = |table: &&'c TableDef| {
+            self.table_by_id(table.partition_of.as_ref()?.parent).map(AsRef::as_ref)
+        };
+        let all = std::iter::successors(Some(table), parent)
+            .flat_map(|table| table.rules.triggers.iter().map(move |trigger| (table, trigger)));
+        let mut all: Vec<_> = all.filter(|(_, trigger)| trigger.is_for_each_row).collect();
+        all.sort_by_key(|(_, trigger)| &trigger.name);
+        all
+    }
+}

@@ -1,0 +1,145 @@
+//! Fires the triggers of a table for its rows.
+
+use std::sync::Arc;
+
+use quorate_bind::tree::{BoundTrigger, Trigger, Triggers};
+use quorate_catalog::TableDef;
+use quorate_catalog::rules::{Timing, TriggerEvent};
+use quorate_types::error::SqlResult;
+use quorate_types::keyenc::Datum;
+
+use super::shape::Row;
+use crate::eval::{Program, Test};
+use crate::ops::{Builder, Reset, slots};
+use crate::{Firing, Frame, Slot};
+
+struct Compiled {
+    bound: BoundTrigger,
+    /// `None` if it is always true.
+    condition: Option<Test>,
+    assignment: Option<(usize, Program, Slot)>,
+}
+
+/// The row triggers of one table.
+pub(super) struct RowTriggers {
+    list: Vec<Compiled>,
+    /// The slots of `OLD` and of `NEW`.
+    rows: [Vec<Slot>; 2],
+}
+
+fn visible(table: &TableDef, row: &Row) -> Row {
+    table
+        .columns
+        .iter()
+        .zip(row)
+        .filter(|(column, _)| !column.hidden)
+        .map(|(_, value)| value.clone())
+        .collect()
+}
+
+fn firing(trigger: &Arc<Trigger>, event: TriggerEvent, rows: [Option<&Row>; 2]) -> Firing {
+    Firing {
+        trigger: Arc::clone(trigger),
+        event,
+        rows: rows.map(|row| row.map(|row| visible(&trigger.table, row))),
+    }
+}
+
+impl Compiled {
+    /// Whether the trigger is enabled and its condition holds. Leaves the rows in their slots.
+    async fn applies(
+        &mut self,
+        slots: &[Vec<Slot>; 2],
+        rows: [Option<&Row>; 2],
+        frame: &mut Frame,
+    ) -> SqlResult<bool> {
+        if !self.bound.trigger.def.enabled.fires(frame.run()?.session.is_replica()) {
+            return Ok(false);
+        }
+        for (slots, row) in
+            slots.iter().zip(rows).filter(|_| self.condition.is_some() || self.assignment.is_some())
+        {
+            for (place, slot) in slots.iter().enumerate() {
+                frame[*slot].assign(row.map_or(&Datum::Null, |row| &row[place]));
+            }
+        }
+        match &mut self.condition {
+            Some(condition) => condition.run(frame).await,
+            None => Ok(true),
+        }
+    }
+}
+
+impl RowTriggers {
+    pub fn new(builder: &mut Builder<'_>, triggers: &Triggers) -> SqlResult<Self> {
+        let mut list = Vec::new();
+        for bound in &triggers.list {
+            let is_true = bound.condition.as_const() == Some(&Datum::Bool(true));
+            let condition = (!is_true)
+                .then(|| builder.test(std::slice::from_ref(&bound.condition)))
+                .transpose()?;
+            let assignment = bound.assignment.as_ref().map(|(place, value)| {
+                builder.program([value]).map(|(program, slots)| (*place, program, slots[0]))
+            });
+            list.push(Compiled {
+                bound: bound.clone(),
+                condition,
+                assignment: assignment.transpose()?,
+            });
+        }
+        Ok(Self { list, rows: triggers.rows.each_ref().map(|row| slots(row)) })
+    }
+
+    pub fn has(&self, timing: Timing, event: TriggerEvent) -> bool {
+        self.list.iter().any(|it| it.bound.is_for(timing, event))
+    }
+
+    /// Fires the `BEFORE` triggers, which may change the new row. Returns false if one of them
+    /// skips the row.
+    pub async fn before(
+        &mut self,
+        event: TriggerEvent,
+        old: Option<&Row>,
+        mut new: Option<&mut Row>,
+        frame: &mut Frame,
+    ) -> SqlResult<bool> {
+        for compiled in self.list.iter_mut().filter(|it| it.bound.is_for(Timing::Before, event)) {
+            let rows = [old, new.as_deref()];
+            if !compiled.applies(&self.rows, rows, frame).await? {
+                continue;
+            }
+            let trigger = &compiled.bound.trigger;
+            if let Some((place, program, slot)) = &mut compiled.assignment {
+                program.run(frame).await?;
+                new.iter_mut().for_each(|row| row[*place] = frame[*slot].clone());
+            } else if trigger.call.is_none() {
+                // The other built-in trigger skips an update that changes nothing.
+                let [old, new] = firing(trigger, event, rows).rows;
+                if old == new {
+                    return Ok(false);
+                }
+            } else {
+                let run = frame.run()?;
+                let returned = Arc::clone(&run.session).fire(firing(trigger, event, rows), run);
+                let Some(returned) = returned.await? else { return Ok(false) };
+                let columns =
+                    trigger.table.columns.iter().zip(new.iter_mut().flat_map(|row| row.iter_mut()));
+                columns
+                    .filter(|(column, _)| !column.hidden)
+                    .zip(returned)
+                    .for_each(|((_, value), returned)| *value = returned);
+            }
+        }
+        Ok(true)
+    }
+
+    pub fn release(&mut self) {
+        for compiled in &mut self.list {
+            compiled.condition.iter_mut().for_each(|condition| condition.reset(Reset::Release));
+            compiled
+                .assignment
+                .iter_mut()
+                .for_each(|(_, program, _)| program.reset(Reset::Release));
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Triggers in `pg_catalog` and `information_schema`, and their definitions in SQL.
+
+use quorate_catalog::routines::lookup::visible_name;
+use quorate_catalog::rules::{Deferral, Timing, TriggerDef, TriggerEvent, TriggerFunction};
+use quorate_catalog::{CatalogSnapshot, TableDef};
+use quorate_syntax::deparse::{Brackets, name};
+use quorate_syntax::print::literal;
+use quorate_types::PgType::{Bool, Byte, Bytea, Int2, Int4, Name, Oid, Text};
+use quorate_types::full_name::parts;
+use quorate_types::keyenc::Datum;
+use quorate_types::simple::procedure;
+
+use super::shown::Shown;
+use super::{About, INT2_VECTOR, Relation, boolean, oid, text, vector};
+
+/// Each trigger with its oid and its table.
+pub(crate) fn all(
+    catalog: &CatalogSnapshot,
+) -> impl Iterator<Item = (u32, &TableDef, &TriggerDef)> {
+    catalog.tables().flat_map(|table| {
+        let first = 1 << 30 | table.id.oid().wrapping_mul(64);
+        (0..)
+            .zip(&table.rules.triggers)
+            .map(move |(place, def)| (first.wrapping_add(place), &**table, def))
+    })
+}
+
+pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
+    (name == "pg_trigger").then(|| pg_trigger(about))
+}
+
+fn optional(value: Option<&String>) -> Datum<'static> {
+    value.map_or(Datum::Null, text)
+}
+
+fn pg_trigger(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("oid", Oid),
+        ("tgrelid", Oid),
+        ("tgname", Name),
+        ("tgfoid", Oid),
+        ("tgtype", Int2),
+        ("tgenabled", Byte),
+        ("tgdeferrable", Bool),
+        ("tginitdeferred", Bool),
+        ("tgnargs", Int2),
+        ("tgattr", INT2_VECTOR),
+        ("tgargs", Bytea),
+        ("tgqual", Text),
+        ("tgoldtable", Name),
+        ("tgnewtable", Name),
+    ]);
+    for (id, table, def) in all(about.catalog) {
+        let function = match &def.function {
+            TriggerFunction::Routine(id) => id.oid(),
+            TriggerFunction::BuiltIn(name) => {
+                procedure::find(name).and_then(|bytes| procedure::oid_of(&bytes).ok()).unwrap_or(0)
+            }
+        };
+        let events = def.events.iter().map(|event| 4_i64 << *event as u8).sum::<i64>();
+        let columns = def
+            .columns
+            .iter()
+            .filter_map(|id| table.column(*id))
+            .map(|column| table.column_number(column).into());
+        out.push(vec![
+            oid(id),
+            oid(table.id.oid()),
+            text(&def.name),
+            oid(function),
+            Datum::Int(events + i64::from(def.is_for_each_row) + [2, 0, 64][def.timing as usize]),
+            text(["O", "R", "A", "D"][def.enabled as usize]),
+            boolean(def.constraint.is_some_and(|it| it != Deferral::NotDeferrable)),
+            boolean(def.constraint == Some(Deferral::InitiallyDeferred)),
+            Datum::Int(i64::try_from(def.arguments.len()).unwrap_or_default()),
+            vector(columns, Int2),
+            text(def.arguments.iter().flat_map(|it| [it.as_str(), "\0"]).collect::<String>()),
+            optional(def.condition.as_ref()),
+            optional(def.old_table.as_ref()),
+            optional(def.new_table.as_ref()),
+        ]);
+    }
+    out
+}
+
+/// `information_schema.triggers`
+pub(super) fn information(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("trigger_catalog", Name),
+        ("trigger_schema", Name),
+        ("trigger_name", Name),
+        ("event_manipulation", Text),
+        ("event_object_catalog", Name),
+        ("event_object_schema", Name),
+        ("event_object_table", Name),
+        ("action_order", Int4),
+        ("action_condition", Text),
+        ("action_statement", Text),
+        ("action_orientation", Text),
+        ("action_timing", Text),
+        ("action_reference_old_table", Name),
+        ("action_reference_new_table", Name),
+        ("action_reference_old_row", Name),
+        ("action_reference_new_row", Name),
+        ("created", quorate_types::PgType::TimestampTz),
+    ]);
+    let shown = Shown { catalog: about.catalog, path: about.path, brackets: Brackets::All };
+    for (_, table, def) in all(about.catalog) {
+        let (schema, name) = parts(&table.name);
+        for event in def.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
+            let is_earlier = |other: &&TriggerDef| {
+                other.name <= def.name
+                    && other.events.contains(event)
+                    && (other.timing, other.is_for_each_row) == (def.timing, def.is_for_each_row)
+            };
+            let order = i64::try_from(table.rules.triggers.iter().filter(is_earlier).count())
+                .unwrap_or_default();
+            out.push(vec![
+                text(about.database),
+                text(schema),
+                text(&def.name),
+                text(event.word()),
+                text(about.database),
+                text(schema),
+                text(name),
+                Datum::Int(order),
+                optional(def.condition.as_ref().map(|sql| shown.expression(sql)).as_ref()),
+                text(shown.trigger_action(def)),
+                text(level(def)),
+                text(def.timing.words()),
+                optional(def.old_table.as_ref()),
+                optional(def.new_table.as_ref()),
+                Datum::Null,
+                Datum::Null,
+                Datum::Null,
+            ]);
+        }
+    }
+    out
+}
+
+fn level(def: &TriggerDef) -> &'static str {
+    if def.is_for_each_row { "ROW" } else { "STATEMENT" }
+}
+
+impl Shown<'_> {
+    fn trigger_action(&self, def: &TriggerDef) -> String {
+        let function = match &def.function {
+            TriggerFunction::Routine(id) => {
+                visible_name(self.catalog.name_by_id(*id).unwrap_or_default(), self.path)
+            }
+            TriggerFunction::BuiltIn(name) => name.clone(),
+        };
+        let arguments: Vec<_> = def.arguments.iter().map(|it| literal(it)).collect();
+        format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))
+    }
+
+    /// A trigger as `CREATE TRIGGER` would make it.
+    pub fn trigger(&self, table: &TableDef, def: &TriggerDef) -> String {
+        let columns: Vec<_> =
+            def.columns.iter().filter_map(|id| Some(name(&table.column(*id)?.name))).collect();
+        let event = |event: &TriggerEvent| match event {
+            TriggerEvent::Update if !columns.is_empty() => {
+                format!("UPDATE OF {}", columns.join(", "))
+            }
+            _ => event.word().to_owned(),
+        };
+        let mut text = format!(
+            "CREATE {}TRIGGER {} {} {} ON {} ",
+            if def.constraint.is_some() { "CONSTRAINT " } else { "" },
+            name(&def.name),
+            Timing::words(def.timing),
+            def.events.iter().map(event).collect::<Vec<_>>().join(" OR "),
+            visible_name(&table.name, if self.brackets == Brackets::All { &[] } else { self.path })
+        );
+        text.extend(def.constraint.map(|it| {
+            [
+                "NOT DEFERRABLE INITIALLY IMMEDIATE ",
+                "DEFERRABLE INITIALLY IMMEDIATE ",
+                "DEFERRABLE INITIALLY DEFERRED ",
+            ][it as usize]
+        }));
+        text.extend(def.old_table.as_ref().or(def.new_table.as_ref()).map(|_| "REFERENCING "));
+        text.extend(def.old_table.iter().map(|it| format!("OLD TABLE AS {} ", name(it))));
+        text.extend(def.new_table.iter().map(|it| format!("NEW TABLE AS {} ", name(it))));
+        text.push_str(&format!("FOR EACH {} ", level(def)));
+        text.extend(def.condition.iter().map(|sql| format!("WHEN ({}) ", self.expression(sql))));
+        text + &self.trigger_action(def)
+    }
+}
