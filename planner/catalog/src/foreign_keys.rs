@@ -260,7 +260,7 @@ pub(super) fn before_drop(
 }
 
 /// The tables that are truncated with these.
-pub(super) fn truncated(
+pub fn truncated(
     catalog: &CatalogSnapshot,
     names: &[String],
     cascade: bool,

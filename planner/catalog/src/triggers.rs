@@ -95,8 +95,8 @@ impl NewTrigger {
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "TRUNCATE FOR EACH ROW triggers are not supported",
             );
-        } else if def.timing != Timing::Before || !def.is_for_each_row {
-            return Err(SqlError::unsupported("a trigger that is not BEFORE and FOR EACH ROW"));
+        } else if def.old_table.is_some() || def.new_table.is_some() {
+            return Err(SqlError::unsupported("a transition table"));
         } else if !def.is_for_each_row && (reads("old") || reads("new")) {
             "statement trigger's WHEN condition cannot reference column values"
         } else if def.events.contains(&TriggerEvent::Insert) && reads("old") {

@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
-use quorate_bind::tree::{Command, CteId};
+use quorate_bind::tree::{BoundTrigger, Command, CteId};
+use quorate_catalog::rules::Timing;
 use quorate_functions::session::SessionValue;
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
@@ -35,6 +36,8 @@ pub struct Executable {
     pool: Mutex<Vec<Box<Instance>>>,
     built: AtomicU64,
     actions: ActionPlans,
+    /// The statement triggers of all commands, each once.
+    triggers: Vec<BoundTrigger>,
 }
 
 struct Instance {
@@ -130,8 +133,15 @@ impl Executable {
     /// Builds the first instance, so that what cannot be executed is refused now.
     pub fn new(planned: Planned) -> SqlResult<Arc<Self>> {
         let actions = ActionPlans::new(planned.engine.clone());
+        let mut triggers: Vec<BoundTrigger> = Vec::new();
+        for bound in planned.writing().flat_map(|modify| &modify.triggers) {
+            match triggers.iter_mut().find(|known| known.trigger.is(&bound.trigger)) {
+                Some(known) => known.events.extend(&bound.events),
+                None => triggers.push(bound.clone()),
+            }
+        }
         let (planned, built) = (Arc::new(planned), AtomicU64::new(0));
-        let executable = Self { planned, pool: Mutex::default(), built, actions };
+        let executable = Self { planned, pool: Mutex::default(), built, actions, triggers };
         executable.pool.lock().push(executable.build(false)?);
         Ok(Arc::new(executable))
     }
@@ -202,8 +212,13 @@ impl Executable {
         }
         let mut instance = loan.instance.take().expect("it has just been lent");
         let work = async {
-            let (execution, events) = instance.write().await?;
             let run = instance.frame.run()?.clone();
+            let triggers = self.statement_triggers();
+            if !triggers.is_empty() {
+                Box::pin(self.begin_statement(&run)).await?;
+            }
+            let (execution, mut events) = instance.write().await?;
+            events.end_statement(triggers, &run).await?;
             let run =
                 if self.planned.calls.may_write { Run { txn: run.txn.live(), ..run } } else { run };
             self.actions.run(events, &run).await.map(|()| execution)
@@ -211,6 +226,28 @@ impl Executable {
         let execution = Box::pin(supervised(&*session, work)).await?;
         loan.instance = Some(instance);
         Ok(execution)
+    }
+
+    pub(crate) fn statement_triggers(&self) -> &[BoundTrigger] {
+        &self.triggers
+    }
+
+    /// Fires the `BEFORE` triggers of the statement. The caller of [`Self::insert`] does this before
+    /// its first rows.
+    pub async fn begin_statement(&self, run: &Run) -> SqlResult<()> {
+        for firing in
+            crate::write::triggers::of_statement(&self.triggers, Timing::Before, run).await?
+        {
+            firing.run(run).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the events of all rows that [`Self::insert`] has written, and the `AFTER` triggers of
+    /// the statement.
+    pub async fn end_statement(&self, mut events: Events, run: &Run) -> SqlResult<()> {
+        events.end_statement(&self.triggers, run).await?;
+        self.actions.run(events, run).await
     }
 
     /// Executes an `INSERT` of rows that the caller supplies. Returns how many it has written, and

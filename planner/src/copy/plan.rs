@@ -94,6 +94,11 @@ impl CopyIn {
         self.insert.planned().calls.may_write
     }
 
+    /// The plan that inserts the rows.
+    pub fn executable(&self) -> Arc<Executable> {
+        Arc::clone(&self.insert)
+    }
+
     /// The table.
     pub fn table(&self) -> ObjectId {
         self.table.id

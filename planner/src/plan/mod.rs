@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 pub use prepare::{Planner, PlannerConfig, Settings};
 use quorate_bind::tree::Command;
-pub use quorate_bind::tree::OutColumn;
+pub use quorate_bind::tree::{BoundTrigger, OutColumn};
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_rows::explain::{Options, Report};

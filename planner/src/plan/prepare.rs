@@ -4,8 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_batch::DataFusion;
-use quorate_bind::tree::Bound;
+use quorate_bind::tree::{Bound, BoundTrigger};
 use quorate_bind::{Purpose, Statement, StatementKind, Violation};
+use quorate_catalog::foreign_keys::truncated;
 use quorate_catalog::named::{Path, public_alone};
 use quorate_catalog::{CatalogSnapshot, DdlOp, TableDef};
 use quorate_rows::explain::Options;
@@ -263,6 +264,28 @@ impl Planner {
             literals.map_while(|(literal, ty)| literal.value_as(*ty).ok()).collect();
         let planning = self.planning(catalog, settings);
         Prepared::of(bound, planning, explain, (own..count, &values))
+    }
+
+    /// The triggers that a statement fires, if it is a `TRUNCATE`.
+    ///
+    /// # Errors
+    /// Those of binding their conditions.
+    pub fn truncate_triggers(
+        &self,
+        op: &DdlOp,
+        catalog: &Arc<CatalogSnapshot>,
+        settings: &Settings,
+    ) -> SqlResult<Vec<BoundTrigger>> {
+        let DdlOp::Truncate { names, cascade, .. } = op else { return Ok(Vec::new()) };
+        // The statement reports its own errors.
+        let names =
+            truncated(catalog, names, *cascade, &mut Default::default()).unwrap_or_default();
+        let mut all = Vec::new();
+        for table in names.iter().filter_map(|name| catalog.table(name)) {
+            let binder = settings.build(catalog).binder(settings.purpose(), Vec::new());
+            all.extend(style::with(settings.style, || binder.truncate_triggers(table))?);
+        }
+        Ok(all)
     }
 
     /// Plans the query for a row of a table that violates a constraint.

@@ -1,11 +1,10 @@
 //! Begins, commits and rolls back the transaction of a session.
 
-use std::sync::Arc;
-
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::local;
 use quorate_planner::parse::TxnModes;
 use quorate_planner::rows::write::deferred;
+use quorate_planner::rows::{Demands, Run, supervised};
 
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
@@ -242,7 +241,16 @@ impl Executor {
             let keys = keys.map(|key| (key.name.as_str(), key.deferrable));
             let indexes = catalog.tables().flat_map(|table| &table.indexes);
             let indexes = indexes.map(|index| (local(&index.name), index.deferred.is_some()));
-            let Some((_, deferrable)) = keys.chain(indexes).find(|(own, _)| own == name) else {
+            let triggers = catalog.tables().flat_map(|table| &table.rules.triggers);
+            let triggers = triggers.filter_map(|it| {
+                Some((
+                    it.name.as_str(),
+                    it.constraint? != quorate_planner::catalog::rules::Deferral::NotDeferrable,
+                ))
+            });
+            let Some((_, deferrable)) =
+                keys.chain(indexes).chain(triggers).find(|(own, _)| own == name)
+            else {
                 let message = format!("constraint \"{name}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
             };
@@ -270,11 +278,9 @@ impl Executor {
         if deferred.is_empty() {
             return Ok(());
         }
-        let mut context = self.surroundings()?;
-        if all {
-            Arc::make_mut(&mut context.session).deferred = None;
-        }
-        let run = context.into_run();
-        quorate_planner::rows::supervised(&*run.session, deferred::check(&deferred, &run)).await
+
+        let check =
+            async |run: Run| supervised(&*run.session, deferred::check(&deferred, all, &run)).await;
+        Box::pin(self.with_routines(&Demands::default(), check)).await
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_planner::catalog::databases::DatabaseOp;
 use quorate_planner::catalog::formats::INVERTED_FORMAT;
 use quorate_planner::catalog::roles::{FIRST, On};
+use quorate_planner::catalog::rules::Timing;
 use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
 use quorate_planner::copy::Copy;
 use quorate_planner::ddl::reindex;
@@ -12,6 +13,9 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
 use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Reindex, parse};
+use quorate_planner::plan::BoundTrigger;
+use quorate_planner::rows::write::triggers::of_statement;
+use quorate_planner::rows::{Demands, Run, supervised};
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_proto::OLDEST_FORMAT;
 
@@ -59,7 +63,15 @@ impl Executor {
                     if step.format() > op.format() {
                         self.gateway.cluster.check_format(step.format()).await?;
                     }
-                    self.change_schema(&self.privileges().issued(&self.settings, step)?).await?;
+                    let step = self.privileges().issued(&self.settings, step)?;
+                    let triggers = self.gateway.planner().truncate_triggers(
+                        &step,
+                        &self.txn.catalog(),
+                        &self.planner_settings,
+                    )?;
+                    Box::pin(self.fire(&triggers, Timing::Before)).await?;
+                    self.change_schema(&step).await?;
+                    Box::pin(self.fire(&triggers, Timing::After)).await?;
                 }
                 tag(op.tag())
             }
@@ -69,6 +81,29 @@ impl Executor {
         }
         self.admin().warn_of_constraints(&before).await;
         Ok(done)
+    }
+
+    /// Fires the triggers of a `TRUNCATE`, in the same transaction as that.
+    async fn fire(&mut self, triggers: &[BoundTrigger], timing: Timing) -> Result<(), SqlError> {
+        if triggers.is_empty() {
+            return Ok(());
+        }
+        if self.txn.is_idle() {
+            self.begin_implicit();
+        }
+        self.txn.next_statement(&self.settings, &Arc::from("TRUNCATE"));
+        // The statement is not retried after a conflict.
+        self.txn.running()?.txn.lock_before_writing();
+        let fire = async |run: Run| {
+            let work = async {
+                for firing in of_statement(triggers, timing, &run).await? {
+                    firing.run(&run).await?;
+                }
+                Ok(())
+            };
+            supervised(&*run.session, work).await
+        };
+        self.with_routines(&Demands::default(), fire).await
     }
 
     /// `REINDEX`. As in PostgreSQL, tables of other owners are skipped unless they are named.

@@ -12,7 +12,7 @@ use quorate_planner::copy::plan::CopyIn;
 use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn as _, ScanRequest, Span, WriteOp};
 use quorate_planner::rows::write::Events;
-use quorate_planner::rows::{RowBuffer, Run};
+use quorate_planner::rows::{RowBuffer, Run, supervised};
 use quorate_planner::session::nested::Admit as _;
 
 use crate::executor::Executor;
@@ -48,6 +48,7 @@ pub struct BulkInsert {
     target: Target,
     /// The transaction had no earlier writes.
     is_first: bool,
+    has_begun: bool,
     /// The number of rows inserted so far.
     pub rows: usize,
 }
@@ -73,7 +74,7 @@ impl BulkInsert {
             _ => false,
         };
         let (events, target) = (Events::default(), Target::Buffer);
-        Ok(Self { plan, copy: copy.clone(), events, target, is_first, rows: 0 })
+        Ok(Self { plan, copy: copy.clone(), events, target, is_first, has_begun: false, rows: 0 })
     }
 
     /// Inserts a batch of rows.
@@ -86,6 +87,7 @@ impl BulkInsert {
         executor: &mut Executor,
         rows: RowBuffer,
     ) -> Result<(), SqlError> {
+        self.begin_statement(executor).await?;
         let Self { plan, events, target, rows: added, .. } = self;
         *added += match target {
             Target::Buffer | Target::Block | Target::BufferOnly => {
@@ -114,6 +116,19 @@ impl BulkInsert {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Fires the statement's `BEFORE` triggers, unless that has been done.
+    async fn begin_statement(&mut self, executor: &mut Executor) -> Result<(), SqlError> {
+        if std::mem::replace(&mut self.has_begun, true) || !self.plan.calls_routines() {
+            return Ok(());
+        }
+        let insert = self.plan.executable();
+        executor
+            .with_routines(&self.plan.demands(), async |run| {
+                supervised(&*run.session, insert.begin_statement(&run)).await
+            })
+            .await
     }
 
     /// Whether nothing is committed in a span.
@@ -204,16 +219,17 @@ impl BulkInsert {
     ///
     /// # Errors
     /// `23503` if a row violates a foreign key.
-    pub(crate) async fn finish(self, executor: &mut Executor) -> Result<usize, SqlError> {
+    pub(crate) async fn finish(mut self, executor: &mut Executor) -> Result<usize, SqlError> {
+        self.begin_statement(executor).await?;
         match self.target {
             Target::New(load, _) => {
                 let late = load.finish().await?;
                 late.iter().for_each(|late| executor.notices.note(late));
             }
             _ => {
-                let events = self.events;
+                let (insert, events) = (self.plan.executable(), self.events);
                 let check = async |run: Run| {
-                    quorate_planner::rows::supervised(&*run.session, events.check(&run)).await
+                    supervised(&*run.session, insert.end_statement(events, &run)).await
                 };
                 executor.with_routines(&self.plan.demands(), check).await?;
             }

@@ -163,14 +163,6 @@ impl Binder<'_> {
     ) -> SqlResult<Modify> {
         for def in self.context.catalog.with_partitions(table) {
             super::relations::refuse_row_security(&def)?;
-            if let Some(trigger) = def.rules.triggers.iter().find(|it| {
-                it.timing != quorate_catalog::rules::Timing::Before || !it.is_for_each_row
-            }) {
-                return Err(SqlError::unsupported(format_args!(
-                    "the trigger \"{}\"",
-                    trigger.name
-                )));
-            }
         }
         let leaves =
             self.leaves(table).iter().map(|leaf| self.row_shape(leaf)).collect::<SqlResult<_>>()?;
@@ -186,6 +178,7 @@ impl Binder<'_> {
             new: self.row_columns(table, "new"),
             taken: self.new_column("action", PgType::Text),
             returning: None,
+            triggers: Vec::new(),
         })
     }
 

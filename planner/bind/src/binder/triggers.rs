@@ -86,10 +86,13 @@ impl Binder<'_> {
     /// Adds the triggers to a command that has its actions.
     pub(super) fn with_triggers(&mut self, mut modify: Modify) -> SqlResult<Modify> {
         let catalog = self.context.catalog;
-        if modify.leaves.iter().all(|leaf| catalog.row_triggers(&leaf.def).is_empty()) {
+        if modify.table.rules.triggers.is_empty()
+            && modify.leaves.iter().all(|leaf| catalog.row_triggers(&leaf.def).is_empty())
+        {
             return Ok(modify);
         }
         let mut changes = Changes::of(&modify);
+        modify.triggers = self.statement_triggers(&modify.table, &changes)?;
         if modify.table.partitioning.is_some() && changes.events.contains(&TriggerEvent::Update) {
             // A row that moves to another partition is deleted and inserted.
             changes.events.extend([TriggerEvent::Delete, TriggerEvent::Insert]);
@@ -98,6 +101,23 @@ impl Binder<'_> {
             leaf.triggers = self.triggers(&leaf.def, &catalog.row_triggers(&leaf.def), &changes)?;
         }
         Ok(modify)
+    }
+
+    fn statement_triggers(
+        &mut self,
+        table: &Arc<TableDef>,
+        changes: &Changes,
+    ) -> SqlResult<Vec<BoundTrigger>> {
+        let all = table.rules.triggers.iter().filter(|def| !def.is_for_each_row);
+        Ok(self.triggers(table, &all.map(|def| (&**table, def)).collect::<Vec<_>>(), changes)?.list)
+    }
+
+    /// The triggers that `TRUNCATE` fires for a table.
+    pub fn truncate_triggers(mut self, table: &Arc<TableDef>) -> SqlResult<Vec<BoundTrigger>> {
+        self.statement_triggers(
+            table,
+            &Changes { events: vec![TriggerEvent::Truncate], updated: Vec::new() },
+        )
     }
 
     fn triggers(
@@ -161,7 +181,10 @@ impl Binder<'_> {
         rows: &[Vec<Col>; 2],
     ) -> SqlResult<Expr> {
         self.stored_expr((sql, Role::Trigger.place()), None, |binder, expr| {
-            binder.add_trigger_rows(table, rows);
+            // A table with statement triggers alone has no OLD and NEW.
+            if !rows[0].is_empty() {
+                binder.add_trigger_rows(table, rows);
+            }
             binder.expr(expr)
         })
     }

@@ -174,6 +174,8 @@ pub struct Modify {
     pub taken: Col,
     /// `RETURNING`
     pub returning: Option<Vec<Expr>>,
+    /// The statement triggers that it fires.
+    pub triggers: Vec<super::BoundTrigger>,
 }
 
 /// One way to change a row.

@@ -40,6 +40,13 @@ pub struct Trigger {
     pub call: Option<Arc<RoutineCall>>,
 }
 
+impl Trigger {
+    /// Whether two triggers are the same one on the same table.
+    pub fn is(&self, other: &Self) -> bool {
+        self.table.id == other.table.id && self.def.name == other.def.name
+    }
+}
+
 impl BoundTrigger {
     /// Whether the trigger is for this moment.
     pub fn is_for(&self, timing: Timing, event: TriggerEvent) -> bool {

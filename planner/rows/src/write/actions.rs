@@ -1,5 +1,7 @@
 //! Runs the events of a statement from a queue (rules K1 and K2).
 //!
+//! The events are checks, referential actions and `AFTER` triggers.
+//!
 //! A referential action is a statement of its own. Its events go to the end of the queue, as in
 //! PostgreSQL, so a cascade proceeds level by level and its depth costs no stack.
 
@@ -18,10 +20,13 @@ use quorate_types::watchdog;
 use super::events::{Cause, Event, Events, Referenced, Removed};
 use super::foreign::{ForeignKey, Key};
 use super::queue::Check;
+use super::triggers::of_statement;
 use super::unique;
 use crate::ops::reads::{GETS_PER_REQUEST, get_all};
 use crate::plan::Planning;
-use crate::{Demands, Engine, Executable, Placement, RowBuffer, Run};
+use crate::{Demands, Engine, Executable, Firing, Placement, RowBuffer, Run};
+use quorate_catalog::rules::{Timing, TriggerEvent};
+use quorate_types::keyenc::Datum;
 
 /// What a statement does with the children of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -116,15 +121,18 @@ impl ActionPlans {
         if events.is_empty() {
             return Ok(());
         }
-        let events = events.into_ordered()?.into();
-        Queue { plans: self, run, events, changed_tables: HashSet::new() }.drain().await
-    }
-}
-
-impl Events {
-    /// Runs the checks for rows that [`Executable::insert`] has written.
-    pub async fn check(self, run: &Run) -> SqlResult<()> {
-        ActionPlans::default().run(self, run).await
+        let (changed_tables, begun, ending) = Default::default();
+        let mut queue = Queue {
+            plans: self,
+            run,
+            events: VecDeque::new(),
+            changed_tables,
+            has_fired: false,
+            begun,
+            ending,
+        };
+        queue.extend(events)?;
+        queue.drain().await
     }
 }
 
@@ -134,9 +142,73 @@ struct Queue<'a> {
     events: VecDeque<Event>,
     /// The tables in which actions have changed rows.
     changed_tables: HashSet<ObjectId>,
+    /// Whether a trigger has run, which may have changed any table.
+    has_fired: bool,
+    /// The statement triggers that have run before actions. Each runs once.
+    begun: HashSet<TriggerKey>,
+    /// How often each statement trigger is queued. It runs after the last of these statements.
+    ending: HashMap<TriggerKey, usize>,
+}
+
+/// A trigger by its table and its name, with an event.
+type TriggerKey = (ObjectId, String, TriggerEvent);
+
+fn key_of(firing: &Firing) -> TriggerKey {
+    (firing.trigger.table.id, firing.trigger.def.name.clone(), firing.event)
 }
 
 impl Queue<'_> {
+    fn extend(&mut self, events: Events) -> SqlResult<()> {
+        for event in events.into_ordered()? {
+            if let Event::Fire(firing) = &event
+                && !firing.trigger.def.is_for_each_row
+            {
+                *self.ending.entry(key_of(firing)).or_default() += 1;
+            }
+            self.events.push_back(event);
+        }
+        Ok(())
+    }
+
+    async fn fire(&mut self, firing: Firing) -> SqlResult<()> {
+        if !firing.trigger.def.is_for_each_row
+            && let Some(queued) = self.ending.get_mut(&key_of(&firing))
+        {
+            *queued -= 1;
+            if *queued > 0 {
+                return Ok(());
+            }
+        }
+        if let Some(deferred) = self.run.session.deferred().filter(|it| it.defers_trigger(&firing))
+        {
+            deferred.add(Check::Trigger(firing));
+            return Ok(());
+        }
+        self.has_fired = true;
+        firing.run(self.run).await
+    }
+
+    /// Runs the statement of a referential action, and returns its number of rows.
+    async fn write(
+        &mut self,
+        plan: &Arc<Executable>,
+        params: Vec<Datum<'static>>,
+    ) -> SqlResult<u64> {
+        let triggers = plan.statement_triggers();
+        if !triggers.is_empty() {
+            for firing in Box::pin(of_statement(triggers, Timing::Before, self.run)).await? {
+                if self.begun.insert(key_of(&firing)) {
+                    firing.run(self.run).await?;
+                }
+            }
+        }
+        self.has_fired |= plan.planned().calls.may_write;
+        let (count, mut events) =
+            plan.write(self.run.clone(), params, RowBuffer::default()).await?;
+        events.end_statement(triggers, self.run).await?;
+        self.extend(events).map(|()| count)
+    }
+
     async fn drain(mut self) -> SqlResult<()> {
         // The parents of consecutive events are read in one request.
         let mut batch = Vec::new();
@@ -152,6 +224,10 @@ impl Queue<'_> {
                 Event::Removed(removed) => {
                     self.check_parents(std::mem::take(&mut batch)).await?;
                     Box::pin(self.act(removed)).await?;
+                }
+                Event::Fire(firing) => {
+                    self.check_parents(std::mem::take(&mut batch)).await?;
+                    Box::pin(self.fire(firing)).await?;
                 }
                 Event::Unique(values) => {
                     if Box::pin(unique::check(&values, self.run)).await?
@@ -175,7 +251,7 @@ impl Queue<'_> {
                 continue;
             }
             // An action may have deleted or changed the row since it was written.
-            let may_be_gone = self.changed_tables.contains(&foreign_key.child.id);
+            let may_be_gone = self.has_fired || self.changed_tables.contains(&foreign_key.child.id);
             if !may_be_gone || Box::pin(self.plans.has_children(foreign_key, key, self.run)).await?
             {
                 return Err(missing.violation());
@@ -194,19 +270,19 @@ impl Queue<'_> {
             let task = if is_update { Task::OnUpdate } else { Task::OnDelete };
             let plan = self.plans.admitted(&foreign_key, task, self.run)?;
             let params = search.values.into_iter().chain(new.into_iter().flatten()).collect();
-            let (count, events) =
-                plan.write(self.run.clone(), params, RowBuffer::default()).await?;
-            if count == 0 {
+            let changes_rows = plan.planned().calls.may_write;
+            if self.write(&plan, params).await? == 0 && !changes_rows {
                 return Ok(());
             }
             self.changed_tables.insert(foreign_key.child.id);
-            self.events.extend(events.into_ordered()?);
+            // A trigger may have skipped a child, or set its key back.
             // A child keeps the removed key if that is its default, if the new key rounds to it, or
             // if it is computed from other columns.
             let converts = foreign_key.types.iter().any(|types| types.child != types.parent);
             let columns = foreign_key.def.columns.iter();
             let mut columns = columns.filter_map(|id| foreign_key.child.column(*id));
-            let may_keep_key = action == Action::SetDefault
+            let may_keep_key = changes_rows
+                || action == Action::SetDefault
                 || action == Action::Cascade && is_update && converts
                 || columns.any(|column| column.generated.is_some());
             if !may_keep_key {

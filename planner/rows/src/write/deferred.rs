@@ -18,16 +18,33 @@ use super::queue::{Check, Deferred};
 use super::unique;
 use crate::Run;
 
-/// Runs the queued checks, except those that are still deferred.
+/// Runs `all` queued checks, or those that are no longer deferred.
 ///
 /// # Errors
-/// `23503`, `23505`
-pub async fn check(deferred: &Deferred, run: &Run) -> SqlResult<()> {
+/// `23503`, `23505`, and the errors of triggers.
+pub async fn check(deferred: &Deferred, all: bool, run: &Run) -> SqlResult<()> {
+    let is_due = |firing: &crate::Firing| all || !deferred.defers_trigger(firing);
+    // A trigger may queue further triggers and checks, and may defer them again.
+    while let firings = deferred.take_triggers(is_due)
+        && !firings.is_empty()
+    {
+        for firing in firings {
+            let table = run.catalog.table_by_id(firing.trigger.table.id);
+            let all = table.map(|table| run.catalog.row_triggers(table)).unwrap_or_default();
+            if all.iter().any(|(_, def)| def.function == firing.trigger.def.function) {
+                firing.run(run).await?;
+            }
+        }
+    }
+    if all {
+        deferred.set(&[], false);
+    }
     let checks = deferred.checks();
     let mut current_keys = HashMap::new();
     let mut due = Vec::new();
     for check in &checks {
         match check {
+            Check::Trigger(_) | Check::Fired(_) => {}
             Check::Unique(queued) => {
                 if let Some(table) = run.catalog.table_by_id(queued.table.id) {
                     let table = Arc::clone(table);

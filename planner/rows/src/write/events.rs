@@ -1,5 +1,6 @@
 //! The checks and referential actions that a statement's rows cause, in PostgreSQL's order: row by
-//! row, and for each row the keys that reference it, its foreign keys, then its unique keys.
+//! row, and for each row the keys that reference it, its foreign keys, its unique keys, then
+//! its triggers.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -83,6 +84,7 @@ pub(super) enum Event {
     Referenced(Referenced),
     Removed(Removed),
     Unique(UniqueValues),
+    Fire(crate::Firing),
 }
 
 /// A key that rows reference, and that must have a parent.
@@ -158,6 +160,24 @@ fn identity(foreign_key: &Arc<ForeignKey>) -> usize {
 }
 
 impl Events {
+    /// Queues the `AFTER` triggers of a statement behind the events of its rows.
+    pub(crate) async fn end_statement(
+        &mut self,
+        triggers: &[quorate_bind::tree::BoundTrigger],
+        run: &crate::Run,
+    ) -> SqlResult<()> {
+        if !triggers.is_empty() {
+            let firings = Box::pin(super::triggers::of_statement(
+                triggers,
+                quorate_catalog::rules::Timing::After,
+                run,
+            ))
+            .await?;
+            self.list.extend(firings.into_iter().map(Event::Fire));
+        }
+        Ok(())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
@@ -167,7 +187,7 @@ impl Events {
         more.list.into_iter().for_each(|event| self.push(event));
     }
 
-    fn push(&mut self, event: Event) {
+    pub(super) fn push(&mut self, event: Event) {
         if let Event::Referenced(Referenced { foreign_key, entry: Some(entry), .. }) = &event
             && !self.referenced.insert((identity(foreign_key), entry.clone()))
         {

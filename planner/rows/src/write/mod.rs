@@ -1,6 +1,6 @@
 //! `INSERT`, `UPDATE`, `DELETE` and `MERGE`: from the rows of a plan to the writes of a table.
 //!
-//! * `writer` takes the action for each row, `conflict` handles `ON CONFLICT`, and `triggers`
+//! * `writer` takes the action for each row, `conflict` handles `ON CONFLICT`, and [`triggers`]
 //!   fires triggers.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
@@ -15,7 +15,7 @@ mod events;
 mod foreign;
 pub mod queue;
 pub mod shape;
-mod triggers;
+pub mod triggers;
 mod unique;
 mod writer;
 

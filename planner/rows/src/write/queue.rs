@@ -4,12 +4,17 @@ use parking_lot::Mutex;
 use quorate_catalog::defs::ForeignKeyDef;
 
 use super::events::{Referenced, UniqueValues};
+use crate::Firing;
+use quorate_catalog::rules::Deferral;
 
 /// A deferred check.
 #[derive(Debug, Clone)]
 pub(super) enum Check {
     Foreign(Referenced),
     Unique(UniqueValues),
+    Trigger(Firing),
+    /// The triggers at these places have run. `ROLLBACK TO` drops this, and makes them due again.
+    Fired(Vec<usize>),
 }
 
 /// The deferred checks of a transaction.
@@ -59,6 +64,33 @@ impl Deferred {
         let mode =
             modes.iter().rev().find(|(name, _)| name.as_ref().is_none_or(|n| n == constraint));
         mode.map_or(initially, |(_, deferred)| *deferred)
+    }
+
+    /// Whether a trigger waits for the commit.
+    pub(super) fn defers_trigger(&self, firing: &Firing) -> bool {
+        let def = &firing.trigger.def;
+        def.constraint.is_some_and(|it| {
+            it != Deferral::NotDeferrable
+                && self.defers(&def.name, it == Deferral::InitiallyDeferred)
+        })
+    }
+
+    /// The queued triggers that have not run and are due. They count as run from now on.
+    pub(super) fn take_triggers(&self, is_due: impl Fn(&Firing) -> bool) -> Vec<Firing> {
+        let mut checks = self.checks.lock();
+        let fired = checks
+            .iter()
+            .flat_map(|check| if let Check::Fired(places) = check { &places[..] } else { &[] });
+        let fired: std::collections::HashSet<_> = fired.collect();
+        let due = checks.iter().enumerate().filter_map(|(place, check)| match check {
+            Check::Trigger(firing) if !fired.contains(&place) && is_due(firing) => {
+                Some((place, firing.clone()))
+            }
+            _ => None,
+        });
+        let (places, firings): (Vec<_>, Vec<_>) = due.unzip();
+        checks.extend((!places.is_empty()).then_some(Check::Fired(places)));
+        firings
     }
 
     /// Queues a check.

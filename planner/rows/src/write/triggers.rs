@@ -1,4 +1,4 @@
-//! Fires the triggers of a table for its rows.
+//! Fires `BEFORE` triggers, and queues `AFTER` triggers among the statement's events.
 
 use std::sync::Arc;
 
@@ -8,10 +8,11 @@ use quorate_catalog::rules::{Timing, TriggerEvent};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 
+use super::events::{Event, Events};
 use super::shape::Row;
 use crate::eval::{Program, Test};
 use crate::ops::{Builder, Reset, slots};
-use crate::{Firing, Frame, Slot};
+use crate::{Firing, Frame, Run, Scalar, Slot};
 
 struct Compiled {
     bound: BoundTrigger,
@@ -133,6 +134,22 @@ impl RowTriggers {
         Ok(true)
     }
 
+    /// Queues the `AFTER` triggers for a row that has been written.
+    pub async fn after(
+        &mut self,
+        event: TriggerEvent,
+        rows: [Option<&Row>; 2],
+        frame: &mut Frame,
+        events: &mut Events,
+    ) -> SqlResult<()> {
+        for compiled in self.list.iter_mut().filter(|it| it.bound.is_for(Timing::After, event)) {
+            if compiled.applies(&self.rows, rows, frame).await? {
+                events.push(Event::Fire(firing(&compiled.bound.trigger, event, rows)));
+            }
+        }
+        Ok(())
+    }
+
     pub fn release(&mut self) {
         for compiled in &mut self.list {
             compiled.condition.iter_mut().for_each(|condition| condition.reset(Reset::Release));
@@ -141,5 +158,52 @@ impl RowTriggers {
                 .iter_mut()
                 .for_each(|(_, program, _)| program.reset(Reset::Release));
         }
+    }
+}
+
+/// The calls of the statement triggers that apply before or after a command, in PostgreSQL's order.
+///
+/// # Errors
+/// Those of their conditions.
+pub async fn of_statement(
+    all: &[BoundTrigger],
+    timing: Timing,
+    run: &Run,
+) -> SqlResult<Vec<Firing>> {
+    let mut events =
+        [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete, TriggerEvent::Truncate];
+    if timing == Timing::After {
+        events.reverse();
+    }
+    let mut firings = Vec::new();
+    for event in events {
+        for bound in all {
+            if bound.is_for(timing, event)
+                && bound.trigger.def.enabled.fires(run.session.is_replica())
+                && holds(&bound.condition, run).await?
+            {
+                firings.push(firing(&bound.trigger, event, [None, None]));
+            }
+        }
+    }
+    Ok(firings)
+}
+
+async fn holds(condition: &quorate_bind::tree::Expr, run: &Run) -> SqlResult<bool> {
+    if let Some(value) = condition.as_const() {
+        return Ok(*value == Datum::Bool(true));
+    }
+    let mut scalar = Scalar::new(condition, 0)?;
+    scalar.start(run.clone());
+    Ok(std::future::poll_fn(|cx| scalar.poll(cx)).await? == Datum::Bool(true))
+}
+
+impl Firing {
+    /// Calls the function of a trigger whose result does not matter.
+    ///
+    /// # Errors
+    /// Those of the function.
+    pub async fn run(self, run: &Run) -> SqlResult<()> {
+        Arc::clone(&run.session).fire(self, run).await.map(drop)
     }
 }

@@ -393,6 +393,7 @@ impl Writer {
     ) -> SqlResult<()> {
         pending.insert(&self.leaves[leaf].target, &row, entries, frame)?;
         pending.flush(frame.run()?).await?;
+        self.after([None, Some((leaf, &row))], frame, pending).await?;
         if self.returning.is_some() && self.command == Command::Insert {
             frame.set_null(&self.old);
         }
@@ -454,7 +455,36 @@ impl Writer {
             (None, None) => pending.writes.delete(before),
         }
         pending.flush(frame.run()?).await?;
-        self.written(new.as_ref().map(|(leaf, row)| (*leaf, row)), frame).await
+        let new = new.as_ref().map(|(leaf, row)| (*leaf, row));
+        self.after([Some((leaf, &old)), new], frame, pending).await?;
+        self.written(new, frame).await
+    }
+
+    /// Queues the `AFTER` triggers for an old and a new row, each with its leaf. A row that has
+    /// moved to another partition was deleted and inserted.
+    async fn after(
+        &mut self,
+        rows: [Option<(usize, &Row)>; 2],
+        frame: &mut Frame,
+        pending: &mut Pending,
+    ) -> SqlResult<()> {
+        let changes = match rows {
+            [Some((from, old)), Some((to, new))] if from == to => {
+                [Some((to, TriggerEvent::Update, [Some(old), Some(new)])), None]
+            }
+            [old, new] => [
+                old.map(|(leaf, row)| (leaf, TriggerEvent::Delete, [Some(row), None])),
+                new.map(|(leaf, row)| (leaf, TriggerEvent::Insert, [None, Some(row)])),
+            ],
+        };
+        for change in changes {
+            let Some((leaf, event, rows)) = change else { continue };
+            let triggers = &mut self.leaves[leaf].triggers;
+            if triggers.has(Timing::After, event) {
+                Box::pin(triggers.after(event, rows, frame, &mut pending.events)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Counts a row, and computes `RETURNING` for it.
