@@ -4,6 +4,7 @@
 //! own mark still has all its tables.
 
 use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
 
 use super::bank::{ACCOUNTS, BALANCE_INITIAL};
 use super::clients::SLOTS;
@@ -91,7 +92,24 @@ async fn make(client: &Client, args: &VerifyArgs, mark: &str) -> Result<bool, Be
     for sql in statements {
         execute(client, &sql).await?;
     }
+    if args.workload.has_constraints() {
+        create_triggers(client).await?;
+    }
     Ok(is_quorate)
+}
+
+/// Creates the triggers of the workload of constraints, unless the server has none.
+async fn create_triggers(client: &Client) -> Result<(), BenchError> {
+    for sql in constraints::triggers() {
+        match client.batch_execute(&sql).await {
+            Err(error) if error.code() == Some(&SqlState::FEATURE_NOT_SUPPORTED) => {
+                eprintln!("the workload runs without triggers: {}", explain(&error));
+                break;
+            }
+            outcome => outcome.map_err(|error| BenchError::statement(sql, &error))?,
+        }
+    }
+    Ok(())
 }
 
 /// The statements that cut each table into four ranges.

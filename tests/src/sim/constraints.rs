@@ -44,7 +44,8 @@ impl Constraints {
     /// The server's error.
     pub async fn open(up: &Up) -> Result<(), Failed> {
         let mut client = Client::connect(up)?;
-        for sql in constraints::schema().into_iter().chain(constraints::splits()) {
+        for sql in [constraints::schema(), constraints::splits(), constraints::triggers()].concat()
+        {
             client.query(&sql).await?;
         }
         Ok(())

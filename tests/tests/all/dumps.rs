@@ -35,6 +35,13 @@ const SHOP: &str = "
     CREATE PROCEDURE cheer(INOUT m mood) LANGUAGE plpgsql AS $$ BEGIN m := 'ok'; END $$;
     COMMENT ON FUNCTION app.title_of IS 'of a book';
     REVOKE ALL ON PROCEDURE cheer FROM PUBLIC;
+        CREATE FUNCTION shout() RETURNS trigger LANGUAGE plpgsql
+        AS $$ BEGIN NEW.title := NEW.title || TG_ARGV[0]; RETURN NEW; END $$;
+    CREATE TRIGGER shout BEFORE INSERT OR UPDATE OF title ON book FOR EACH ROW
+        WHEN (NEW.title IS NOT NULL) EXECUTE FUNCTION shout('!');
+    CREATE TRIGGER quiet AFTER DELETE OR TRUNCATE ON book EXECUTE FUNCTION shout();
+    ALTER TABLE book DISABLE TRIGGER quiet;
+    COMMENT ON TRIGGER shout ON book IS 'adds a mark';
     CREATE SEQUENCE orders START 5 INCREMENT 2;
     COMMENT ON TABLE book IS 'all ''books''';
     COMMENT ON COLUMN book.title IS 'it''s';

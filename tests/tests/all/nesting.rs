@@ -5,6 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
+use futures::SinkExt as _;
 use futures::future::poll_fn;
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
@@ -207,4 +208,63 @@ async fn the_statement_in_the_changelog_finds_orphans() {
     let queries = session.client.query_one(statement.expect("it has a statement"), &[]).await;
     let query: String = queries.expect("there is one foreign key").get(0);
     assert_eq!(session.answer(&query).await, "k|2|1|2 (1)");
+}
+
+/// A table `t` whose triggers of every kind write to `log` and raise a notice.
+const LOGGED: &str = "
+    CREATE TABLE t (id int PRIMARY KEY, v int);
+    CREATE TABLE log (what text);
+    INSERT INTO t VALUES (1, 0), (2, 0);
+    CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$
+    DECLARE what text := concat_ws(' ', TG_WHEN, NEW.id, NEW.v);
+    BEGIN
+        INSERT INTO log VALUES (what);
+        RAISE NOTICE '%', what;
+        RETURN NEW;
+    END $$;
+    CREATE TRIGGER a BEFORE INSERT OR UPDATE ON t EXECUTE FUNCTION note();
+    CREATE TRIGGER b BEFORE INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION note();
+    CREATE TRIGGER c AFTER INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION note();
+    CREATE TRIGGER d AFTER INSERT OR UPDATE ON t EXECUTE FUNCTION note()";
+
+/// Checks that the triggers of `LOGGED` have fired exactly so, and empties the log.
+async fn assert_fired(session: &Session, expected: &[&str]) {
+    assert_eq!(session.warnings(), expected);
+    let mut logged = expected.to_vec();
+    logged.sort_unstable();
+    let sql = "WITH gone AS (DELETE FROM log RETURNING what) SELECT what FROM gone ORDER BY 1";
+    assert_eq!(session.answer(sql).await, format!("{} ({})", logged.join(" "), logged.len()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn triggers_of_a_restarted_statement_have_their_effects_and_notices_once() {
+    let database = Database::create().await;
+    let (holder, waiter) = (Session::open(&database).await, Session::open(&database).await);
+    holder.run(LOGGED).await;
+    let fired = ["BEFORE", "BEFORE 1 10", "BEFORE 2 11", "AFTER 1 10", "AFTER 2 11", "AFTER"];
+    for begin in ["BEGIN ISOLATION LEVEL READ COMMITTED", "BEGIN", "SELECT"] {
+        holder.run("UPDATE t SET v = 0; DELETE FROM log").await;
+        holder.run("BEGIN; UPDATE t SET v = 1 WHERE id = 2; DELETE FROM log").await;
+        waiter.run(begin).await;
+        assert_eq!(waiter.answer_after(&holder, "UPDATE t SET v = v + 10").await, "(2)");
+        if begin.starts_with("BEGIN") {
+            waiter.run("COMMIT").await;
+        }
+        assert_fired(&waiter, &fired).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_fires_triggers_as_one_statement() {
+    let database = Database::create().await;
+    let session = Session::open(&database).await;
+    session.run(LOGGED).await;
+    let sink = session.client.copy_in("COPY t FROM STDIN").await.expect("the copy starts");
+    let mut sink = std::pin::pin!(sink);
+    for line in [&b"3\t30\n"[..], b"4\t40\n"] {
+        sink.send(line).await.expect("a line is sent");
+    }
+    assert_eq!(sink.finish().await.expect("the copy ends"), 2);
+    let fired = ["BEFORE", "BEFORE 3 30", "BEFORE 4 40", "AFTER 3 30", "AFTER 4 40", "AFTER"];
+    assert_fired(&session, &fired).await;
 }

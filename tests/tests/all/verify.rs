@@ -108,6 +108,8 @@ async fn a_cluster_keeps_its_constraints_and_the_audits_use_its_indexes() {
         work_on_constraints(&urls, level);
     }
     let client = quorate_tests::bank::connect(&urls[0]).await.expect("it answers");
+    let trail = client.query_one("SELECT count(*) FROM quorate_verify_trail", &[]).await;
+    assert!(trail.expect("the trail exists").get::<_, i64>(0) > 1, "the triggers have fired");
     client.batch_execute("ANALYZE").await.expect("the tables are analyzed");
     for sql in Audit::indexed_queries() {
         let plan = client.query(&format!("EXPLAIN {sql}"), &[]).await.expect("it is planned");

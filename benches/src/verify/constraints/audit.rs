@@ -1,9 +1,9 @@
 //! Reads the tables in one snapshot, and checks that there is no orphan and no duplicate, that the
-//! indexes agree with the rows, and that the journal adds up to the rows.
+//! indexes agree with the rows, and that the journal and the trail add up to the rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CODES, ITEMS, JOURNAL, OWNERS, PARTS, SLOTS, TAGS};
+use super::{CODES, ITEMS, JOURNAL, OWNERS, PARTS, SLOTS, TAGS, TRAIL, TRAIL_MARK};
 use crate::verify::session::{Attempt, Failure, Link};
 
 /// A row of any of the tables.
@@ -39,6 +39,8 @@ pub struct Audit {
     items: Vec<Row>,
     parts: Vec<Row>,
     journal: BTreeMap<i64, Sums>,
+    /// For each row, how often the trigger saw it added and the amount that it saw, in sum.
+    trail: BTreeMap<i64, (i64, i64)>,
     /// Each look-up with the ids that it found.
     lookups: Vec<(Lookup, Vec<i64>)>,
 }
@@ -135,7 +137,25 @@ impl Audit {
                 return Err(format!("index: {sql} finds {found:?}, a scan finds {expected:?}"));
             }
         }
-        self.check_journal()
+        self.check_journal()?;
+        self.check_trail()
+    }
+
+    fn check_trail(&self) -> Result<(), String> {
+        if !self.trail.contains_key(&TRAIL_MARK) {
+            return Ok(());
+        }
+        let rows = self.owners.iter().chain(&self.items).chain(&self.parts);
+        let rows: BTreeMap<i64, _> = rows.map(|row| (row.id, (1, row.amount))).collect();
+        let mut ids = rows.keys().chain(self.trail.keys()).filter(|id| **id != TRAIL_MARK);
+        match ids.find(|id| rows.get(id) != self.trail.get(id)) {
+            Some(id) => Err(format!(
+                "trigger: the count and amount of row {id} are {:?}, the trail adds up to {:?}",
+                rows.get(id),
+                self.trail.get(id)
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Whether a row must exist: it was added and not deleted, and so were its ancestors.
@@ -193,6 +213,13 @@ impl Attempt for Audit {
             let [id, parent, added, amount] = [0, 1, 2, 3].map(|place| number(&row, place));
             self.journal.insert(id, Sums { parent, added, amount });
         }
+        let sql = format!(
+            "SELECT id, sum(added), sum(amount) FROM {TRAIL} GROUP BY id \
+             HAVING sum(added) <> 0 OR sum(amount) <> 0"
+        );
+        for row in numbers(link, &sql).await? {
+            self.trail.insert(number(&row, 0), (number(&row, 1), number(&row, 2)));
+        }
         link.run("COMMIT").await.map(drop)
     }
 }
@@ -210,6 +237,7 @@ mod tests {
             items: vec![row(2, 1)],
             parts: vec![row(3, 2)],
             journal: [(1, sums(0)), (2, sums(1)), (3, sums(2)), (5, sums(4))].into(),
+            trail: [(TRAIL_MARK, (1, 0)), (1, (1, 5)), (2, (1, 5)), (3, (1, 5))].into(),
             lookups: Vec::new(),
         }
     }
@@ -219,7 +247,10 @@ mod tests {
     #[test]
     fn each_kind_of_damage_is_found() {
         assert_eq!(sound().check(), Ok(()));
-        let damages: [(&str, Damage); 9] = [
+        let damages: [(&str, Damage); 12] = [
+            ("trigger", |audit| audit.trail.retain(|id, _| *id != 2)),
+            ("trigger", |audit| audit.trail.extend([(2, (2, 10))])),
+            ("trigger", |audit| audit.trail.extend([(5, (1, 5))])),
             ("duplicate", |audit| audit.owners.push(Row { id: 9, ..audit.owners[0].clone() })),
             ("duplicate", |audit| audit.items.push(Row { id: 9, ..audit.items[0].clone() })),
             ("orphan", |audit| audit.owners.clear()),

@@ -4,7 +4,8 @@
 //!
 //! Each block copies what its statements answered into a journal, in the same transaction. So the
 //! journal has the answers of exactly the committed blocks, also if a client never learned the
-//! outcome. `changes` draws the statements, `block` sends them, and `audit` checks a snapshot.
+//! outcome. A trigger writes a trail of the changes, those of cascades too. `changes` draws the
+//! statements, `block` sends them, and `audit` checks a snapshot.
 
 mod audit;
 mod block;
@@ -26,9 +27,13 @@ const OWNERS: &str = "quorate_verify_owners";
 const ITEMS: &str = "quorate_verify_items";
 const PARTS: &str = "quorate_verify_parts";
 const JOURNAL: &str = "quorate_verify_journal";
+const TRAIL: &str = "quorate_verify_trail";
+
+/// The id of the trail's entry that says that the triggers exist.
+const TRAIL_MARK: i64 = 0;
 
 /// The tables, in the order in which they can be dropped.
-pub const TABLES: [&str; 4] = [JOURNAL, PARTS, ITEMS, OWNERS];
+pub const TABLES: [&str; 5] = [TRAIL, JOURNAL, PARTS, ITEMS, OWNERS];
 
 /// The numbers of different codes, slots and tags. They are small, so that clients meet.
 const CODES: i64 = 5;
@@ -67,6 +72,7 @@ pub fn schema() -> Vec<String> {
             "CREATE TABLE {JOURNAL} (number bigint, id bigint, parent bigint NOT NULL, \
              added bigint NOT NULL, amount bigint NOT NULL, PRIMARY KEY (number, id))"
         ),
+        format!("CREATE TABLE {TRAIL} (id bigint, added bigint, amount bigint)"),
         format!("CREATE INDEX ON {ITEMS} (owner)"),
         format!("CREATE UNIQUE INDEX ON {ITEMS} (slot) WHERE active"),
         format!("CREATE INDEX ON {ITEMS} USING gin (tags)"),
@@ -76,6 +82,28 @@ pub fn schema() -> Vec<String> {
         format!("INSERT INTO {ITEMS} SELECT -g, -g, -g, true, ARRAY[-g], 0 {filler}"),
         format!("INSERT INTO {PARTS} SELECT -g, -g, -g, 0 {filler}"),
     ]
+}
+
+/// The statements that start the trail. A server without triggers refuses the first one, and the
+/// workload then runs without a trail.
+pub fn triggers() -> Vec<String> {
+    let function = format!(
+        "CREATE OR REPLACE FUNCTION quorate_verify_note() RETURNS trigger LANGUAGE plpgsql AS $$ \
+         BEGIN \
+           INSERT INTO {TRAIL} VALUES (coalesce(NEW.id, OLD.id), \
+             CASE TG_OP WHEN 'INSERT' THEN 1 WHEN 'DELETE' THEN -1 ELSE 0 END, \
+             coalesce(NEW.amount, 0) - coalesce(OLD.amount, 0)); \
+           RETURN NULL; \
+         END $$"
+    );
+    let triggers = [OWNERS, ITEMS, PARTS].map(|table| {
+        format!(
+            "CREATE TRIGGER note AFTER INSERT OR UPDATE OR DELETE ON {table} FOR EACH ROW \
+             EXECUTE FUNCTION quorate_verify_note()"
+        )
+    });
+    let mark = format!("INSERT INTO {TRAIL} VALUES ({TRAIL_MARK}, 1, 0)");
+    std::iter::once(function).chain(triggers).chain([mark]).collect()
 }
 
 /// The statements that put the tables, and the rows and indexes of each, into different ranges.
