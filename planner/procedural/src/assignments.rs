@@ -23,6 +23,10 @@ const ELEMENTS_MAX: usize = (1 << 27) - 1;
 /// The place of an element. An array of one dimension grows to have it.
 fn place_in(array: &mut PgArray, subscripts: &[i32]) -> SqlResult<usize> {
     let out_of_range = |message| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+    if subscripts.contains(&i32::MAX) {
+        let message = format!("array lower bound is too large: {}", i32::MAX);
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
     if array.dimensions.is_empty() {
         (array.dimensions, array.items) =
             (subscripts.iter().map(|first| (1, *first)).collect(), vec![Datum::Null]);

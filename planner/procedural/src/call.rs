@@ -21,6 +21,10 @@ use crate::values::{Content, Value};
 /// The most routines that may run inside one another.
 const DEPTH_MAX: u16 = 2000;
 
+/// The calls that a trigger or a block with handlers counts as. Both wait for the session or for a
+/// range, and each wait takes time for every enclosing call.
+pub(crate) const WAITING_DEPTH: u16 = 4;
+
 /// A future that is polled and dropped on a stack that grows as needed.
 struct Nested<'a, T>(Option<BoxFuture<'a, T>>);
 
@@ -54,7 +58,10 @@ impl Activation {
         outer: Nesting,
     ) -> SqlResult<Self> {
         if outer.depth >= DEPTH_MAX {
-            let hint = format!("At most {DEPTH_MAX} calls of routines can be nested.");
+            let hint = format!(
+                "At most {DEPTH_MAX} calls can be nested. A trigger, and a block with handlers, \
+                 counts as {WAITING_DEPTH}."
+            );
             return Err(SqlError::new(
                 SqlState::STATEMENT_TOO_COMPLEX,
                 "stack depth limit exceeded",
@@ -75,9 +82,11 @@ impl Activation {
         let program = &compiled.program;
         let mut activation = Self {
             nesting: Nesting {
-                depth: outer.depth + 1,
+                depth: outer.depth + if def.is_trigger() { WAITING_DEPTH } else { 1 },
                 is_read_only,
                 is_atomic,
+                is_role_fixed: outer.is_role_fixed,
+
                 triggers: outer.triggers + u16::from(def.is_trigger()),
             },
             plans: Arc::clone(&compiled.plans),

@@ -36,7 +36,10 @@ impl Activation {
 
     /// Ends the innermost block with handlers.
     pub async fn end_block(&mut self, keeps: bool) -> SqlResult<()> {
-        self.guarded.pop();
+        if self.guarded.pop().is_some() {
+            self.nesting.depth -= crate::call::WAITING_DEPTH;
+        }
+
         if self.nesting.is_read_only {
             Ok(())
         } else {

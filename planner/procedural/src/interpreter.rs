@@ -154,6 +154,7 @@ impl Activation {
                     self.request(Request::Savepoint).await?;
                 }
                 self.guarded.push(self.at - 1);
+                self.nesting.depth += crate::call::WAITING_DEPTH;
             }
             Op::EndTry => self.end_block(true).await?,
             Op::EndTransaction { .. } if self.nesting.is_atomic => {

@@ -48,7 +48,7 @@ impl Run {
 /// The routines inside which a statement runs.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Nesting {
-    /// Their number.
+    /// Their number, in which the costly ones count several times.
     pub depth: u16,
     /// The number of triggers among them.
     pub triggers: u16,
@@ -56,6 +56,8 @@ pub struct Nesting {
     pub is_read_only: bool,
     /// One of them may not end the transaction, so the others may not either.
     pub is_atomic: bool,
+    /// The statement runs with the rights of an owner, and must not take another role.
+    pub is_role_fixed: bool,
 }
 
 /// The call of a trigger's function.
@@ -107,6 +109,9 @@ pub trait Session: Debug + Send + Sync {
         firing: Firing,
         caller: &Run,
     ) -> BoxFuture<'static, SqlResult<Option<Vec<Datum<'static>>>>>;
+
+    /// The same session, in which routines run with the rights of a table's owner.
+    fn as_owner(self: Arc<Self>, table: quorate_catalog::ObjectId) -> Arc<dyn Session>;
 
     /// Whether `session_replication_role` is `replica`.
     fn is_replica(&self) -> bool;

@@ -81,6 +81,13 @@ impl Routines {
             (settings.past, settings.placement, Overrides::default());
         Self { bodies, past, placement, is_background: false, overrides, link, generation: 0 }
     }
+
+    /// The same for a statement that runs with an owner's role, which its routines cannot leave.
+    #[must_use]
+    pub fn with_fixed_role(mut self, role: Option<ObjectId>) -> Self {
+        self.overrides.role = role;
+        self
+    }
 }
 
 /// Lets the routines of background work read what a role may read.
@@ -133,6 +140,30 @@ impl SessionValues {
             .zip(self.names.as_ref())
             .expect("only such a session calls routines");
         (routines, catalog, path)
+    }
+
+    pub(super) fn with_rights_of_owner(&self, table: ObjectId) -> Self {
+        self.overridden(Some(self.hosting().1.access().owner(On::Object(table))), &[])
+    }
+
+    /// Checks that the session may take the role that a `SET` clause names.
+    fn check_role_clause(&self, name: &str) -> SqlResult<()> {
+        let (routines, catalog, _) = self.hosting();
+        let access = catalog.access();
+        let role = access.role_named(name).map(|role| role.id);
+        if role != routines.overrides.role {
+            routines.overrides.check_change("role")?;
+        }
+        // An open cluster has sessions whose user is no role.
+        let user = access.role_named(&self.session_user).map_or(self.role, |user| user.id);
+        match role {
+            None if name == "none" => Ok(()),
+            Some(role) if access.may_become(user, role) => Ok(()),
+            _ => Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied to set role \"{name}\""),
+            )),
+        }
     }
 
     /// The session with another role and other settings.
@@ -226,6 +257,8 @@ impl Host for SessionValues {
         {
             return Ok(self);
         }
+        let mut roles = properties.settings.iter().filter(|(name, _)| name == "role");
+        roles.try_for_each(|(_, role)| self.check_role_clause(role))?;
         let owner =
             properties.is_security_definer.then(|| catalog.access().owner(On::Object(def.id)));
         let mut session = self.overridden(owner, &properties.settings);

@@ -11,7 +11,7 @@ use quorate_catalog::ObjectId;
 use quorate_catalog::kv::KvTxn;
 pub use quorate_procedural::{Request, Response, nested};
 use quorate_rows::Nesting;
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::SessionValues;
 
@@ -25,6 +25,25 @@ pub struct Overrides {
 }
 
 impl Overrides {
+    /// Checks that a routine may change a setting, with `SET` or `set_config`.
+    ///
+    /// # Errors
+    /// `42501` if it would leave its owner's role; `0A000` if a `SET` clause has the setting.
+    pub fn check_change(&self, name: &str) -> SqlResult<()> {
+        let name = name.to_ascii_lowercase();
+        if self.role.is_some() && ["role", "session_authorization"].contains(&&*name) {
+            let message =
+                format!("cannot set parameter \"{name}\" within security-definer function");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        match self.setting(&name) {
+            Some(_) => Err(SqlError::unsupported(format_args!(
+                "changing \"{name}\" within a routine that has a SET clause for it"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn setting(&self, name: &str) -> Option<&str> {
         self.settings
             .iter()

@@ -225,6 +225,13 @@ impl Session for SessionValues {
         quorate_procedural::fire(self, firing, caller)
     }
 
+    fn as_owner(self: Arc<Self>, table: ObjectId) -> Arc<dyn Session> {
+        match self.routines.is_some() {
+            true => Arc::new(self.with_rights_of_owner(table)),
+            false => self,
+        }
+    }
+
     fn is_replica(&self) -> bool {
         let overridden =
             self.routines.as_ref().and_then(|it| it.overrides.setting("session_replication_role"));

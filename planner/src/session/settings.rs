@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use quorate_bind::tree::SystemTable;
+use quorate_catalog::ObjectId;
 use quorate_functions::session::{CLIENT_ENCODING, SET_CONFIG};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
@@ -22,7 +23,7 @@ pub trait SettingsAccess: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// As for `SET`.
-    fn set(&self, name: &str, value: &str, local: bool) -> SqlResult<String>;
+    fn set(&self, name: &str, value: &str, local: bool, role: ObjectId) -> SqlResult<String>;
 
     /// Whether `session_replication_role` is `replica`.
     fn is_replica(&self) -> bool;
@@ -149,7 +150,11 @@ pub(super) fn call(
         SET_CONFIG if args[0].is_null() => {
             Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"))
         }
-        SET_CONFIG => access.set(text_of(&args[0]), text_of(&args[1]), is_on(2)),
+        SET_CONFIG => {
+            let name = text_of(&args[0]);
+            session.routines.iter().try_for_each(|it| it.overrides.check_change(name))?;
+            access.set(name, text_of(&args[1]), is_on(2), session.role)
+        }
         _ => match access.get(text_of(&args[0])) {
             Err(error) if error.sqlstate == SqlState::UNDEFINED_OBJECT && is_on(1) => {
                 return Ok(Datum::Null);

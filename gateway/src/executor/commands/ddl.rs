@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_planner::catalog::databases::DatabaseOp;
 use quorate_planner::catalog::formats::INVERTED_FORMAT;
-use quorate_planner::catalog::roles::{FIRST, On};
+use quorate_planner::catalog::roles::{FIRST, On, Sort};
 use quorate_planner::catalog::rules::Timing;
 use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
 use quorate_planner::copy::Copy;
@@ -23,6 +23,7 @@ use crate::executor::Executor;
 use crate::executor::copy::BulkInsert;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::Params;
+use crate::executor::settings::defs::ROLE;
 use crate::executor::transaction::{Open, State};
 use crate::schema::Author;
 use crate::schema::abandoned::drop_schema;
@@ -157,6 +158,23 @@ impl Executor {
         if !self.change_schema(op).await? {
             return Ok(tag(op.tag()));
         }
+        if !matches!(op, DdlOp::Refresh { .. }) {
+            return self.fill(op, relation).await;
+        }
+        // The query is the owner's, so its routines must not get the rights of another role.
+        let (catalog, saved, nesting) = (self.txn.catalog(), self.settings.saved(), self.nesting);
+        let owner = catalog.access().owner(catalog.object(Sort::Table, relation)?);
+        self.settings.set(ROLE, Some(catalog.access().name_of(owner)), true, true)?;
+        self.nesting.is_role_fixed = true;
+        let filled = self.fill(op, relation).await;
+        self.take_over_settings();
+        self.settings.restore(&saved, ROLE);
+        self.nesting = nesting;
+        filled
+    }
+
+    /// Inserts the rows of its query into a new or emptied relation.
+    async fn fill(&mut self, op: &DdlOp, relation: &str) -> Result<Outcome, SqlError> {
         let sql = match op {
             DdlOp::CreateOf(new) => Some(new.query.sql.clone()),
             _ => {
@@ -170,6 +188,7 @@ impl Executor {
         if matches!(op, DdlOp::Refresh { .. }) {
             self.privileges().check_owner_may(relation, &plan)?;
         }
+
         let Outcome::Rows(mut rows) = self.execute(&query, &plan, Params::new(), true).await?
         else {
             return Err(SqlError::syntax("a query is expected"));

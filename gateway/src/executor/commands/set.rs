@@ -98,8 +98,8 @@ impl Executor {
         let changes = in_use.take_changes();
         self.configured |= !changes.is_empty();
         for Change { name, value, local } in changes {
-            // The value was already validated against the same settings.
-            if let Err(error) = self.set_value(&name, Some(&value), local) {
+            // The value was already validated, with the rights of the routine that has set it.
+            if let Err(error) = self.settings.set(&name, Some(&value), local, true) {
                 self.notices.note(&error);
             }
         }

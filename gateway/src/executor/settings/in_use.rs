@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::executor::Listed;
 use parking_lot::Mutex;
+use quorate_planner::catalog::ObjectId;
 use quorate_planner::error::SqlError;
 use quorate_planner::session::settings::{CursorRow, PreparedRow, SettingRow, SettingsAccess};
 
@@ -66,13 +67,21 @@ impl SettingsAccess for InUse {
         self.0.lock().settings.get(name)
     }
 
-    fn set(&self, name: &str, value: &str, local: bool) -> Result<String, SqlError> {
+    fn set(
+        &self,
+        name: &str,
+        value: &str,
+        local: bool,
+        role: ObjectId,
+    ) -> Result<String, SqlError> {
         if is_per_transaction(name) {
             return Err(SqlError::unsupported(format_args!("set_config of \"{name}\""))
                 .with_hint("Use SET TRANSACTION or SET."));
         }
         let mut state = self.0.lock();
-        state.privileges.check_setting(name, value)?;
+        let mut privileges = state.privileges.clone();
+        privileges.role = role;
+        privileges.check_setting(name, value)?;
         state.settings.set(name, Some(value), local, true)?;
         let (name, value) = (name.to_owned(), value.to_owned());
         let shown = state.settings.get(&name)?;

@@ -454,6 +454,20 @@ impl SessionSettings {
         Saved { values: self.values.clone(), undo: self.undo.clone(), local: self.local.clone() }
     }
 
+    /// Restores one setting of a savepoint, and leaves the others as they are.
+    pub fn restore(&mut self, saved: &Saved, name: &str) {
+        let name: Name = find(name).map_or(name.to_ascii_lowercase().into(), |def| def.name.into());
+        match saved.values.get(&name) {
+            Some(value) => self.values_mut().insert(name.clone(), value.clone()),
+            None => self.values_mut().remove(&name),
+        };
+        if !saved.local.contains(&name) {
+            Arc::make_mut(&mut self.local).remove(&name);
+        }
+        self.update_derived();
+        self.changed.insert(name);
+    }
+
     /// Restores the settings of a savepoint.
     pub fn back_to(&mut self, saved: &Saved) {
         let names = self.values.keys().chain(saved.values.keys());

@@ -48,14 +48,7 @@ fn check_allowed(kind: &StatementKind, overrides: &Overrides) -> Result<(), SqlE
         Kind::Prepare { .. } | Kind::Execute { .. } | Kind::Copy(_) => {
             Err(SqlError::unsupported("PREPARE, EXECUTE or COPY in a routine"))
         }
-        Kind::Set(name, ..) | Kind::Reset(Some(name))
-            if overrides.role.is_some() && name.eq_ignore_ascii_case(ROLE) =>
-        {
-            Err(SqlError::new(
-                SqlState::INSUFFICIENT_PRIVILEGE,
-                "cannot set parameter \"role\" within security-definer function",
-            ))
-        }
+        Kind::Set(name, ..) | Kind::Reset(Some(name)) => overrides.check_change(name),
         _ => Ok(()),
     }
 }
@@ -75,6 +68,8 @@ impl Executor {
                 done = &mut work => break done,
                 posted = serving.requests.next() => self.serve(serving, posted).await,
             }
+            // A request that is served at once would otherwise keep the timeout from being seen.
+            tokio::task::coop::consume_budget().await;
         };
         if std::mem::take(&mut serving.has_begun_block) {
             self.txn.leave_implicit_block();
@@ -109,8 +104,8 @@ impl Executor {
             let changes_session =
                 !matches!(request, Request::Savepoint | Request::Release { keeps: true });
             let outer = (self.in_use.clone(), self.situation, self.nesting);
-            self.nesting =
-                Nesting { depth: nesting.depth + COMMAND_DEPTH, is_atomic: true, ..nesting };
+            let (depth, is_role_fixed) = (nesting.depth + COMMAND_DEPTH, overrides.role.is_some());
+            self.nesting = Nesting { depth, is_atomic: true, is_role_fixed, ..nesting };
             let response = self.respond(serving, request, &overrides, outer.2).await;
             (self.in_use, self.situation, self.nesting) = outer;
             let published = if changes_session { self.publish(serving) } else { Ok(()) };
@@ -226,14 +221,14 @@ impl Executor {
         outer.keep_all_locks();
         // A replay of the block would not repeat the command's effects on the session.
         self.configured = true;
-        let sets = matches!(statement.kind, StatementKind::Set(..) | StatementKind::Reset(_));
+
         let role = overrides
             .role
             .map(|role| (ROLE.to_owned(), self.txn.catalog().access().name_of(role).to_owned()));
-        let settings: Vec<_> = overrides.settings.iter().chain(&role).filter(|_| !sets).collect();
+        let settings: Vec<_> = overrides.settings.iter().chain(&role).collect();
         let saved = (!settings.is_empty()).then(|| self.settings.saved());
         let response = match settings
-            .into_iter()
+            .iter()
             .try_for_each(|(name, value)| self.settings.set(name, Some(value), true, true))
         {
             Ok(()) => self.run_to_end(statement).await,
@@ -242,7 +237,10 @@ impl Executor {
         if !self.settings.wants_notice("NOTICE") && saved.is_some() {
             self.notices.truncate(notice_count);
         }
-        saved.iter().for_each(|saved| self.settings.back_to(saved));
+        if let Some(saved) = &saved {
+            settings.iter().for_each(|(name, _)| self.settings.restore(saved, name));
+        }
+
         if let State::Block(open) | State::Implicit(open) = &mut self.txn.state {
             open.txn = outer;
         }

@@ -229,10 +229,13 @@ impl Executor {
                 advisory: Some(self.advisory.clone()),
                 deferred: Some(open.deferred.clone()),
                 routines: admission.as_ref().map(|_| {
-                    self.gateway.planner().routines(
-                        &self.planner_settings,
-                        serving.map(|it| it.requests.link.clone()),
-                    )
+                    self.gateway
+                        .planner()
+                        .routines(
+                            &self.planner_settings,
+                            serving.map(|it| it.requests.link.clone()),
+                        )
+                        .with_fixed_role(self.nesting.is_role_fixed.then_some(role))
                 }),
                 admission,
                 notices: Some(self.notices.clone()),

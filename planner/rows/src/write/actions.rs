@@ -192,19 +192,24 @@ impl Queue<'_> {
     async fn write(
         &mut self,
         plan: &Arc<Executable>,
+        child: ObjectId,
         params: Vec<Datum<'static>>,
     ) -> SqlResult<u64> {
-        let triggers = plan.statement_triggers();
+        let (triggers, mut run) = (plan.statement_triggers(), self.run.clone());
+        // As in PostgreSQL, `BEFORE` triggers and defaults have the rights of the child's owner.
+        if plan.planned().calls.may_write || !triggers.is_empty() {
+            run.session = run.session.as_owner(child);
+        }
+
         if !triggers.is_empty() {
-            for firing in Box::pin(of_statement(triggers, Timing::Before, self.run)).await? {
+            for firing in Box::pin(of_statement(triggers, Timing::Before, &run)).await? {
                 if self.begun.insert(key_of(&firing)) {
-                    firing.run(self.run).await?;
+                    firing.run(&run).await?;
                 }
             }
         }
         self.has_fired |= plan.planned().calls.may_write;
-        let (count, mut events) =
-            plan.write(self.run.clone(), params, RowBuffer::default()).await?;
+        let (count, mut events) = plan.write(run, params, RowBuffer::default()).await?;
         events.end_statement(triggers, self.run).await?;
         self.extend(events).map(|()| count)
     }
@@ -271,7 +276,7 @@ impl Queue<'_> {
             let plan = self.plans.admitted(&foreign_key, task, self.run)?;
             let params = search.values.into_iter().chain(new.into_iter().flatten()).collect();
             let changes_rows = plan.planned().calls.may_write;
-            if self.write(&plan, params).await? == 0 && !changes_rows {
+            if self.write(&plan, foreign_key.child.id, params).await? == 0 && !changes_rows {
                 return Ok(());
             }
             self.changed_tables.insert(foreign_key.child.id);
