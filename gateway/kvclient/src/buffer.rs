@@ -121,9 +121,15 @@ impl Buffered {
 
     /// Drops the earlier versions from `since` on that no view sees, and returns their cost.
     fn prune(&mut self, since: CommandId, views: &[Weak<CommandId>]) -> usize {
-        let seen = views.iter().filter_map(|view| Some(self.before(*view.upgrade()?)?.command));
-        let seen: Vec<CommandId> = seen.filter(|command| *command != self.last.command).collect();
         let first = self.place_of(since);
+        if first == self.earlier.len() {
+            return 0;
+        }
+        // The views are in the order of their commands, and older ones see none of these versions.
+        let newer = views.iter().rev().filter_map(Weak::upgrade).take_while(|view| **view > since);
+        let seen = newer.filter_map(|view| Some(self.before(*view)?.command));
+
+        let seen: Vec<CommandId> = seen.filter(|command| *command != self.last.command).collect();
         let unseen = self.earlier.extract_if(first.., |version| !seen.contains(&version.command));
         unseen.map(|version| version.cost()).sum()
     }
