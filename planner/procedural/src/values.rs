@@ -73,6 +73,7 @@ impl Value {
     #[inline]
     pub fn read(&self, field: Option<usize>, to: &mut Datum<'static>) -> SqlResult<()> {
         match (&self.content, field) {
+            (Content::Scalar(Datum::Int(value)), _) => *to = Datum::Int(*value),
             (Content::Scalar(value), _) => to.assign(value),
             (Content::Fields(fields), Some(place)) => to.assign(&fields[place]),
             (Content::Fields(fields), None) => {

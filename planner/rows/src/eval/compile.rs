@@ -7,6 +7,7 @@ use quorate_types::order::Comparator;
 use quorate_types::{PgType, RowType, style, watchdog};
 
 use super::elements::SomeElement;
+use super::integers::{Arithmetic, widened};
 use super::members::Members;
 use super::subquery::Subplan;
 use super::{Invocation, Kind, Program, RoutineInvocation, Step, Test, When};
@@ -119,6 +120,9 @@ impl Builder<'_> {
         if let Some(slot) = self.slot_of(expr)? {
             return Ok(slot);
         }
+        if let Some(slot) = widened(expr).map(|it| self.slot_of(it)).transpose()?.flatten() {
+            return Ok(slot);
+        }
         let to = self.frame.add(None);
         self.emit(expr, to, program).map(|()| to)
     }
@@ -148,6 +152,7 @@ impl Builder<'_> {
         let kind = match (&expr.kind, expr.args.as_slice()) {
             _ if let Some(from) = self.slot_of(expr)? => Kind::Copy(from),
             (K::And | K::Or | K::Case | K::Coalesce, _) => return self.branches(expr, to, program),
+            _ if let Some(operand) = widened(expr) => return self.emit(operand, to, program),
             (K::Collate(_), [inner]) => return self.emit(inner, to, program),
             (K::Let(scope), [values @ .., body]) => {
                 let slots = self.values(values, program)?;
@@ -181,6 +186,7 @@ impl Builder<'_> {
                 ret: expr.ty,
                 args: slots,
                 is_variadic: matches!(kind, K::Variadic(_)),
+                arithmetic: Arithmetic::of(*function, expr),
                 waiting: None,
             })),
             (K::Routine(call), _) => Kind::Routine(Box::new(RoutineInvocation::new(call, slots))),

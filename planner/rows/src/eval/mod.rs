@@ -5,6 +5,7 @@
 
 mod compile;
 mod elements;
+mod integers;
 mod members;
 mod routine;
 mod row_set;
@@ -89,6 +90,8 @@ struct Invocation {
     ret: PgType,
     args: Vec<Slot>,
     is_variadic: bool,
+    arithmetic: Option<integers::Arithmetic>,
+
     waiting: Option<BoxFuture<'static, SqlResult<Datum<'static>>>>,
 }
 
@@ -233,6 +236,12 @@ impl Program {
                     ready!(style::fixed(inner.0, || inner.1.poll(frame, cx)))?;
                 }
                 Kind::SomeElement(each) => ready!(each.poll(to, frame, cx))?,
+                Kind::Call(call)
+                    if let (Some(arithmetic), [a, b]) = (call.arithmetic, &call.args[..])
+                        && let Some(result) = arithmetic.apply(&frame[*a], &frame[*b]) =>
+                {
+                    frame[to] = Datum::Int(result);
+                }
                 Kind::Call(invocation) => frame[to] = ready!(invocation.poll(frame, cx))?,
                 Kind::Routine(invocation) => match ready!(invocation.poll(frame, cx))? {
                     Returned::Value(value) => frame[to] = value,
