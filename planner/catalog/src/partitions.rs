@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::local;
 
@@ -193,28 +192,36 @@ pub(super) fn attach(
     if std::iter::successors(Some(other), above).any(|own| own.id == table.id) {
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed"));
     }
-    let shown = |table: &TableDef| -> Vec<(String, PgType)> {
-        table.visible_columns().map(|column| (column.name.clone(), column.ty)).collect()
-    };
-    if shown(table) != shown(other) {
-        let wrong = |message: String| Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-        for (name, ty) in shown(other) {
-            match table.column_named(&name) {
-                None => return wrong(format!("child table is missing column \"{name}\"")),
-                Some(own) if own.ty != ty => {
-                    let of = &table.name;
-                    return wrong(format!(
-                        "child table \"{of}\" has different type for column \"{name}\""
-                    ));
-                }
-                Some(_) => {}
-            }
-        }
-        return Err(SqlError::unsupported("a partition with more columns, or in another order"));
-    }
+    check_columns(table, other)?;
+
     catalog.make_partition(table, parent, bound)?;
     take_constraints(catalog, table, other)?;
     table.valid_then.push(BOUND.to_owned());
+    Ok(())
+}
+
+/// A partition has the columns of its parent, in any order.
+fn check_columns(table: &TableDef, parent: &TableDef) -> SqlResult<()> {
+    let wrong = |message: String| Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    let (child, of) = (&table.name, &parent.name);
+    if let Some(more) = table.visible_columns().find(|it| parent.column_named(&it.name).is_none()) {
+        let name = &more.name;
+        return wrong(format!(
+            "table \"{child}\" contains column \"{name}\" not found in parent \"{of}\""
+        ));
+    }
+    for expected in parent.visible_columns() {
+        let name = &expected.name;
+        match table.column_named(name) {
+            None => return wrong(format!("child table is missing column \"{name}\"")),
+            Some(column) if column.ty != expected.ty => {
+                return wrong(format!(
+                    "child table \"{child}\" has different type for column \"{name}\""
+                ));
+            }
+            Some(_) => {}
+        }
+    }
     Ok(())
 }
 
