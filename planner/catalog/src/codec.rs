@@ -167,6 +167,9 @@ fn definition(def: &impl Serialize) -> SqlResult<Vec<u8>> {
         why if why.contains("Simple::RegProc") => {
             SqlError::unsupported("a column of type regproc").with_hint("Use text or oid.")
         }
+        why if why.contains("Simple::Tid") => {
+            SqlError::unsupported("a column of type tid").with_hint("Use text.")
+        }
         why => SqlError::internal(format!("a definition: {why}")),
     })?;
     Ok(value)

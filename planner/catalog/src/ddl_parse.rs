@@ -189,7 +189,7 @@ pub fn type_oid(text: &str, names: Names<'_>) -> SqlResult<u32> {
 fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResult<PgType> {
     let last = name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default();
     // Users may make types of these names.
-    const LACKING: &str = "box circle line lseg path polygon cid tid xid xid8 pg_lsn pg_snapshot";
+    const LACKING: &str = "box circle line lseg path polygon cid xid xid8 pg_lsn pg_snapshot";
     let undefined = || match LACKING.split(' ').any(|own| own == last) {
         true => SqlError::unsupported(format_args!("the type {last}")),
         false => undefined_type(&last),
@@ -206,7 +206,9 @@ fn custom(name: &ObjectName, modifiers: &[String], names: Names<'_>) -> SqlResul
     let numbers: Result<Vec<i64>, _> = modifiers.iter().map(|m| m.parse()).collect();
     let found = PgType::with_modifiers(&last, &numbers.map_err(|_| undefined())?)?;
     let found = found.filter(|ty| of_system && !matches!(ty, PgType::Unknown | PgType::Void));
-    if let Some(found) = found {
+    // A user's type may be older than the built-in `tid`, and keeps its name.
+    let is_defined = || object_name(name, names).is_ok_and(|it| cast_target(&it, names).is_some());
+    if let Some(found) = found.filter(|_| last != "tid" || !is_defined()) {
         return Ok(found);
     }
     const KNOWN: [&str; 7] =

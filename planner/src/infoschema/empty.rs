@@ -5,12 +5,17 @@ use std::sync::{Arc, LazyLock};
 
 use quorate_catalog::CatalogSnapshot;
 
-use super::{About, Relation, layout, made};
+use super::{About, Relation, layout, made, queries};
 
 static EMPTY: LazyLock<HashSet<&'static str>> = LazyLock::new(|| {
     let catalog = Arc::new(CatalogSnapshot::default());
     let about = About { catalog: &catalog, database: "", path: &[] };
-    layout::all().map(|(name, _)| name).filter(|name| made(name, &about).is_none()).collect()
+    let has_rows = |name: &str| {
+        name == "pg_timezone_names"
+            || queries::defines("pg_catalog", name)
+            || made(name, &about).is_some()
+    };
+    layout::all().map(|(name, _)| name).filter(|name| !has_rows(name)).collect()
 });
 
 /// Whether a table of `pg_catalog` never has a row.

@@ -1,12 +1,14 @@
 //! `information_schema`.
 
-use quorate_catalog::ColumnDef;
+use std::collections::HashMap;
+
+use quorate_catalog::{ColumnDef, ColumnId, SequenceDef};
 use quorate_types::PgType::{self, Int4, Text};
 use quorate_types::keyenc::Datum;
 use quorate_types::{DIGITS_MAX, Moment};
 
-use super::user_types::names_of;
-use super::{About, Relation, int, text, yes};
+use super::user_types::{base_of, composites, names_of};
+use super::{About, Relation, int, layout, text, yes};
 
 pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     Some(match name {
@@ -17,7 +19,15 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
         "triggers" => super::triggers::information(about),
         "schemata" => schemata(about),
         "sequences" => sequences(about),
-        other => return super::constraints::relation(other, about),
+        "parameters" => super::routines::parameters(about),
+        "domains" => domains(about),
+        "attributes" => attributes(about),
+        other => {
+            // The other views describe what Quorate does not have.
+            let is_known = !layout::columns(layout::INFORMATION_SCHEMA, other).is_empty();
+            let empty = || is_known.then(|| Relation::new(&[]));
+            return super::constraints::relation(other, about).or_else(empty);
+        }
     })
 }
 
@@ -63,64 +73,97 @@ fn digits_of(ty: PgType) -> Datum<'static> {
     }
 }
 
+/// The values from `data_type` to `udt_name`, which columns, domains and attributes all have.
+fn type_values(about: &About<'_>, column: &ColumnDef) -> [Datum<'static>; 10] {
+    /// The most bytes of a character, and of a text without a limit.
+    const CHARACTER_BYTES: i32 = 4;
+    const TEXT_BYTES: i32 = 1 << 30;
+    let length = match column.ty {
+        PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => i32::try_from(n).ok(),
+        _ => None,
+    };
+    let bytes = matches!(column.ty, Text | PgType::Varchar(_) | PgType::Char(_))
+        .then(|| length.map_or(TEXT_BYTES, |length| length * CHARACTER_BYTES));
+    let [length, bytes] = [length, bytes].map(|count| count.map_or(Datum::Null, int));
+    let [precision, radix, scale] = numeric_parts(column);
+    let [ty, schema, name, ..] = names_of(column);
+    let (digits, database) = (digits_of(column.ty), text(about.database));
+    [ty, length, bytes, precision, radix, scale, digits, database, schema, name]
+}
+
+/// The values from `identity_start` to `identity_cycle`.
+fn identity_values(sequence: Option<&SequenceDef>) -> [Datum<'static>; 5] {
+    let Some(def) = sequence else {
+        return [Datum::Null, Datum::Null, Datum::Null, Datum::Null, yes(false)];
+    };
+    let [start, increment, max, min] =
+        [def.start, def.increment, def.max, def.min].map(|value| text(value.to_string()));
+    [start, increment, max, min, yes(def.cycle)]
+}
+
+const COLUMNS: &[(&str, PgType)] = &[
+    ("table_catalog", Text),
+    ("table_schema", Text),
+    ("table_name", Text),
+    ("column_name", Text),
+    ("ordinal_position", Int4),
+    ("column_default", Text),
+    ("is_nullable", Text),
+    ("data_type", Text),
+    ("character_maximum_length", Int4),
+    ("character_octet_length", Int4),
+    ("numeric_precision", Int4),
+    ("numeric_precision_radix", Int4),
+    ("numeric_scale", Int4),
+    ("datetime_precision", Int4),
+    ("udt_catalog", Text),
+    ("udt_schema", Text),
+    ("udt_name", Text),
+    ("domain_catalog", Text),
+    ("domain_schema", Text),
+    ("domain_name", Text),
+    ("is_self_referencing", Text),
+    ("is_identity", Text),
+    ("is_updatable", Text),
+    ("identity_generation", Text),
+    ("is_generated", Text),
+    ("generation_expression", Text),
+    ("identity_start", Text),
+    ("identity_increment", Text),
+    ("identity_maximum", Text),
+    ("identity_minimum", Text),
+    ("identity_cycle", Text),
+];
+
 fn columns(about: &About<'_>) -> Relation {
-    let mut out = Relation::new(&[
-        ("table_catalog", Text),
-        ("table_schema", Text),
-        ("table_name", Text),
-        ("column_name", Text),
-        ("ordinal_position", Int4),
-        ("column_default", Text),
-        ("is_nullable", Text),
-        ("data_type", Text),
-        ("character_maximum_length", Int4),
-        ("numeric_precision", Int4),
-        ("numeric_precision_radix", Int4),
-        ("numeric_scale", Int4),
-        ("datetime_precision", Int4),
-        ("udt_schema", Text),
-        ("udt_name", Text),
-        ("domain_schema", Text),
-        ("domain_name", Text),
-        ("is_identity", Text),
-        ("is_updatable", Text),
-        ("identity_generation", Text),
-        ("is_generated", Text),
-        ("generation_expression", Text),
-    ]);
+    let mut out = Relation::new(COLUMNS);
     let tables = about.catalog.tables().filter(|table| table.materialized.is_none());
-    let tables = tables.map(|table| (&table.name, table.visible_columns().collect::<Vec<_>>()));
-    let views = about.catalog.views().map(|view| (&view.name, view.columns.iter().collect()));
+    let tables =
+        tables.map(|table| (table.id, &table.name, table.visible_columns().collect::<Vec<_>>()));
+    let views =
+        about.catalog.views().map(|view| (view.id, &view.name, view.columns.iter().collect()));
     let shown = |sql: &String| text(about.shown().expression(sql));
-    for (table, columns) in tables.chain(views) {
-        for (i, column) in columns.into_iter().enumerate() {
-            let length = match column.ty {
-                PgType::Varchar(Some(n)) | PgType::Char(Some(n)) => {
-                    i32::try_from(n).map_or(Datum::Null, int)
-                }
-                _ => Datum::Null,
-            };
+    let sequences: HashMap<_, &SequenceDef> =
+        about.catalog.sequences().filter_map(|def| Some((def.owner?, def))).collect();
+    for (id, table, columns) in tables.chain(views) {
+        for (position, column) in (1..).zip(columns) {
             let default = column.default.as_ref().filter(|_| column.identity.is_none());
-            let [precision, radix, scale] = numeric_parts(column);
-            let [ty, of, name, domain_of, domain] = names_of(column);
-            out.push(vec![
+            let [.., domain_schema, domain] = names_of(column);
+            let mut row = vec![
                 text(about.database),
                 text("public"),
                 text(table),
                 text(&column.name),
-                int(i32::try_from(i + 1).unwrap_or(i32::MAX)),
+                int(position),
                 default.map_or(Datum::Null, |default| shown(&default.sql)),
                 yes(column.nullable),
-                ty,
-                length,
-                precision,
-                radix,
-                scale,
-                digits_of(column.ty),
-                of,
-                name,
-                domain_of,
+            ];
+            row.extend(type_values(about, column));
+            row.extend([
+                column.domain.as_ref().map_or(Datum::Null, |_| text(about.database)),
+                domain_schema,
                 domain,
+                yes(false),
                 yes(column.identity.is_some()),
                 yes(true),
                 column.identity.map_or(Datum::Null, |always| {
@@ -129,6 +172,67 @@ fn columns(about: &About<'_>) -> Relation {
                 text(if column.generated.is_some() { "ALWAYS" } else { "NEVER" }),
                 column.generated.as_ref().map_or(Datum::Null, shown),
             ]);
+            let sequence = column.identity.and_then(|_| sequences.get(&(id, column.id)));
+            row.extend(identity_values(sequence.copied()));
+            out.push(row);
+        }
+    }
+    out
+}
+
+fn domains(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("domain_catalog", Text),
+        ("domain_schema", Text),
+        ("domain_name", Text),
+        ("domain_default", Text),
+        ("data_type", Text),
+        ("character_maximum_length", Int4),
+        ("character_octet_length", Int4),
+        ("numeric_precision", Int4),
+        ("numeric_precision_radix", Int4),
+        ("numeric_scale", Int4),
+        ("datetime_precision", Int4),
+        ("udt_catalog", Text),
+        ("udt_schema", Text),
+        ("udt_name", Text),
+    ]);
+    for def in about.catalog.types() {
+        let Some(domain) = base_of(def) else { continue };
+        let default = domain.default.as_ref().map(|default| about.shown().expression(&default.sql));
+        let mut row = vec![text(about.database), text("public"), text(&def.name)];
+        row.push(default.map_or(Datum::Null, text));
+        row.extend(type_values(about, &ColumnDef::of(ColumnId(1), String::new(), domain.ty)));
+        out.push(row);
+    }
+    out
+}
+
+fn attributes(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("udt_catalog", Text),
+        ("udt_schema", Text),
+        ("udt_name", Text),
+        ("attribute_name", Text),
+        ("ordinal_position", Int4),
+        ("is_nullable", Text),
+        ("data_type", Text),
+        ("character_maximum_length", Int4),
+        ("character_octet_length", Int4),
+        ("numeric_precision", Int4),
+        ("numeric_precision_radix", Int4),
+        ("numeric_scale", Int4),
+        ("datetime_precision", Int4),
+        ("attribute_udt_catalog", Text),
+        ("attribute_udt_schema", Text),
+        ("attribute_udt_name", Text),
+    ]);
+    for (def, fields) in composites(about) {
+        for (position, field) in (1..).zip(&fields) {
+            let mut row = vec![text(about.database), text("public"), text(&def.name)];
+            row.extend([text(&field.name), int(position), yes(true)]);
+            row.extend(type_values(about, field));
+            out.push(row);
         }
     }
     out

@@ -1,12 +1,15 @@
 //! How PostgreSQL's own catalog is laid out. `layout.txt` has its tables, each with its oid and its
 //! columns; what Quorate does not know of a column, or has no rows for, gets an empty default
-//! value.
+//! value. `information.txt` has the views of `information_schema`, whose unknown columns are NULL.
 
 use quorate_types::keyenc::Datum;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use quorate_types::{Element, PgType};
+
+/// The schema of the SQL standard's views.
+pub const INFORMATION_SCHEMA: &str = "information_schema";
 
 /// The one role there is.
 pub const OWNER_OID: u32 = 10;
@@ -30,6 +33,27 @@ static LAYOUTS: LazyLock<HashMap<&'static str, Layout>> = LazyLock::new(|| {
     };
     include_str!("layout.txt").lines().filter_map(layout).collect()
 });
+
+/// The columns of the views of `information_schema`. A column without a type is a text.
+static INFORMATION: LazyLock<HashMap<&'static str, Vec<(&'static str, PgType)>>> =
+    LazyLock::new(|| {
+        let column = |word: &'static str| {
+            word.split_once(':').map_or((word, PgType::Text), |(name, ty)| (name, type_of(ty)))
+        };
+        let view = |line: &'static str| {
+            let (name, columns) = line.split_once(' ')?;
+            Some((name, columns.split(' ').map(column).collect()))
+        };
+        include_str!("information.txt").lines().filter_map(view).collect()
+    });
+
+/// The columns that PostgreSQL has in a relation of a system schema; none if it is not known.
+pub fn columns(schema: &str, name: &str) -> &'static [(&'static str, PgType)] {
+    match schema {
+        INFORMATION_SCHEMA => INFORMATION.get(name).map_or(&[], Vec::as_slice),
+        _ => of(name).map_or(&[], |layout| &layout.columns),
+    }
+}
 
 /// The type that stands for one of PostgreSQL's: functions are represented by their oids.
 fn type_of(name: &str) -> PgType {

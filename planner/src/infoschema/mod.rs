@@ -11,6 +11,8 @@ mod keywords;
 pub mod layout;
 mod parts;
 mod pg;
+mod privileges;
+mod queries;
 mod roles;
 pub(crate) mod routines;
 pub(crate) mod shown;
@@ -39,6 +41,7 @@ use quorate_bind::{Context, SystemTables};
 use quorate_functions::cast::string;
 use quorate_syntax::deparse::Brackets;
 
+use layout::INFORMATION_SCHEMA;
 use shown::Shown;
 
 /// Arrays that the catalog has.
@@ -123,7 +126,7 @@ impl Relation {
         let Some(place) = self.columns.iter().position(|(column, _)| {
             ["table_name", "sequence_name", "specific_name"].contains(column)
         }) else {
-            return self.finish(name, about);
+            return self.finish(INFORMATION_SCHEMA, name, about);
         };
         let known = definitions::of(about.catalog);
         let oid_of = |name: &str| match self.columns[place].0 {
@@ -132,7 +135,7 @@ impl Relation {
         };
         let oids: Vec<_> =
             self.rows.iter().map(|row| string(&row[place]).ok().and_then(oid_of)).collect();
-        let mut table = self.finish(name, about);
+        let mut table = self.finish(INFORMATION_SCHEMA, name, about);
         table.columns.push((SystemTable::GUARD.to_owned(), PgType::Oid));
         if let SystemRows::Fixed(rows) = &mut table.rows {
             Arc::make_mut(rows)
@@ -143,19 +146,23 @@ impl Relation {
         table
     }
 
-    fn finish(mut self, name: &str, about: &About<'_>) -> SystemTable {
+    fn finish(mut self, schema: &str, name: &str, about: &About<'_>) -> SystemTable {
         if about.catalog.schemas().next().is_some() {
             self.settle_names(about);
         }
         // In PostgreSQL's order, and with defaults for the columns that were not filled.
-        let layout = layout::of(name).map_or(&[][..], |layout| &layout.columns);
+        let layout = layout::columns(schema, name);
+        let missing = |name, ty| match schema {
+            INFORMATION_SCHEMA => Datum::Null,
+            _ => layout::missing(name, ty),
+        };
         let place = |name: &str| self.columns.iter().position(|(own, _)| *own == name);
         let others =
             self.columns.iter().filter(|(name, _)| layout.iter().all(|(own, _)| own != name));
         let sources: Vec<_> = layout
             .iter()
             .chain(others)
-            .map(|(name, ty)| (*name, place(name).ok_or_else(|| layout::missing(name, *ty)), *ty))
+            .map(|(name, ty)| (*name, place(name).ok_or_else(|| missing(name, *ty)), *ty))
             .collect();
         let arranged = |mut row: Vec<Datum<'static>>| {
             sources
@@ -270,6 +277,7 @@ const STATISTICS: [(&str, PgType); 14] = [
 fn made(name: &str, about: &About<'_>) -> Option<Relation> {
     pg::relation(name, about)
         .or_else(|| roles::relation(name, about))
+        .or_else(|| privileges::relation(name, about))
         .or_else(|| parts::relation(name, about))
         .or_else(|| routines::relation(name, about))
         .or_else(|| triggers::relation(name, about))
@@ -297,6 +305,7 @@ impl SystemTables for System {
         let table = match (schema, name) {
             ("pg_catalog", "pg_settings") => live(pg::SETTINGS),
             ("pg_catalog", "pg_cursors") => live(&CURSORS),
+            ("pg_catalog", "pg_timezone_names") => live(layout::columns(schema, name)),
             ("pg_catalog", "pg_stats") => live(&STATISTICS),
             ("pg_catalog", "pg_prepared_statements") => live(&PREPARED),
             ("pg_catalog", "pg_stat_activity") => live(views::ACTIVITY),
@@ -304,13 +313,17 @@ impl SystemTables for System {
             ("pg_catalog", "pg_stat_statements") => live(&views::statements()),
             ("pg_catalog", _) => made(name, &about)
                 .or_else(|| empty::relation(name))
-                .map(|own| own.finish(name, &about)),
+                .map(|relation| relation.finish(schema, name, &about)),
             ("information_schema", _) => {
                 information::relation(name, &about).map(|own| own.guarded(name, &about))
             }
             _ => None,
         };
         Ok(table.map(Arc::new))
+    }
+
+    fn view(&self, schema: &str, name: &str) -> Option<String> {
+        queries::query(schema, name)
     }
 
     fn oid(&self, name: &str) -> Option<u32> {

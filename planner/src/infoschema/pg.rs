@@ -466,7 +466,7 @@ fn pg_attribute(about: &About<'_>) -> Relation {
                 text(storage_of(column.ty)),
                 text(""),
                 int(-1),
-                int(0),
+                int(element_of(column.ty).is_some().into()),
                 boolean(true),
                 int(0),
                 boolean(false),
@@ -525,7 +525,10 @@ fn pg_index(about: &About<'_>) -> Relation {
             let places = key_places(table, index);
             let types = || index.columns.iter().filter_map(|part| table.part(part.column));
             // 1: descending, 2: NULLs first.
-            let options = index.columns.iter().map(|part| if part.descending { 3 } else { 0 });
+            let options = index.columns.iter().map(|part| {
+                let nulls_first = part.nulls_first.unwrap_or(part.descending);
+                i64::from(part.descending) + 2 * i64::from(nulls_first)
+            });
             let primary = table.is_primary_key(index);
             out.push(vec![
                 oid(table.index_oid(index)),

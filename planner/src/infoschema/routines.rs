@@ -154,6 +154,42 @@ fn type_names(about: &About<'_>, ty: RoutineType) -> [Datum<'static>; 3] {
     [text(shown), text("pg_catalog"), text(name)]
 }
 
+/// `information_schema.parameters`
+pub(super) fn parameters(about: &About<'_>) -> Relation {
+    let mut out = Relation::new(&[
+        ("specific_catalog", Text),
+        ("specific_schema", Text),
+        ("specific_name", Text),
+        ("ordinal_position", PgType::Int4),
+        ("parameter_mode", Text),
+        ("is_result", Text),
+        ("as_locator", Text),
+        ("parameter_name", Text),
+        ("parameter_default", Text),
+        ("udt_catalog", Text),
+        ("data_type", Text),
+        ("udt_schema", Text),
+        ("udt_name", Text),
+    ]);
+    for def in about.catalog.routines() {
+        for (position, argument) in (1..).zip(&def.arguments) {
+            let mode = match argument.mode {
+                Mode::In | Mode::Variadic => "IN",
+                Mode::Out | Mode::Table => "OUT",
+                Mode::InOut => "INOUT",
+            };
+            let default = argument.default.as_ref().map(|sql| about.shown().expression(sql));
+            let mut row = vec![text(about.database), text("public"), text(specific_name(def))];
+            row.extend([super::int(position), text(mode), yes(false), yes(false)]);
+            row.extend([argument.name.clone(), default].map(|it| it.map_or(Datum::Null, text)));
+            row.push(text(about.database));
+            row.extend(type_names(about, argument.ty));
+            out.push(row);
+        }
+    }
+    out
+}
+
 /// `information_schema.routines`
 pub(super) fn information(about: &About<'_>) -> Relation {
     let mut out = Relation::new(&[

@@ -66,10 +66,19 @@ pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     match name {
         "pg_views" => Some(plain(about)),
         "pg_matviews" => Some(materialized(about)),
+        "pg_available_extensions" => Some(extensions()),
         "pg_stat_all_tables" | "pg_stat_user_tables" => Some(uncounted(about, TABLE_COUNTS)),
         "pg_statio_all_tables" | "pg_statio_user_tables" => Some(uncounted(about, BLOCK_COUNTS)),
         _ => None,
     }
+}
+
+fn extensions() -> Relation {
+    let mut out = Relation::new(&[("name", Name), ("default_version", Text)]);
+    for (name, version) in quorate_bind::commands::EXTENSIONS {
+        out.push(vec![text(*name), text(*version)]);
+    }
+    out
 }
 
 fn plain(about: &About<'_>) -> Relation {

@@ -245,6 +245,7 @@ impl Session for SessionValues {
         Ok(match table.name.as_str() {
             "pg_settings" => settings::all(self, table),
             "pg_stats" => statistics::all(self, table)?,
+            "pg_timezone_names" => settings::zones(self, table),
             "pg_cursors" => settings::cursors(self, table),
             "pg_prepared_statements" => settings::prepared(self, table),
             "pg_stat_activity" => activity::sessions(self, table),

@@ -71,6 +71,20 @@ pub(super) fn prepared(session: &SessionValues, table: &SystemTable) -> Rows {
     })
 }
 
+/// The rows of `pg_timezone_names`.
+pub(super) fn zones(session: &SessionValues, table: &SystemTable) -> Rows {
+    use quorate_types::datetime::{Interval, SECOND};
+    let all = quorate_types::zone::all_at(session.statement_time_us);
+    rows(&all, table, |zone, column| match column {
+        "name" => text(zone.name),
+        "abbrev" => text(&zone.abbreviation),
+        "utc_offset" => {
+            Datum::Interval(Interval { months: 0, days: 0, micros: zone.offset_secs * SECOND })
+        }
+        _ => Datum::Bool(zone.is_daylight_saving),
+    })
+}
+
 /// A row of `pg_cursors`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorRow {

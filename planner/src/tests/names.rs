@@ -191,7 +191,7 @@ fn rows_can_be_counted_and_compared_with_null() {
 fn a_row_is_a_value_and_system_columns_are_refused() {
     let db = db();
     assert_eq!(answer(&db, "select t from t"), "t: (1,10) (2,20)");
-    assert!(answer(&db, "select count(ctid) from t").starts_with("0A000"));
+    assert!(answer(&db, "select count(xmin) from t").starts_with("0A000"));
 }
 
 #[test]
@@ -216,4 +216,16 @@ fn columns_without_alias_are_called_as_postgresql_calls_them() {
         ("select -a, a + 1, a is null from t where a = 1", "?column?,?column?,?column?: -1,2,f"),
         ("select interval '1 day'", "interval: 1 day"),
     ]);
+}
+
+#[test]
+fn every_system_view_with_a_query_can_be_read() {
+    let db = db();
+    for definition in include_str!("../infoschema/views.sql").split("CREATE VIEW ").skip(1) {
+        let name = definition.split(' ').next().unwrap();
+        let schema = if name.contains('.') { "" } else { "pg_catalog." };
+        let found =
+            answer(&db, &format!("select count(v.*) >= 0 as is_read from {schema}{name} v"));
+        assert_eq!(found, "is_read: t", "{name}");
+    }
 }

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 use chrono::offset::LocalResult;
 use chrono::{DateTime, NaiveDateTime, Offset, TimeZone};
-use chrono_tz::{OffsetName, Tz};
+use chrono_tz::{OffsetComponents, OffsetName, Tz};
 use parking_lot::Mutex;
 
 use crate::abbreviations::{Abbreviation, abbreviation};
@@ -56,6 +56,33 @@ fn known(name: String, make: impl FnOnce() -> Option<Kind>) -> Option<Zone> {
     let zone = Zone(Box::leak(Box::new(Known { name: name.clone(), kind })));
     zones.insert(name, zone);
     Some(zone)
+}
+
+/// A zone of the tz database at one instant.
+#[derive(Debug)]
+pub struct ZoneState {
+    /// The zone's name.
+    pub name: &'static str,
+    /// The abbreviation in use.
+    pub abbreviation: String,
+    /// Seconds east of UTC.
+    pub offset_secs: i64,
+    /// Whether daylight saving time applies.
+    pub is_daylight_saving: bool,
+}
+
+/// All zones of the tz database at an instant.
+pub fn all_at(micros: i64) -> Vec<ZoneState> {
+    let state = |tz: &Tz| {
+        let offset = tz.offset_from_utc_datetime(&naive(micros));
+        ZoneState {
+            name: tz.name(),
+            abbreviation: offset.to_string(),
+            offset_secs: seconds_of(&offset),
+            is_daylight_saving: !offset.dst_offset().is_zero(),
+        }
+    };
+    chrono_tz::TZ_VARIANTS.iter().map(state).collect()
 }
 
 impl Zone {

@@ -79,6 +79,9 @@ pub trait SystemTables {
         context: &Context<'_>,
     ) -> SqlResult<Option<Arc<SystemTable>>>;
 
+    /// The query of a system view that is defined by one.
+    fn view(&self, schema: &str, name: &str) -> Option<String>;
+
     /// The oid of a table of `pg_catalog`.
     fn oid(&self, name: &str) -> Option<u32>;
 }

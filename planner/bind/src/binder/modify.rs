@@ -10,11 +10,12 @@ use quorate_catalog::{ColumnDef, TableDef};
 use quorate_syntax::names::folded;
 use quorate_syntax::spelling::CURRENT_OF;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::keyenc::Datum;
 use quorate_types::{PgType, RowType};
 use sqlparser::ast::{self, SetExpr, TableFactor};
 
 use super::expr::{is_default, name_parts, unnested};
-use super::items::{Item, Place, check_names};
+use super::items::{Attribute, Item, Place, check_names};
 use super::parts::{Delete, Factor, TableItem, Update};
 use super::query::{Output, Tail};
 use super::relations::{Opened, Relation};
@@ -130,6 +131,7 @@ impl Binder<'_> {
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied: \"{}\" is a system catalog", table.name),
             ),
+            Relation::SystemView { .. } => Err(SqlError::unsupported("writing to a view")),
         }
     }
 
@@ -351,12 +353,22 @@ impl Binder<'_> {
         let (def, access) = (&modify.table, self.unread_access(modify.table.id));
         let [old, new] =
             [&modify.old, &modify.new].map(|row| self.table_item(def, row, Some(access), u32::MAX));
+        // A row that an `INSERT` or a `DELETE` lacks is NULL as a whole, and its key is never NULL.
+        let key = def.primary().columns.first().and_then(|part| def.position(part.column));
+        let xmax = key.filter(|_| modify.command == Command::Insert).map(|place| {
+            // Clients ask whether it is 0, which tells them that an upsert has inserted the row.
+            let number = |value| Expr::constant(Datum::Int(value), PgType::Oid);
+            let branches = vec![self.column(modify.old[place]).is_null(), number(0), number(1)];
+            Attribute::new("xmax", Expr::new(Kind::Case, PgType::Oid, branches))
+        });
         let items = &mut self.level().items;
         if modify.command != Command::Delete {
             items[0].columns.clone_from(&new.columns);
+            // The key that was read may not be the key of the new row.
+            items[0].system.retain(|column| column.name != "ctid");
         }
-        // A row that an `INSERT` or a `DELETE` lacks is NULL as a whole, and its key is never NULL.
-        let key = def.primary().columns.first().and_then(|part| def.position(part.column));
+        items[0].system.extend(xmax);
+
         for (name, item, row) in [("old", old, &modify.old), ("new", new, &modify.new)] {
             let item = Item { presence: key.map(|place| row[place]), ..item };
             if items.iter().all(|own| own.name.as_deref() != Some(name)) {

@@ -8,10 +8,10 @@ use quorate_catalog::privileges::{Need, SECRET_TABLES};
 use quorate_catalog::roles::Rights;
 use quorate_catalog::{ColumnDef, ColumnId, IndexId, ObjectId, TableDef};
 use quorate_functions::session::{ESTIMATED_ROWS, IS_ACCESSIBLE, SEQUENCE_PLACE};
-use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
 use quorate_types::keyenc::Datum;
+use quorate_types::{PgType, Simple};
 
 use quorate_syntax::names::folded;
 use sqlparser::ast;
@@ -25,12 +25,19 @@ use crate::tree::{Col, CompareOp, Expr, Kind, Op, Rel, SetOperator, SystemTable,
 /// Views within views that a statement may read.
 const VIEWS_DEEP_MAX: usize = 100;
 
+/// The type of a row's stored key, which queries read as `ctid`.
+const ROW_KEY: PgType = PgType::Simple(Simple::Tid);
+
+/// A column on which nothing can be granted, so reading it needs `SELECT` on the whole table.
+const WHOLE_TABLE: ColumnId = ColumnId(u32::MAX);
+
 /// What the name of a relation refers to.
 pub(super) enum Relation<'c> {
     Table(&'c Arc<TableDef>),
     View(&'c Arc<ViewDef>),
     Sequence(&'c SequenceDef),
     System(String, Arc<SystemTable>),
+    SystemView { schema: String, name: String, query: String },
 }
 
 impl Relation<'_> {
@@ -39,7 +46,7 @@ impl Relation<'_> {
             Self::Table(def) => Some(def.id),
             Self::View(def) => Some(def.id),
             Self::Sequence(def) => Some(def.id),
-            Self::System(..) => None,
+            Self::System(..) | Self::SystemView { .. } => None,
         }
     }
 }
@@ -143,6 +150,10 @@ impl<'a> Binder<'a> {
             if let Some(found) = found.or_else(|| catalog.sequence(&full).map(Relation::Sequence)) {
                 return Ok(found);
             }
+            if let Some(query) = self.context.system.view(schema, table) {
+                let (schema, name) = (schema.to_owned(), table.to_owned());
+                return Ok(Relation::SystemView { schema, name, query });
+            }
             if let Some(found) = self.context.system.table(schema, table, &self.context)? {
                 return Ok(Relation::System(schema.to_owned(), found));
             }
@@ -207,6 +218,10 @@ impl<'a> Binder<'a> {
             Relation::View(view) => self.open_view(view),
             Relation::Sequence(def) => self.open_sequence(def),
             Relation::System(schema, table) => self.open_system(schema, table),
+            Relation::SystemView { schema, name, query } => {
+                let (rel, item) = self.open_system_view(&query)?;
+                Ok((rel, Item { name: Some(name), schema: Some(schema), ..item }))
+            }
         }?;
         if self.notes.is_some() {
             item.relation = Some((id, item.schema.clone().unwrap_or_default()));
@@ -240,7 +255,7 @@ impl<'a> Binder<'a> {
         self.accesses[access].is_needed = rights == Rights::SELECT;
         let columns = self.row_columns(&def, name);
         let (key, oid) =
-            (self.new_column("key", PgType::Bytea), self.new_column("tableoid", PgType::Oid));
+            (self.new_column("key", ROW_KEY), self.new_column("tableoid", PgType::Oid));
         let rel = match def.partitioning {
             Some(_) => self.partitions(&def, &columns, [key, oid])?,
             None => self.scan(&def, alias, &columns, [key, oid])?,
@@ -251,6 +266,9 @@ impl<'a> Binder<'a> {
         (item.name, item.schema) =
             (Some(name.to_owned()), alias.is_none().then(|| schema.to_owned()));
         item.system.push(Attribute::new("tableoid", self.column(oid)));
+        // The key shows the values of the primary key.
+        let guard = Some((access, WHOLE_TABLE));
+        item.system.push(Attribute { guard, ..Attribute::new("ctid", self.column(key)) });
         item.stored =
             Stored { rows: vec![StoredRow { table: def.id, key, access }], obstacle: None };
         Ok(Opened { rel, item, columns, key })
@@ -353,7 +371,7 @@ impl<'a> Binder<'a> {
         for leaf in self.leaves(def).iter().map(TableDef::readable) {
             let own = self.row_columns(&leaf, full_name::local(&leaf.name));
             let own_extra =
-                [self.new_column("key", PgType::Bytea), self.new_column("tableoid", PgType::Oid)];
+                [self.new_column("key", ROW_KEY), self.new_column("tableoid", PgType::Oid)];
             let value = |column: &ColumnDef| {
                 let place = leaf.columns.iter().position(|other| other.name == column.name);
                 place.map_or(Expr::null(column.ty), |place| self.column(own[place]))
@@ -467,6 +485,16 @@ impl<'a> Binder<'a> {
         let col = self.column_for(&item.columns[rows].name, &value);
         item.columns[rows].expr = self.column(col);
         Ok(rel.compute(vec![(col, value)]))
+    }
+
+    fn open_system_view(&mut self, query: &str) -> SqlResult<(Rel, Item)> {
+        let query = quorate_syntax::tree::query(query)?;
+        let bound = self.as_stored(None, |binder| {
+            // No routine of a user may take the place of a built-in one.
+            binder.reader.path = Arc::default();
+            binder.typed_query(&query)
+        });
+        Ok(bound?.into_item())
     }
 
     /// Every role may read the system tables.

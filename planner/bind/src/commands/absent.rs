@@ -32,16 +32,17 @@ const KINDS: &[(&str, SqlState)] = &[
     ("text search dictionary", SqlState::UNDEFINED_OBJECT),
 ];
 
-/// Extensions whose types, functions and index methods are built in, as far as there are any.
-const BUILT_IN: &[&str] = &[
-    "btree_gin",
-    "btree_gist",
-    "citext",
-    "pg_stat_statements",
-    "pg_trgm",
-    "pgcrypto",
-    "plpgsql",
-    "uuid-ossp",
+/// Extensions whose types, functions and index methods are built in, as far as there are any, with
+/// their versions in PostgreSQL 15.
+pub const EXTENSIONS: &[(&str, &str)] = &[
+    ("btree_gin", "1.3"),
+    ("btree_gist", "1.7"),
+    ("citext", "1.6"),
+    ("pg_stat_statements", "1.10"),
+    ("pg_trgm", "1.6"),
+    ("pgcrypto", "1.3"),
+    ("plpgsql", "1.0"),
+    ("uuid-ossp", "1.1"),
 ];
 
 /// The statement after `CREATE`, `DROP` or `ALTER`; `None` if it is about something else.
@@ -91,7 +92,7 @@ fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     let if_exists = r.take_all(&["if", "exists"]);
     let name = r.name()?;
     let command = format!("{} EXTENSION", first.to_uppercase());
-    if BUILT_IN.contains(&name.as_str()) {
+    if built_in().contains(&name.as_str()) {
         r.rest();
         return Ok(match first {
             "create" => StatementKind::Nothing("CREATE EXTENSION"),
@@ -101,7 +102,7 @@ fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     }
     if first == "create" {
         let message = format!("extension \"{name}\" is not available");
-        let hint = format!("These are built in: {}.", BUILT_IN.join(", "));
+        let hint = format!("These are built in: {}.", built_in().join(", "));
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
     }
     let message = format!("extension \"{name}\" does not exist");
@@ -146,4 +147,8 @@ pub(super) fn lock_table(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
     };
     let nowait = r.take("nowait");
     Ok(StatementKind::LockTable(LockTable { tables, exclusive, nowait }))
+}
+
+fn built_in() -> Vec<&'static str> {
+    EXTENSIONS.iter().map(|(name, _)| *name).collect()
 }

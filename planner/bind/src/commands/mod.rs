@@ -37,7 +37,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::StatementKind;
 use reader::Reader;
 
-pub use absent::LockTable;
+pub use absent::{EXTENSIONS, LockTable};
 pub use backups::BackupCommand;
 
 pub use channels::ChannelCommand;

@@ -58,6 +58,10 @@ impl SystemTables for NoSystemTables {
         Ok(None)
     }
 
+    fn view(&self, _: &str, _: &str) -> Option<String> {
+        None
+    }
+
     fn oid(&self, _: &str) -> Option<u32> {
         None
     }

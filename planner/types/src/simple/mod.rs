@@ -10,6 +10,7 @@ pub mod network;
 mod parts;
 pub mod procedure;
 pub mod range;
+mod row_key;
 pub mod search;
 pub mod zoned_time;
 
@@ -60,6 +61,9 @@ pub enum Simple {
     /// `regproc`. No definition of the catalog holds it: no format has it.
     #[serde(skip)]
     RegProc,
+    /// `tid`: the key of a row. No definition of the catalog holds it either.
+    #[serde(skip)]
+    Tid,
 }
 
 /// Which types are converted among themselves before others are considered.
@@ -369,6 +373,22 @@ pub const RECORDS: &[Record] = &[
             write: procedure::write,
             receive: |bytes| (bytes.len() == 4).then(|| bytes.to_vec()),
             send: plain,
+        }),
+    },
+    Record {
+        ty: Simple::Tid,
+        name: "tid",
+        array: "_tid",
+        sql_names: ("tid", "tid[]"),
+        oids: (27, 1010),
+        length: -1,
+        kind: Kind::Own,
+        order: Order::ByBytes,
+        io: Io::Own(Functions {
+            parse: row_key::parse,
+            write: row_key::write,
+            receive: |_| None,
+            send: row_key::send,
         }),
     },
     ranges!(Range, Int4, "int4range", (3904, 3905)),
