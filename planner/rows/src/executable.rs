@@ -232,8 +232,8 @@ impl Executable {
         &self.triggers
     }
 
-    /// Fires the `BEFORE` triggers of the statement. The caller of [`Self::insert`] does this before
-    /// its first rows.
+    /// Fires the `BEFORE` triggers of the statement. The caller of [`Self::insert`] does this
+    /// before its first rows.
     pub async fn begin_statement(&self, run: &Run) -> SqlResult<()> {
         for firing in
             crate::write::triggers::of_statement(&self.triggers, Timing::Before, run).await?

@@ -5,7 +5,7 @@ use super::text;
 use quorate_types::keyenc::Datum;
 
 /// Types whose function names have no underscore after the type name.
-const PLAIN: [&str; 23] = [
+const PLAIN: [&str; 24] = [
     "bool",
     "bpchar",
     "bytea",
@@ -25,6 +25,7 @@ const PLAIN: [&str; 23] = [
     "regproc",
     "regtype",
     "text",
+    "tid",
     "tsquery",
     "tsvector",
     "unknown",

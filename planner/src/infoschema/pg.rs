@@ -372,7 +372,6 @@ fn pg_class(about: &About<'_>) -> Relation {
             boolean(false),
             count(checks),
             boolean(kind == "v"),
-            // As in PostgreSQL, where triggers keep foreign keys: psql looks for them then.
             boolean(refers),
             boolean(false),
             boolean(false),
@@ -385,9 +384,8 @@ fn pg_class(about: &About<'_>) -> Relation {
         ]);
     };
     for table in about.catalog.tables() {
-        let refers = !table.rules.triggers.is_empty()
-            || !table.foreign_keys.is_empty()
-            || referring(about.catalog, table.id).next().is_some();
+        let refers = has_triggers(about, table);
+
         let counts = (table.visible_columns().count(), table.checks.len(), refers);
         let stored = if table.materialized.is_some() { "m" } else { "r" };
         let kind = if table.partitioning.is_some() { "p" } else { stored };
@@ -409,6 +407,13 @@ fn pg_class(about: &About<'_>) -> Relation {
         add(def.id.oid(), &def.name, "S", (3, 0, false), Datum::Null);
     }
     out
+}
+
+/// Foreign keys count, as in PostgreSQL, where triggers enforce them: psql looks for them then.
+fn has_triggers(about: &About<'_>, table: &TableDef) -> bool {
+    !table.rules.triggers.is_empty()
+        || !table.foreign_keys.is_empty()
+        || referring(about.catalog, table.id).next().is_some()
 }
 
 fn method_oid(index: &IndexDef) -> u32 {

@@ -103,7 +103,8 @@ fn guarded(kind: &StatementKind) -> Option<usize> {
             D::CreateType { .. } => 24, D::AlterType { .. } => 25, D::DropType { .. } => 26,
             D::CreateSequence { .. } => 27, D::AlterSequence { .. } => 28,
             D::DropSequence { .. } => 29, D::Schema(_) => 30, D::Database(_) => 31,
-            D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35, D::Comment { .. } => GUARDED,
+            D::Role(_) => 32, D::Routine(_) => 34, D::Trigger(_) => 35,
+            D::Comment { .. } => GUARDED,
             // Clients cannot issue these.
             D::Advance(_) | D::Finish(_) | D::TakeBack(_) | D::Hold(_) | D::Load(_) => return None,
             D::Withdraw(_) | D::Rebuild { .. } | D::Convert => return None,

@@ -255,17 +255,6 @@ impl Binder<'_> {
             ("concat" | "concat_ws" | "num_nulls" | "num_nonnulls", []) => {
                 Err(resolve::undefined_function(name, &[]))
             }
-            // Only the catalog has the names of relations.
-            ("concat" | "concat_ws" | "format", _)
-                if args.iter().any(|arg| arg.ty == PgType::RegClass) =>
-            {
-                let named = |arg: Expr| match arg.ty {
-                    PgType::RegClass => self.convert(arg, PgType::Text, true),
-                    _ => Ok(arg),
-                };
-                let args = args.into_iter().map(named).collect::<SqlResult<_>>()?;
-                self.call(name, args)
-            }
             ("set_limit", [_]) => {
                 let limit = self.convert(args.remove(0), PgType::Float4, false)?;
                 let (name, value) =
@@ -304,6 +293,17 @@ impl Binder<'_> {
     fn system_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
         let hides_public = !self.context.path.iter().any(|schema| schema == PUBLIC);
         match (name, args.as_slice()) {
+            // Only the catalog has the names of relations.
+            ("concat" | "concat_ws" | "format", _)
+                if args.iter().any(|arg| arg.ty == PgType::RegClass) =>
+            {
+                let named = |arg: Expr| match arg.ty {
+                    PgType::RegClass => self.convert(arg, PgType::Text, true),
+                    _ => Ok(arg),
+                };
+                let args = args.into_iter().map(named).collect::<SqlResult<_>>()?;
+                self.call(name, args)
+            }
             // The value may change during the statement, so it cannot be read once.
             (CURRENT_SETTING, _) if self.calls.configures || self.calls.may_write => {
                 self.call(CHANGED_SETTING, args)

@@ -160,24 +160,6 @@ fn identity(foreign_key: &Arc<ForeignKey>) -> usize {
 }
 
 impl Events {
-    /// Queues the `AFTER` triggers of a statement behind the events of its rows.
-    pub(crate) async fn end_statement(
-        &mut self,
-        triggers: &[quorate_bind::tree::BoundTrigger],
-        run: &crate::Run,
-    ) -> SqlResult<()> {
-        if !triggers.is_empty() {
-            let firings = Box::pin(super::triggers::of_statement(
-                triggers,
-                quorate_catalog::rules::Timing::After,
-                run,
-            ))
-            .await?;
-            self.list.extend(firings.into_iter().map(Event::Fire));
-        }
-        Ok(())
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }

@@ -198,6 +198,18 @@ async fn holds(condition: &quorate_bind::tree::Expr, run: &Run) -> SqlResult<boo
     Ok(std::future::poll_fn(|cx| scalar.poll(cx)).await? == Datum::Bool(true))
 }
 
+impl Events {
+    /// Queues the `AFTER` triggers of a statement behind the events of its rows.
+    pub(crate) async fn end_statement(&mut self, all: &[BoundTrigger], run: &Run) -> SqlResult<()> {
+        if !all.is_empty() {
+            for firing in Box::pin(of_statement(all, Timing::After, run)).await? {
+                self.push(Event::Fire(firing));
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Firing {
     /// Calls the function of a trigger whose result does not matter.
     ///
