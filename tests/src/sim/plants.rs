@@ -47,7 +47,7 @@ pub const PLANTS: &[Plant] = &[
     plant("watermark-unheeded", "R5", &[Bug::WatermarkUnheeded], 20),
     plant("follower-ahead", "R6", &[Bug::FollowerAhead], 60),
     plant("family-not-flushed", "S2", &[Bug::FamilyNotFlushed], 10),
-    plant("log-cut-too-far", "S3", &[Bug::LogCutTooFar], 80),
+    plant("log-cut-too-far", "S3", &[Bug::LogCutTooFar], 60),
     plant("older-copy-let-in", "N1", &[Bug::OlderCopyLetIn], 40),
     plant("parent-unchecked", "K1", &[Bug::ParentUnchecked], 40),
     plant("restart-keeps-writes", "K4", &[Bug::RestartKeepsWrites], 40),

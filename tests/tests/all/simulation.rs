@@ -78,7 +78,7 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("family-not-flushed", 6),
     ("leases-unguarded", 4),
     ("locks-not-rebuilt", 4),
-    ("log-cut-too-far", 63),
+    ("log-cut-too-far", 59),
     ("older-copy-let-in", 7),
     ("parent-unchecked", 9),
     ("quiet-lease-unheard", 4),
