@@ -34,4 +34,4 @@ pub const OLDEST_FORMAT: u32 = 1;
 
 /// The newest format that this release knows. A cluster upgrades to it when all of its nodes know
 /// it (rule N3 of `docs/protocol.md`); `docs/storage-format.md` lists the formats.
-pub const NEWEST_FORMAT: u32 = 18;
+pub const NEWEST_FORMAT: u32 = 19;

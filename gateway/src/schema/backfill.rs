@@ -341,8 +341,9 @@ impl Backfiller {
         let mut parents: Vec<ObjectId> = new.map(|key| key.parent).collect();
         parents.sort_unstable();
         parents.dedup();
-        for parent in parents.iter().filter_map(|id| catalog.table_by_id(*id)) {
-            txn.keep(rows_of(parent))?;
+        let parents = parents.iter().filter_map(|id| catalog.table_by_id(*id));
+        for parent in parents.flat_map(|parent| catalog.with_partitions(parent)) {
+            txn.keep(rows_of(&parent))?;
         }
         Ok(())
     }

@@ -285,6 +285,9 @@ impl SchemaChanger {
         if let Some(format) = change.format_of_keys() {
             self.cluster.check_format(format).await?;
         }
+        if change.needs_aggregate_format(catalog) {
+            self.cluster.check_format(quorate_planner::catalog::formats::AGGREGATE_FORMAT).await?;
+        }
         // A rename or a conversion prints texts again that every node has been able to bind.
         let texts = if op.writes_texts() { change.new_texts(catalog) } else { Vec::new() };
         if let Some(format @ 1..) = texts.iter().map(|sql| format_of_text(sql)).max() {

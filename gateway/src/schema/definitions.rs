@@ -13,6 +13,7 @@ use quorate_planner::catalog::roles::{
     AccessDef, Attributes, FIRST, Grant, On, RoleDef, SystemSettings,
 };
 use quorate_planner::catalog::routines::{RoutineDef, RoutineType};
+use quorate_planner::catalog::row_types::named_rows;
 use quorate_planner::catalog::rules::TriggerFunction;
 use quorate_planner::catalog::type_ddl::Counterparts;
 use quorate_planner::catalog::{
@@ -222,13 +223,15 @@ impl Definitions {
         let mut texts: Vec<&str> = tables.iter().flat_map(|table| table.texts()).collect();
         texts.extend(self.views.iter().map(|view| view.sql.as_str()));
         texts.extend(self.types.iter().flat_map(|def| def.texts()));
-        let mut kept = Vec::new();
+        let (mut kept, mut supporting) = (Vec::new(), Vec::new());
         while let Some(place) = left.iter().position(|def| {
-            fired.contains(&&TriggerFunction::Routine(def.id))
+            supporting.contains(&def.id)
+                || fired.contains(&&TriggerFunction::Routine(def.id))
                 || texts.iter().any(|text| may_contain(text, parts(&def.name).1))
         }) {
             let def = left.remove(place);
             texts.extend(def.texts().chain([def.body.as_str()]));
+            supporting.extend(def.support_functions());
             kept.push(def.id);
         }
         self.routines.retain(|def| kept.contains(&def.id));
@@ -247,7 +250,7 @@ impl Definitions {
         while let Some(def) = self.types.iter().filter(|def| !kept.contains(def)).find(|def| {
             columns.iter().any(|column| def.is_of(column))
                 || declared.contains(&def.id)
-                || kept.iter().any(|other| def.is_in(other.ty()))
+                || kept.iter().any(|other| def.is_part_of(other))
                 || texts.iter().any(|sql| mentions(sql, &def.name))
         }) {
             texts.extend(def.texts());
@@ -298,9 +301,10 @@ impl Definitions {
     ) -> Result<Self, SqlError> {
         let mut ids = first..;
         let mut new = Self { schemas: self.missing_schemas(catalog, &mut ids), ..Self::default() };
-        let types = self.settle_types(catalog, &mut ids, &mut new)?;
         let mut now: BTreeMap<ObjectId, ObjectId> =
             before.iter().copied().zip(tables.iter().map(|table| table.id)).collect();
+        self.check_row_types(tables, before)?;
+        let types = self.settle_types(catalog, &mut ids, now.clone(), &mut new)?;
         now.extend(self.types.iter().map(|def| (def.id, types.0[&def.id.oid()].id)));
         let sequences = self.sequences.iter().map(|sequence| sequence.definition.id);
         let others = sequences.chain(self.views.iter().map(|view| view.id));
@@ -340,13 +344,18 @@ impl Definitions {
         objects: &mut BTreeMap<ObjectId, ObjectId>,
     ) -> Result<Vec<RoutineDef>, SqlError> {
         let mut missing = Vec::new();
-        for (def, id) in self.routines.iter().zip(ids) {
+        let mut ordered: Vec<_> = self.routines.iter().collect();
+        ordered.sort_by_key(|def| def.aggregate.is_some());
+        for (def, id) in ordered.into_iter().zip(ids) {
             let mut copy = RoutineDef { id: ObjectId(id), ..def.clone() };
             let types = copy.arguments.iter_mut().map(|argument| &mut argument.ty);
-            let is_complete = types.chain([&mut copy.result]).all(|ty| match ty {
-                RoutineType::Defined { id, .. } => objects.get(id).map(|new| *id = *new).is_some(),
-                _ => true,
-            });
+            let renumber = |id: &mut ObjectId| objects.get(id).map(|new| *id = *new).is_some();
+            let state = copy.aggregate.iter_mut().map(|aggregate| &mut aggregate.state);
+            let is_complete =
+                types.chain([&mut copy.result]).chain(state).all(|ty| match ty {
+                    RoutineType::Defined { id, .. } => renumber(id),
+                    _ => true,
+                }) && copy.aggregate.iter_mut().flat_map(|it| it.functions_mut()).all(renumber);
             let is_same = |there: &RoutineDef| {
                 (there.overload, there.input_types(), there.result, there.returns_set)
                     == (copy.overload, copy.input_types(), copy.result, copy.returns_set)
@@ -367,19 +376,34 @@ impl Definitions {
         Ok(missing)
     }
 
+    /// Refuses to copy values that are rows of a table without that table, whose id is not among
+    /// the `copied` ones.
+    fn check_row_types(&self, tables: &[TableDef], copied: &[ObjectId]) -> Result<(), SqlError> {
+        let columns = tables.iter().flat_map(|table| &table.columns).map(|column| column.ty);
+        let is_copied =
+            |id: &ObjectId| copied.contains(id) || self.types.iter().any(|it| it.id == *id);
+        let mut types = columns.chain(self.types.iter().map(TypeDef::ty));
+        let Some(ty) = types.find(|ty| !named_rows(*ty).iter().all(is_copied)) else {
+            return Ok(());
+        };
+        let message = format!("type {} needs a table that is not restored with it", ty.sql_name());
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+    }
+
     /// Maps every type to its counterpart in the target cluster, and creates the missing ones.
     fn settle_types(
         &self,
         catalog: &CatalogSnapshot,
         ids: &mut impl Iterator<Item = u64>,
+        tables: BTreeMap<ObjectId, ObjectId>,
         new: &mut Self,
     ) -> Result<Counterparts, SqlError> {
         // A type comes after those that it is made of, so it has more parts than each of them.
         let mut ordered: Vec<&TypeDef> = self.types.iter().collect();
         ordered.sort_by_cached_key(|def| {
-            self.types.iter().filter(|part| part.id != def.id && part.is_in(def.ty())).count()
+            self.types.iter().filter(|part| part.is_part_of(def)).count()
         });
-        let mut settled = Counterparts::default();
+        let mut settled = Counterparts(BTreeMap::new(), tables);
         for def in ordered {
             // The second id is that of its arrays.
             let (id, _) = (ids.next().unwrap_or(u64::MAX), ids.next());

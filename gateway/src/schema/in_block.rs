@@ -47,6 +47,8 @@ pub struct PendingSchema {
     /// The sequences among them that the transaction restarted. Until it ends, their values are
     /// kept in its own writes.
     pub(crate) restarted: Vec<ObjectId>,
+    /// Tables that the transaction has attached as partitions.
+    pub(crate) attached: Vec<ObjectId>,
     /// Tables that the transaction created, which no other one can write.
     made: BTreeSet<ObjectId>,
     /// Indexes with entries for rows that the snapshot may not show, so the transaction does not
@@ -145,6 +147,7 @@ impl SchemaChanger {
         let pending = block.pending;
         let is_new = |table: &&ObjectId| catalog.table_by_id(**table).is_none();
         pending.made.extend(change.tables.iter().filter(is_new));
+        pending.attached.extend(op.attached().and_then(|name| catalog.table(name)).map(|it| it.id));
         for write in &change.writes {
             txn.write(write.clone())?;
         }

@@ -1,11 +1,14 @@
 //! `ALTER` statements, and those on types, from their syntax trees.
 
+use crate::snapshot::CatalogSnapshot;
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::lacking::refuse_present;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::tokens::parser_error;
+use quorate_types::PgType;
 use quorate_types::enums::Side;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
 use sqlparser::ast::{
     self, AlterColumnOperation, AlterTableOperation, AlterTypeAddValuePosition, AlterTypeOperation,
     ColumnOption, DataType, RenameTableNameKind, Statement, TableConstraint,
@@ -34,7 +37,11 @@ pub fn new_type(ty: &DataType, names: Names<'_>) -> SqlResult<NewType> {
         ty => (ty, false),
     };
     // A domain, which a cast may not name.
-    let is_users = |name: &String| names.catalog().map(|catalog| catalog.user_type(name).is_some());
+    let is_users = |name: &String| {
+        let is_built_in = PgType::by_name(local(name)).is_some();
+        let is_table = |catalog: &CatalogSnapshot| catalog.table(name).is_some() && !is_built_in;
+        names.catalog().map(|catalog| catalog.user_type(name).is_some() || is_table(catalog))
+    };
     if let Some(name) = name_of(element).filter(|name| is_users(name).unwrap_or(false)) {
         return Ok(NewType::Named { name, array });
     }

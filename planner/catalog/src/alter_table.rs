@@ -256,6 +256,8 @@ impl Alteration {
             }
             Self::AddForeignKey(key, not_valid) => add_foreign_key(catalog, table, key, *not_valid),
             Self::Validate(name) => validate(table, name),
+            Self::Revalidate(name) => foreign_keys::revalidate(table, name),
+            Self::Refit => crate::row_types::refit(catalog, table),
             Self::AddUnique(key) => {
                 let columns = [&key.columns[..], &key.include].concat().join("_");
                 add_constraint(catalog, table, key, (&columns, "key"))?;
@@ -439,7 +441,7 @@ fn add_column(
     let id = ColumnId(table.next_column_id);
     table.next_column_id += 1;
     let mut def = column_def(catalog, column, id)?;
-    let conditions = def.domain.as_ref().is_some_and(|own| !own.nullable || !own.checks.is_empty());
+    let conditions = def.domain.as_ref().is_some_and(crate::DomainUse::has_constraints);
     if computed || conditions || def.default != column.default {
         let default = def.default.as_ref().map_or("NULL", |default| &default.sql);
         table.fills.push((id, default.to_owned()));
@@ -619,7 +621,7 @@ fn set_type(
 ) -> SqlResult<()> {
     let at = expect_column(table, name)?;
     let (ty, of) = ty.resolve(catalog)?;
-    let domain = of.and_then(|def| def.domain());
+    let domain = of.and_then(|def| def.domain_of(ty));
     let (id, from) = (table.columns[at].id, table.columns[at].ty);
     if table.rules.triggers.iter().any(|trigger| table.trigger_reads(trigger, name)) {
         return Err(SqlError::new(
@@ -635,7 +637,7 @@ fn set_type(
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
     }
     let in_expression = from != ty && table.computed.iter().any(|part| used(&part.name));
-    let free = domain.as_ref().is_none_or(|own| own.nullable && own.checks.is_empty());
+    let free = domain.as_ref().is_none_or(|domain| !domain.has_constraints());
     let in_key = table.indexes.iter().flat_map(|i| &i.columns).any(|part| part.column == id);
     if using.is_some() || !free || in_expression || !is_kept_alike(from, ty, in_key) {
         let same = || crate::expressions::quoted(name);

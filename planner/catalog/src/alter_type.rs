@@ -10,8 +10,9 @@ use quorate_types::simple::composite::{RowDef, RowType};
 use crate::change::CatalogChange;
 use crate::ddl::{changed, short_name};
 use crate::defs::{TableDef, ViewDef};
+use crate::new_type::NewType;
 use crate::snapshot::CatalogSnapshot;
-use crate::type_ddl::{TypeAlteration, taken};
+use crate::type_ddl::{FieldChange, TypeAlteration, resolved, taken};
 use crate::user_types::{DomainDef, TypeDef, TypeKind, undefined_type};
 use crate::{codec, named};
 
@@ -30,6 +31,13 @@ pub(super) fn alter(
         (TypeAlteration::Rename(to), _) => rename(&mut def, beside(name, &short_name(to))),
         (TypeAlteration::SetSchema(to), _) => {
             rename(&mut def, named::moved_name(catalog, name, to)?);
+        }
+        (TypeAlteration::RenameField(..) | TypeAlteration::Fields(_), kind) => {
+            let TypeKind::Composite(row) = kind else { return wrong("a composite type") };
+            *row = with_fields(catalog, before, row.def().clone(), alteration, change)?;
+            // The copies follow as those of a table's rows do.
+            change.writes.push(codec::put_type(&def)?);
+            return Ok(());
         }
         (_, TypeKind::Enum(own)) => *own = with_labels(own.def().clone(), alteration, change)?,
         (_, TypeKind::Domain(own)) if is_domain => alter_domain(name, own, alteration, change)?,
@@ -52,6 +60,48 @@ fn rename(def: &mut TypeDef, name: String) {
         TypeKind::Composite(own) => *own = RowType::of(RowDef { name, ..own.def().clone() }),
         TypeKind::Domain(_) => {}
     }
+}
+
+fn with_fields(
+    catalog: &CatalogSnapshot,
+    def: &TypeDef,
+    row: RowDef,
+    alteration: &TypeAlteration,
+    change: &mut CatalogChange,
+) -> SqlResult<RowType> {
+    let mut fields: Vec<(String, NewType)> =
+        row.fields.iter().map(|(name, ty)| (name.clone(), NewType::Known(*ty))).collect();
+    let place = |fields: &[(String, NewType)], name: &str| {
+        fields.iter().position(|(known, _)| known == name).ok_or_else(|| {
+            let of = local(&def.name);
+            let message = format!("column \"{name}\" of relation \"{of}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })
+    };
+    let changes = if let TypeAlteration::Fields(changes) = alteration { &changes[..] } else { &[] };
+    for field in changes {
+        match field {
+            FieldChange::Add(name, ty) => fields.push((name.clone(), ty.clone())),
+            FieldChange::SetType(name, ty) => {
+                place(&fields, name).map(|at| fields[at].1 = ty.clone())?
+            }
+            FieldChange::Drop(name, if_exists) => match place(&fields, name) {
+                Err(error) if *if_exists => {
+                    let message = format!("{}, skipping", error.message);
+                    change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+                }
+                at => drop(fields.remove(at?)),
+            },
+        }
+    }
+    if let TypeAlteration::RenameField(from, to) = alteration {
+        place(&fields, from).map(|at| fields[at].0.clone_from(to))?;
+    }
+    let fields = resolved(catalog, &fields)?;
+    if fields.iter().any(|(_, ty)| def.is_in(*ty)) {
+        return Err(crate::row_types::contains_itself(&def.name));
+    }
+    Ok(RowType::of(RowDef { fields, ..row }))
 }
 
 fn with_labels(

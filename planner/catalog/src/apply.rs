@@ -78,6 +78,7 @@ impl DdlOp {
             schemas::for_temporary(catalog, name, ObjectId(ids()), &mut change)?;
         }
         self.drop_dependents(catalog, &mut change)?;
+        self.follow_row_types(catalog, &mut change)?;
         self.leave_altered_alone(catalog, &change)?;
         if !change.writes.is_empty() && self.changes_meaning() {
             change.version = catalog.version() + 1;

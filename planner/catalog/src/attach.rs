@@ -1,10 +1,10 @@
 //! The schema changes that `ATTACH PARTITION` makes to the attached table.
 
-use crate::defs::{ColumnId, IndexDef, TableDef};
+use crate::defs::{ColumnId, IndexDef, IndexId, IndexState, ObjectId, TableDef};
 use crate::expressions::columns_of;
 use crate::indexes::{NewExpression, NewIndex, NewPart, PartOf};
 use crate::operations::{Alteration, DdlOp, NewKey};
-use crate::partition_keys::{enforces, keys, name};
+use crate::partition_keys::{enforces, is_copy_of, keys, name};
 use crate::snapshot::CatalogSnapshot;
 
 fn expression(table: &TableDef, id: ColumnId) -> Option<NewExpression> {
@@ -18,7 +18,7 @@ fn alter(table: &TableDef, alteration: Alteration) -> DdlOp {
     DdlOp::AlterTable { table: table.name.clone(), if_exists: false, alterations }
 }
 
-/// The change that gives a partition a key of its parent.
+/// The change that gives a partition a key or another index of its parent.
 fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
     let include = key.include.iter().map(|id| name(parent, *id)).collect();
     let (nulls_equal, deferred) = (key.nulls_equal, key.deferred);
@@ -42,15 +42,15 @@ fn add_key(table: &TableDef, parent: &TableDef, key: &IndexDef) -> DdlOp {
     DdlOp::CreateIndex(NewIndex {
         name: None,
         if_not_exists: false,
-        unique: true,
+        unique: key.unique,
         table: table.name.clone(),
         parts: parts.collect(),
         include,
         predicate: key.predicate.and_then(|id| expression(parent, id)),
         nulls_equal,
-        hash: false,
+        hash: key.hash,
         noted: None,
-        inverted: None,
+        inverted: key.inverted,
         rebuilds: false,
         online: false,
         only: true,
@@ -73,6 +73,26 @@ pub(super) fn missing_keys(catalog: &CatalogSnapshot, parent: &str, attached: &s
         let lacks =
             |key: &&IndexDef| !keys(&table).any(|own| enforces((&table, own), (parent, key)));
         changes.extend(keys(parent).filter(lacks).map(|key| add_key(&table, parent, key)));
+    }
+    changes
+}
+
+/// The changes that give a partition, and its own partitions, the indexes of its parent that are no
+/// keys. Each comes with its table.
+pub fn missing_indexes(catalog: &CatalogSnapshot, attached: ObjectId) -> Vec<(ObjectId, DdlOp)> {
+    let Some(attached) = catalog.table_by_id(attached) else { return Vec::new() };
+    let Some(parent) = catalog.ancestors(attached).next() else { return Vec::new() };
+    let plain = parent.indexes.iter().filter(|index| {
+        let is_built = index.state == IndexState::Public && index.noted.is_none();
+        is_built && index.id != IndexId::PRIMARY && !index.is_declared_unique()
+    });
+    let mut changes = Vec::new();
+    for table in catalog.with_partitions(attached) {
+        let lacks = |index: &&IndexDef| {
+            !table.indexes.iter().any(|other| is_copy_of((&table, other), (parent, index)))
+        };
+        let missing = plain.clone().filter(lacks);
+        changes.extend(missing.map(|index| (table.id, add_key(&table, parent, index))));
     }
     changes
 }

@@ -234,14 +234,14 @@ pub(super) fn column_def(
         let message = format!("column \"{}\" has pseudo-type {ty}", column.name);
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
-    let inherited = of.as_ref().and_then(|def| match &def.kind {
+    let inherited = of.as_ref().filter(|def| def.ty() == ty).and_then(|def| match &def.kind {
         TypeKind::Domain(domain) => domain.default.clone(),
         TypeKind::Enum(_) | TypeKind::Composite(_) => None,
     });
     Ok(ColumnDef {
         nullable: column.nullable,
         default: column.default.clone().or(inherited),
-        domain: of.and_then(|def| def.domain()),
+        domain: of.and_then(|def| def.domain_of(ty)),
         generated: column.generated.clone(),
         ..ColumnDef::of(id, short_name(&column.name), ty)
     })

@@ -136,13 +136,10 @@ pub fn pg_type(ty: &DataType, names: Names<'_>) -> SqlResult<PgType> {
         DataType::TsQuery => ("tsquery", vec![]),
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
             // However many brackets there are, it is the same type.
-            if let DataType::Custom(name, _) = &**element
-                && object_name(name, names)
-                    .is_ok_and(|name| crate::user_types::has_constraints(&name, names))
-            {
-                return Err(SqlError::unsupported("an array of a domain"));
-            }
             return match pg_type(element, names)? {
+                PgType::Array(_) if is_domain(element, names) => {
+                    Err(SqlError::unsupported("an array of a domain over an array"))
+                }
                 array @ PgType::Array(_) => Ok(array),
                 element => array_of(element),
             };
@@ -152,6 +149,12 @@ pub fn pg_type(ty: &DataType, names: Names<'_>) -> SqlResult<PgType> {
     };
     PgType::with_modifiers(name, &modifiers)?
         .ok_or_else(|| SqlError::internal("a type without a name"))
+}
+
+fn is_domain(ty: &DataType, names: Names<'_>) -> bool {
+    let DataType::Custom(name, _) = ty else { return false };
+    let def = || names.catalog()?.user_type(&object_name(name, names).ok()?);
+    def().is_some_and(|def| def.domain().is_some())
 }
 
 /// A type by its name in SQL.

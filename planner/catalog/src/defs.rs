@@ -150,6 +150,12 @@ pub struct DomainUse {
     pub nullable: bool,
     /// The domain's CHECK constraints.
     pub checks: Vec<CheckDef>,
+    /// The domain that this one is made of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<Box<DomainUse>>,
+    /// Whether the values are arrays, whose elements belong to the domain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_array: bool,
 }
 
 /// A column.

@@ -97,7 +97,10 @@ impl Search<'_> {
             let mut columns =
                 columns.filter_map(|(of, id)| self.before.table_by_id(*of)?.column(*id));
             let types = || self.gone.iter().filter_map(|id| self.before.type_by_id(*id));
-            columns.find_map(|column| types().find(|def| def.is_of(column))).map(|def| def.id)
+            columns.find_map(|column| {
+                let defined = types().find(|def| def.is_of(column)).map(|def| def.id);
+                defined.or_else(|| self.dropped_rows_in(column.ty))
+            })
         };
         let read = reads.iter().map(|(id, _)| *id).find(|id| self.gone.contains(id));
         read.or_else(|| self.dropped_in(sql)).or_else(of_column)
@@ -116,7 +119,8 @@ impl Search<'_> {
             );
             let routines = before.routines().filter(|def| !self.gone.contains(&def.id));
             let routines = routines.filter_map(|def| {
-                let of_type = def.defined_types().find(|id| self.gone.contains(id));
+                let mut parts = def.defined_types().chain(def.support_functions());
+                let of_type = parts.find(|id| self.gone.contains(id));
                 Some((
                     def.id,
                     of_type.or_else(|| def.texts().find_map(|sql| self.dropped_in(sql)))?,
@@ -146,6 +150,19 @@ impl Search<'_> {
         });
     }
 
+    /// Drops the copies of the constraints that a domain has lost.
+    fn forget_checks(&self, domain: &mut crate::DomainUse) {
+        for (checks, _) in domain.checks_mut(quorate_types::PgType::Unknown) {
+            checks.retain(|check| self.dropped_in(&check.sql).is_none());
+        }
+    }
+
+    /// The dropped table whose rows the values of a type contain.
+    fn dropped_rows_in(&self, ty: quorate_types::PgType) -> Option<ObjectId> {
+        let mut tables = crate::row_types::named_rows(ty).into_iter();
+        tables.find(|id| self.gone.contains(id) && self.before.table_by_id(*id).is_some())
+    }
+
     fn drop_default(&mut self, default: &mut Option<DefaultExpr>, of: &str) {
         default.take_if(|default| self.depends(&default.sql, || format!("default value for {of}")));
     }
@@ -165,9 +182,7 @@ impl Search<'_> {
         let follows = table.partition_of.is_some() && matches!(self.op, DdlOp::AlterTable { .. });
         for column in left.columns.iter_mut().filter(|_| !follows) {
             self.drop_default(&mut column.default, &format!("column {} of {of}", column.name));
-            if let Some(domain) = &mut column.domain {
-                domain.checks.retain(|check| self.dropped_in(&check.sql).is_none());
-            }
+            column.domain.iter_mut().for_each(|domain| self.forget_checks(domain));
         }
         self.drop_checks(&mut left.checks, &of);
         left.rules.triggers.retain(|trigger| {
@@ -185,7 +200,10 @@ impl Search<'_> {
         left.forget_unused_parts();
         for column in &table.columns {
             let what = || format!("column {} of {of}", column.name);
-            if column.generated.as_ref().is_some_and(|sql| self.depends(sql, what)) {
+            let table = self.dropped_rows_in(column.ty).map(|id| self.found.push((what(), id)));
+            if table.is_some()
+                || column.generated.as_ref().is_some_and(|sql| self.depends(sql, what))
+            {
                 drop_column(self.before, &mut left, &column.name, false, change)?;
             }
         }
@@ -204,6 +222,7 @@ impl Search<'_> {
             self.before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         let mut triggers = self.before.tables().flat_map(|def| &def.rules.triggers);
         if !of_tables.chain(of_types).any(|sql| self.dropped_in(sql).is_some())
+            && self.before.stored_types().all(|ty| self.dropped_rows_in(ty).is_none())
             && triggers.all(|it| self.dropped_function(it).is_none())
         {
             return Ok(());
@@ -211,9 +230,15 @@ impl Search<'_> {
         let left = after(self.before, change)?;
         for def in left.types() {
             let (mut new, of) = (TypeDef::clone(def), left.described(def.id));
+            if let Some(table) = self.dropped_rows_in(def.ty()).map(|id| self.before.described(id))
+            {
+                let message = format!("cannot drop {table} because {of} depends on it");
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+            }
             if let TypeKind::Domain(domain) = &mut new.kind {
                 self.drop_default(&mut domain.default, &of);
                 self.drop_checks(&mut domain.checks, &of);
+                domain.base.iter_mut().for_each(|base| self.forget_checks(base));
             }
             change.writes.extend((new != **def).then(|| codec::put_type(&new)).transpose()?);
         }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::CatalogChange;
 use crate::codec::{Definition, definition_in};
 use crate::ddl::{changed, constraint_name, short_name};
-use crate::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, ObjectId, TableDef};
+use crate::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, IndexState, ObjectId, TableDef};
 use crate::key_types::KeyTypes;
 use crate::snapshot::CatalogSnapshot;
 
@@ -45,11 +45,26 @@ fn invalid(message: String) -> SqlError {
 pub fn key_index<'a>(parent: &'a TableDef, columns: &[ColumnId]) -> Option<&'a IndexDef> {
     let fits = |index: &&IndexDef| {
         (index.unique || parent.is_primary_key(index))
-            && index.is_complete()
+            && (index.is_complete()
+                || index.state == IndexState::Unread && index.predicate.is_none())
             && index.columns.len() == columns.len()
             && index.columns.iter().all(|part| columns.contains(&part.column))
     };
     parent.indexes.iter().find(fits)
+}
+
+/// The columns of a partition that have the names of some columns of its table.
+pub fn same_columns(table: &TableDef, columns: &[ColumnId], partition: &TableDef) -> Vec<ColumnId> {
+    let same = |id: &ColumnId| Some(partition.column_named(&table.column(*id)?.name)?.id);
+    columns.iter().filter_map(same).collect()
+}
+
+/// Whether a table, or one of its partitions, has no unique index over these columns.
+fn lacks_key(catalog: &CatalogSnapshot, table: &TableDef, columns: &[ColumnId]) -> bool {
+    let stored = catalog.table_by_id(table.id).filter(|it| it.partitioning.is_some());
+    let partitions = stored.map(|it| catalog.with_partitions(it)).unwrap_or_default();
+    let mut all = partitions.iter().skip(1).map(AsRef::as_ref).chain([table]);
+    all.any(|it| key_index(it, &same_columns(table, columns, it)).is_none())
 }
 
 /// Checks that each column can be compared with the one that it references.
@@ -121,9 +136,6 @@ impl NewForeignKey {
             true => table,
             false => catalog.expect_table(&self.parent)?.as_ref(),
         };
-        if parent.partitioning.is_some() {
-            return Err(SqlError::unsupported("a foreign key that refers to a partitioned table"));
-        }
         let find = |table: &TableDef, name: &String| {
             table.column_named(name).map(|column| column.id).ok_or_else(|| {
                 let message = format!(
@@ -154,7 +166,7 @@ impl NewForeignKey {
             let message = "number of referencing and referenced columns for foreign key disagree";
             return Err(invalid(message.into()));
         }
-        if key_index(parent, &parent_columns).is_none() {
+        if lacks_key(catalog, parent, &parent_columns) {
             return Err(invalid(format!(
                 "there is no unique constraint matching given keys for referenced table \"{}\"",
                 parent.name
@@ -204,6 +216,15 @@ pub(super) fn still_fit(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResul
     for (child, key) in referring(catalog, table.id).filter(|(child, _)| child.id != table.id) {
         check_types(&key.name, (child, &key.columns), (table, &key.parent_columns))?;
     }
+    // The partitions are converted one by one, and the key could not be checked in between.
+    let is_converted = |id: &ColumnId| table.fills.iter().any(|(column, _)| column == id);
+    let mut keys = referring(catalog, table.id).filter(|_| table.partitioning.is_some());
+    if keys.any(|(_, key)| key.parent_columns.iter().any(is_converted)) {
+        let what = "rewriting a referenced column of a partitioned table";
+        return Err(
+            SqlError::unsupported(what).with_hint("Drop the foreign key, and add it again.")
+        );
+    }
     Ok(())
 }
 
@@ -217,6 +238,17 @@ pub fn referring(
     keys.filter(move |(_, key)| key.parent == parent)
 }
 
+/// The foreign keys that may refer to the rows of a table: those to itself, and to the tables that
+/// it is a partition of.
+pub fn referring_to_rows(
+    catalog: &CatalogSnapshot,
+    table: ObjectId,
+) -> impl Iterator<Item = (&std::sync::Arc<TableDef>, &ForeignKeyDef)> {
+    let above = catalog.table_by_id(table).into_iter().flat_map(|table| catalog.ancestors(table));
+    let ids = std::iter::once(table).chain(above.map(|table| table.id));
+    ids.flat_map(|id| referring(catalog, id))
+}
+
 /// Drops the foreign keys that reference dropped tables, or refuses the drop because of them.
 pub(super) fn before_drop(
     catalog: &CatalogSnapshot,
@@ -226,7 +258,8 @@ pub(super) fn before_drop(
 ) -> SqlResult<()> {
     for name in names {
         let Some(table) = catalog.table(name) else { continue };
-        let others = referring(catalog, table.id).filter(|(child, _)| !names.contains(&child.name));
+        let others =
+            referring_to_rows(catalog, table.id).filter(|(child, _)| !names.contains(&child.name));
         let uses: Vec<String> = others
             .map(|(child, key)| format!("constraint {} on table {}", key.name, child.name))
             .collect();
@@ -249,9 +282,12 @@ pub(super) fn before_drop(
         return Ok(());
     }
     let gone: Vec<ObjectId> = names.iter().filter_map(|n| catalog.table(n)).map(|t| t.id).collect();
+    let dropped = gone.iter().filter_map(|id| catalog.table_by_id(*id));
+    let above: Vec<_> =
+        dropped.flat_map(|table| catalog.ancestors(table)).map(|it| it.id).collect();
     for table in catalog.tables().filter(|table| !gone.contains(&table.id)) {
         let mut left = TableDef::clone(table);
-        left.foreign_keys.retain(|key| !gone.contains(&key.parent));
+        left.foreign_keys.retain(|key| !gone.contains(&key.parent) && !above.contains(&key.parent));
         if left.foreign_keys.len() < table.foreign_keys.len() {
             changed(left, change)?;
         }
@@ -271,7 +307,7 @@ pub fn truncated(
     while let Some(name) = all.get(at).cloned() {
         at += 1;
         let Some(table) = catalog.table(&name) else { continue };
-        for (child, _) in referring(catalog, table.id) {
+        for (child, _) in referring_to_rows(catalog, table.id) {
             if all.contains(&child.name) {
                 continue;
             }
@@ -286,7 +322,9 @@ pub fn truncated(
             }
             let message = format!("truncate cascades to table \"{}\"", child.name);
             change.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-            all.push(child.name.clone());
+            let inner = catalog.with_partitions(child).into_iter().map(|it| it.name.clone());
+            let new: Vec<String> = inner.filter(|name| !all.contains(name)).collect();
+            all.extend(new);
         }
     }
     Ok(all)
@@ -310,9 +348,19 @@ pub(super) fn refuse_if_referred(
 
 /// In PostgreSQL foreign keys are triggers, which can be switched off.
 pub(super) fn refuse_to_disable(catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<()> {
-    if table.foreign_keys.is_empty() && referring(catalog, table.id).next().is_none() {
+    if table.foreign_keys.is_empty() && referring_to_rows(catalog, table.id).next().is_none() {
         return Ok(());
     }
     Err(SqlError::unsupported("switching off foreign keys")
         .with_hint("Defer them, or drop them and add them again."))
+}
+
+/// Schedules the check of a table's rows against a key whose parent has lost a partition.
+pub(super) fn revalidate(table: &mut TableDef, name: &str) -> SqlResult<()> {
+    if table.foreign_keys.iter().any(|key| key.name == name && !key.valid) {
+        let what = "detaching a partition that a NOT VALID foreign key references";
+        return Err(SqlError::unsupported(what).with_hint("Validate the key first."));
+    }
+    table.valid_then.push(name.to_owned());
+    Ok(())
 }

@@ -6,11 +6,14 @@ use quorate_types::{Element, PgType, Simple};
 use crate::bounds::Strategy;
 use crate::change::CatalogChange;
 use crate::codec::{Definition, definition_in};
+use crate::defs::DomainUse;
 use crate::grants::{AccessOp, Objects};
 use crate::operations::{Alteration, DdlOp, NewColumn, NewType};
 use crate::role_ops::RoleOp;
 use crate::roles::Sort;
 use crate::routines::changes::RoutineOp;
+use crate::snapshot::CatalogSnapshot;
+use crate::triggers::{TriggerAction, TriggerOp};
 use crate::type_ddl::NewKind;
 use crate::views::RelationKind;
 
@@ -64,6 +67,10 @@ pub const ROUNDED_FORMAT: u32 = 9;
 
 /// The first format with routines, triggers and policies.
 pub const ROUTINE_FORMAT: u32 = 18;
+
+/// The first format with aggregates, transition tables, nested domains, the row types of tables in
+/// columns, and foreign keys that reference partitioned tables.
+pub const AGGREGATE_FORMAT: u32 = 19;
 
 impl DdlOp {
     /// The types of the columns that the statement creates or changes.
@@ -122,11 +129,19 @@ impl DdlOp {
     }
 
     fn own_format(&self) -> u32 {
+        let is_newest = match self {
+            Self::Routine(RoutineOp::Create(new)) => new.aggregate.is_some(),
+            Self::Trigger(TriggerOp { action: TriggerAction::Create(new), .. }) => {
+                new.def.has_transition_tables()
+            }
+            _ => false,
+        };
+        if is_newest { AGGREGATE_FORMAT } else { self.earlier_format() }
+    }
+
+    fn earlier_format(&self) -> u32 {
         if let Self::Routine(RoutineOp::Create(_))
-        | Self::Trigger(crate::triggers::TriggerOp {
-            action: crate::triggers::TriggerAction::Create(_),
-            ..
-        })
+        | Self::Trigger(TriggerOp { action: TriggerAction::Create(_), .. })
         | Self::Access(AccessOp::Grant {
             on: Objects::Later { sort: Sort::Routine, .. },
             ..
@@ -192,6 +207,31 @@ impl DdlOp {
 }
 
 impl CatalogChange {
+    /// Whether the change stores a table or a type that needs [`AGGREGATE_FORMAT`].
+    pub fn needs_aggregate_format(&self, catalog: &CatalogSnapshot) -> bool {
+        let is_nested = |domain: &DomainUse| domain.is_array || domain.base.is_some();
+        let has_rows = |ty| catalog.tables_in(ty).next().is_some();
+        let needs = |write| match definition_in(write) {
+            Ok(Some(Definition::Table(table))) => {
+                let mut parents =
+                    table.foreign_keys.iter().map(|key| match key.parent == table.id {
+                        true => Some(&*table),
+                        false => catalog.table_by_id(key.parent).map(AsRef::as_ref),
+                    });
+                parents.any(|parent| parent.is_some_and(|it| it.partitioning.is_some()))
+                    || table
+                        .columns
+                        .iter()
+                        .any(|it| has_rows(it.ty) || it.domain.iter().any(is_nested))
+            }
+            Ok(Some(Definition::Type(def))) => {
+                has_rows(def.ty()) || def.domain().iter().any(is_nested)
+            }
+            _ => false,
+        };
+        self.writes.iter().any(needs)
+    }
+
     /// The format that its keys need, if they are of a type or kind that older releases lack.
     pub fn format_of_keys(&self) -> Option<u32> {
         let is_new = |ty: PgType| has_sort_bytes(ty) && ty != PgType::Simple(Simple::Citext);

@@ -516,7 +516,7 @@ impl CatalogSnapshot {
             Objects::RoutinesIn(kind, schemas) => {
                 schemas.iter().try_for_each(|name| self.object(Sort::Schema, name).map(drop))?;
                 let all = self.routines().filter(|def| {
-                    kind.is_none_or(|kind| kind == def.kind)
+                    kind.is_none_or(|kind| kind.includes(def.kind))
                         && schemas.iter().any(|schema| parts(&def.name).0 == schema)
                 });
                 Ok(all.map(|def| (On::Object(def.id), Sort::Routine, sql(&def.name))).collect())

@@ -22,7 +22,7 @@
 //! * [`describe`]: a key in words, for DETAIL lines.
 //! * [`views`]: views and tables created from queries; `view_options`: the options of views.
 //! * [`options`]: storage parameters of tables.
-//! * [`partitions`]: partitioned tables, with `bounds`, `partition_keys` and `attach`.
+//! * [`partitions`]: partitioned tables, with `bounds`, `partition_keys` and [`attach`].
 //! * [`databases`]: databases other than the first.
 //! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
 //!   [`privileges`]: privilege checks; `hba`: authentication rules.
@@ -30,7 +30,8 @@
 //!   statements on triggers.
 //! * [`schemas`]: schemas; [`named`]: name resolution along the search path.
 //! * [`user_types`]: enumerated types, domains and composite types; [`type_ddl`]: the statements
-//!   that change them.
+//!   that change them; [`row_types`], `reshaping`: the columns that follow a composite type or a
+//!   table.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests own their time"))]
 
 pub mod after;
@@ -40,7 +41,7 @@ pub mod alter_table;
 mod alter_type;
 mod alter_work;
 mod apply;
-mod attach;
+pub mod attach;
 pub mod bounds;
 mod change;
 pub mod codec;
@@ -72,10 +73,12 @@ pub mod partitions;
 pub mod predefined;
 pub mod privileges;
 pub mod rebuilds;
+mod reshaping;
 pub mod role_ops;
 pub mod roles;
 pub mod routines;
 pub mod row;
+pub mod row_types;
 pub mod rules;
 pub mod schemas;
 pub mod sequences;

@@ -7,6 +7,7 @@ use quorate_types::array::array_of;
 use quorate_types::error::{SqlError, SqlResult};
 use serde::{Deserialize, Serialize};
 
+use crate::defs::DomainUse;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::{TypeDef, undefined_type};
 
@@ -39,14 +40,20 @@ impl NewType {
         match self {
             Self::Known(ty) => Ok((*ty, None)),
             Self::Named { name, array } => {
-                let def = catalog.user_type(name).ok_or_else(|| undefined_type(name))?;
-                match array {
-                    true if def.domain().is_some() => {
-                        Err(SqlError::unsupported("an array of a domain"))
+                let def = catalog.user_type(name);
+                let of_table = || Some(catalog.table(name)?.row_type().ty());
+                let ty = match def.map(|def| def.ty()).or_else(of_table) {
+                    Some(ty) => ty,
+                    None if catalog.view(name).is_some() => {
+                        return Err(SqlError::unsupported("storing the rows of a view as values"));
                     }
-                    true => Ok((array_of(def.ty())?, Some(Arc::clone(def)))),
-                    false => Ok((def.ty(), Some(Arc::clone(def)))),
+                    None => return Err(undefined_type(name)),
+                };
+                let columns = catalog.table(name).into_iter().flat_map(|table| &table.columns);
+                if columns.flat_map(|column| &column.domain).any(DomainUse::has_constraints) {
+                    return Err(SqlError::unsupported("a domain as a field of a composite type"));
                 }
+                Ok((if *array { array_of(ty)? } else { ty }, def.cloned()))
             }
         }
     }

@@ -164,6 +164,10 @@ pub enum Alteration {
     Detach,
     /// Validates the partition's rows against its bound, which has changed.
     LookAtBound,
+    /// Checks the rows against a foreign key again, because its parent has lost a partition.
+    Revalidate(String),
+    /// Converts the columns to the current definitions of their composite types.
+    Refit,
     /// `ADD CONSTRAINT … UNIQUE`
     AddUnique(NewKey),
     /// `ADD CONSTRAINT … PRIMARY KEY`

@@ -56,6 +56,12 @@ impl CatalogSnapshot {
             .filter(move |table| table.partition_of.as_ref().is_some_and(|of| of.parent == parent))
     }
 
+    /// The tables that a table is a partition of, the nearest first.
+    pub fn ancestors(&self, table: &TableDef) -> impl Iterator<Item = &Arc<TableDef>> + use<'_> {
+        let above = |table: &TableDef| self.table_by_id(table.partition_of.as_ref()?.parent);
+        std::iter::successors(above(table), move |table| above(table))
+    }
+
     /// The table, followed by its partitions at all levels.
     pub fn with_partitions(&self, table: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
         let mut all = vec![Arc::clone(table)];
@@ -193,6 +199,11 @@ pub(super) fn attach(
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed"));
     }
     check_columns(table, other)?;
+    if table.rules.triggers.iter().any(|it| it.is_for_each_row && it.has_transition_tables()) {
+        return Err(SqlError::unsupported(
+            "a partition with a row trigger that has transition tables",
+        ));
+    }
 
     catalog.make_partition(table, parent, bound)?;
     take_constraints(catalog, table, other)?;

@@ -103,6 +103,13 @@ pub struct TriggerDef {
     pub comment: Option<String>,
 }
 
+impl TriggerDef {
+    /// Whether the trigger has `REFERENCING`.
+    pub fn has_transition_tables(&self) -> bool {
+        self.old_table.is_some() || self.new_table.is_some()
+    }
+}
+
 /// When a constraint trigger fires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Deferral {

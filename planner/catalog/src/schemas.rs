@@ -31,6 +31,8 @@ pub enum SchemaOp {
         if_not_exists: bool,
         /// `AUTHORIZATION`
         owner: Option<String>,
+        /// The statements that create the schema's objects. The session runs them afterwards.
+        elements: Vec<String>,
     },
     /// `DROP SCHEMA`
     Drop {

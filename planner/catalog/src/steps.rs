@@ -3,15 +3,17 @@
 
 use std::sync::Arc;
 
-use quorate_types::error::SqlResult;
-use quorate_types::full_name::local;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::{local, parts};
 
 use crate::attach;
 use crate::bounds::Bound;
 use crate::defs::TableDef;
 use crate::expressions::with_column_renamed;
 use crate::foreign_keys::{key_index, referring};
+use crate::named::is_temporary;
 use crate::operations::{Alteration, DdlOp, NewCheck, NewKey};
+use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
 use crate::type_ddl::TypeAlteration;
 use crate::user_types::TypeDef;
@@ -35,7 +37,14 @@ fn trials(
     let mut ops = Vec::new();
     for table in catalog.tables() {
         for column in table.columns.iter().filter(|own| own.domain.is_some() && domain.is_of(own)) {
+            let mut above = column.domain.iter().flat_map(|domain| domain.levels());
+            let level = above.find(|level| level.is_array || level.oid == domain.id.oid());
             match alteration {
+                TypeAlteration::SetNullable(false) | TypeAlteration::AddCheck(_)
+                    if level.is_some_and(|level| level.is_array) =>
+                {
+                    return Err(crate::row_types::in_use(&domain.name, table, column));
+                }
                 TypeAlteration::SetNullable(false) if column.nullable => {
                     let set = |to| Alteration::SetNullable(column.name.clone(), to);
                     ops.extend([false, true].map(|to| alter_only(table, set(to))));
@@ -81,6 +90,48 @@ impl Alteration {
 }
 
 impl DdlOp {
+    /// The table that the statement attaches as a partition.
+    pub fn attached(&self) -> Option<&str> {
+        let Self::AlterTable { table, alterations, .. } = self else { return None };
+        matches!(alterations.last(), Some(Alteration::Attach(..))).then_some(table)
+    }
+
+    /// Whether the session has more to do after the steps, for which it needs their transaction.
+    pub fn has_later_work(&self) -> bool {
+        match self {
+            Self::Schema(SchemaOp::Create { elements, .. }) => !elements.is_empty(),
+            _ => self.attached().is_some(),
+        }
+    }
+
+    /// Checks that a statement within `CREATE SCHEMA` names no other schema for its object.
+    ///
+    /// # Errors
+    /// `42P15`; `42P16` for a temporary object.
+    pub fn check_is_element_of(&self, schema: &str) -> SqlResult<()> {
+        let name = match self {
+            Self::CreateTable { name, .. } | Self::CreateSequence { name, .. } => name,
+            Self::CreateOf(new) => &new.name,
+            Self::CreateIndex(new) => &new.table,
+            Self::Trigger(op) => &op.table,
+            _ => return Ok(()),
+        };
+        match parts(name).0 {
+            written if written == schema => Ok(()),
+            written if is_temporary(written) => {
+                let message = "cannot create temporary relation in non-temporary schema";
+                Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+            }
+            written => {
+                let message = format!(
+                    "CREATE specifies a schema ({written}) different from the one being created \
+                     ({schema})"
+                );
+                Err(SqlError::new(SqlState::INVALID_SCHEMA_DEFINITION, message))
+            }
+        }
+    }
+
     /// The changes that the statement is made of, in their order.
     ///
     /// # Errors
@@ -93,6 +144,9 @@ impl DdlOp {
             steps.extend(trials(catalog, def, alteration)?);
         }
         steps.extend(self.with_partitions(catalog));
+        steps.extend(self.after_detach(catalog));
+        let refitted = self.refitted(catalog)?.into_iter();
+        steps.extend(refitted.map(|table| alter_only(table, Alteration::Refit)));
         if let Self::AlterTable { alterations, .. } | Self::AlterRelation { alterations, .. } = self
         {
             steps.extend(alterations.iter().filter_map(|alteration| match alteration {
@@ -101,6 +155,17 @@ impl DdlOp {
             }));
         }
         Ok(steps)
+    }
+
+    /// No row may be left that references one in a detached partition.
+    fn after_detach(&self, catalog: &CatalogSnapshot) -> Vec<DdlOp> {
+        let Self::AlterTable { table, alterations, .. } = self else { return Vec::new() };
+        let table = catalog.table(table).filter(|_| alterations.contains(&Alteration::Detach));
+        let above = table.into_iter().flat_map(|table| catalog.ancestors(table));
+        let keys = above.flat_map(|parent| referring(catalog, parent.id));
+        keys.filter(|(child, _)| child.partitioning.is_none())
+            .map(|(child, key)| alter_only(child, Alteration::Revalidate(key.name.clone())))
+            .collect()
     }
 
     /// Drops of the views and foreign keys that go with a column or constraint.

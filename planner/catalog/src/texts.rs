@@ -133,9 +133,7 @@ impl TableDef {
             if let Some(sql) = &mut column.generated {
                 replace(sql, &Role::Generated(target), new)?;
             }
-            for check in column.domain.iter_mut().flat_map(|domain| &mut domain.checks) {
-                replace(&mut check.sql, &Role::DomainCheck(column.ty), new)?;
-            }
+            column.domain.iter_mut().try_for_each(|domain| domain.rewrite(column.ty, new))?;
         }
         for check in &mut self.checks {
             replace(&mut check.sql, &Role::Check, new)?;
@@ -171,6 +169,17 @@ impl TableDef {
     }
 }
 
+impl crate::DomainUse {
+    fn rewrite(&mut self, ty: PgType, new: Rewrite<'_>) -> SqlResult<()> {
+        for (checks, ty) in self.checks_mut(ty) {
+            checks
+                .iter_mut()
+                .try_for_each(|it| replace(&mut it.sql, &Role::DomainCheck(ty), new))?;
+        }
+        Ok(())
+    }
+}
+
 impl TypeDef {
     /// Whether the type's expressions, if it has any, have their stored form.
     pub fn is_resolved(&self) -> bool {
@@ -187,6 +196,7 @@ impl TypeDef {
             let value = ColumnDef::of(crate::ColumnId(0), String::from("value"), domain.ty);
             replace(&mut default.sql, &Role::Default(value), new)?;
         }
+        domain.base.iter_mut().try_for_each(|base| base.rewrite(domain.ty, new))?;
         let role = Role::DomainCheck(domain.ty);
         domain.checks.iter_mut().try_for_each(|check| replace(&mut check.sql, &role, new))
     }

@@ -95,8 +95,6 @@ impl NewTrigger {
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "TRUNCATE FOR EACH ROW triggers are not supported",
             );
-        } else if def.old_table.is_some() || def.new_table.is_some() {
-            return Err(SqlError::unsupported("a transition table"));
         } else if !def.is_for_each_row && (reads("old") || reads("new")) {
             "statement trigger's WHEN condition cannot reference column values"
         } else if def.events.contains(&TriggerEvent::Insert) && reads("old") {
@@ -107,6 +105,43 @@ impl NewTrigger {
             return Ok(());
         };
         error(SqlState::INVALID_OBJECT_DEFINITION, message)
+    }
+
+    fn check_transition_tables(&self, table: &TableDef) -> SqlResult<()> {
+        let (def, invalid) = (&self.def, SqlState::INVALID_OBJECT_DEFINITION);
+        let is_in_tree = table.partitioning.is_some() || table.partition_of.is_some();
+        let refused = |message| error(SqlState::FEATURE_NOT_SUPPORTED, message);
+        match def.events.as_slice() {
+            _ if !def.has_transition_tables() => Ok(()),
+            _ if def.constraint.is_some() => {
+                Err(SqlError::syntax("syntax error at or near \"REFERENCING\""))
+            }
+            _ if def.is_for_each_row && is_in_tree => {
+                refused("ROW triggers with transition tables are not supported on partitions")
+            }
+            _ if def.timing != Timing::After => {
+                error(invalid, "transition table name can only be specified for an AFTER trigger")
+            }
+            [TriggerEvent::Truncate] => {
+                refused("TRUNCATE triggers with transition tables are not supported")
+            }
+            [_, _, ..] => refused(
+                "transition tables cannot be specified for triggers with more than one event",
+            ),
+            _ if !self.columns.is_empty() => {
+                refused("transition tables cannot be specified for triggers with column lists")
+            }
+            [TriggerEvent::Delete] if def.new_table.is_some() => {
+                error(invalid, "NEW TABLE can only be specified for an INSERT or UPDATE trigger")
+            }
+            [TriggerEvent::Insert] if def.old_table.is_some() => {
+                error(invalid, "OLD TABLE can only be specified for a DELETE or UPDATE trigger")
+            }
+            _ if def.old_table == def.new_table => {
+                error(invalid, "OLD TABLE name and NEW TABLE name cannot be the same")
+            }
+            _ => Ok(()),
+        }
     }
 
     fn function(&self, catalog: &CatalogSnapshot) -> SqlResult<TriggerFunction> {
@@ -137,6 +172,7 @@ impl NewTrigger {
 
     fn definition(&self, catalog: &CatalogSnapshot, table: &TableDef) -> SqlResult<TriggerDef> {
         self.check()?;
+        self.check_transition_tables(table)?;
         let id = |name: &String| catalog.column_of(&table.name, name).map(|column| column.id);
         let columns = self.columns.iter().map(id).collect::<SqlResult<_>>()?;
         Ok(TriggerDef { columns, function: self.function(catalog)?, ..self.def.clone() })

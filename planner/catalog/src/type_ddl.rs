@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::CatalogChange;
 use crate::codec;
 use crate::ddl::short_name;
-use crate::defs::{CheckDef, ColumnDef, DefaultExpr, ObjectId, TableDef};
+use crate::defs::{CheckDef, ColumnDef, DefaultExpr, DomainUse, ObjectId, TableDef};
 use crate::kv::WriteOp;
 use crate::operations::{NewCheck, NewType};
 use crate::snapshot::CatalogSnapshot;
@@ -66,6 +66,21 @@ pub enum TypeAlteration {
     DropCheck(String, bool),
     /// `RENAME CONSTRAINT`
     RenameCheck(String, String),
+    /// `RENAME ATTRIBUTE`
+    RenameField(String, String),
+    /// `ADD`, `DROP` and `ALTER ATTRIBUTE`
+    Fields(Vec<FieldChange>),
+}
+
+/// A change of the fields of a composite type.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum FieldChange {
+    /// `ADD ATTRIBUTE`
+    Add(String, NewType),
+    /// `DROP ATTRIBUTE`; `true`: `IF EXISTS`.
+    Drop(String, bool),
+    /// `ALTER ATTRIBUTE … TYPE`
+    SetType(String, NewType),
 }
 
 pub(super) fn taken(catalog: &CatalogSnapshot, name: &str) -> SqlResult<()> {
@@ -91,17 +106,19 @@ pub(super) fn create(
         NewKind::Composite(fields) => TypeDef::of_fields(id, &name, resolved(catalog, fields)?),
         NewKind::Domain { ty, nullable, default, checks } => {
             let (ty, of) = ty.resolve(catalog)?;
-            if of.is_some_and(|of| of.domain().is_some()) {
-                return Err(SqlError::unsupported("a domain over a domain"));
-            }
+            let base = of.as_ref().and_then(|of| of.domain_of(ty)).map(Box::new);
+            let inherited = of.filter(|of| of.ty() == ty).and_then(|of| match &of.kind {
+                TypeKind::Domain(domain) => domain.default.clone(),
+                TypeKind::Enum(_) | TypeKind::Composite(_) => None,
+            });
             let mut named: Vec<CheckDef> = Vec::with_capacity(checks.len());
             for check in checks {
                 let taken = |name: &str| named.iter().any(|known| known.name == name);
                 named.push(check.named(full_name::local(&name), "", taken)?);
             }
             named.sort_by(|a, b| a.name.cmp(&b.name));
-            let (nullable, default) = (*nullable, default.clone());
-            let domain = DomainDef { ty, nullable, default, checks: named, resolved: true };
+            let (nullable, default) = (*nullable, default.clone().or(inherited));
+            let domain = DomainDef { ty, nullable, default, checks: named, resolved: true, base };
             TypeDef { id, name, kind: TypeKind::Domain(domain) }
         }
     };
@@ -124,8 +141,14 @@ impl ColumnDef {
         }
         self.ty = replaced(self.ty, old, new.ty());
         if let (TypeKind::Domain(before), TypeKind::Domain(after)) = (&old.kind, &new.kind) {
-            (self.ty, self.domain) = (new.ty(), new.domain());
-            if self.default == before.default && self.generated.is_none() {
+            let Some(domain) = &mut self.domain else { return };
+            domain.replace(old.id.oid(), new);
+            if domain.oid == new.id.oid() {
+                let of_arrays = array_of(new.ty()).ok().filter(|_| domain.is_array);
+                self.ty = of_arrays.unwrap_or(new.ty());
+            }
+            let is_direct = domain.type_oid() == new.id.oid();
+            if is_direct && self.default == before.default && self.generated.is_none() {
                 self.default.clone_from(&after.default);
             }
         }
@@ -140,7 +163,7 @@ impl TypeDef {
                 column.domain.is_none() && self.is_in(column.ty)
             }
             TypeKind::Domain(_) => {
-                column.domain.as_ref().is_some_and(|used| used.oid == self.id.oid())
+                column.domain.iter().flat_map(DomainUse::levels).any(|it| it.oid == self.id.oid())
             }
         }
     }
@@ -150,11 +173,20 @@ impl TypeDef {
     pub fn made_of(self, old: &Self, new: &Self) -> Self {
         let ty = replaced(self.ty(), old, new.ty());
         let kind = match (self.kind, RowType::in_type(ty)) {
-            (TypeKind::Domain(domain), _) => TypeKind::Domain(DomainDef { ty, ..domain }),
+            (TypeKind::Domain(mut domain), _) => {
+                domain.base.iter_mut().for_each(|base| base.replace(old.id.oid(), new));
+                TypeKind::Domain(DomainDef { ty, ..domain })
+            }
             (TypeKind::Composite(_), Some(row)) => TypeKind::Composite(row),
             (kind, _) => kind,
         };
         Self { kind, ..self }
+    }
+
+    /// Whether another definition is made of this type.
+    pub fn is_part_of(&self, other: &Self) -> bool {
+        let is_base = |domain: DomainUse| domain.levels().any(|level| level.oid == self.id.oid());
+        other.id != self.id && (self.is_in(other.ty()) || other.domain().is_some_and(is_base))
     }
 
     /// Whether a type is this one, or made of it.
@@ -165,9 +197,10 @@ impl TypeDef {
     }
 }
 
-/// The counterparts of user-defined types in another catalog, by their oids in the first.
+/// The counterparts of user-defined types in another catalog, by their oids in the first; and
+/// those of the tables whose rows may be values.
 #[derive(Debug, Default)]
-pub struct Counterparts(pub BTreeMap<u32, TypeDef>);
+pub struct Counterparts(pub BTreeMap<u32, TypeDef>, pub BTreeMap<ObjectId, ObjectId>);
 
 impl Counterparts {
     /// The counterpart of a type. All parts are replaced at once, because a new oid may equal the
@@ -179,6 +212,9 @@ impl Counterparts {
             (_, Some(row)) => {
                 let mut def = row.def().clone();
                 def.fields.iter_mut().for_each(|(_, field)| *field = self.of(*field));
+                if let Some(table) = ObjectId::of_oid(ty.oid()).and_then(|id| self.1.get(&id)) {
+                    def.oids = table.row_type_oids();
+                }
                 RowType::of(def).ty()
             }
             _ => ty,
@@ -189,7 +225,10 @@ impl Counterparts {
     pub fn definition(&self, def: &TypeDef) -> TypeDef {
         let mut def = def.clone();
         match &mut def.kind {
-            TypeKind::Domain(domain) => domain.ty = self.of(domain.ty),
+            TypeKind::Domain(domain) => {
+                domain.ty = self.of(domain.ty);
+                domain.base.iter_mut().for_each(|base| self.apply_to_domain(base));
+            }
             TypeKind::Composite(row) => *row = RowType::in_type(self.of(row.ty())).unwrap_or(*row),
             TypeKind::Enum(_) => {}
         }
@@ -199,9 +238,11 @@ impl Counterparts {
     /// Gives a column the counterparts of its type and its domain.
     pub fn apply(&self, column: &mut ColumnDef) {
         column.ty = self.of(column.ty);
-        if let Some(domain) = column.domain.as_ref().and_then(|used| self.0.get(&used.oid)) {
-            column.domain = domain.domain();
-        }
+        column.domain.iter_mut().for_each(|domain| self.apply_to_domain(domain));
+    }
+
+    fn apply_to_domain(&self, domain: &mut DomainUse) {
+        self.0.get(&domain.oid).into_iter().for_each(|def| domain.replace(domain.oid, def));
     }
 }
 
@@ -220,7 +261,7 @@ fn replaced(ty: PgType, old: &TypeDef, new: PgType) -> PgType {
 }
 
 /// The fields of a new composite type.
-fn resolved(
+pub(super) fn resolved(
     catalog: &CatalogSnapshot,
     fields: &[(String, NewType)],
 ) -> SqlResult<Vec<(String, PgType)>> {
@@ -291,7 +332,8 @@ fn uses_of(
     let mut uses = Vec::new();
     for table in catalog.tables() {
         let mut left = TableDef::clone(table);
-        for column in table.columns.iter().rev().filter(|column| def.is_of(column)) {
+        let is_affected = |column: &&ColumnDef| def.is_of(column) || def.is_in(column.ty);
+        for column in table.columns.iter().rev().filter(is_affected) {
             uses.push(format!("column {} of table {}", column.name, table.name));
             if cascade {
                 crate::alter_table::drop_column(catalog, &mut left, &column.name, false, change)?;
@@ -302,13 +344,13 @@ fn uses_of(
             crate::ddl::changed(left, change)?;
         }
     }
-    for other in catalog.types() {
-        if other.id != def.id && def.is_in(other.ty()) {
-            if cascade {
-                return Err(SqlError::unsupported("CASCADE to another type"));
-            }
-            uses.push(format!("type {}", other.sql_name()));
+    for other in catalog.types().filter(|other| def.is_part_of(other)) {
+        match other.kind {
+            TypeKind::Domain(_) => change.writes.push(WriteOp::delete(codec::type_key(other.id))),
+            _ if cascade => return Err(SqlError::unsupported("CASCADE to a composite type")),
+            _ => {}
         }
+        uses.push(format!("type {}", other.sql_name()));
     }
     Ok(uses)
 }

@@ -1,5 +1,6 @@
 //! Types that users make: enumerated types, domains and composite types.
 
+use quorate_types::array::element_of;
 use quorate_types::enums::EnumDef;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::simple::composite::{RowDef, RowType};
@@ -45,6 +46,51 @@ pub struct DomainDef {
     /// As [`TableDef::resolved`](crate::TableDef::resolved).
     #[serde(default)]
     pub resolved: bool,
+    /// The domain that this one is made of, or of whose arrays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<Box<DomainUse>>,
+}
+
+impl DomainUse {
+    /// The domain, and those that it is made of.
+    pub fn levels(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |level| level.base.as_deref())
+    }
+
+    /// The oid of the type: that of the domain, or of its arrays.
+    pub fn type_oid(&self) -> u32 {
+        self.oid + u32::from(self.is_array)
+    }
+
+    /// Whether some value of the base type does not belong to the domain.
+    pub fn has_constraints(&self) -> bool {
+        self.levels().any(|level| !level.nullable || !level.checks.is_empty())
+    }
+
+    /// Whether a value, as opposed to an element of it, must not be NULL.
+    pub fn refuses_null(&self) -> bool {
+        self.levels().take_while(|level| !level.is_array).any(|level| !level.nullable)
+    }
+
+    /// The constraints of each level with the type that they check, for values of type `ty`.
+    pub fn checks_mut(&mut self, mut ty: PgType) -> Vec<(&mut Vec<CheckDef>, PgType)> {
+        let (mut all, mut next) = (Vec::new(), Some(self));
+        while let Some(Self { checks, base, is_array, .. }) = next {
+            ty = element_of(ty).filter(|_| *is_array).unwrap_or(ty);
+            all.push((checks, ty));
+            next = base.as_deref_mut();
+        }
+        all
+    }
+
+    /// Takes over another definition of the level with this oid.
+    pub(crate) fn replace(&mut self, oid: u32, def: &TypeDef) {
+        match (def.domain().filter(|_| self.oid == oid), &mut self.base) {
+            (Some(new), _) => *self = Self { is_array: self.is_array, ..new },
+            (None, Some(base)) => base.replace(oid, def),
+            (None, None) => {}
+        }
+    }
 }
 
 /// The oid of a type's arrays.
@@ -81,7 +127,13 @@ impl TypeDef {
     pub fn domain(&self) -> Option<DomainUse> {
         let TypeKind::Domain(domain) = &self.kind else { return None };
         let (nullable, checks) = (domain.nullable, domain.checks.clone());
-        Some(DomainUse { oid: self.id.oid(), name: self.name.clone(), nullable, checks })
+        let (oid, name, base) = (self.id.oid(), self.name.clone(), domain.base.clone());
+        Some(DomainUse { oid, name, nullable, checks, base, is_array: false })
+    }
+
+    /// What values of type `ty` remember, which is this type or that of its arrays.
+    pub fn domain_of(&self, ty: PgType) -> Option<DomainUse> {
+        self.domain().map(|domain| DomainUse { is_array: ty != self.ty(), ..domain })
     }
 
     /// A copy of the type under another id, which changes its oid and that of its array type.
@@ -109,12 +161,6 @@ impl TypeDef {
 /// The type that a cast to a user's type gives. A domain's constraints are checked around the cast.
 pub fn cast_target(name: &str, names: Names<'_>) -> Option<PgType> {
     names.catalog()?.user_type(name).map(|def| def.ty())
-}
-
-/// Whether a name is that of a domain with constraints.
-pub fn has_constraints(name: &str, names: Names<'_>) -> bool {
-    let domain = names.catalog().and_then(|catalog| catalog.user_type(name)?.domain());
-    domain.is_some_and(|domain| !domain.nullable || !domain.checks.is_empty())
 }
 
 /// `42704`

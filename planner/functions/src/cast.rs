@@ -108,13 +108,33 @@ fn allowed_for_rows(from: RowType, to: RowType) -> Option<Context> {
         Context::Explicit if a != PgType::Text => Some(Context::Explicit),
         _ => Some(Context::Implicit),
     };
-    let is_open = from.is_anonymous() || from.def().oids == to.def().oids;
+    if is_reshaped(from, to) {
+        return Some(Context::Implicit);
+    }
+    // Outside of columns, the rows of a table have an anonymous type.
+    let is_open = from.is_anonymous()
+        || from.def().oids == to.def().oids
+        || to.is_anonymous() && from.names().eq(to.names());
     let least = (is_open && from.types().len() == to.types().len()).then_some(Context::Implicit)?;
     from.types().zip(to.types()).try_fold(least, |all, types| Some(all.max(field(types)?)))
 }
 
+/// Whether two types are versions of one, between which fields were added or dropped.
+fn is_reshaped(from: RowType, to: RowType) -> bool {
+    !from.is_anonymous() && from.def().oids == to.def().oids && !from.names().eq(to.names())
+}
+
 fn convert_row(row: &[u8], from: RowType, to: RowType, explicit: bool) -> SqlResult<Vec<u8>> {
     let mut fields = from.unpack(row)?;
+    if is_reshaped(from, to) {
+        let old = || from.def().fields.iter().zip(&fields);
+        let field = |(name, ty): &(String, PgType)| match old().find(|(it, _)| it.0 == *name) {
+            Some((_, Datum::Null)) | None => Ok(Datum::Null),
+            Some(((_, was), value)) if was == ty => Ok(value.clone()),
+            Some(((_, was), value)) => convert(value, *was, *ty, explicit),
+        };
+        return to.pack(&to.def().fields.iter().map(field).collect::<SqlResult<Vec<_>>>()?);
+    }
     for (field, (a, b)) in fields.iter_mut().zip(from.types().zip(to.types())) {
         if *field != Datum::Null && a != b {
             *field = convert(field, a, b, explicit)?;

@@ -395,3 +395,47 @@ pub fn float_arg(call: &Call<'_>, v: &[Datum<'_>], i: usize) -> SqlResult<f64> {
 pub fn number_arg(call: &Call<'_>, v: &[Datum<'_>], i: usize) -> SqlResult<Numeric> {
     number(&v[i], call.types[i])
 }
+
+/// A function of PostgreSQL that is the implementation of an operator.
+#[derive(Debug, Clone, Copy)]
+pub struct OperatorFunction {
+    /// The types of its arguments.
+    pub operands: [PgType; 2],
+    /// The operator, or `greatest` or `least`.
+    pub symbol: &'static str,
+}
+
+/// What a name such as `int4pl` or `numeric_mul` stands for. Aggregates are often made of them.
+pub fn operator_of_function(name: &str) -> Option<OperatorFunction> {
+    use PgType::{
+        Bool, Date, Float4, Float8, Int2, Int4, Int8, Numeric, Text, Timestamp, TimestampTz,
+    };
+    const TYPES: [(&str, [PgType; 2]); 15] = [
+        ("int2", [Int2; 2]),
+        ("int4", [Int4; 2]),
+        ("int8", [Int8; 2]),
+        ("int48", [Int4, Int8]),
+        ("int84", [Int8, Int4]),
+        ("float4", [Float4; 2]),
+        ("float8", [Float8; 2]),
+        ("numeric_", [Numeric(None); 2]),
+        ("text", [Text; 2]),
+        ("text_", [Text; 2]),
+        ("bool", [Bool; 2]),
+        ("date_", [Date; 2]),
+        ("timestamp_", [Timestamp; 2]),
+        ("timestamptz_", [TimestampTz; 2]),
+        ("interval_", [PgType::Interval; 2]),
+    ];
+    const SYMBOLS: &str = "pl:+ add:+ mi:- sub:- mul:* div:/ mod:% and:& or:| xor:# cat:|| eq:= \
+        ne:<> lt:< le:<= gt:> ge:>= larger:greatest smaller:least";
+    TYPES.into_iter().find_map(|(prefix, operands)| {
+        let rest = name.strip_prefix(prefix)?;
+        let mut symbols = SYMBOLS.split_whitespace().filter_map(|pair| pair.split_once(':'));
+        let (_, symbol) = symbols.find(|(suffix, _)| *suffix == rest)?;
+        // `interval_mul` takes a number.
+        let is_uniform = prefix != "interval_" || !matches!(symbol, "*" | "/");
+        let exists = quorate_types::simple::procedure::find(name).is_some();
+        (exists && is_uniform).then_some(OperatorFunction { operands, symbol })
+    })
+}

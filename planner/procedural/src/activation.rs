@@ -20,6 +20,8 @@ pub(crate) struct Activation {
     pub txn: Arc<dyn KvTxn>,
     /// The nesting of the routine's statements.
     pub nesting: Nesting,
+    /// For a trigger: the rows of its transition tables.
+    pub transition: Option<Arc<quorate_rows::Transition>>,
     pub compiled: Arc<Compiled>,
     pub plans: Arc<Plans>,
     pub values: Vec<Value>,
@@ -97,7 +99,13 @@ impl Activation {
 
     pub fn run_with(&self, txn: Arc<dyn KvTxn>) -> Run {
         let catalog = Arc::clone(self.host.context().catalog);
-        Run { txn, session: self.host.clone(), catalog, nesting: self.nesting }
+        Run {
+            txn,
+            session: self.host.clone(),
+            catalog,
+            nesting: self.nesting,
+            transition: self.transition.clone(),
+        }
     }
 
     /// Follows the session, if a request of this routine or of one that it called has changed it.

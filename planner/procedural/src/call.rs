@@ -89,6 +89,7 @@ impl Activation {
 
                 triggers: outer.triggers + u16::from(def.is_trigger()),
             },
+            transition: None,
             plans: Arc::clone(&compiled.plans),
             values: compiled.declared.iter().map(|declared| Value::null(declared.ty)).collect(),
             lent: program.queries.iter().map(|_| None).collect(),
@@ -176,6 +177,7 @@ pub fn fire(
             .first_of_trigger
             .ok_or_else(|| SqlError::internal("no trigger function"))?;
         let (about, [old, new]) = (about_trigger(&firing)?, firing.rows);
+        activation.transition = firing.transition;
         let (rows, others) = activation.values[first..].split_at_mut(2);
         for (variable, row) in rows.iter_mut().zip([new, old]) {
             *variable = Value {

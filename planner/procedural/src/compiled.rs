@@ -83,10 +83,11 @@ impl Compiled {
     /// `42601`
     pub fn new(call: &RoutineCall, host: &dyn Host) -> SqlResult<Self> {
         let (def, catalog) = (Arc::clone(&call.def), host.context().catalog);
-        let program = match def.language {
+        let mut program = match def.language {
             Language::Sql => sql_body::compile(&def)?,
             Language::PlPgSql => parser::compile(&def)?,
         };
+        program.transition_tables.clone_from(&call.transition_tables);
         let mut declared = Vec::new();
         for variable in &program.variables {
             declared.push(type_of(&variable.ty, &declared, call, host)?);

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use quorate_bind::tree::{Body, Calls, Expr, Input, Kind, Op, OutColumn, Procedure};
+use quorate_bind::tree::{
+    Body, Calls, Expr, Input, Kind, Op, OutColumn, Procedure, TransitionTable,
+};
 use quorate_bind::{
     Binder, BoundValue, Declared, Precedence, Statement, StatementKind, Variables, parse,
 };
@@ -47,10 +49,14 @@ impl Variables for Visible<'_> {
     fn precedence(&self) -> Precedence {
         self.program.precedence
     }
+
+    fn transition_tables(&self) -> &[TransitionTable] {
+        &self.program.transition_tables
+    }
 }
 
 /// The values after `USING`, which a dynamic statement reads as `$n`.
-pub(crate) struct Using<'a>(pub &'a [Value]);
+pub(crate) struct Using<'a>(pub &'a [Value], pub &'a Program);
 
 impl Variables for Using<'_> {
     fn find(&self, name: &[String]) -> Option<(usize, usize)> {
@@ -64,6 +70,10 @@ impl Variables for Using<'_> {
 
     fn precedence(&self) -> Precedence {
         Precedence::Column
+    }
+
+    fn transition_tables(&self) -> &[TransitionTable] {
+        &self.1.transition_tables
     }
 }
 

@@ -35,6 +35,7 @@ pub(crate) struct Program {
     pub handlers: usize,
     /// Whether the transaction may end while the program runs.
     pub may_commit: bool,
+    pub transition_tables: Vec<quorate_bind::tree::TransitionTable>,
 }
 
 #[derive(Debug)]

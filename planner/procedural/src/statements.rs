@@ -91,7 +91,12 @@ impl Activation {
         }
         for statement in parse(&text)?.into_iter().filter(|it| it.kind != StatementKind::Empty) {
             outcome.count().await?;
-            let plan = Plan::statement(statement, &Using(&values), limit, &*self.host)?;
+            let plan = Plan::statement(
+                statement,
+                &Using(&values, &self.compiled.program),
+                limit,
+                &*self.host,
+            )?;
             outcome = self
                 .execute(&plan, Some(&values), is_for_later)
                 .await
@@ -234,7 +239,12 @@ impl Activation {
                     values: &self.values,
                 };
                 let statement = match using {
-                    Some(values) => with_values(statement, &Using(values), values, &*self.host)?,
+                    Some(values) => with_values(
+                        statement,
+                        &Using(values, &self.compiled.program),
+                        values,
+                        &*self.host,
+                    )?,
                     None => with_values(statement, &visible, &self.values, &*self.host)?,
                 };
                 return self.command(Box::new(statement)).await;

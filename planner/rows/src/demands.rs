@@ -1,7 +1,7 @@
 //! What a plan demands of the session that runs it.
 
 use quorate_bind::tree::{Body, Bound};
-use quorate_catalog::foreign_keys::referring;
+use quorate_catalog::foreign_keys::referring_to_rows;
 use quorate_catalog::kv::LockStrength;
 use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
@@ -60,7 +60,7 @@ session"
                 );
                 return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
             }
-            left.extend(referring(after, id).map(|(child, _)| child.id));
+            left.extend(referring_to_rows(after, id).map(|(child, _)| child.id));
         }
         Ok(())
     }

@@ -32,6 +32,8 @@ pub struct Run {
     pub catalog: Arc<CatalogSnapshot>,
     /// The routines inside which the statement runs.
     pub nesting: Nesting,
+    /// The transition tables of the trigger whose function runs the statement.
+    pub transition: Option<Arc<Transition>>,
 }
 
 impl Run {
@@ -41,7 +43,7 @@ impl Run {
         session: Arc<dyn Session>,
         catalog: Arc<CatalogSnapshot>,
     ) -> Self {
-        Self { txn, session, catalog, nesting: Nesting::default() }
+        Self { txn, session, catalog, nesting: Nesting::default(), transition: None }
     }
 }
 
@@ -69,6 +71,16 @@ pub struct Firing {
     pub event: TriggerEvent,
     /// The visible columns of `OLD` and of `NEW`.
     pub rows: [Option<Vec<Datum<'static>>>; 2],
+    /// The rows of its transition tables, if it has any.
+    pub transition: Option<Arc<Transition>>,
+}
+
+/// The rows that a statement and its referential actions have inserted, updated or deleted in one
+/// table. No rows are added once a trigger has been given them.
+#[derive(Debug, Default)]
+pub struct Transition {
+    /// The visible columns of the old rows, and of the new ones.
+    pub(crate) rows: parking_lot::RwLock<[RowBuffer; 2]>,
 }
 
 /// The result of a routine.

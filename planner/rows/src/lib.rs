@@ -30,4 +30,6 @@ pub use demands::Demands;
 pub use detached::{Detached, Formula, Scalar};
 pub use executable::{Executable, Execution, Rows, supervised};
 pub use frame::{Frame, Reservation, RowBuffer, Slot};
-pub use host::{Engine, Firing, Nesting, Placement, Pushed, Reply, Returned, Run, Session};
+pub use host::{
+    Engine, Firing, Nesting, Placement, Pushed, Reply, Returned, Run, Session, Transition,
+};

@@ -6,11 +6,14 @@ use quorate_bind::tree::RoutineCall;
 use quorate_catalog::after::after;
 use quorate_catalog::roles::FIRST;
 use quorate_catalog::routines::changes::{NewRoutine, RoutineOp};
-use quorate_catalog::routines::{Language, RoutineType};
+use quorate_catalog::routines::lookup::WrittenType;
+use quorate_catalog::routines::{Language, RoutineDef, RoutineType};
 use quorate_catalog::{DdlOp, ObjectId};
 use quorate_procedural::{Compiled, Host as _};
 use quorate_proto::Timestamp;
+use quorate_types::array::array_of;
 use quorate_types::error::SqlResult;
+use quorate_types::pseudo::Pseudo;
 use quorate_types::{PgType, style};
 
 use super::Build;
@@ -20,6 +23,9 @@ use crate::session::host::Routines;
 /// Gives the defaults of the arguments their stored form.
 pub(super) fn settle(new: &mut NewRoutine, build: &Build<'_>) -> SqlResult<()> {
     let mut def = new.definition(build.catalog, ObjectId(u64::MAX))?;
+    if def.aggregate.is_some() {
+        return settle_aggregate(new, &Arc::new(def), build);
+    }
     def.rewrite(build.catalog, &mut |sql, role| {
         let mut sql = sql.to_owned();
         build.resolve(&mut sql, None, role).map(|()| Some(sql))
@@ -30,9 +36,44 @@ pub(super) fn settle(new: &mut NewRoutine, build: &Build<'_>) -> SqlResult<()> {
     Ok(())
 }
 
+/// Checks that the functions of an aggregate fit each other, and finds the type of its result.
+fn settle_aggregate(
+    new: &mut NewRoutine,
+    def: &Arc<RoutineDef>,
+    build: &Build<'_>,
+) -> SqlResult<()> {
+    // A polymorphic aggregate is tried with one type.
+    let (element, array) = (PgType::Uuid, array_of(PgType::Uuid)?);
+    let tried = |ty: RoutineType| match ty {
+        RoutineType::Pseudo(Pseudo::AnyArray | Pseudo::AnyCompatibleArray) => Ok(array),
+        ty => Ok(ty.values(build.catalog)?.unwrap_or(element)),
+    };
+    let types = def.inputs().map(|it| tried(it.ty)).collect::<SqlResult<Vec<_>>>()?;
+    let polymorphic = def.inputs().map(|it| it.ty).find(|ty| ty.is_polymorphic());
+    let result = match build.plain().aggregate_result(def, &types) {
+        Err(_) if polymorphic.is_some() => return Ok(()),
+        result => result?,
+    };
+    let [of_element, of_array] = match polymorphic {
+        Some(RoutineType::Pseudo(Pseudo::AnyCompatible | Pseudo::AnyCompatibleArray)) => {
+            [Pseudo::AnyCompatible, Pseudo::AnyCompatibleArray]
+        }
+        _ => [Pseudo::AnyElement, Pseudo::AnyArray],
+    };
+    new.result = match polymorphic {
+        _ if tried(def.result)? == result => None,
+        Some(_) if result == element => Some(WrittenType::Pseudo(of_element)),
+        Some(_) if result == array => Some(WrittenType::Pseudo(of_array)),
+        _ => Some(WrittenType::Plain(result.into())),
+    };
+    Ok(())
+}
+
 /// Finds the errors in the body of a new routine, which may call itself.
 pub(crate) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
-    let DdlOp::Routine(RoutineOp::Create(new)) = op else { return Ok(()) };
+    let DdlOp::Routine(RoutineOp::Create(new @ NewRoutine { aggregate: None, .. })) = op else {
+        return Ok(());
+    };
     let Some(change) = super::trial(|ids| op.apply(build.catalog, ids, Timestamp::ZERO)) else {
         return Ok(());
     };
@@ -45,11 +86,7 @@ pub(crate) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     };
     let type_of = |ty: RoutineType| Ok(ty.values(&catalog)?.unwrap_or(PgType::Text));
     let of_argument = |ty| {
-        if ty == RoutineType::Pseudo(quorate_types::pseudo::Pseudo::Record) {
-            Ok(PgType::Unknown)
-        } else {
-            type_of(ty)
-        }
+        if ty == RoutineType::Pseudo(Pseudo::Record) { Ok(PgType::Unknown) } else { type_of(ty) }
     };
     let types: Arc<[PgType]> =
         def.arguments.iter().map(|it| of_argument(it.ty)).collect::<SqlResult<_>>()?;

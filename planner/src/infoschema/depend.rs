@@ -138,6 +138,7 @@ impl Dependencies<'_> {
                 relation,
                 self.catalog.types().filter(|def| def.is_of(column)).map(|def| def.id),
             );
+            self.add_on(relation, self.catalog.tables_in(column.ty));
             let default = column.default.as_ref().map(|default| &default.sql);
             if let Some(sql) =
                 default.or(column.generated.as_ref()).filter(|_| column.identity.is_none())
@@ -206,8 +207,8 @@ fn dependencies(about: &About<'_>) -> Relation {
     catalog.tables().for_each(|table| all.table(table));
     for def in catalog.types() {
         let ty = object("pg_type", def.id.oid());
-        let parts = catalog.types().filter(|part| part.id != def.id && part.is_in(def.ty()));
-        all.add_on(ty, parts.map(|part| part.id));
+        let parts = catalog.types().filter(|part| part.is_part_of(def));
+        all.add_on(ty, parts.map(|part| part.id).chain(catalog.tables_in(def.ty())));
         def.texts().into_iter().for_each(|sql| all.add_named(ty, sql));
     }
     for (id, table, def) in super::triggers::all(catalog) {
@@ -220,7 +221,10 @@ fn dependencies(about: &About<'_>) -> Relation {
     }
     for def in catalog.routines() {
         let routine = object("pg_proc", def.id.oid());
-        all.add_on(routine, BTreeSet::from_iter(def.defined_types()));
+        all.add_on(
+            routine,
+            BTreeSet::from_iter(def.defined_types().chain(def.support_functions())),
+        );
         def.texts().for_each(|sql| all.add_named(routine, sql));
     }
     all.out

@@ -160,7 +160,11 @@ fn columns(about: &About<'_>) -> Relation {
             ];
             row.extend(type_values(about, column));
             row.extend([
-                column.domain.as_ref().map_or(Datum::Null, |_| text(about.database)),
+                column
+                    .domain
+                    .as_ref()
+                    .filter(|it| !it.is_array)
+                    .map_or(Datum::Null, |_| text(about.database)),
                 domain_schema,
                 domain,
                 yes(false),

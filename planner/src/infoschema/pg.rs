@@ -20,7 +20,7 @@ use quorate_types::keyenc::can_be_key;
 
 use super::layout::OWNER_OID;
 use super::parts::DEFAULT_COLLATION;
-use super::user_types::{base_of, composites, kind_of, type_oid};
+use super::user_types::{composites, kind_of, type_oid};
 use super::{
     About, INT2_VECTOR, OID_VECTOR, Relation, TEXTS, boolean, float, int, io_functions, oid, roles,
     small, text, texts, vector,
@@ -458,7 +458,7 @@ fn pg_attribute(about: &About<'_>) -> Relation {
                 oid(type_oid(column)),
                 small(column.ty.typlen()),
                 count(i + 1),
-                int(column.ty.typmod()),
+                int(if column.domain.is_some() { -1 } else { column.ty.typmod() }),
                 boolean(!column.nullable),
                 boolean(
                     (column.default.is_some() && column.identity.is_none())
@@ -483,7 +483,7 @@ fn pg_attribute(about: &About<'_>) -> Relation {
     out
 }
 
-fn collation_of(ty: PgType) -> u32 {
+pub(super) fn collation_of(ty: PgType) -> u32 {
     match ty {
         PgType::Name => 950,
         ty if ty.is_string() => DEFAULT_COLLATION,
@@ -492,7 +492,7 @@ fn collation_of(ty: PgType) -> u32 {
 }
 
 /// `attstorage`: how PostgreSQL would keep values that are long.
-fn storage_of(ty: PgType) -> &'static str {
+pub(super) fn storage_of(ty: PgType) -> &'static str {
     match ty {
         PgType::Numeric(_) => "m",
         PgType::Bytea => "x",
@@ -693,55 +693,8 @@ fn pg_type(about: &About<'_>) -> Relation {
         out.push(row);
     }
     super::type_traits::pseudo_types().for_each(|row| out.push(row));
-    types_of_users(about, &mut out);
+    super::user_types::add_types(about, &mut out);
     out
-}
-
-fn types_of_users(about: &About<'_>, out: &mut Relation) {
-    for def in about.catalog.types() {
-        let (ty, domain) = (def.ty(), base_of(def));
-        let array = Element::of(ty).filter(|_| domain.is_none());
-        let mut add = |ty: PgType, id: u32, name: String, kind: &str, element: u32, array: u32| {
-            let base = domain.map_or(0, |domain| domain.ty.oid());
-            let default = domain.and_then(|domain| domain.default.as_ref());
-            let functions = io_functions::names(
-                quorate_types::full_name::local(&name),
-                kind,
-                domain.map_or("", |d| d.ty.typname()),
-            );
-            let mut row = vec![
-                oid(id),
-                text(name),
-                oid(PUBLIC_OID),
-                roles::owner(about, On::Object(def.id)),
-                small(ty.typlen()),
-                text(kind),
-                oid(if kind == "c" { id } else { 0 }),
-                oid(element),
-                oid(array),
-                oid(base),
-                text(","),
-                oid(collation_of(ty)),
-                boolean(domain.is_some_and(|domain| !domain.nullable)),
-                int(domain.map_or(-1, |domain| domain.ty.typmod())),
-                boolean(true),
-                default.map_or(Datum::Null, |default| text(about.shown().expression(&default.sql))),
-                text(storage_of(ty)),
-            ];
-            row.extend(super::type_traits::of(ty));
-            row.extend(functions);
-            row.push(default.map_or(Datum::Null, |default| text(&default.sql)));
-            out.push(row);
-        };
-        let kind = if domain.is_some() { "d" } else { kind_of(ty) };
-        let of_array = array.map_or(0, Element::array_oid);
-        add(ty, def.id.oid(), def.name.clone(), kind, 0, of_array);
-        if let Some(array) = array {
-            // A restored type has its database in the names of its values.
-            let name = quorate_types::full_name::without_database(array.array_typname());
-            add(PgType::Array(array), array.array_oid(), name, "b", def.id.oid(), 0);
-        }
-    }
 }
 
 /// The columns of `pg_settings`, whose rows are the session's.

@@ -1,6 +1,7 @@
 //! Functions and procedures in `pg_catalog` and `information_schema`, and their definitions in SQL.
 
 use quorate_catalog::roles::On;
+use quorate_catalog::routines::aggregates::SupportFunction;
 use quorate_catalog::routines::lookup::visible_name;
 use quorate_catalog::routines::{
     Argument, Language, Mode, Parallel, RoutineDef, RoutineKind, RoutineType, Volatility,
@@ -25,6 +26,7 @@ const LANGUAGES: [(&str, u32); 4] = [("internal", 12), ("c", 13), ("sql", 14), (
 pub(super) fn relation(name: &str, about: &About<'_>) -> Option<Relation> {
     match name {
         "pg_proc" => Some(pg_proc(about)),
+        "pg_aggregate" => Some(pg_aggregate(about)),
         "pg_language" => Some(pg_language()),
         _ => None,
     }
@@ -47,6 +49,44 @@ fn pg_language() -> Relation {
             boolean(is_procedural),
             boolean(is_trusted),
         ]);
+    }
+    out
+}
+
+/// Functions are shown by their full names, which pg_dump copies into `CREATE AGGREGATE`.
+fn pg_aggregate(about: &About<'_>) -> Relation {
+    const COLUMNS: &[(&str, PgType)] = &[
+        ("aggfnoid", Oid),
+        ("aggkind", Byte),
+        ("aggtransfn", Text),
+        ("aggfinalfn", Text),
+        ("aggfinalextra", Bool),
+        ("aggfinalmodify", Byte),
+        ("aggmfinalmodify", Byte),
+        ("aggtranstype", Oid),
+        ("agginitval", Text),
+        ("aggcombinefn", Text),
+        ("aggserialfn", Text),
+        ("aggdeserialfn", Text),
+        ("aggmtransfn", Text),
+        ("aggminvtransfn", Text),
+        ("aggmfinalfn", Text),
+    ];
+    let (mut out, catalog) = (Relation::new(COLUMNS), about.catalog);
+    let function = |function: Option<&SupportFunction>| match function {
+        Some(SupportFunction::BuiltIn(name)) => text(name),
+        Some(SupportFunction::Routine(id)) => {
+            text(visible_name(catalog.name_by_id(*id).unwrap_or_default(), about.shown().path))
+        }
+        None => text("-"),
+    };
+    for (id, def) in catalog.routines().filter_map(|it| Some((it.id, it.aggregate.as_ref()?))) {
+        let mut row = vec![oid(id.oid()), text("n"), function(Some(&def.step))];
+        row.extend([function(def.finish.as_ref()), boolean(def.has_extra_arguments)]);
+        row.extend([text("r"), text("r"), oid(def.state.oid(catalog))]);
+        row.push(def.initial.as_ref().map_or(Datum::Null, text));
+        row.resize(COLUMNS.len(), function(None));
+        out.push(row);
     }
     out
 }
@@ -95,7 +135,11 @@ fn pg_proc(about: &About<'_>) -> Relation {
         let all_types = arguments.iter().map(|argument| oid(argument.ty.oid(catalog))).collect();
         let mode = |argument: &Argument| ["i", "o", "b", "v", "t"][argument.mode as usize].into();
         let names = arguments.iter().map(|argument| argument.name.clone().unwrap_or_default());
-        let language = LANGUAGES.iter().find(|(name, _)| *name == def.language.name());
+        let (language, source) = match def.aggregate {
+            Some(_) => ("internal", "aggregate_dummy"),
+            None => (def.language.name(), def.body.as_str()),
+        };
+        let language = LANGUAGES.iter().find(|(name, _)| *name == language);
         let defaults: Vec<&str> = def.texts().collect();
         let settings = properties.settings.iter().map(|(name, value)| format!("{name}={value}"));
         out.push(vec![
@@ -123,7 +167,7 @@ fn pg_proc(about: &About<'_>) -> Relation {
             only_if(has_modes, texts(arguments.iter().map(mode))),
             only_if(arguments.iter().any(|argument| argument.name.is_some()), texts(names)),
             only_if(!defaults.is_empty(), text(defaults.join(", "))),
-            text(&def.body),
+            text(source),
             only_if(!properties.settings.is_empty(), texts(settings)),
             roles::rights(about, on),
         ]);
@@ -216,10 +260,11 @@ pub(super) fn information(about: &About<'_>) -> Relation {
     for def in about.catalog.routines() {
         let (properties, database) = (&def.properties, about.database);
         let of_function =
-            |value| if def.kind == RoutineKind::Function { value } else { Datum::Null };
+            |value| if def.kind != RoutineKind::Procedure { value } else { Datum::Null };
         let mut row = vec![text(database), text("public"), text(specific_name(def))];
         row.extend([text(database), text("public"), text(&def.name)]);
-        row.push(text(def.kind.word().to_uppercase()));
+        let word = def.aggregate.is_none().then(|| def.kind.word().to_uppercase());
+        row.push(word.map_or(Datum::Null, text));
         row.extend(type_names(about, def.result).map(of_function));
         row.extend([
             text(if def.language == Language::Sql { "SQL" } else { "EXTERNAL" }),
@@ -278,7 +323,7 @@ impl Shown<'_> {
         let columns = def.arguments.iter().filter(|argument| argument.mode == Mode::Table);
         let columns: Vec<_> = columns.map(|it| self.argument(def, it, false)).collect();
         let ty = def.result.sql(self.catalog, self.path);
-        (def.kind == RoutineKind::Function).then(|| match def.returns_set {
+        (def.kind != RoutineKind::Procedure).then(|| match def.returns_set {
             _ if !columns.is_empty() => format!("TABLE({})", columns.join(", ")),
             true => format!("SETOF {ty}"),
             false => ty,

@@ -8,7 +8,10 @@ use quorate_types::simple::range::Subtype;
 
 use super::parts::{check_oid, constraint_oid, foreign_oid};
 use super::pg::{PG_CATALOG_OID, PUBLIC_OID};
-use super::{About, Relation, float, int, oid, text};
+use super::pg::{collation_of, storage_of};
+use super::{About, Relation, boolean, float, int, io_functions, oid, roles, small, text};
+use quorate_catalog::roles::On;
+use quorate_types::Element;
 
 /// `pg_class`, `pg_constraint`: what a comment is on.
 const CLASS_TABLE: u32 = 1259;
@@ -129,7 +132,7 @@ pub(super) fn comments(about: &About<'_>) -> Relation {
 
 /// The oid that `pg_attribute` gives the type of a column: that of its domain if it has one.
 pub(super) fn type_oid(column: &ColumnDef) -> u32 {
-    column.domain.as_ref().map_or_else(|| column.ty.oid(), |domain| domain.oid)
+    column.domain.as_ref().map_or_else(|| column.ty.oid(), |domain| domain.type_oid())
 }
 
 /// `data_type`, `udt_schema`, `udt_name`, `domain_schema`, `domain_name` of a column.
@@ -140,7 +143,7 @@ pub(super) fn names_of(column: &ColumnDef) -> [Datum<'static>; 5] {
         ty => ty.sql_name(),
     };
     let schema = if column.ty.is_of_a_user() { "public" } else { "pg_catalog" };
-    let (of, domain) = match &column.domain {
+    let (of, domain) = match column.domain.as_ref().filter(|domain| !domain.is_array) {
         Some(domain) => (text("public"), text(&domain.name)),
         None => (Datum::Null, Datum::Null),
     };
@@ -185,4 +188,55 @@ pub(super) fn composites<'a>(about: &About<'a>) -> Vec<(&'a TypeDef, Vec<ColumnD
         Some((&**def, (1..).zip(&own.def().fields).map(column).collect()))
     };
     about.catalog.types().filter_map(columns).collect()
+}
+
+/// Adds the types of users to `pg_type`, and those of tables whose rows are stored as values.
+pub(super) fn add_types(about: &About<'_>, out: &mut Relation) {
+    let tables = about.catalog.tables_as_types();
+    for def in about.catalog.types().map(AsRef::as_ref).chain(&tables) {
+        let (ty, domain) = (def.ty(), base_of(def));
+        let array = Element::of(ty);
+        let mut add = |ty: PgType, id: u32, name: String, kind: &str, element: u32, array: u32| {
+            let domain = domain.filter(|_| kind == "d");
+            let inner = domain.and_then(|domain| domain.base.as_ref());
+            let plain = domain.filter(|_| inner.is_none()).map(|domain| domain.ty);
+            let base = inner.map(|it| it.type_oid()).or(plain.map(|ty| ty.oid())).unwrap_or(0);
+            let default = domain.and_then(|domain| domain.default.as_ref());
+            let functions = io_functions::names(
+                quorate_types::full_name::local(&name),
+                kind,
+                domain.map_or("", |d| d.ty.typname()),
+            );
+            let mut row = vec![
+                oid(id),
+                text(name),
+                oid(PUBLIC_OID),
+                roles::owner(about, On::Object(def.id)),
+                small(ty.typlen()),
+                text(kind),
+                oid(if kind == "c" { id } else { 0 }),
+                oid(element),
+                oid(array),
+                oid(base),
+                text(","),
+                oid(collation_of(ty)),
+                boolean(domain.is_some_and(|domain| !domain.nullable)),
+                int(plain.map_or(-1, |ty| ty.typmod())),
+                boolean(true),
+                default.map_or(Datum::Null, |default| text(about.shown().expression(&default.sql))),
+                text(storage_of(ty)),
+            ];
+            row.extend(super::type_traits::of(ty));
+            row.extend(functions);
+            row.push(default.map_or(Datum::Null, |default| text(&default.sql)));
+            out.push(row);
+        };
+        let kind = if domain.is_some() { "d" } else { kind_of(ty) };
+        let of_array = array.map_or(0, |it| domain.map_or(it.array_oid(), |_| def.id.oid() + 1));
+        add(ty, def.id.oid(), def.name.clone(), kind, 0, of_array);
+        if let Some(array) = array {
+            let name = quorate_types::full_name::map_local(&def.name, |name| format!("_{name}"));
+            add(PgType::Array(array), of_array, name, "b", def.id.oid(), 0);
+        }
+    }
 }

@@ -70,7 +70,7 @@ pub struct ExecContext {
 impl ExecContext {
     /// The surroundings, without the parameters.
     pub fn into_run(self) -> Run {
-        Run { txn: self.txn, session: self.session, catalog: self.catalog, nesting: self.nesting }
+        Run { nesting: self.nesting, ..Run::new(self.txn, self.session, self.catalog) }
     }
 }
 

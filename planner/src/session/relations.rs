@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::named::Names;
 use quorate_catalog::routines::lookup::visible_name;
-use quorate_catalog::{CatalogSnapshot, ObjectId, TypeKind, type_oid};
+use quorate_catalog::{CatalogSnapshot, ObjectId, type_oid};
 use quorate_functions::session::{
     ANCESTORS, COLUMN_COMMENT, COMMENT, CONSTRAINT, EXPRESSION, INDEX, IS_OTHER_TEMPORARY,
     IS_VISIBLE, OBJECT_NAME, OBJECT_OID, PARTITION, PARTITION_KEY, QUALIFIED_TYPE, RELATION_NAME,
@@ -18,7 +18,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{self, in_schema};
 use quorate_types::simple::procedure;
 use quorate_types::text::to_text;
-use quorate_types::{Element, PgType, Simple};
+use quorate_types::{PgType, Simple};
 
 use super::{SessionValues, oid, oid_of, text_of};
 use crate::infoschema::definitions::{Definitions, PG_CATALOG, is_visible, of};
@@ -36,13 +36,17 @@ impl Asked<'_> {
     /// The name of a type, schema-qualified if it is user-defined.
     fn ty(&self, oid: u32, typmod: Option<i32>) -> SqlResult<String> {
         for def in self.catalog.types() {
-            let array = Element::of(def.ty()).map_or(0, Element::array_oid);
             let name = || full_name::sql_with_schema(&def.name);
             if def.id.oid() == oid {
                 return Ok(name());
-            } else if array == oid && !matches!(def.kind, TypeKind::Domain(_)) {
+            } else if def.id.oid() + 1 == oid {
                 return Ok(name() + "[]");
             }
+        }
+        if let Some((id, is_array)) = ObjectId::of_row_type_oid(oid)
+            && let Some(table) = self.catalog.table_by_id(id)
+        {
+            return Ok(full_name::sql_with_schema(&table.name) + if is_array { "[]" } else { "" });
         }
         let name = format_type(oid, typmod.map(i64::from));
         // An extension has its types in `public`.

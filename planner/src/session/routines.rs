@@ -67,6 +67,7 @@ pub(super) fn call(
                 usize::try_from(args[1].int()? - 1).ok().and_then(|at| def.arguments.get(at));
             argument.and_then(|it| it.default.as_ref()).map(|sql| shown.expression(sql))
         }
+        (_, Some(def)) if def.aggregate.is_some() => return Err(def.is_aggregate_error()),
         (_, Some(def)) => Some(shown.routine(def)),
     };
     Ok(text.map_or(Datum::Null, Datum::from))

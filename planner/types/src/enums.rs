@@ -266,7 +266,9 @@ impl EnumType {
 /// Remembers what a domain is called.
 pub fn name_domain(oid: u32, name: &str) {
     if KNOWN.read().domains.get(&oid).is_none_or(|known| known != name) {
-        KNOWN.write().domains.insert(oid, full_name::sql(name));
+        let name = full_name::sql(name);
+        // The next oid is that of its arrays.
+        KNOWN.write().domains.extend([(oid + 1, format!("{name}[]")), (oid, name)]);
     }
 }
 

@@ -129,6 +129,7 @@ GROUPING_ERROR = "42803", "a column outside GROUP BY and aggregates";
     INVALID_COLUMN_REFERENCE = "42P10", "a reference to no column";
     GENERATED_ALWAYS = "428C9", "a value for a column that always has its own";
     INVALID_FOREIGN_KEY = "42830", "a reference to columns that are no key";
+    INVALID_SCHEMA_DEFINITION = "42P15", "a schema whose elements contradict it";
     INVALID_TABLE_DEFINITION = "42P16", "a table that cannot be";
     INVALID_OBJECT_DEFINITION = "42P17", "an index or a generated column that cannot be";
     INVALID_NAME = "42602", "not a name";

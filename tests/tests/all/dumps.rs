@@ -42,6 +42,18 @@ const SHOP: &str = "
     CREATE TRIGGER quiet AFTER DELETE OR TRUNCATE ON book EXECUTE FUNCTION shout();
     ALTER TABLE book DISABLE TRIGGER quiet;
     COMMENT ON TRIGGER shout ON book IS 'adds a mark';
+    CREATE TRIGGER batch AFTER DELETE ON book REFERENCING OLD TABLE AS gone EXECUTE FUNCTION shout();
+    CREATE DOMAIN app.positive AS int CHECK (VALUE > 0);
+    CREATE DOMAIN app.even AS app.positive CHECK (VALUE % 2 = 0);
+    CREATE FUNCTION app.half(n bigint) RETURNS bigint LANGUAGE sql AS 'SELECT n / 2';
+    CREATE AGGREGATE app.half_sum(bigint) (sfunc = int8pl, stype = bigint, initcond = '0',
+        finalfunc = app.half);
+    CREATE TABLE shelf (n int PRIMARY KEY) PARTITION BY RANGE (n);
+    CREATE TABLE shelf_rest PARTITION OF shelf DEFAULT;
+    CREATE TABLE app.place (x int, y int);
+    CREATE TABLE aisle (n int REFERENCES shelf, sizes app.even[], at app.place, codes varchar(4)[]);
+    INSERT INTO shelf VALUES (1);
+    INSERT INTO aisle VALUES (1, '{2,4}', (3, 4), '{abcd}');
     CREATE SEQUENCE orders START 5 INCREMENT 2;
     COMMENT ON TABLE book IS 'all ''books''';
     COMMENT ON COLUMN book.title IS 'it''s';

@@ -216,8 +216,17 @@ impl Executor {
         if open.schema.catalog.is_some() {
             // The barrier would wait for our own pin.
             drop(open.pin);
+            let attached = std::mem::take(&mut open.schema.attached);
             let late = Box::pin(self.gateway.schema.publish(open.schema)).await;
             late.iter().for_each(|late| self.notices.note(late));
+            if !attached.is_empty() {
+                drop(open.held);
+                self.releases.done().await;
+                if let Err(error) = Box::pin(self.index_partitions(&attached)).await {
+                    let message = format!("a new partition lacks an index: {}", error.message);
+                    self.notices.warn(error.sqlstate, message);
+                }
+            }
         }
         self.channels.after_commit(&notifications).await;
         Ok(())

@@ -2,20 +2,25 @@
 
 use std::sync::Arc;
 
+use quorate_planner::catalog::attach::missing_indexes;
 use quorate_planner::catalog::databases::DatabaseOp;
+use quorate_planner::catalog::expressions::quoted;
 use quorate_planner::catalog::formats::INVERTED_FORMAT;
+use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::roles::{FIRST, On, Sort};
 use quorate_planner::catalog::rules::Timing;
+use quorate_planner::catalog::schemas::SchemaOp;
 use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
 use quorate_planner::copy::Copy;
 use quorate_planner::ddl::reindex;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
 use quorate_planner::kv::KvTxn as _;
-use quorate_planner::parse::{Reindex, parse};
+use quorate_planner::parse::{Reindex, StatementKind, parse};
 use quorate_planner::plan::BoundTrigger;
 use quorate_planner::rows::write::triggers::of_statement;
 use quorate_planner::rows::{Demands, Run, supervised};
+use quorate_planner::session::link::{Overrides, nested};
 use quorate_planner::session::nested::NoticeSink as _;
 use quorate_proto::OLDEST_FORMAT;
 
@@ -56,7 +61,7 @@ impl Executor {
             Some(relation) => self.create_from_query(op, relation).await?,
             None => {
                 let ops = op.steps(&self.txn.catalog())?;
-                if ops.len() > 1 && self.txn.is_idle() {
+                if (ops.len() > 1 || op.has_later_work()) && self.txn.is_idle() {
                     // The steps must be atomic.
                     self.begin_implicit();
                 }
@@ -77,11 +82,68 @@ impl Executor {
                 tag(op.tag())
             }
         };
+        if let DdlOp::Schema(SchemaOp::Create { name, elements, .. }) = op
+            && !elements.is_empty()
+        {
+            let owner = op.maker(&self.txn.catalog(), self.privileges().role)?;
+            self.create_elements(name, owner, elements).await?;
+        }
         if is_new {
             self.temporary.made(op, &self.txn.catalog());
         }
         self.admin().warn_of_constraints(&before).await;
         Ok(done)
+    }
+
+    /// Runs the statements in a `CREATE SCHEMA` as the schema's owner, with the schema first in the
+    /// search path.
+    fn create_elements<'a>(
+        &'a mut self,
+        schema: &'a str,
+        owner: ObjectId,
+        elements: &'a [String],
+    ) -> futures::future::BoxFuture<'a, Result<(), SqlError>> {
+        let path = std::iter::once(schema).chain(self.planner_settings.path.iter().map(|it| &**it));
+        let path: Arc<[String]> = path.filter(|it| !is_temporary(it)).map(String::from).collect();
+        let setting = path.iter().map(|it| quoted(it)).collect::<Vec<_>>().join(", ");
+        let role = (owner != self.privileges().role).then_some(owner);
+        let overrides = Overrides { role, settings: vec![("search_path".into(), setting)] };
+        nested(async move {
+            let has_begun_block = self.txn.enter_implicit_block();
+            let create = async {
+                for text in elements {
+                    let statement = parse(text)?.swap_remove(0);
+                    let catalog = self.txn.catalog();
+                    if let StatementKind::Ddl(op) =
+                        statement.clone().looked_up(&catalog, &path)?.kind
+                    {
+                        op.check_is_element_of(schema)?;
+                    }
+                    self.command_for_routine(statement, &overrides).await?;
+                }
+                Ok(())
+            };
+            let created = create.await;
+            if has_begun_block {
+                self.txn.leave_implicit_block();
+            }
+            created
+        })
+    }
+
+    /// Gives tables that have become partitions the indexes of their parents that are not unique.
+    /// This follows the commit, so that a table of any size can be attached and stays writable.
+    pub(super) async fn index_partitions(&mut self, attached: &[ObjectId]) -> Result<(), SqlError> {
+        for id in attached {
+            let catalog = self.gateway.catalog().refresh().await?.of(&self.client.home);
+            for (table, op) in missing_indexes(&catalog, *id) {
+                let role = catalog.access().owner(On::Object(table));
+                let (home, author) =
+                    (&self.client.home, Author { role, style: self.settings.style() });
+                self.gateway.schema.change_as(op, Some(home), author).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Fires the triggers of a `TRUNCATE`, in the same transaction as that.

@@ -212,7 +212,7 @@ impl Executor {
     }
 
     /// Runs a command with the role and the settings of the routines around it.
-    async fn command_for_routine(
+    pub(crate) async fn command_for_routine(
         &mut self,
         statement: Statement,
         overrides: &Overrides,

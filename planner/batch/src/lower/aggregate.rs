@@ -30,6 +30,9 @@ fn is_mergeable(call: &AggregateCall) -> bool {
 
 /// Other aggregates keep their rows. That pays if they need to in any case, and groups can spill.
 pub(super) fn runs(call: &AggregateCall, has_groups: bool) -> bool {
+    if call.fold.is_some() {
+        return false;
+    }
     is_mergeable(call)
         || has_groups && (call.is_distinct || !call.order.is_empty() || call.name.ends_with("_agg"))
 }

@@ -14,7 +14,7 @@ use super::items::Place;
 use super::operators::share;
 use super::parts::{Call, order_item};
 use super::{Binder, error};
-use crate::tree::{AggregateCall, Cols, Expr, Kind, SortKey};
+use crate::tree::{AggregateCall, Cols, Expr, Fold, Kind, SortKey};
 
 /// Aggregates of an ordered set. The registry has them as functions of a sorted array.
 pub(super) fn is_ordered_set(name: &str) -> bool {
@@ -104,8 +104,8 @@ impl Binder<'_> {
         let place = self.level().place;
         let within = Place { has_aggregates: true, has_windows: true, has_sets: true, ..place };
         let (windows, sets) = (self.level().windows.len(), self.level().sets.len());
-        let (args, order) = self.in_place(within, |binder| {
-            let args = binder.fixed_arguments(name, call.args)?;
+        let (written, order) = self.in_place(within, |binder| {
+            let args = binder.arguments(name, call.args)?;
             let order = if call.within_group.is_empty() { call.order } else { call.within_group };
             if let ([key], "mode" | "percentile_disc") = (order, name)
                 && matches!(key.expr, ast::Expr::Value(_))
@@ -115,6 +115,15 @@ impl Binder<'_> {
             }
             Ok((args, binder.sort_keys(order)?))
         })?;
+        let folding = self.user_aggregate(call.name, &written)?;
+        let is_built_in = aggregates::is_one(name) || name == "grouping";
+        if folding.is_none() && !is_built_in && call.within_group.is_empty() {
+            return self.scalar_call(name.to_owned(), call, written);
+        }
+        let (fold, args) = match folding {
+            Some((fold, args)) if call.within_group.is_empty() => (Some(fold), args),
+            _ => (None, super::calls::fixed(name, written)?),
+        };
         if self.level().windows.len() > windows {
             return error(
                 SqlState::GROUPING_ERROR,
@@ -132,6 +141,19 @@ impl Binder<'_> {
             filter = Some(Expr::all(filter.into_iter().chain([is_present]).collect()));
         }
         match aggregates::named(name) {
+            _ if let Some(fold) = fold => {
+                let (is_distinct, ty) = (call.is_distinct, fold.result.ty);
+                let mut keys = args.iter().filter(|_| is_distinct);
+                keys.try_for_each(|arg| check_key(arg.ty, "equality"))?;
+                let plain = AggregateCall::plain(Fold::NAME, args, ty);
+                self.register(AggregateCall {
+                    is_distinct,
+                    filter,
+                    order,
+                    fold: Some(fold),
+                    ..plain
+                })
+            }
             _ if name == "grouping" => {
                 refuse_clauses(name, call).and_then(|()| self.grouping(args))
             }
@@ -158,7 +180,15 @@ impl Binder<'_> {
         if is_distinct {
             args.iter().try_for_each(|arg| check_key(arg.ty, "equality"))?;
         }
-        let result = self.register(AggregateCall { name, args, ty, is_distinct, filter, order })?;
+        let result = self.register(AggregateCall {
+            name,
+            args,
+            ty,
+            is_distinct,
+            filter,
+            order,
+            fold: None,
+        })?;
         if language.is_some() { self.call("pg_collated_text", vec![result]) } else { Ok(result) }
     }
 
@@ -204,12 +234,9 @@ impl Binder<'_> {
         // A key that equals the argument is not evaluated a second time.
         let order = vec![SortKey { expr: args[0].clone(), direction: key.direction }];
         let call = AggregateCall {
-            name: "array_agg",
-            args,
-            ty: resolved.ret,
-            is_distinct: false,
             filter,
             order,
+            ..AggregateCall::plain("array_agg", args, resolved.ret)
         };
         let values = self.register(call)?;
         let result = self.call(name, direct.into_iter().chain([values]).collect())?;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::named::is_temporary;
+use quorate_functions::operators::{OperatorFunction, operator_of_function};
 use quorate_functions::registry::{Code, REGISTRY, Signature};
 use quorate_functions::resolve::{self, postgres};
 use quorate_functions::session::{
@@ -21,6 +22,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::{Moment, PgType};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
+use super::casts::is_assignable;
 use super::expr::name_parts;
 use super::literals::unknown;
 use super::operators::share;
@@ -142,10 +144,21 @@ impl Binder<'_> {
         if let Some(over) = call.over {
             return self.window_call(&name, call, over);
         }
-        if aggregates::is_one(&name) || name == "grouping" || !call.within_group.is_empty() {
+        let is_built_in = aggregates::is_one(&name) || name == "grouping";
+        if is_built_in || !call.within_group.is_empty() || self.names_aggregate(call.name) {
             return self.aggregate(&name, call);
         }
         let written = self.arguments(&name, call.args)?;
+        self.scalar_call(name, call, written)
+    }
+
+    /// A call of a function that is no aggregate.
+    pub(super) fn scalar_call(
+        &mut self,
+        name: String,
+        call: &Call<'_>,
+        written: Arguments,
+    ) -> SqlResult<Expr> {
         if let Some(value) = self.routine_call(call.name, &written, None)? {
             super::aggregates::refuse_clauses(&name, call)?;
             return match value.as_set_routine() {
@@ -231,6 +244,9 @@ impl Binder<'_> {
     pub(super) fn named_call(&mut self, name: &str, mut args: Vec<Expr>) -> SqlResult<Expr> {
         match (name, args.as_slice()) {
             ("nullif", [_, _]) => self.nullif(args),
+            (_, [_, _]) if let Some(function) = operator_of_function(name) => {
+                self.operator_function(name, function, args)
+            }
             ("pg_typeof", [value]) => {
                 Ok(Expr::constant(Datum::Int(value.ty.oid().into()), PgType::RegType))
             }
@@ -287,6 +303,33 @@ impl Binder<'_> {
             }
             _ => self.system_call(name, args),
         }
+    }
+
+    /// A call of one of the functions behind PostgreSQL's operators, such as `int4pl`.
+    fn operator_function(
+        &mut self,
+        name: &str,
+        OperatorFunction { operands, symbol }: OperatorFunction,
+        args: Vec<Expr>,
+    ) -> SqlResult<Expr> {
+        use quorate_functions::cast::Context;
+        if !args.iter().zip(operands).all(|(arg, ty)| is_assignable(arg, ty, Context::Implicit)) {
+            return Err(resolve::undefined_function(
+                name,
+                &Vec::from_iter(args.iter().map(Expr::as_arg)),
+            ));
+        }
+        let typed = args.into_iter().zip(operands).map(|(arg, ty)| self.convert(arg, ty, false));
+        let mut args = typed.collect::<SqlResult<Vec<_>>>()?;
+        if !matches!(symbol, "greatest" | "least") {
+            let left = args.remove(0);
+            return self.operator(symbol, left, args.remove(0));
+        }
+        share(args, |args| {
+            let has_null = Expr::any(args.iter().map(|arg| arg.clone().is_null()).collect());
+            let best = self.call(symbol, args)?;
+            Ok(Expr::new(Kind::Case, best.ty, vec![has_null, Expr::null(best.ty), best]))
+        })
     }
 
     /// A call whose form may depend on the catalog or the session.

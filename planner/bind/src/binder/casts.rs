@@ -262,8 +262,15 @@ impl Binder<'_> {
     }
 
     pub(super) fn domain_named(&self, ty: &ast::DataType) -> Option<DomainUse> {
-        let ast::DataType::Custom(name, _) = ty else { return None };
-        self.context.catalog.user_type(&object_name(name, self.names()).ok()?)?.domain()
+        match ty {
+            ast::DataType::Custom(name, _) => {
+                self.context.catalog.user_type(&object_name(name, self.names()).ok()?)?.domain()
+            }
+            ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) => {
+                self.domain_named(element).map(|domain| DomainUse { is_array: true, ..domain })
+            }
+            _ => None,
+        }
     }
 
     pub(super) fn cast(&mut self, operand: Expr, ty: PgType) -> SqlResult<Expr> {
@@ -340,26 +347,47 @@ impl Binder<'_> {
         }
     }
 
+    /// What a value of a domain must not fail, from the innermost domain on. Each condition comes
+    /// with the names of the domain in messages and of the constraint, which `NOT NULL` lacks.
+    pub(super) fn domain_conditions<'d>(
+        &mut self,
+        value: &Expr,
+        domain: &'d DomainUse,
+        shown: &'d str,
+    ) -> SqlResult<Vec<(&'d str, &'d str, Expr)>> {
+        let element = element_of(value.ty).filter(|_| domain.is_array);
+        let operand = |scope, ty| Expr::new(Kind::Operand(scope, 0), ty, Vec::new());
+        let (checked, shown) = match element {
+            Some(ty) => (operand(Scope::Domain, ty), domain.name.as_str()),
+            None => (value.clone(), shown),
+        };
+        let base = domain.base.as_ref().map(|base| self.domain_conditions(&checked, base, shown));
+        let mut all = base.transpose()?.unwrap_or_default();
+        all.extend((!domain.nullable).then(|| (shown, "", checked.clone().is_null().negated())));
+        for check in &domain.checks {
+            all.push((shown, &check.name, self.domain_condition(&check.sql, checked.clone())?));
+        }
+        let Some(ty) = element else { return Ok(all) };
+        for (_, _, condition) in &mut all {
+            let fails = [operand(Scope::Element, ty), std::mem::take(condition).negated()];
+            let fails = Expr::test(Kind::Let(Scope::Domain), fails);
+            *condition = Expr::test(Kind::SomeElement, [value.clone(), fails]).negated();
+        }
+        Ok(all)
+    }
+
     /// The value, once it has passed the constraints of a domain.
     pub(super) fn in_domain(&mut self, value: Expr, domain: &DomainUse) -> SqlResult<Expr> {
         let ty = value.ty;
         let operand = Expr::new(Kind::Operand(Scope::Domain, 0), ty, Vec::new());
-        let mut conditions = Vec::new();
-        if !domain.nullable {
-            conditions.push(("", operand.clone().is_null().negated()));
-        }
-        for check in &domain.checks {
-            conditions.push((&check.name, self.domain_condition(&check.sql, operand.clone())?));
-        }
+        let conditions = self.domain_conditions(&operand, domain, &domain.name)?;
         if conditions.is_empty() {
             return Ok(value);
         }
         let mut body = operand;
-        for (name, condition) in conditions {
-            body = self.call(
-                "pg_domain",
-                vec![body, condition, Expr::text(&domain.name), Expr::text(name)],
-            )?;
+        for (domain, name, condition) in conditions {
+            body = self
+                .call("pg_domain", vec![body, condition, Expr::text(domain), Expr::text(name)])?;
         }
         Ok(Expr::new(Kind::Let(Scope::Domain), ty, vec![value, body]))
     }

@@ -159,14 +159,7 @@ impl Binder<'_> {
             }
             self.note_dependent(col);
             // All rows of a group have the same value, so any of them will do.
-            let call = AggregateCall {
-                name: "any_value",
-                args: vec![part.clone()],
-                ty: part.ty,
-                is_distinct: false,
-                filter: None,
-                order: Vec::new(),
-            };
+            let call = AggregateCall::plain("any_value", vec![part.clone()], part.ty);
             let known = calls.iter().find(|(_, own)| *own == call).map(|(col, _)| *col);
             let own = known.unwrap_or_else(|| self.key_column(part));
             calls.extend(known.is_none().then_some((own, call)));

@@ -52,6 +52,7 @@ impl Binder<'_> {
             is_distinct: is_dense,
             filter,
             order: Vec::new(),
+            fold: None,
         };
         let before = self.register(count(Some(Expr::all(
             filter.clone().into_iter().chain([precedes]).collect(),

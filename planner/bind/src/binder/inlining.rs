@@ -60,7 +60,7 @@ fn count(expr: &Expr, test: impl Fn(&Expr) -> bool) -> usize {
 }
 
 /// Whether an operation is NULL if any of its operands is.
-fn is_strict(part: &Expr) -> bool {
+pub(super) fn is_strict(part: &Expr) -> bool {
     match &part.kind {
         Kind::Call(function) => function.0.is_strict,
         Kind::Routine(call) => call.def.properties.is_strict,

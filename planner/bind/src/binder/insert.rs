@@ -399,7 +399,8 @@ impl Binder<'_> {
         for (place, value) in &mut action.values {
             values[*place].1 = std::mem::replace(value, self.column(row[*place]));
         }
-        let mut source = Rel::leaf(Op::Input(inputs)).compute(values);
+        let mut source =
+            Rel::leaf(Op::Input(inputs, crate::tree::InputRows::Supplied)).compute(values);
         if let Some(sql) = condition {
             let (condition, item) =
                 (expression(sql)?, self.table_item(table, &row, None, u32::MAX));

@@ -13,6 +13,7 @@ mod aggregates;
 mod calls;
 mod casts;
 mod expr;
+mod folds;
 mod from;
 mod grouping;
 mod hypothetical;

@@ -119,6 +119,14 @@ impl Binder<'_> {
 
     /// The table that a command writes to.
     pub(super) fn target(&self, name: &[String]) -> SqlResult<Arc<TableDef>> {
+        let mut tables = self.visible_variables().into_iter().flat_map(|it| it.transition_tables());
+        if let Some(table) = tables.find(|table| matches!(name, [only] if *only == table.name)) {
+            let message = format!(
+                "relation \"{}\" cannot be the target of a modifying statement",
+                table.name
+            );
+            return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+        }
         match self.find_relation(name)? {
             Relation::Table(def) if self.purpose.fills => Ok(Arc::clone(def)),
             Relation::Table(def) => refuse_write(def).map(|()| Arc::clone(def)),

@@ -197,7 +197,7 @@ impl<'a> Binder<'a> {
     ) -> SqlResult<(Rel, Item)> {
         let name = name_parts(written);
         if let [name] = name.as_slice()
-            && let Some(found) = self.read_named(name)?
+            && let Some(found) = self.read_named(name)?.or_else(|| self.transition_table(name))
         {
             return Ok(found);
         }

@@ -37,6 +37,11 @@ fn is_hidden(name: &[String], written: &Arguments, candidate: &Candidate) -> boo
             .map(|arg| arg.ty.without_modifier())
             .eq(types.iter().map(|ty| ty.without_modifier()))
     };
+    if let Some(name) = quorate_functions::aggregates::named(name) {
+        return quorate_functions::aggregates::resolve(name, &args).is_ok_and(|found| {
+            is_exact(&found.args) && postgres::has(name, &args) || !is_exact(&candidate.wanted)
+        });
+    }
     let Some(first) = quorate_functions::REGISTRY.named(name).first() else { return false };
     resolve::function(first.name, &args)
         .is_ok_and(|found| is_exact(&found.args) || !is_exact(&candidate.wanted))
@@ -107,6 +112,9 @@ impl Binder<'_> {
             let message = format!("{} is a procedure", written.shown(&name_parts(name).join(".")));
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 .with_hint("To call a procedure, use CALL."));
+        } else if found.def.aggregate.is_some() {
+            let message = "aggregate functions are not allowed in functions in FROM";
+            return error(SqlState::GROUPING_ERROR, message);
         } else if found.def.is_trigger() {
             return error(
                 SqlState::FEATURE_NOT_SUPPORTED,

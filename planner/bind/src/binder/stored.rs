@@ -153,17 +153,11 @@ impl Binder<'_> {
                     self.fixed_expr((sql, "column generation expressions"), item, value)?,
                 ));
             }
-            for (domain, check) in column
-                .domain
-                .iter()
-                .flat_map(|own| own.checks.iter().map(move |check| (own, check)))
-            {
-                let condition = self.domain_condition(&check.sql, self.column(row[place]))?;
-                checks.push(Check {
-                    name: check.name.clone(),
-                    kind: CheckKind::Domain(domain.name.clone()),
-                    condition,
-                });
+            let Some(domain) = &column.domain else { continue };
+            let value = self.column(row[place]);
+            for (domain, name, condition) in self.domain_conditions(&value, domain, &domain.name)? {
+                let (name, kind) = (name.to_owned(), CheckKind::Domain(domain.to_owned()));
+                checks.push(Check { name, kind, condition });
             }
         }
         let mut condition = |sql: &str| {

@@ -11,9 +11,12 @@ use quorate_syntax::print::literal;
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
-use super::items::Item;
+use super::items::{Attribute, Item};
 use super::{Binder, error};
-use crate::tree::{BoundTrigger, Col, Effect, Expr, Modify, RoutineCall, Trigger, Triggers};
+use crate::tree::{
+    BoundTrigger, Col, Effect, Expr, Modify, Op, Rel, RoutineCall, TransitionTable, Trigger,
+    Triggers,
+};
 
 /// What a command may do to the rows of its table.
 struct Changes {
@@ -83,6 +86,20 @@ impl Binder<'_> {
         }
     }
 
+    /// The transition table of a name, in the function of a trigger.
+    pub(super) fn transition_table(&mut self, name: &str) -> Option<(Rel, Item)> {
+        let table =
+            self.visible_variables()?.transition_tables().iter().find(|it| it.name == name)?;
+        let (mut columns, mut attributes) = (Vec::new(), Vec::new());
+        for (column, ty) in &table.row.def().fields {
+            let col = self.new_column(&format!("{name}.{column}"), *ty);
+            columns.push(col);
+            attributes.push(Attribute::new(column, self.column(col)));
+        }
+        let item = Item::new(Some(name.to_owned()), attributes);
+        Some((Rel::leaf(Op::Input(columns, table.rows)), item))
+    }
+
     /// Adds the triggers to a command that has its actions.
     pub(super) fn with_triggers(&mut self, mut modify: Modify) -> SqlResult<Modify> {
         let catalog = self.context.catalog;
@@ -148,11 +165,9 @@ impl Binder<'_> {
                         .routine_by_id(*id)
                         .zip(catalog.row_type(&table.name))
                         .ok_or_else(gone)?;
-                    call = Some(Arc::new(RoutineCall::new(
-                        Arc::clone(function),
-                        Arc::default(),
-                        row.ty(),
-                    )?));
+                    let plain = RoutineCall::new(Arc::clone(function), Arc::default(), row.ty())?;
+                    let transition_tables = TransitionTable::of(def, row);
+                    call = Some(Arc::new(RoutineCall { transition_tables, ..plain }));
                     (self.calls.has_routines, self.calls.may_write) = (true, true);
                 }
                 TriggerFunction::BuiltIn(name) if name == SUPPRESS_REDUNDANT => {}

@@ -28,6 +28,11 @@ pub trait Variables {
 
     /// What a name means that is also a column's.
     fn precedence(&self) -> Precedence;
+
+    /// The relations that only this body can read.
+    fn transition_tables(&self) -> &[crate::tree::TransitionTable] {
+        &[]
+    }
 }
 
 /// What a name means that both a variable and a column have.
@@ -60,8 +65,8 @@ impl From<PgType> for Declared {
 impl Declared {
     /// A routine's declaration, whose values have the type `ty`.
     pub fn of(declared: RoutineType, ty: PgType, catalog: &CatalogSnapshot) -> Self {
-        let RoutineType::Defined { id, is_array: false } = declared else { return ty.into() };
-        Self { ty, domain: catalog.type_by_id(id).and_then(|def| def.domain()) }
+        let RoutineType::Defined { id, is_array: _ } = declared else { return ty.into() };
+        Self { ty, domain: catalog.type_by_id(id).and_then(|def| def.domain_of(ty)) }
     }
 }
 
@@ -108,7 +113,7 @@ impl<'a> Binder<'a> {
         self
     }
 
-    fn visible_variables(&self) -> Option<&'a dyn Variables> {
+    pub(super) fn visible_variables(&self) -> Option<&'a dyn Variables> {
         self.variables.filter(|_| self.reader.depth == 0)
     }
 

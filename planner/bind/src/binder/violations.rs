@@ -122,14 +122,7 @@ impl Binder<'_> {
         let given = given.map(|value| value.clone().is_null().negated()).collect();
         let keys = values.into_iter().map(|key| (self.column_for("key", &key), key)).collect();
         let count = self.new_column("count", PgType::Int8);
-        let call = AggregateCall {
-            name: "count",
-            args: Vec::new(),
-            ty: PgType::Int8,
-            is_distinct: false,
-            filter: None,
-            order: Vec::new(),
-        };
+        let call = AggregateCall::plain("count", Vec::new(), PgType::Int8);
         let groups = Op::Aggregate { keys, calls: vec![(count, call)], sets: None };
         let repeated = self.compare(CompareOp::Gt, self.column(count), Expr::int(1))?;
         Ok(opened.rel.filter(given).then(groups).filter(vec![repeated]))

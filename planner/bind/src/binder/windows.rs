@@ -223,8 +223,19 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let place = self.level().place;
         let (windows, sets) = (self.level().windows.len(), self.level().sets.len());
-        let args = self.fixed_arguments(name, call.args)?;
-        let (function, args, ty) = self.window_function(name, args, call)?;
+        let written = self.arguments(name, call.args)?;
+        let is_plain = call.order.is_empty() && call.within_group.is_empty() && !call.is_distinct;
+        let (fold, (function, args, ty)) = match self.user_aggregate(call.name, &written)? {
+            Some(_) if !is_plain => {
+                let message = "DISTINCT and ORDER BY are not implemented for window functions";
+                return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+            }
+            Some((fold, args)) => {
+                let ty = fold.result.ty;
+                (Some(fold), (WindowFunction::Aggregate(crate::tree::Fold::NAME), args, ty))
+            }
+            None => (None, self.window_function(name, super::calls::fixed(name, written)?, call)?),
+        };
         if !place.has_windows {
             return windowing(format!("window functions are not allowed in {}", place.name));
         }
@@ -246,7 +257,8 @@ impl Binder<'_> {
         if is_distinct {
             args.iter().try_for_each(|arg| check_key(arg.ty, "equality"))?;
         }
-        let call = WindowCall { function, args, ty, is_distinct, ignores_nulls, filter, frame };
+        let call =
+            WindowCall { function, args, ty, is_distinct, ignores_nulls, filter, frame, fold };
         let known = self.level().windows.iter().find(|own| own.1 == window && own.2 == call);
         if let Some(col) =
             known.map(|own| own.0).filter(|_| !call.args.iter().any(Expr::is_volatile))

@@ -10,7 +10,6 @@ use crate::StatementKind;
 
 /// The name of each kind, and the SQLSTATE for a missing object of that kind.
 const KINDS: &[(&str, SqlState)] = &[
-    ("aggregate", SqlState::UNDEFINED_FUNCTION),
     ("operator", SqlState::UNDEFINED_FUNCTION),
     ("event trigger", SqlState::UNDEFINED_OBJECT),
     ("rule", SqlState::UNDEFINED_OBJECT),

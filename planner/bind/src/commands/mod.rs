@@ -1,6 +1,7 @@
 //! Commands that need no plan, read from their tokens: transactions, settings, splits.
 
 mod absent;
+mod aggregates;
 pub(crate) mod alterations;
 mod backups;
 

@@ -402,7 +402,7 @@ pub(super) fn reassign(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
 }
 
 /// Kinds of objects that `OWNER TO` accepts, with the command tag; no sort if Quorate lacks them.
-const OWNED: [(&str, &str, Option<Sort>); 11] = [
+const OWNED: [(&str, &str, Option<Sort>); 10] = [
     ("table", "ALTER TABLE", Some(Sort::Table)),
     ("materialized view", "ALTER MATERIALIZED VIEW", Some(Sort::Table)),
     ("view", "ALTER VIEW", Some(Sort::Table)),
@@ -411,7 +411,6 @@ const OWNED: [(&str, &str, Option<Sort>); 11] = [
     ("sequence", "ALTER SEQUENCE", Some(Sort::Sequence)),
     ("schema", "ALTER SCHEMA", Some(Sort::Schema)),
     ("database", "ALTER DATABASE", Some(Sort::Database)),
-    ("aggregate", "ALTER AGGREGATE", None),
     ("extension", "ALTER EXTENSION", None),
     ("language", "ALTER LANGUAGE", None),
 ];

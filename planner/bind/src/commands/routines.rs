@@ -43,6 +43,7 @@ pub(super) fn kind(r: &mut Reader<'_>) -> Option<Option<RoutineKind>> {
     let kinds = [
         ("function", Some(RoutineKind::Function)),
         ("procedure", Some(RoutineKind::Procedure)),
+        ("aggregate", Some(RoutineKind::Aggregate)),
         ("routine", None),
     ];
     kinds.into_iter().find(|(word, _)| r.take(word)).map(|(_, kind)| kind)
@@ -52,6 +53,9 @@ pub(super) fn kind(r: &mut Reader<'_>) -> Option<Option<RoutineKind>> {
 pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlOp>> {
     let replaces = verb == "create" && r.take_all(&["or", "replace"]);
     let op = match (verb, kind(r)) {
+        ("create", Some(Some(RoutineKind::Aggregate))) => {
+            RoutineOp::Create(super::aggregates::create(r, replaces)?)
+        }
         ("create", Some(Some(kind))) => RoutineOp::Create(create(r, kind, replaces)?),
         ("alter", Some(kind)) => RoutineOp::Alter(name(r, kind)?, alteration(r)?),
         ("drop", Some(kind)) => {
@@ -193,6 +197,7 @@ fn create(r: &mut Reader<'_>, kind: RoutineKind, replaces: bool) -> SqlResult<Ne
         language,
         body,
         properties,
+        aggregate: None,
     })
 }
 
@@ -314,9 +319,14 @@ fn setting(r: &mut Reader<'_>) -> SqlResult<Property> {
 }
 
 /// A list of arguments in brackets.
-fn arguments(r: &mut Reader<'_>) -> SqlResult<Vec<Argument<WrittenType>>> {
+pub(super) fn arguments(r: &mut Reader<'_>) -> SqlResult<Vec<Argument<WrittenType>>> {
     let is_open = r.take_token(&Token::LParen);
     let tokens = is_open.then(|| r.until_closed()).flatten().ok_or_else(|| r.error())?;
+    // An aggregate without arguments is written with a star.
+    let tokens = if matches!(tokens, [only] if only.token == Token::Mul) { &[] } else { tokens };
+    if tokens.windows(2).any(|it| is_word(it.first(), "order") && is_word(it.get(1), "by")) {
+        return Err(SqlError::unsupported("an ordered-set aggregate"));
+    }
     let (mut list, mut all) = (Reader::with_names(tokens, r.text, r.names), Vec::new());
     while !tokens.is_empty() && (all.is_empty() || list.take_token(&Token::Comma)) {
         let tokens = list.until_comma();

@@ -2,8 +2,9 @@
 
 use quorate_catalog::DdlOp;
 use quorate_catalog::schemas::SchemaOp;
+use quorate_syntax::tokens::{is_word, word};
 use quorate_types::error::{SqlError, SqlResult};
-use sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::reader::Reader;
 use super::roles::role;
@@ -20,10 +21,10 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
             let owner =
                 (named.is_none() || r.take("authorization")).then(|| role(r)).transpose()?;
             let Some(name) = named.or_else(|| owner.clone()) else { return Err(r.error()) };
-            if r.peek().is_some() {
-                return Err(SqlError::unsupported("a CREATE SCHEMA with what is in it"));
+            if if_not_exists && r.peek().is_some() {
+                return Err(SqlError::unsupported("CREATE SCHEMA IF NOT EXISTS with elements"));
             }
-            SchemaOp::Create { name, if_not_exists, owner }
+            SchemaOp::Create { name, if_not_exists, owner, elements: elements(r)? }
         }
         "drop" => {
             let if_exists = r.take_all(&["if", "exists"]);
@@ -45,4 +46,34 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
     };
     r.end()?;
     Ok(Some(DdlOp::Schema(op)))
+}
+
+/// The words by which the kinds of elements are known, in the order in which these are created.
+const ELEMENTS: [&str; 6] = ["sequence", "table", "view", "index", "trigger", "grant"];
+
+/// The place in [`ELEMENTS`] of the element that begins with these tokens, if one does.
+fn element_kind(tokens: &[TokenWithSpan]) -> Option<usize> {
+    const BEFORE_KIND: &str = "or replace unique unlogged recursive constraint temp temporary";
+    let mut words = tokens.iter().map(word);
+    let kind = match words.next()??.as_str() {
+        "grant" if !is_word(tokens.get(1), "option") => String::from("grant"),
+        "create" => {
+            words.find(|it| !BEFORE_KIND.split(' ').any(|known| it.as_deref() == Some(known)))??
+        }
+        _ => return None,
+    };
+    ELEMENTS.iter().position(|known| *known == kind)
+}
+
+/// The statements that follow a new schema's name, in the order in which they run.
+fn elements(r: &mut Reader<'_>) -> SqlResult<Vec<String>> {
+    let mut all = Vec::new();
+    while r.peek().is_some() {
+        let (start, tokens) = (r.at, r.tokens);
+        let kind = element_kind(&tokens[start..]).ok_or_else(|| r.error())?;
+        while r.advance().is_some() && element_kind(&tokens[r.at..]).is_none() {}
+        all.push((kind, r.text_of(&tokens[start..r.at.min(tokens.len())]).to_owned()));
+    }
+    all.sort_by_key(|(kind, _)| *kind);
+    Ok(all.into_iter().map(|(_, text)| text).collect())
 }

@@ -1,13 +1,15 @@
 //! `ALTER DOMAIN`, drops of types, and the forms of `ALTER TYPE` that sqlparser lacks.
 
 use quorate_catalog::operations::NewCheck;
-use quorate_catalog::type_ddl::{DropMode, TypeAlteration};
+use quorate_catalog::routines::lookup::WrittenType;
+use quorate_catalog::type_ddl::{DropMode, FieldChange, TypeAlteration};
 use quorate_catalog::{DdlOp, DefaultExpr};
 use quorate_syntax::dialect::Postgres;
 use quorate_syntax::print::ToSql;
 use quorate_syntax::spelling;
 use quorate_syntax::tokens::{self, parser_error};
-use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -29,13 +31,42 @@ pub(super) fn statement(verb: &str, r: &mut Reader<'_>) -> SqlResult<Option<DdlO
         TypeAlteration::SetSchema(r.name()?)
     } else if domain {
         of_domain(r)?
-    } else if r.advance().is_some() && r.take("attribute") {
-        return Err(SqlError::unsupported("changing the attributes of a type"));
+    } else if r.take_all(&["rename", "attribute"]) {
+        let from = r.name()?;
+        let to = if r.take("to") { r.name()? } else { return Err(r.error()) };
+        let _ = r.take("restrict") || r.take("cascade");
+        TypeAlteration::RenameField(from, to)
+    } else if tokens::is_word(r.tokens.get(r.at + 1), "attribute") {
+        let mut changes = vec![field_change(r)?];
+        while r.take_token(&Token::Comma) {
+            changes.push(field_change(r)?);
+        }
+        TypeAlteration::Fields(changes)
     } else {
         return Ok(None);
     };
     r.end()?;
     Ok(Some(DdlOp::AlterType { name, alteration, domain }))
+}
+
+fn field_change(r: &mut Reader<'_>) -> SqlResult<FieldChange> {
+    let ty = |r: &mut Reader<'_>| match super::routines::written_type(r)? {
+        WrittenType::Plain(ty) if ty != PgType::Void.into() => Ok(ty),
+        _ => Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, "a field has a pseudo-type")),
+    };
+    let change = if r.take_all(&["add", "attribute"]) {
+        FieldChange::Add(r.name()?, ty(r)?)
+    } else if r.take_all(&["drop", "attribute"]) {
+        let if_exists = r.take_all(&["if", "exists"]);
+        FieldChange::Drop(r.name()?, if_exists)
+    } else if r.take_all(&["alter", "attribute"]) {
+        let (name, _) = (r.name()?, r.take_all(&["set", "data"]));
+        FieldChange::SetType(name, if r.take("type") { ty(r)? } else { return Err(r.error()) })
+    } else {
+        return Err(r.error());
+    };
+    let _ = r.take("restrict") || r.take("cascade");
+    Ok(change)
 }
 
 fn of_domain(r: &mut Reader<'_>) -> SqlResult<TypeAlteration> {

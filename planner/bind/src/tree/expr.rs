@@ -151,6 +151,8 @@ pub struct RoutineCall {
     pub types: Arc<[PgType]>,
     /// The type of the result, or of each of its rows.
     pub result: PgType,
+    /// For a trigger's function: the relations of `REFERENCING`.
+    pub transition_tables: Vec<super::TransitionTable>,
 }
 
 impl RoutineCall {
@@ -176,6 +178,7 @@ impl RoutineCall {
         RowType::check(&fields)?;
         Ok(Self {
             result: if is_row { RowType::anonymous(fields).ty() } else { declared },
+            transition_tables: Vec::new(),
             def,
             types,
         })

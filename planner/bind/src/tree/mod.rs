@@ -16,15 +16,15 @@ pub use expr::{
     CompareOp, Expr, Function, Kind, Offset, RoutineCall, Scope, Subquery, SubqueryKind,
 };
 pub use rel::{
-    AggregateCall, Edge, Frame, JoinKind, Op, Rel, SetCall, SetOperator, SortKey, SystemRows,
-    SystemTable, Table, Units, Window, WindowCall, WindowFunction,
+    AggregateCall, Edge, Fold, Frame, InputRows, JoinKind, Op, Rel, SetCall, SetOperator, SortKey,
+    SystemRows, SystemTable, Table, Units, Window, WindowCall, WindowFunction,
 };
 pub use statement::{
     Action, Body, Bound, Calls, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect,
     Input, Modify, OutColumn, Procedure, Query, RowShape,
 };
 
-pub use triggers::{BoundTrigger, Trigger, Triggers};
+pub use triggers::{BoundTrigger, TransitionTable, Trigger, Triggers};
 
 /// A column of a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

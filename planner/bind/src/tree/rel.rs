@@ -31,7 +31,7 @@ pub enum Op {
     /// These columns, with a list of expressions for each row.
     Values(Vec<Col>, Vec<Vec<Expr>>),
     /// The rows that the caller supplies, as `COPY` does.
-    Input(Vec<Col>),
+    Input(Vec<Col>, InputRows),
     /// The results of set-returning functions side by side, and a column that numbers the rows.
     Sets(Vec<SetCall>, Option<Col>),
     /// The rows of a `WITH` query.
@@ -202,6 +202,37 @@ pub struct SortKey {
     pub direction: Direction,
 }
 
+/// The rows that a statement gets from outside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum InputRows {
+    /// The rows that the caller supplies, as `COPY` does.
+    Supplied,
+    /// A trigger's `OLD TABLE`.
+    Old,
+    /// A trigger's `NEW TABLE`.
+    New,
+}
+
+/// How a user's aggregate is computed. Parameter 0 of the expressions is the state.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Fold {
+    /// The aggregate's name.
+    pub name: String,
+    /// The state before the first row.
+    pub initial: quorate_types::keyenc::Datum<'static>,
+    /// The state after a row, whose arguments are the further parameters.
+    pub step: Expr,
+    /// Whether rows with a NULL are skipped, and the first other row replaces an initial NULL.
+    pub is_strict: bool,
+    /// The result for a state.
+    pub result: Expr,
+}
+
+impl Fold {
+    /// The name that calls of users' aggregates have in the place of a built-in one.
+    pub const NAME: &'static str = "user aggregate";
+}
+
 /// A call of an aggregate.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AggregateCall {
@@ -217,6 +248,15 @@ pub struct AggregateCall {
     pub filter: Option<Expr>,
     /// `ORDER BY`
     pub order: Vec<SortKey>,
+    /// Set for a user's aggregate.
+    pub fold: Option<Arc<Fold>>,
+}
+
+impl AggregateCall {
+    /// A call of a built-in aggregate without any clause.
+    pub fn plain(name: &'static str, args: Vec<Expr>, ty: PgType) -> Self {
+        Self { name, args, ty, is_distinct: false, filter: None, order: Vec::new(), fold: None }
+    }
 }
 
 /// The partitions of window functions, and their order.
@@ -245,6 +285,8 @@ pub struct WindowCall {
     pub filter: Option<Expr>,
     /// The frame.
     pub frame: Frame,
+    /// Set for a user's aggregate.
+    pub fold: Option<Arc<Fold>>,
 }
 
 /// A window function.
@@ -339,7 +381,7 @@ macro_rules! visit_expressions {
             let key = |key: &'a $($mutable)? SortKey| &$($mutable)? key.expr;
             let value = |own: &'a $($mutable)? (Col, Expr)| &$($mutable)? own.1;
             match self {
-                Op::Table(_) | Op::System(..) | Op::Input(_) => {}
+                Op::Table(_) | Op::System(..) | Op::Input(..) => {}
                 Op::Filter(own) | Op::Join(_, own) | Op::Distinct(own) => all.extend(own),
                 Op::Cte { outer, .. } => all.extend(outer),
                 Op::Values(_, lists)
@@ -393,6 +435,15 @@ impl Op {
         exprs_mut, mut
     );
 
+    /// Whether the operator computes a user's aggregate.
+    pub fn has_fold(&self) -> bool {
+        match self {
+            Op::Aggregate { calls, .. } => calls.iter().any(|(_, call)| call.fold.is_some()),
+            Op::Window(_, calls) => calls.iter().any(|(_, call)| call.fold.is_some()),
+            _ => false,
+        }
+    }
+
     /// The columns that the operator itself defines.
     pub fn own_columns(&self) -> Vec<Col> {
         fn firsts<T>(pairs: &[(Col, T)]) -> impl Iterator<Item = Col> {
@@ -404,7 +455,7 @@ impl Op {
             }
             Op::System(_, columns) => columns.iter().map(|(_, col)| *col).collect(),
             Op::Values(columns, _)
-            | Op::Input(columns)
+            | Op::Input(columns, _)
             | Op::Cte { columns, .. }
             | Op::WorkTable { columns, .. }
             | Op::SetOperation(_, columns, _) => columns.clone(),

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use quorate_catalog::TableDef;
 use quorate_catalog::rules::{Timing, TriggerDef, TriggerEvent};
 
-use super::{Col, Expr, RoutineCall};
+use quorate_types::RowType;
+
+use super::{Col, Expr, InputRows, RoutineCall};
 
 /// The triggers of one table, in the order in which they fire.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +40,27 @@ pub struct Trigger {
     pub table: Arc<TableDef>,
     /// The function, whose result is a row of the table; `None` if it is built in.
     pub call: Option<Arc<RoutineCall>>,
+}
+
+/// A relation that `REFERENCING` makes visible in a trigger's function.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct TransitionTable {
+    /// The name.
+    pub name: String,
+    /// Whether it has the old rows or the new ones.
+    pub rows: InputRows,
+    /// The columns.
+    pub row: RowType,
+}
+
+impl TransitionTable {
+    /// The transition tables of a trigger on a table with such rows.
+    pub fn of(def: &TriggerDef, row: RowType) -> Vec<Self> {
+        let named = [(&def.old_table, InputRows::Old), (&def.new_table, InputRows::New)];
+        let table =
+            |(name, rows): (&Option<String>, _)| Some(Self { name: name.clone()?, rows, row });
+        named.into_iter().filter_map(table).collect()
+    }
 }
 
 impl Trigger {

@@ -7,6 +7,7 @@ use quorate_types::full_name::{PUBLIC, beside, local, parts};
 use quorate_types::pseudo::Pseudo;
 use serde::{Deserialize, Serialize};
 
+use super::aggregates::NewAggregate;
 use super::lookup::{RoutineName, WrittenType};
 use super::{
     Argument, Language, Mode, Parallel, Properties, RoutineDef, RoutineKind, RoutineType,
@@ -67,6 +68,8 @@ pub struct NewRoutine {
     pub body: String,
     /// The other clauses.
     pub properties: Vec<Property>,
+    /// The clauses of `CREATE AGGREGATE`.
+    pub aggregate: Option<Box<NewAggregate>>,
 }
 
 /// What `ALTER FUNCTION` does.
@@ -120,6 +123,12 @@ impl Properties {
 }
 
 impl RoutineDef {
+    /// The error for a statement that needs a plain function, and has named this aggregate.
+    pub fn is_aggregate_error(&self) -> SqlError {
+        let message = format!("\"{}\" is an aggregate function", local(&self.name));
+        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+    }
+
     fn set(&mut self, clauses: &[Property]) -> SqlResult<()> {
         let properties = &mut self.properties;
         for clause in clauses {
@@ -267,12 +276,20 @@ impl NewRoutine {
         };
         let arguments: Vec<Argument> =
             self.arguments.iter().map(resolved).collect::<SqlResult<_>>()?;
+        let inputs: Vec<_> = arguments.iter().map(|argument| argument.ty).collect();
+        let aggregate =
+            self.aggregate.as_ref().map(|it| it.resolve(&inputs, catalog).map(Box::new));
+        let aggregate = aggregate.transpose()?;
         let mut def = RoutineDef {
             id,
             name: self.name.clone(),
             overload: free_overload(catalog, &self.name),
             kind: self.kind,
-            result: self.result(&arguments, catalog)?,
+            result: match (&aggregate, &self.result) {
+                (Some(aggregate), None) => aggregate.declared_result(catalog),
+                _ => self.result(&arguments, catalog)?,
+            },
+            aggregate,
             arguments,
             returns_set: self.returns_set,
             language: self.language,
@@ -304,7 +321,7 @@ impl NewRoutine {
         let outputs: Vec<_> = arguments.iter().filter(|it| it.mode.is_output()).collect();
         let implied = match (self.kind, outputs.as_slice()) {
             (RoutineKind::Procedure, []) => Some(RoutineType::BuiltIn(PgType::Void)),
-            (RoutineKind::Function, []) => None,
+            (RoutineKind::Function | RoutineKind::Aggregate, []) => None,
             (RoutineKind::Function, [only]) => Some(only.ty),
             _ => Some(RoutineType::Pseudo(Pseudo::Record)),
         };
@@ -324,16 +341,19 @@ impl RoutineOp {
     pub fn tag(&self) -> &'static str {
         let (tags, kind) = match self {
             Self::Comment(..) => return "COMMENT",
-            Self::Create(new) => (["CREATE FUNCTION", "CREATE PROCEDURE", ""], Some(new.kind)),
-            Self::Alter(name, _) => {
-                (["ALTER FUNCTION", "ALTER PROCEDURE", "ALTER ROUTINE"], name.kind)
+            Self::Create(new) => {
+                (["CREATE FUNCTION", "CREATE PROCEDURE", "CREATE AGGREGATE", ""], Some(new.kind))
             }
+            Self::Alter(name, _) => (
+                ["ALTER FUNCTION", "ALTER PROCEDURE", "ALTER AGGREGATE", "ALTER ROUTINE"],
+                name.kind,
+            ),
             Self::Drop { names, .. } => (
-                ["DROP FUNCTION", "DROP PROCEDURE", "DROP ROUTINE"],
+                ["DROP FUNCTION", "DROP PROCEDURE", "DROP AGGREGATE", "DROP ROUTINE"],
                 names.first().and_then(|name| name.kind),
             ),
         };
-        tags[kind.map_or(2, |kind| kind as usize)]
+        tags[kind.map_or(3, |kind| kind as usize)]
     }
 
     /// The clauses that the statement sets.
@@ -378,6 +398,9 @@ fn altered(
 ) -> SqlResult<RoutineDef> {
     let mut def = old.clone();
     def.name = match alteration {
+        RoutineAlteration::Set(_) if old.aggregate.is_some() => {
+            return Err(old.is_aggregate_error());
+        }
         RoutineAlteration::Set(properties) => return def.set(properties).map(|()| def),
         RoutineAlteration::SetSchema(schema) if schema == parts(&old.name).0 => return Ok(def),
         RoutineAlteration::SetSchema(schema) => {
@@ -402,6 +425,9 @@ fn drop(
 ) -> SqlResult<()> {
     let missing = [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_OBJECT];
     match name.find(catalog) {
+        Ok(def) if name.kind.is_some_and(|kind| kind != def.kind) => {
+            return Err(def.is_aggregate_error());
+        }
         Ok(def) => change.writes.push(WriteOp::delete(codec::routine_key(def.id))),
         Err(error) if if_exists && missing.contains(&error.sqlstate) => {
             let message = match name.arguments {

@@ -12,7 +12,7 @@ use quorate_types::pseudo::Pseudo;
 use serde::{Deserialize, Serialize};
 
 use super::{Argument, Mode, RoutineDef, RoutineKind, RoutineType};
-use crate::defs::{ColumnDef, ObjectId};
+use crate::defs::{ColumnDef, DomainUse, ObjectId};
 use crate::new_type::NewType;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::undefined_type;
@@ -44,9 +44,10 @@ impl WrittenType {
             }
             Self::OfColumn(relation, name) => {
                 let column = catalog.column_of(relation, name)?;
-                let domain = column.domain.and_then(|domain| ObjectId::of_oid(domain.oid));
-                let of_domain = |id| RoutineType::Defined { id, is_array: false };
-                Ok(domain.map_or(RoutineType::of(column.ty), of_domain))
+                let of_domain = |DomainUse { oid, is_array, .. }| {
+                    Some(RoutineType::Defined { id: ObjectId::of_oid(oid)?, is_array })
+                };
+                Ok(column.domain.and_then(of_domain).unwrap_or(RoutineType::of(column.ty)))
             }
         }
     }
@@ -92,6 +93,7 @@ impl RoutineType {
             Self::BuiltIn(ty) => ty.oid(),
             Self::Pseudo(pseudo) => pseudo.oid(),
             Self::Defined { id, is_array: false } => id.oid(),
+            Self::Defined { id, .. } if catalog.type_by_id(id).is_some() => id.oid() + 1,
             Self::Defined { .. } => self.values(catalog).ok().flatten().map_or(0, |ty| ty.oid()),
         }
     }
@@ -202,7 +204,7 @@ impl RoutineName {
         let name = self.written.join(".");
         let mut all = catalog.visible_routines(&self.candidates);
         let Some(arguments) = &self.arguments else {
-            all.retain(|def| self.kind.is_none_or(|kind| kind == def.kind));
+            all.retain(|def| self.kind.is_none_or(|kind| kind.includes(def.kind)));
             return match all.as_slice() {
                 [only] => Ok(only),
                 [] => {
@@ -231,7 +233,7 @@ impl RoutineName {
         let shown: Vec<_> = types.iter().map(|ty| ty.sql(catalog, &path)).collect();
         let (call, word) = (format!("{name}({})", shown.join(", ")), self.word());
         match all.into_iter().find(|def| def.input_types() == types || has_all(def)) {
-            Some(def) if self.kind.is_none_or(|kind| kind == def.kind) => Ok(def),
+            Some(def) if self.kind.is_none_or(|kind| kind.includes(def.kind)) => Ok(def),
             Some(_) => {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("{call} is not a {word}")))
             }

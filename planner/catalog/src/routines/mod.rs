@@ -1,6 +1,7 @@
-//! Functions and procedures. This file has their definitions, [`lookup`] finds them by the names
-//! and types that a statement writes, and [`changes`] has the statements that change them.
+//! Functions, procedures and [`aggregates`]. This file has their definitions, [`lookup`] finds them
+//! by the names and types that a statement writes, and [`changes`] has the statements on them.
 
+pub mod aggregates;
 pub mod changes;
 pub mod lookup;
 
@@ -17,6 +18,8 @@ pub enum RoutineKind {
     Function,
     /// `PROCEDURE`
     Procedure,
+    /// `AGGREGATE`
+    Aggregate,
 }
 
 impl RoutineKind {
@@ -25,7 +28,13 @@ impl RoutineKind {
         match self {
             Self::Function => "function",
             Self::Procedure => "procedure",
+            Self::Aggregate => "aggregate",
         }
+    }
+
+    /// Whether the word of this kind also stands for another kind where privileges are granted.
+    pub fn includes(self, other: Self) -> bool {
+        self == other || (self, other) == (Self::Function, Self::Aggregate)
     }
 }
 
@@ -180,6 +189,9 @@ pub struct RoutineDef {
     pub properties: Properties,
     /// `COMMENT ON FUNCTION`
     pub comment: Option<String>,
+    /// Set for an aggregate, which has no body.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aggregate: Option<Box<aggregates::AggregateDef>>,
 }
 
 impl RoutineDef {
@@ -201,9 +213,18 @@ impl RoutineDef {
     /// The types and relations that the arguments and the result are made of.
     pub fn defined_types(&self) -> impl Iterator<Item = ObjectId> {
         let types = self.arguments.iter().map(|argument| argument.ty).chain([self.result]);
-        types.filter_map(|ty| match ty {
+        types.chain(self.aggregate.as_ref().map(|it| it.state)).filter_map(|ty| match ty {
             RoutineType::Defined { id, .. } => Some(id),
             RoutineType::BuiltIn(_) | RoutineType::Pseudo(_) => None,
+        })
+    }
+
+    /// The users' functions that an aggregate is made of.
+    pub fn support_functions(&self) -> impl Iterator<Item = ObjectId> {
+        let all = self.aggregate.iter().flat_map(|it| it.finish.iter().chain([&it.step]));
+        all.filter_map(|function| match function {
+            aggregates::SupportFunction::Routine(id) => Some(*id),
+            aggregates::SupportFunction::BuiltIn(_) => None,
         })
     }
 
@@ -236,6 +257,7 @@ impl RoutineDef {
             body: body.to_owned(),
             properties: Properties::default(),
             comment: None,
+            aggregate: None,
         }
     }
 

@@ -560,6 +560,9 @@ pub fn format_type(oid: u32, typmod: Option<i64>) -> String {
     };
     let given = typmod.filter(|typmod| *typmod >= 4).and_then(|own| u32::try_from(own - 4).ok());
     let ty = match (ty, given) {
+        (PgType::Array(element), Some(_)) if !element.is_vector() => {
+            return format_type(element.ty().oid(), typmod) + "[]";
+        }
         (PgType::Numeric(_), Some(packed)) => {
             let digits = u8::try_from(packed >> 16).ok();
             let scale = i8::try_from(packed & 0x7ff).ok();

@@ -77,7 +77,7 @@ impl<'p> Names<'p> {
         let filter = call.filter.as_ref().map(|own| format!(" FILTER (WHERE {})", self.expr(own)));
         format!(
             "{}({}{args}){}",
-            call.name,
+            call.fold.as_ref().map_or(call.name, |fold| &fold.name),
             if call.is_distinct { "DISTINCT " } else { "" },
             filter.unwrap_or_default()
         )

@@ -1,7 +1,7 @@
 //! Groups and their aggregates, and `DISTINCT`.
 
 use std::collections::{HashMap, HashSet};
-use std::task::{Context, ready};
+use std::task::{Context, Poll, ready};
 
 use quorate_bind::tree::{AggregateCall, Col, Expr, Kind, SortKey};
 use quorate_functions::aggregates::{self, Accumulator};
@@ -10,6 +10,7 @@ use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 use quorate_types::order::{Direction, append_key, append_sort_key};
 
+use super::fold::{Folded, Folder};
 use super::{Boxed, Builder, Next, Operator, Reset, Wanted, row};
 use crate::eval::with_values;
 use crate::plan::Plan;
@@ -26,22 +27,35 @@ struct Call {
     filter: Option<Slot>,
     order: Vec<(Slot, PgType, Direction)>,
     to: Slot,
+    /// Set for a user's aggregate.
+    folder: Option<Folder>,
+}
+
+/// What has been computed of an aggregate.
+enum Partial {
+    BuiltIn(Box<dyn Accumulator>),
+    Folded(Box<Folded>),
 }
 
 /// The state of an aggregate for one group.
 struct State {
-    accumulator: Box<dyn Accumulator>,
+    partial: Partial,
     seen: HashSet<Vec<u8>>,
-    /// The rows that wait to be sorted: their keys, and their arguments.
+    /// The rows that wait to be sorted or folded: their keys, and their arguments.
     waiting: Vec<(Vec<u8>, Vec<Datum<'static>>)>,
+    is_sorted: bool,
 }
 
 impl Call {
     fn state(&self) -> State {
         State {
-            accumulator: aggregates::accumulator(self.name, &self.types, self.ret),
+            partial: match &self.folder {
+                Some(folder) => Partial::Folded(Box::new(folder.initial())),
+                None => Partial::BuiltIn(aggregates::accumulator(self.name, &self.types, self.ret)),
+            },
             seen: HashSet::new(),
             waiting: Vec::new(),
+            is_sorted: false,
         }
     }
 
@@ -65,27 +79,61 @@ impl Call {
             state.seen.insert(key.clone());
             bytes = key.len() + 48;
         }
-        if self.order.is_empty() {
-            let before = state.accumulator.bytes();
-            with_values(frame, &self.args, |args| state.accumulator.add(args))?;
-            return Ok(bytes + state.accumulator.bytes().saturating_sub(before));
+        if let (Partial::BuiltIn(accumulator), []) = (&mut state.partial, &self.order[..]) {
+            let before = accumulator.bytes();
+            with_values(frame, &self.args, |args| accumulator.add(args))?;
+            return Ok(bytes + accumulator.bytes().saturating_sub(before));
         }
         let (mut key, args) =
             (Vec::new(), Vec::from_iter(self.args.iter().map(|slot| frame[*slot].clone())));
         self.order.iter().try_for_each(|(slot, ty, direction)| {
             append_sort_key(&frame[*slot], *ty, *direction, &mut key)
         })?;
-        bytes += key.len() + args.iter().map(|own| own.length() + 96).sum::<usize>();
+        if !self.order.is_empty() {
+            bytes += key.len() + args.iter().map(|arg| arg.length() + 96).sum::<usize>();
+        }
         state.waiting.push((key, args));
         Ok(bytes)
     }
-}
 
-impl State {
-    fn result(&mut self) -> SqlResult<Datum<'static>> {
-        self.waiting.sort_by(|a, b| a.0.cmp(&b.0));
-        self.waiting.drain(..).try_for_each(|(_, args)| self.accumulator.add(&args))?;
-        self.accumulator.result()
+    /// Gives the waiting rows to a user's aggregate, the last one first.
+    fn fold(
+        &mut self,
+        state: &mut State,
+        memory: &mut Reservation,
+        frame: &mut Frame,
+        cx: &mut Context<'_>,
+    ) -> Poll<SqlResult<()>> {
+        if let (Some(folder), Partial::Folded(folded)) = (&mut self.folder, &mut state.partial) {
+            while let Some((_, args)) = state.waiting.last() {
+                ready!(folder.add(folded, args, frame, cx))?;
+                memory.grow(frame, folded.growth())?;
+                state.waiting.pop();
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn result(
+        &mut self,
+        state: &mut State,
+        memory: &mut Reservation,
+        frame: &mut Frame,
+        cx: &mut Context<'_>,
+    ) -> Poll<SqlResult<Datum<'static>>> {
+        if !std::mem::replace(&mut state.is_sorted, true) {
+            state.waiting.sort_by(|a, b| a.0.cmp(&b.0));
+            state.waiting.reverse();
+        }
+        ready!(self.fold(state, memory, frame, cx))?;
+        match (&mut state.partial, &mut self.folder) {
+            (Partial::BuiltIn(accumulator), _) => {
+                state.waiting.drain(..).rev().try_for_each(|(_, args)| accumulator.add(&args))?;
+                Poll::Ready(accumulator.result())
+            }
+            (Partial::Folded(folded), Some(folder)) => folder.result(folded, frame, cx),
+            (Partial::Folded(_), None) => unreachable!("the call has made its state"),
+        }
     }
 }
 
@@ -115,6 +163,10 @@ struct Aggregate {
     at: Option<(usize, usize)>,
     /// If the input comes in groups: the estimated input rows for each row of the result.
     fan_in: Option<u64>,
+    /// The states of users' aggregates that have yet to take the last row, each with its set.
+    due: Vec<(usize, usize)>,
+    /// The calls that have their result for the group that is being returned.
+    finished: usize,
     key: Vec<u8>,
     memory: Reservation,
 }
@@ -122,7 +174,7 @@ struct Aggregate {
 impl Aggregate {
     fn add(&mut self, frame: &mut Frame) -> SqlResult<()> {
         let mut bytes = 0;
-        for Set { keys, from, groups, .. } in &mut self.sets {
+        for (set, Set { keys, from, groups, .. }) in self.sets.iter_mut().enumerate() {
             frame.key_of(keys, &mut self.key)?;
             let known = if keys.is_empty() {
                 (!groups.keys.is_empty()).then_some(0)
@@ -136,21 +188,36 @@ impl Aggregate {
                 groups.states.extend(self.calls.iter().map(Call::state));
                 bytes += self.key.len() + 64 + 192 * self.calls.len();
             }
-            for (call, state) in
-                self.calls.iter().zip(&mut groups.states[place * self.calls.len()..])
-            {
-                bytes += call.add(state, frame, &mut self.key)?;
+            for (state, call) in (place * self.calls.len()..).zip(&self.calls) {
+                bytes += call.add(&mut groups.states[state], frame, &mut self.key)?;
+                if call.folder.is_some() && call.order.is_empty() {
+                    self.due.push((set, state));
+                }
             }
         }
         self.memory.grow(frame, bytes)
+    }
+
+    /// Reads the input to its end, or to that of its group.
+    fn read(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Poll<SqlResult<()>> {
+        while self.at.is_none() {
+            while let Some(&(set, state)) = self.due.last() {
+                let (call, states) = (state % self.calls.len(), &mut self.sets[set].groups.states);
+                ready!(self.calls[call].fold(&mut states[state], &mut self.memory, frame, cx))?;
+                self.due.pop();
+            }
+            match ready!(self.input.next(frame, cx))? {
+                true => self.add(frame)?,
+                false => self.at = Some((0, 0)),
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
 impl Operator for Aggregate {
     fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
-        while self.at.is_none() && ready!(self.input.next(frame, cx))? {
-            self.add(frame)?;
-        }
+        ready!(self.read(frame, cx))?;
         let (number, place) = self.at.get_or_insert((0, 0));
         ready!(frame.tick(cx))?;
         while let Some(Set { keys, to, groups, .. }) = self.sets.get_mut(*number) {
@@ -168,12 +235,12 @@ impl Operator for Aggregate {
                 frame[slot] = Datum::Int(*number as i64);
             }
             groups.keys.load(*place, frame, to);
-            for (call, state) in
-                self.calls.iter().zip(&mut groups.states[*place * self.calls.len()..])
-            {
-                frame[call.to] = state.result()?;
+            let states = &mut groups.states[*place * self.calls.len()..];
+            for (call, state) in self.calls.iter_mut().zip(states).skip(self.finished) {
+                frame[call.to] = ready!(call.result(state, &mut self.memory, frame, cx))?;
+                self.finished += 1;
             }
-            *place += 1;
+            (*place, self.finished) = (*place + 1, 0);
             return row(true);
         }
         if self.fan_in.is_none() || self.sets[0].groups.keys.is_empty() {
@@ -184,7 +251,9 @@ impl Operator for Aggregate {
     }
 
     fn reset(&mut self, how: Reset) {
-        (self.at, self.memory) = (None, Reservation::default());
+        (self.at, self.finished, self.memory) = (None, 0, Reservation::default());
+        self.due.clear();
+        self.calls.iter_mut().flat_map(|call| &mut call.folder).for_each(Folder::reset);
         self.sets.iter_mut().for_each(|set| set.groups = Groups::default());
         self.input.reset(how);
     }
@@ -259,6 +328,13 @@ pub(super) fn guarded(arg: &Expr, filter: Option<&Expr>) -> Expr {
     }
 }
 
+/// What a call needs of each row: its filter, its arguments, and its other sort keys.
+fn inputs_of(AggregateCall { args, filter, order, .. }: &AggregateCall) -> Vec<Expr> {
+    let keys = order.iter().map(|key| &key.expr).filter(|key| !args.contains(key));
+    let values = args.iter().chain(keys).map(|value| guarded(value, filter.as_ref()));
+    filter.iter().cloned().chain(values).collect()
+}
+
 impl Builder<'_> {
     pub(super) fn distinct(&mut self, plan: &Plan, keys: &[Expr]) -> SqlResult<Boxed> {
         let (input, keys) = self.typed(&plan.inputs[0], keys)?;
@@ -273,14 +349,7 @@ impl Builder<'_> {
         sets: Option<&(Vec<Vec<usize>>, Col)>,
     ) -> SqlResult<Boxed> {
         let mut exprs: Vec<Expr> = keys.iter().map(|(_, key)| key.clone()).collect();
-        for (_, AggregateCall { args, filter, order, .. }) in calls {
-            exprs.extend(filter.clone());
-            exprs.extend(
-                args.iter()
-                    .chain(order.iter().map(|key| &key.expr).filter(|key| !args.contains(key)))
-                    .map(|own| guarded(own, filter.as_ref())),
-            );
-        }
+        exprs.extend(calls.iter().flat_map(|(_, call)| inputs_of(call)));
         let (input, mut values) = self.typed(&plan.inputs[0], &exprs)?;
         let mut rest = values.split_off(keys.len()).into_iter();
         let call = |(col, own): &(Col, AggregateCall)| {
@@ -293,12 +362,14 @@ impl Builder<'_> {
             };
             let mut order: Vec<_> = own.order.iter().filter_map(&mut key).collect();
             // PostgreSQL sorts to find the distinct values, and a list shows that order.
-            if own.is_distinct && own.name.ends_with("_agg") {
+            if own.is_distinct && (own.name.ends_with("_agg") || own.fold.is_some()) {
                 order.extend(args.iter().map(|(slot, ty)| (*slot, *ty, Direction::default())));
             }
             let (args, types) = args.into_iter().map(|(slot, ty)| (slot, ty.plain())).unzip();
-            let (name, skips_nulls) = (own.name, aggregates::skips_nulls(own.name));
-            Call {
+            let (name, skips_nulls) =
+                (own.name, own.fold.is_none() && aggregates::skips_nulls(own.name));
+            Ok(Call {
+                folder: own.fold.as_ref().map(|it| Folder::new(it, own.args.len())).transpose()?,
                 name,
                 args,
                 types,
@@ -308,7 +379,7 @@ impl Builder<'_> {
                 filter,
                 order,
                 to: Slot::from(*col),
-            }
+            })
         };
         let key_columns: Vec<Slot> = keys.iter().map(|(col, _)| Slot::from(*col)).collect();
         let set = |places: &Vec<usize>| Set {
@@ -323,7 +394,9 @@ impl Builder<'_> {
                 || vec![set(&(0..keys.len()).collect())],
                 |(sets, _)| sets.iter().map(set).collect(),
             ),
-            calls: calls.iter().map(call).collect(),
+            calls: calls.iter().map(call).collect::<SqlResult<_>>()?,
+            due: Vec::new(),
+            finished: 0,
             key_columns,
             set_column: sets.map(|(_, col)| Slot::from(*col)),
             at: None,

@@ -11,6 +11,7 @@ mod adaptive;
 mod aggregate;
 mod ahead;
 mod basic;
+mod fold;
 mod join;
 pub mod keys;
 mod lock;
@@ -24,6 +25,7 @@ mod scan;
 mod search;
 mod sets;
 mod sort;
+mod transition;
 mod window;
 pub(crate) mod with;
 
@@ -32,7 +34,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures::future::BoxFuture;
-use quorate_bind::tree::{Col, Cols, Expr, JoinKind, Op, Scope, SetOperator};
+use quorate_bind::tree::{Col, Cols, Expr, InputRows, JoinKind, Op, Scope, SetOperator};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::{PgType, watchdog};
 
@@ -193,7 +195,8 @@ impl<'a> Builder<'a> {
             Op::Table(_) => Err(SqlError::internal("a table without an access path")),
             Op::System(table, columns) => Ok(basic::system(table, columns)),
             Op::Values(columns, rows) => self.values_rows(columns, rows),
-            Op::Input(columns) => Ok(basic::input(columns)),
+            Op::Input(columns, InputRows::Supplied) => Ok(basic::input(columns)),
+            Op::Input(columns, rows) => Ok(transition::scan(columns, *rows)),
             Op::Sets(calls, number) => self.sets(calls, *number),
             Op::Cte { id, columns, .. } => {
                 self.read_ctes.push(*id);

@@ -14,6 +14,7 @@ use quorate_types::order::{Comparator, Direction, append_key};
 use quorate_types::value::exact;
 
 use super::aggregate::guarded;
+use super::fold::{Folded, Folder};
 use super::{Boxed, Builder, Next, Operator, Reset, row, slots};
 use crate::plan::Plan;
 use crate::{Frame, RowBuffer, Slot};
@@ -55,11 +56,52 @@ struct Call {
     seen: HashSet<Vec<u8>>,
     /// With `IGNORE NULLS`: the rows of the partition whose value is not NULL.
     present: Option<Vec<usize>>,
+    /// Set for a user's aggregate.
+    folder: Option<Folder>,
+    /// The state of that aggregate, the rows in it, and their result once it is known.
+    folded: Option<(Folded, Range<usize>, Option<Datum<'static>>)>,
 }
 
 impl Call {
     fn forget_partition(&mut self) {
-        (self.state, self.present) = (None, None);
+        (self.state, self.present, self.folded) = (None, None, None);
+    }
+
+    /// The value for a row. A user's aggregate starts again whenever the start of its frame moves.
+    fn poll(
+        &mut self,
+        all: &Partition,
+        at: (usize, usize),
+        frame: &mut Frame,
+        cx: &mut Context<'_>,
+    ) -> Poll<SqlResult<Datum<'static>>> {
+        let rows = match self.folder {
+            Some(_) => self.frame(all, at)?,
+            None => 0..0,
+        };
+        let Some(folder) = &mut self.folder else { return Poll::Ready(self.value(all, at)) };
+        self.folded.take_if(|(_, held, _)| held.start != rows.start || held.end > rows.end);
+        let (state, held, result) =
+            self.folded.get_or_insert_with(|| (folder.initial(), rows.start..rows.start, None));
+        while held.end < rows.end {
+            let row = all.rows.row(held.end);
+            let args = &row[self.args.clone()];
+            let is_ignored = self.own.ignores_nulls && args.first().is_some_and(Datum::is_null);
+            if !is_ignored && self.filter.is_none_or(|place| row[place] == Datum::Bool(true)) {
+                ready!(folder.add(state, args, frame, cx))?;
+            }
+            (held.end, *result) = (held.end + 1, None);
+        }
+        if let Some(known) = result {
+            return Poll::Ready(Ok(known.clone()));
+        }
+        folder.result(state, frame, cx).map_ok(|value| result.insert(value).clone())
+    }
+
+    /// The rows in the frame of a row.
+    fn frame(&self, all: &Partition, at: (usize, usize)) -> SqlResult<Range<usize>> {
+        let start = self.edge(0, all, at)?;
+        Ok(start..self.edge(1, all, at)?.max(start))
     }
 
     /// The `n`th row of a range from its start, or from its end if `n` is negative.
@@ -181,10 +223,7 @@ impl Call {
             (all.rows.len(), all.peers(group as i64), &all.rows.row(at)[self.args.clone()]);
         let count = |n: usize| Datum::Int(n as i64);
         let value_at = |place: usize| all.rows.row(place)[self.args.start].clone();
-        let frame = || {
-            let start = self.edge(0, all, (at, group))?;
-            Ok::<_, SqlError>(start..self.edge(1, all, (at, group))?.max(start))
-        };
+        let frame = || self.frame(all, (at, group));
         Ok(match self.own.function {
             W::RowNumber => count(at + 1),
             W::Rank => count(peers.start + 1),
@@ -279,6 +318,8 @@ struct Window {
     next: Partition,
     /// The next row to return, and its group of peers.
     at: (usize, usize),
+    /// The calls that have their value for that row.
+    finished: usize,
     is_input_done: bool,
 }
 
@@ -323,10 +364,11 @@ impl Operator for Window {
         ready!(frame.tick(cx))?;
         self.at.1 += usize::from(self.current.starts.get(self.at.1 + 1) == Some(&self.at.0));
         self.current.rows.load(self.at.0, frame, &self.columns[..self.live]);
-        for call in &mut self.calls {
-            frame[call.to] = call.value(&self.current, self.at)?;
+        for call in &mut self.calls[self.finished..] {
+            frame[call.to] = ready!(call.poll(&self.current, self.at, frame, cx))?;
+            self.finished += 1;
         }
-        self.at.0 += 1;
+        (self.at.0, self.finished) = (self.at.0 + 1, 0);
         row(true)
     }
 
@@ -334,6 +376,8 @@ impl Operator for Window {
         (self.current, self.next, self.at, self.is_input_done) =
             (Partition::default(), Partition::default(), (0, 0), false);
         self.calls.iter_mut().for_each(Call::forget_partition);
+        self.calls.iter_mut().flat_map(|call| &mut call.folder).for_each(Folder::reset);
+        self.finished = 0;
         self.input.reset(how);
     }
 }
@@ -352,22 +396,26 @@ impl Builder<'_> {
             exprs.extend(more);
             start..live + exprs.len()
         };
-        let call = |(col, own): &(Col, WindowCall)| Call {
-            own: own.clone(),
-            types: own.args.iter().map(|arg| arg.ty.plain()).collect(),
-            args: add(own.args.iter().map(|arg| guarded(arg, own.filter.as_ref())).collect()),
-            filter: own.filter.as_ref().map(|filter| add(vec![filter.clone()]).start),
-            edges: own.frame.edges.each_ref().map(|edge| match edge {
-                Edge::Offset { values, .. } => add(values.clone()).start,
-                _ => 0,
-            }),
-            direction: window.order.first().map(|key| key.direction).unwrap_or_default(),
-            to: Slot::from(*col),
-            state: None,
-            seen: HashSet::new(),
-            present: None,
+        let call = |(col, own): &(Col, WindowCall)| {
+            Ok(Call {
+                folder: own.fold.as_ref().map(|it| Folder::new(it, own.args.len())).transpose()?,
+                folded: None,
+                own: own.clone(),
+                types: own.args.iter().map(|arg| arg.ty.plain()).collect(),
+                args: add(own.args.iter().map(|arg| guarded(arg, own.filter.as_ref())).collect()),
+                filter: own.filter.as_ref().map(|filter| add(vec![filter.clone()]).start),
+                edges: own.frame.edges.each_ref().map(|edge| match edge {
+                    Edge::Offset { values, .. } => add(values.clone()).start,
+                    _ => 0,
+                }),
+                direction: window.order.first().map(|key| key.direction).unwrap_or_default(),
+                to: Slot::from(*col),
+                state: None,
+                seen: HashSet::new(),
+                present: None,
+            })
         };
-        let calls = calls.iter().map(call).collect();
+        let calls = calls.iter().map(call).collect::<SqlResult<_>>()?;
         let keys = window.partition.iter().chain(window.order.iter().map(|key| &key.expr));
         let (input, mut values) = self.typed(&plan.inputs[0], exprs.iter().chain(keys))?;
         let mut partition = values.split_off(exprs.len());
@@ -384,6 +432,7 @@ impl Builder<'_> {
             current,
             next,
             at: (0, 0),
+            finished: 0,
             is_input_done: false,
         }))
     }

@@ -200,7 +200,8 @@ impl Planner<'_> {
     fn is_pure(&self, plan: &Plan) -> bool {
         let mut is_pure = true;
         plan.visit(&mut |node| {
-            is_pure &= !matches!(node, Node::Op(Op::Lock(_) | Op::Input(_)));
+            is_pure &= !matches!(node, Node::Op(Op::Lock(_) | Op::Input(..)));
+            is_pure &= !matches!(node, Node::Op(op) if op.has_fold());
             is_pure &= !node.calls_volatile(&self.subplans);
         });
         is_pure

@@ -332,7 +332,7 @@ impl<'a> Planner<'a> {
             Op::Distinct(keys) => (self.estimator.groups(keys, all), false),
             Op::SetOperation(SetOperator::Append, ..) => (all, false),
             Op::SetOperation(..) => (inputs[0].rows, false),
-            Op::Input(_) => (UNKNOWN_ROWS, false),
+            Op::Input(..) => (UNKNOWN_ROWS, false),
             Op::Sets(calls, _) if let Some(rows) = self.generated(&calls[0]) => (rows, true),
             Op::Cte { id, .. } if let Some(Some(rows)) = self.cte_rows.get(id.0) => (*rows, false),
             Op::WorkTable { .. } => (ITERATIONS, false),

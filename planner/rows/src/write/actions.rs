@@ -17,14 +17,14 @@ use quorate_catalog::named::public_alone;
 use quorate_types::error::SqlResult;
 use quorate_types::watchdog;
 
-use super::events::{Cause, Event, Events, Referenced, Removed};
+use super::events::{Cause, Changed, Event, Events, Referenced, Removed};
 use super::foreign::{ForeignKey, Key};
 use super::queue::Check;
 use super::triggers::of_statement;
 use super::unique;
 use crate::ops::reads::{GETS_PER_REQUEST, get_all};
 use crate::plan::Planning;
-use crate::{Demands, Engine, Executable, Firing, Placement, RowBuffer, Run};
+use crate::{Demands, Engine, Executable, Firing, Placement, RowBuffer, Run, Transition};
 use quorate_catalog::rules::{Timing, TriggerEvent};
 use quorate_types::keyenc::Datum;
 
@@ -125,7 +125,7 @@ impl ActionPlans {
         if events.is_empty() {
             return Ok(());
         }
-        let (changed_tables, begun, ending) = Default::default();
+        let (changed_tables, begun, ending, transitions) = Default::default();
         let mut queue = Queue {
             plans: self,
             run,
@@ -134,6 +134,7 @@ impl ActionPlans {
             has_fired: false,
             begun,
             ending,
+            transitions,
         };
         queue.extend(events)?;
         queue.drain().await
@@ -151,7 +152,9 @@ struct Queue<'a> {
     /// The statement triggers that have run before actions. Each runs once.
     begun: HashSet<TriggerKey>,
     /// How often each statement trigger is queued. It runs after the last of these statements.
-    ending: HashMap<TriggerKey, usize>,
+    ending: HashMap<(TriggerKey, usize), usize>,
+    /// The transition tables that no trigger has been given yet, so that actions still add to them.
+    transitions: HashMap<Changed, Arc<Transition>>,
 }
 
 /// A trigger by its table and its name, with an event.
@@ -161,13 +164,32 @@ fn key_of(firing: &Firing) -> TriggerKey {
     (firing.trigger.table.id, firing.trigger.def.name.clone(), firing.event)
 }
 
+/// A statement trigger runs once for each set of transition tables.
+fn ending_of(firing: &Firing) -> (TriggerKey, usize) {
+    (key_of(firing), firing.transition.as_ref().map_or(0, |rows| Arc::as_ptr(rows).addr()))
+}
+
 impl Queue<'_> {
-    fn extend(&mut self, events: Events) -> SqlResult<()> {
-        for event in events.into_ordered()? {
-            if let Event::Fire(firing) = &event
-                && !firing.trigger.def.is_for_each_row
-            {
-                *self.ending.entry(key_of(firing)).or_default() += 1;
+    fn extend(&mut self, mut events: Events) -> SqlResult<()> {
+        for (changed, more) in std::mem::take(&mut events.changed) {
+            let mut sides = self.transitions.entry(changed).or_default().rows.write();
+            for (rows, more) in sides.iter_mut().zip(more) {
+                match rows.is_empty() {
+                    true => *rows = more,
+                    false => (0..more.len()).try_for_each(|row| rows.keep(more.row(row)))?,
+                }
+            }
+        }
+        for mut event in events.into_ordered()? {
+            if let Event::Fire(firing) = &mut event {
+                if firing.trigger.def.has_transition_tables() {
+                    let changed = (firing.trigger.table.id, firing.event);
+                    firing.transition =
+                        Some(Arc::clone(self.transitions.entry(changed).or_default()));
+                }
+                if !firing.trigger.def.is_for_each_row {
+                    *self.ending.entry(ending_of(firing)).or_default() += 1;
+                }
             }
             self.events.push_back(event);
         }
@@ -176,7 +198,7 @@ impl Queue<'_> {
 
     async fn fire(&mut self, firing: Firing) -> SqlResult<()> {
         if !firing.trigger.def.is_for_each_row
-            && let Some(queued) = self.ending.get_mut(&key_of(&firing))
+            && let Some(queued) = self.ending.get_mut(&ending_of(&firing))
         {
             *queued -= 1;
             if *queued > 0 {
@@ -187,6 +209,9 @@ impl Queue<'_> {
         {
             deferred.add(Check::Trigger(firing));
             return Ok(());
+        }
+        if let Some(given) = &firing.transition {
+            self.transitions.retain(|_, open| !Arc::ptr_eq(open, given));
         }
         self.has_fired = true;
         firing.run(self.run).await

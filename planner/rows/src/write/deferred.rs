@@ -84,5 +84,5 @@ fn current_key(
     };
     let candidates = child.foreign_keys.iter().filter(is_same);
     let def = candidates.max_by_key(|def| def.name == earlier.def.name);
-    def.map(|def| ForeignKey::new(def, child, parent)).transpose()
+    def.map(|def| ForeignKey::new(catalog, def, child, parent)).transpose()
 }

@@ -8,14 +8,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_bind::tree::{Effect, Modify};
 use quorate_catalog::defs::Action;
-use quorate_catalog::foreign_keys::referring;
-use quorate_catalog::{CatalogSnapshot, ColumnId, IndexId, TableDef};
+use quorate_catalog::foreign_keys::{referring_to_rows, same_columns};
+use quorate_catalog::rules::TriggerEvent;
+use quorate_catalog::{CatalogSnapshot, ColumnId, IndexId, ObjectId, TableDef};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::{Datum, owned};
 
 use super::entries::value_in;
 use super::foreign::{ForeignKey, Key, Values};
 use super::shape::Row;
+use crate::RowBuffer;
 
 /// The foreign keys that a command must enforce for one table.
 #[derive(Debug, Default)]
@@ -58,13 +60,15 @@ impl References {
             if let Some(parent) = catalog.table_by_id(key.parent)
                 && (has(Effect::Insert) || changes(&key.columns))
             {
-                references.outgoing.push(ForeignKey::new(key, table, parent)?);
+                references.outgoing.push(ForeignKey::new(catalog, key, table, parent)?);
             }
         }
-        for (child, key) in referring(catalog, table.id) {
-            if child.partitioning.is_none() && (has(Effect::Delete) || changes(&key.parent_columns))
-            {
-                references.incoming.push(ForeignKey::new(key, child, table)?);
+        for (child, key) in referring_to_rows(catalog, table.id) {
+            let parent = catalog.table_by_id(key.parent).filter(|it| it.id != table.id);
+            let parent = parent.unwrap_or(table);
+            let columns = same_columns(parent, &key.parent_columns, table);
+            if child.partitioning.is_none() && (has(Effect::Delete) || changes(&columns)) {
+                references.incoming.push(ForeignKey::new(catalog, key, child, parent)?);
             }
         }
         references.incoming.sort_by_key(|key| (key.def.position, key.child.id));
@@ -141,7 +145,12 @@ pub struct Events {
     list: Vec<Event>,
     /// The parents that `list` already checks, each with the address of its foreign key.
     referenced: HashSet<(usize, Bytes)>,
+    /// The old and the new rows for transition tables, by table and event.
+    pub(super) changed: Vec<(Changed, [RowBuffer; 2])>,
 }
+
+/// A table, and the way in which rows of it have changed.
+pub(super) type Changed = (ObjectId, TriggerEvent);
 
 fn values(table: &TableDef, row: &Row, columns: &[ColumnId]) -> SqlResult<Values> {
     columns.iter().map(|id| value_in(table, row, *id).map(owned)).collect()
@@ -167,6 +176,16 @@ impl Events {
     /// Appends the events of more rows.
     pub fn append(&mut self, more: Self) {
         more.list.into_iter().for_each(|event| self.push(event));
+        self.changed.extend(more.changed);
+    }
+
+    /// Keeps an old and a new row for the transition tables of their table.
+    pub(super) fn capture(&mut self, changed: Changed, rows: [Option<Row>; 2]) -> SqlResult<()> {
+        let known = self.changed.iter().rposition(|(other, _)| *other == changed);
+        let place = known.unwrap_or(self.changed.len());
+        self.changed.extend(known.is_none().then(|| (changed, Default::default())));
+        let mut sides = self.changed[place].1.iter_mut().zip(rows);
+        sides.try_for_each(|(buffer, row)| row.map_or(Ok(()), |row| buffer.keep(&row)))
     }
 
     pub(super) fn push(&mut self, event: Event) {
@@ -215,12 +234,18 @@ impl Events {
     pub(super) fn replaced(
         &mut self,
         references: &References,
-        old: &Row,
-        new: Option<&Row>,
+        old: (&TableDef, &Row),
+        new: Option<(&TableDef, &Row)>,
     ) -> SqlResult<()> {
         for foreign_key in &references.incoming {
-            let of = |row| values(&foreign_key.parent, row, &foreign_key.def.parent_columns);
-            let (before, new) = (of(old)?, new.map(of).transpose()?);
+            // A row that has moved out of the referenced table counts as deleted.
+            let of = |(table, row)| {
+                let leaf = foreign_key.route.find(table)?;
+                Some(values(&leaf.table, row, &leaf.columns))
+            };
+            let (Some(before), new) = (of(old).transpose()?, new.and_then(of).transpose()?) else {
+                return Err(SqlError::internal("a row outside the referenced table"));
+            };
             let stays = new.as_ref().is_some_and(|new| new.iter().zip(&before).all(is_unchanged));
             if !before.contains(&Datum::Null) && !stays {
                 let key = foreign_key.key_of_parent(&before)?;

@@ -8,12 +8,13 @@ use quorate_catalog::defs::{Action, ForeignKeyDef};
 use quorate_catalog::foreign_keys::key_index;
 use quorate_catalog::key_types::KeyTypes;
 use quorate_catalog::kv::Span;
-use quorate_catalog::{ColumnId, IndexDef, TableDef};
+use quorate_catalog::{CatalogSnapshot, ColumnId, IndexDef, TableDef};
 use quorate_types::PgType;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::{self, Datum};
 use quorate_types::text::to_text;
 
+use super::routing::Route;
 use crate::spans::whole_prefix;
 
 /// The values of some columns.
@@ -30,6 +31,8 @@ pub(super) struct ForeignKey {
     pub child: Arc<TableDef>,
     pub parent: Arc<TableDef>,
     pub types: Vec<KeyTypes>,
+    /// Where the rows of the parent are stored.
+    pub route: Route,
 }
 
 /// How to find the rows that reference a key.
@@ -42,14 +45,16 @@ pub(super) struct Search {
 
 impl ForeignKey {
     pub fn new(
+        catalog: &CatalogSnapshot,
         def: &ForeignKeyDef,
         child: &Arc<TableDef>,
         parent: &Arc<TableDef>,
     ) -> SqlResult<Arc<Self>> {
+        let route = Route::new(catalog, parent, def.parent_columns.clone());
         // While an alteration copies a table, its rows are still in the old storage.
         let (child, parent) = (TableDef::readable(child), TableDef::readable(parent));
         let types = KeyTypes::of(def, &child, &parent)?;
-        Ok(Arc::new(Self { def: def.clone(), child, parent, types }))
+        Ok(Arc::new(Self { def: def.clone(), child, parent, types, route }))
     }
 
     /// The action after an update or a delete of a parent.
@@ -88,9 +93,10 @@ impl ForeignKey {
     /// The key of the parent's index entry; `None` if no parent can have these values.
     pub fn parent_entry(&self, key: &Key) -> SqlResult<Option<Bytes>> {
         let Some(values) = self.narrowed(key, |types| types.parent)? else { return Ok(None) };
-        let index = key_index(&self.parent, &self.def.parent_columns)
+        let Some(Route { table, columns, .. }) = self.route.leaf(&values)? else { return Ok(None) };
+        let index = key_index(table, columns)
             .ok_or_else(|| SqlError::internal("a referenced key has no index"))?;
-        let prefix = index_prefix(&self.parent, index, &self.def.parent_columns, &values)?;
+        let prefix = index_prefix(table, index, columns, &values)?;
         Ok(Some(prefix.into()))
     }
 

@@ -4,7 +4,8 @@
 //!   fires triggers.
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
-//!   them when the statement has buffered its writes. `foreign` and `unique` know the keys.
+//!   them when the statement has buffered its writes. `foreign` and `unique` know the keys, and
+//!   `routing` the partitions of a parent.
 //! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
 
 mod actions;
@@ -14,6 +15,7 @@ pub mod entries;
 mod events;
 mod foreign;
 pub mod queue;
+mod routing;
 pub mod shape;
 pub mod triggers;
 mod unique;

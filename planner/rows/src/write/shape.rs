@@ -103,6 +103,7 @@ impl Shape {
         let error = |message| SqlError::new(SqlState::CHECK_VIOLATION, message);
         match failed {
             None => Ok(()),
+            Some((name, CheckKind::Domain(domain))) if name.is_empty() => Err(null_in(&domain)),
             Some((name, CheckKind::Domain(domain))) => Err(error(format!(
                 "value for domain {domain} violates check constraint \"{name}\""
             ))
@@ -150,14 +151,18 @@ pub(super) fn failing(error: SqlError, table: &TableDef, row: &Row) -> SqlResult
     Ok(error.with_detail(format!("Failing row contains ({cells}).")).on_table(&table.name))
 }
 
+fn null_in(domain: &str) -> SqlError {
+    let message = format!("domain {domain} does not allow null values");
+    SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
+}
+
 /// `23502` if a `NOT NULL` column of a row is NULL.
 pub fn check_not_null(table: &TableDef, row: &Row) -> SqlResult<()> {
     for (column, _) in
         table.columns.iter().zip(row).filter(|(column, value)| value.is_null() && !column.hidden)
     {
-        if let Some(domain) = column.domain.as_ref().filter(|domain| !domain.nullable) {
-            let message = format!("domain {} does not allow null values", domain.name);
-            return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
+        if let Some(domain) = column.domain.as_ref().filter(|domain| domain.refuses_null()) {
+            return Err(null_in(&domain.name));
         }
         if !column.nullable {
             let message = format!(

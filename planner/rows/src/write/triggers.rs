@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_bind::tree::{BoundTrigger, Trigger, Triggers};
+use quorate_bind::tree::{BoundTrigger, Modify, Trigger, Triggers};
 use quorate_catalog::TableDef;
 use quorate_catalog::rules::{Timing, TriggerEvent};
 use quorate_types::error::SqlResult;
@@ -28,7 +28,7 @@ pub(super) struct RowTriggers {
     rows: [Vec<Slot>; 2],
 }
 
-fn visible(table: &TableDef, row: &Row) -> Row {
+pub(super) fn visible(table: &TableDef, row: &Row) -> Row {
     table
         .columns
         .iter()
@@ -43,7 +43,23 @@ fn firing(trigger: &Arc<Trigger>, event: TriggerEvent, rows: [Option<&Row>; 2]) 
         trigger: Arc::clone(trigger),
         event,
         rows: rows.map(|row| row.map(|row| visible(&trigger.table, row))),
+        transition: None,
     }
+}
+
+/// The events of a command for which a trigger has transition tables, each with whether the old
+/// rows and the new ones are among them.
+pub(super) fn captured(modify: &Modify) -> Vec<(TriggerEvent, [bool; 2])> {
+    let of_rows = modify.leaves.iter().flat_map(|leaf| &leaf.triggers.list);
+    let all = modify.triggers.iter().chain(of_rows);
+    let sides = |event| {
+        let mut defs =
+            all.clone().filter(move |it| it.is_for(Timing::After, event)).map(|it| &it.trigger.def);
+        let has_old = defs.clone().any(|def| def.old_table.is_some());
+        (event, [has_old, defs.any(|def| def.new_table.is_some())])
+    };
+    let events = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
+    events.into_iter().map(sides).filter(|(_, sides)| sides.contains(&true)).collect()
 }
 
 impl Compiled {

@@ -15,7 +15,7 @@ use quorate_types::keyenc::{self, Datum};
 use super::conflict::Proposed;
 use super::entries::{entries_before, entries_of};
 use super::shape::{Row, Shape, failing, row_id};
-use super::triggers::RowTriggers;
+use super::triggers::{RowTriggers, visible};
 use super::{Pending, Target, strength_of};
 use crate::eval::{Program, Test};
 use crate::ops::reads::GETS_PER_REQUEST;
@@ -88,6 +88,8 @@ pub(crate) struct Writer {
     pub(super) leaves: Vec<Leaf>,
     /// The leaf of the last row, which the next one most likely has too.
     last_leaf: usize,
+    /// The events whose rows are kept for transition tables, each with the sides that are read.
+    captured: Vec<(TriggerEvent, [bool; 2])>,
     returning: Option<(Program, Vec<Slot>)>,
     /// The number of rows written, and the rows of `RETURNING`.
     result: (u64, RowBuffer),
@@ -209,6 +211,7 @@ impl Writer {
                 .collect::<SqlResult<_>>()?,
             leaves,
             last_leaf: 0,
+            captured: super::triggers::captured(modify),
             returning: modify.returning.as_ref().map(|list| builder.program(list)).transpose()?,
             result: Default::default(),
         })
@@ -436,7 +439,8 @@ impl Writer {
             new.as_ref().filter(|(new_leaf, _)| *new_leaf == leaf).map(|(_, row)| row),
         );
         let before = entries_before(target, &old)?;
-        pending.events.replaced(&target.references, &old, stays)?;
+        let stored = new.as_ref().map(|(leaf, row)| (&*self.leaves[*leaf].target.def, row));
+        pending.events.replaced(&target.references, (&target.def, &old), stored)?;
         match (stays, &new) {
             (Some(row), _) => {
                 let after = entries_of(target, row)?;
@@ -468,6 +472,9 @@ impl Writer {
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<()> {
+        if !self.captured.is_empty() {
+            self.capture(rows, pending)?;
+        }
         let changes = match rows {
             [Some((from, old)), Some((to, new))] if from == to => {
                 [Some((to, TriggerEvent::Update, [Some(old), Some(new)])), None]
@@ -485,6 +492,31 @@ impl Writer {
             }
         }
         Ok(())
+    }
+
+    /// Keeps the rows for transition tables, in the columns of the statement's table. For these, a
+    /// row that has moved to another partition was updated.
+    fn capture(&self, rows: [Option<(usize, &Row)>; 2], pending: &mut Pending) -> SqlResult<()> {
+        let event = match rows {
+            [Some(_), Some(_)] => TriggerEvent::Update,
+            [Some(_), None] => TriggerEvent::Delete,
+            [None, _] => TriggerEvent::Insert,
+        };
+        let Some((_, sides)) = self.captured.iter().find(|(known, _)| *known == event) else {
+            return Ok(());
+        };
+        let rows = [0, 1].map(|side| {
+            let (leaf, row) = rows[side].filter(|_| sides[side])?;
+            let Some(places) = &self.leaves[leaf].places else {
+                return Some(visible(&self.table, row));
+            };
+            let mut whole = vec![Datum::Null; self.table.columns.len()];
+            for (place, value) in places.iter().zip(row) {
+                place.iter().for_each(|place| whole[*place] = value.clone());
+            }
+            Some(visible(&self.table, &whole))
+        });
+        pending.events.capture((self.table.id, event), rows)
     }
 
     /// Counts a row, and computes `RETURNING` for it.

@@ -120,6 +120,11 @@ impl RowType {
         self.def().oids == RECORD_OIDS
     }
 
+    /// The names of its fields.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
+        self.def().fields.iter().map(|(name, _)| name.as_str())
+    }
+
     /// The types of its fields.
     pub fn types(self) -> impl ExactSizeIterator<Item = PgType> {
         self.def().fields.iter().map(|(_, ty)| *ty)
@@ -159,7 +164,9 @@ impl RowType {
     }
 
     pub(super) fn parse(self, text: &str) -> SqlResult<Vec<u8>> {
-        if self.is_anonymous() {
+        // The rows of a table have an anonymous type too, but their fields are not numbered.
+        if self.is_anonymous() && (1..).zip(self.names()).all(|(at, name)| name == format!("f{at}"))
+        {
             return Err(SqlError::unsupported("input of anonymous composite types"));
         }
         let malformed = || {

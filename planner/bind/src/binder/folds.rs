@@ -1,0 +1,143 @@
+//! Calls of the aggregates that users define.
+
+use std::sync::Arc;
+
+use quorate_catalog::privileges::Need;
+use quorate_catalog::roles::Rights;
+use quorate_catalog::routines::aggregates::SupportFunction;
+use quorate_catalog::routines::lookup::marked_overload;
+use quorate_catalog::routines::{RoutineDef, RoutineKind};
+use quorate_functions::operators::operator_of_function;
+use quorate_types::PgType;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use quorate_types::full_name::local;
+use quorate_types::keyenc::Datum;
+use sqlparser::ast;
+
+use super::access::Access;
+use super::expr::name_parts;
+use super::inlining::is_strict;
+use super::items::Place;
+use super::literals::unknown;
+use super::overloads::{Arguments, Candidate, chosen};
+use super::{Binder, error};
+use crate::tree::{Expr, Fold, Kind};
+
+/// A user's aggregate with the arguments of a call.
+pub(super) type Folding = (Arc<Fold>, Vec<Expr>);
+
+fn positional(values: Vec<Expr>, is_variadic: bool) -> Arguments {
+    Arguments { positional: values, named: Vec::new(), is_variadic }
+}
+
+impl Binder<'_> {
+    /// Whether some user's aggregate has a name.
+    pub(super) fn names_aggregate(&self, name: &ast::ObjectName) -> bool {
+        let (parts, catalog) = (name_parts(name), self.context.catalog);
+        let routines = match marked_overload(&parts) {
+            _ if catalog.routines().next().is_none() => return false,
+            Some(_) => Vec::from_iter(catalog.stored_routine(&parts)),
+            None if self.reader.is_resolved => return false,
+            None => catalog.visible_routines(&self.names().of_routine(&parts).unwrap_or_default()),
+        };
+        routines.iter().any(|def| def.kind == RoutineKind::Aggregate)
+    }
+
+    /// The user's aggregate that a call means, if it means one.
+    pub(super) fn user_aggregate(
+        &mut self,
+        name: &ast::ObjectName,
+        written: &Arguments,
+    ) -> SqlResult<Option<Folding>> {
+        if !self.names_aggregate(name) {
+            return Ok(None);
+        }
+        let found = self.routine(name, written)?.filter(|found| found.def.aggregate.is_some());
+        found.map(|found| self.fold(&found, written)).transpose()
+    }
+
+    /// Checks a new aggregate with arguments of these types, and returns the type of its result.
+    pub fn aggregate_result(
+        mut self,
+        def: &Arc<RoutineDef>,
+        types: &[PgType],
+    ) -> SqlResult<PgType> {
+        let written = positional(types.iter().map(|ty| Expr::null(*ty)).collect(), true);
+        let found = chosen(&[def], (local(&def.name), &written), self.context.catalog)?;
+        let found = found.ok_or_else(|| SqlError::unsupported("an aggregate of these types"))?;
+        let bind = |binder: &mut Self| binder.fold(&found, &written);
+        self.in_level(Place::stored("aggregates"), bind).map(|(fold, _)| fold.result.ty)
+    }
+
+    fn fold(&mut self, found: &Candidate, written: &Arguments) -> SqlResult<Folding> {
+        let (def, catalog) = (&found.def, self.context.catalog);
+        let parts = def.aggregate.as_ref().ok_or_else(|| SqlError::internal("no aggregate"))?;
+        let state = found.type_of(parts.state, catalog)?.without_modifier();
+        // A value may become the state, so both must be stored alike.
+        let (mut args, mut params) = (Vec::new(), vec![Expr::new(Kind::Param(0), state, vec![])]);
+        for arg in self.with_inputs(found, written, None)?.1 {
+            let ty = arg.ty.without_modifier();
+            args.push(self.convert(arg, ty, false)?);
+            params.push(Expr::new(Kind::Param(params.len()), ty, Vec::new()));
+        }
+        let (step, is_strict) = self.support_call(def, &parts.step, params.clone())?;
+        if !is_stored_as(step.ty.without_modifier(), state) {
+            let message = format!("return type of transition function is not {}", state.sql_name());
+            return error(SqlState::DATATYPE_MISMATCH, message);
+        }
+        let initial = match &parts.initial {
+            Some(text) => self.convert(unknown(text), state, false)?.as_const().cloned(),
+            None if is_strict && params.get(1).is_none_or(|it| !is_stored_as(it.ty, state)) => {
+                let message = "must not omit initial value when transition function is strict and \
+                               transition type is not compatible with input type";
+                return error(SqlState::INVALID_FUNCTION_DEFINITION, message);
+            }
+            None => Some(Datum::Null),
+        };
+        let initial = initial.ok_or_else(|| SqlError::unsupported("an INITCOND that varies"))?;
+        let extra = args.iter().filter(|_| parts.has_extra_arguments).map(|arg| Expr::null(arg.ty));
+        let mut of_finish: Vec<Expr> = params.drain(..1).chain(extra).collect();
+        let result = match &parts.finish {
+            Some(function) => self.support_call(def, function, of_finish)?.0,
+            None => of_finish.remove(0),
+        };
+        let (name, step) = (local(&def.name).to_owned(), self.convert(step, state, false)?);
+        Ok((Arc::new(Fold { name, initial, step, is_strict, result }), args))
+    }
+
+    /// The call of a function of an aggregate, and whether that function is strict.
+    fn support_call(
+        &mut self,
+        aggregate: &RoutineDef,
+        function: &SupportFunction,
+        args: Vec<Expr>,
+    ) -> SqlResult<(Expr, bool)> {
+        let id = match function {
+            SupportFunction::Routine(id) => *id,
+            SupportFunction::BuiltIn(name) => {
+                let value = self.named_call(name, args)?;
+                let is_strict = operator_of_function(name).is_some() || is_strict(&value);
+                return Ok((value, is_strict));
+            }
+        };
+        let (catalog, written) = (self.context.catalog, positional(args, true));
+        let def = catalog.routine_by_id(id).ok_or_else(|| SqlError::internal("a lost function"))?;
+        let Some(found) = chosen(&[def], (local(&def.name), &written), catalog)? else {
+            let message = format!("function {} does not exist", written.shown(local(&def.name)));
+            return error(SqlState::UNDEFINED_FUNCTION, message);
+        };
+        // The owner of the aggregate, not its user, must be allowed to execute its functions.
+        let role_of = Some(aggregate.id);
+        let need = Need { relation: id, rights: Rights::EXECUTE, columns: None, role_of };
+        self.accesses.push(Access { need, is_needed: true, through: None });
+        let (call, args) = self.with_inputs(&found, &written, None)?;
+        let value = self.inlined_call(&call, &args).unwrap_or_else(|| self.invocation(call, args));
+        Ok((value, def.properties.is_strict))
+    }
+}
+
+/// Whether the values of one type without a modifier are also values of another.
+fn is_stored_as(ty: PgType, state: PgType) -> bool {
+    let is_text = |ty| matches!(ty, PgType::Text | PgType::Varchar(None));
+    ty == state || is_text(ty) && is_text(state)
+}

@@ -1,0 +1,249 @@
+//! Carries a change of a composite type, or of a table whose rows are values, to the copies of its
+//! definition.
+//!
+//! New names are written into all copies at once. When fields are added or dropped, later steps of
+//! the same transaction rewrite each table that stores such values ([`Alteration::Refit`]).
+
+use std::sync::Arc;
+
+use quorate_types::RowType;
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::full_name::local;
+use sqlparser::tokenizer::Token;
+
+use crate::after::after;
+use crate::change::CatalogChange;
+use crate::codec::{self, Definition};
+use crate::defs::{ColumnDef, ObjectId, TableDef, ViewDef};
+use crate::operations::{Alteration, DdlOp};
+use crate::row_types::{contains_itself, in_use, named_rows};
+use crate::snapshot::CatalogSnapshot;
+use crate::type_ddl::{FieldChange, TypeAlteration};
+use crate::user_types::{TypeDef, TypeKind};
+
+impl CatalogSnapshot {
+    /// The columns that store rows of a composite type or of a table.
+    fn columns_of_rows(&self, id: ObjectId) -> impl Iterator<Item = (&Arc<TableDef>, &ColumnDef)> {
+        let columns = self.tables().flat_map(|table| {
+            table.columns.iter().chain(&table.computed).map(move |column| (table, column))
+        });
+        columns.filter(move |(_, column)| named_rows(column.ty).contains(&id))
+    }
+
+    /// Refuses a change of a composite type after which a stored text might not be bound: one that
+    /// selects a lost field, or that lists the fields to make a value while their number changes.
+    fn check_texts(&self, id: ObjectId, lost: &[&str], is_resized: bool) -> SqlResult<()> {
+        let of_tables = self.tables().flat_map(|it| it.texts().map(|sql| (it.id, sql)));
+        let of_views = self.views().map(|view| (view.id, view.sql.as_str()));
+        let of_types = self.types().flat_map(|it| it.texts().into_iter().map(|sql| (it.id, sql)));
+        let name = local(self.name_by_id(id).unwrap_or_default());
+        let is_affected = |sql: &str| {
+            let tokens = quorate_syntax::tokens::tokenize(sql).unwrap_or_default();
+            let words = |at: usize| {
+                let words = tokens[at..].iter().map_while(|it| match &it.token {
+                    Token::Word(word) => Some(word.value.as_str()),
+                    token => (*token == Token::Period).then_some(""),
+                });
+                words.filter(|word| !word.is_empty()).take(2)
+            };
+            (2..tokens.len()).any(|at| match (&tokens[at - 2].token, &tokens[at - 1].token) {
+                (Token::RParen | Token::RBracket, Token::Period) => {
+                    words(at).any(|word| lost.contains(&word))
+                }
+                (_, Token::DoubleColon) => is_resized && words(at).any(|word| word == name),
+                (_, Token::Word(word)) if word.value.eq_ignore_ascii_case("as") => {
+                    is_resized
+                        && tokens[at - 2].token != Token::Comma
+                        && words(at).any(|it| it == name)
+                }
+                _ => false,
+            })
+        };
+        let mut texts = of_tables.chain(of_views).chain(of_types);
+        let Some((user, _)) = texts.find(|(_, sql)| is_affected(sql)) else { return Ok(()) };
+        let what =
+            format!("changing the fields of {name} while {} uses them", self.described(user));
+        Err(SqlError::unsupported(what).with_hint("Drop that use, and add it again afterwards."))
+    }
+}
+
+/// What a statement does to the fields of a composite type or to the columns of a table.
+#[derive(Default)]
+struct Reshaping<'a> {
+    added: Vec<&'a str>,
+    dropped: Vec<&'a str>,
+    renamed: Vec<&'a str>,
+    /// Whether stored values would need more than a NULL for each new field.
+    is_refused: bool,
+}
+
+impl<'a> Reshaping<'a> {
+    fn of(op: &'a DdlOp, catalog: &CatalogSnapshot) -> Option<(ObjectId, Self)> {
+        let mut all = Self::default();
+        match op {
+            DdlOp::AlterType { name, alteration: TypeAlteration::RenameField(from, _), .. } => {
+                all.renamed.push(from);
+                Some((catalog.user_type(name)?.id, all))
+            }
+            DdlOp::AlterType { name, alteration: TypeAlteration::Fields(changes), .. } => {
+                for change in changes {
+                    match change {
+                        FieldChange::Add(name, _) => all.added.push(name),
+                        FieldChange::Drop(name, _) => all.dropped.push(name),
+                        FieldChange::SetType(..) => all.is_refused = true,
+                    }
+                }
+                Some((catalog.user_type(name)?.id, all))
+            }
+            DdlOp::AlterTable { table, alterations, .. } => {
+                for alteration in alterations {
+                    match alteration {
+                        Alteration::AddColumn { column, .. } => {
+                            let def = column.ty.resolve(catalog).ok().and_then(|(_, def)| def);
+                            all.is_refused |= def.is_some_and(|def| def.domain().is_some())
+                                || column.default.is_some()
+                                || column.sequence.is_some()
+                                || column.generated.is_some();
+                            all.added.push(&column.name);
+                        }
+                        Alteration::DropColumn { name, .. } => all.dropped.push(name),
+                        Alteration::RenameColumn(from, _) => all.renamed.push(from),
+                        Alteration::SetType(..) => all.is_refused = true,
+                        _ => {}
+                    }
+                }
+                let id = catalog.table(table)?.id;
+                catalog.stored_types().any(|ty| named_rows(ty).contains(&id)).then_some((id, all))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl DdlOp {
+    /// The tables that must be rewritten after the statement, because they store rows of a type or
+    /// of a table whose fields it adds or drops.
+    ///
+    /// # Errors
+    /// `0A000` for a change that the stored values or texts cannot follow.
+    pub(crate) fn refitted<'c>(
+        &self,
+        catalog: &'c CatalogSnapshot,
+    ) -> SqlResult<Vec<&'c TableDef>> {
+        let Some((id, change)) = Reshaping::of(self, catalog) else { return Ok(Vec::new()) };
+        let is_resized = !change.added.is_empty() || !change.dropped.is_empty();
+        catalog.check_texts(id, &[&change.dropped[..], &change.renamed].concat(), is_resized)?;
+        // Values are converted by the names of their fields.
+        let is_refused = change.is_refused
+            || is_resized && !change.renamed.is_empty()
+            || change.added.iter().any(|name| change.dropped.contains(name));
+        let mut tables: Vec<&TableDef> = Vec::new();
+        for (table, column) in catalog.columns_of_rows(id) {
+            if is_refused {
+                return Err(in_use(catalog.name_by_id(id).unwrap_or_default(), table, column));
+            }
+            tables.extend(is_resized.then_some(&**table));
+        }
+        tables.dedup_by_key(|table| table.id);
+        Ok(tables)
+    }
+
+    /// Adds to a change the definitions that hold a copy of a composite type which it alters.
+    ///
+    /// # Errors
+    /// `42P16` if a type would contain itself; `0A000` if a `CASCADE` drops one of its fields.
+    pub(crate) fn follow_row_types(
+        &self,
+        before: &CatalogSnapshot,
+        change: &mut CatalogChange,
+    ) -> SqlResult<()> {
+        let (mut is_altered, mut is_renaming) = (false, true);
+        for write in &change.writes {
+            let (id, old, new) = match codec::definition_in(write)? {
+                Some(Definition::Table(new)) if let Some(old) = before.table_by_id(new.id) => {
+                    let is_used = |ty| named_rows(ty).contains(&new.id);
+                    if new.columns.iter().any(|column| is_used(column.ty)) {
+                        return Err(contains_itself(&new.name));
+                    }
+                    if old.name == new.name && old.columns == new.columns && !old.is_copied()
+                        || !before.stored_types().any(is_used)
+                    {
+                        continue;
+                    }
+                    (new.id, old.row_type(), new.row_type())
+                }
+                Some(Definition::Type(TypeDef { id, kind: TypeKind::Composite(new), .. }))
+                    if let Self::AlterType { .. } = self
+                        && let Some(old) =
+                            before.type_by_id(id).and_then(|it| RowType::in_type(it.ty())) =>
+                {
+                    (id, old, new)
+                }
+                _ => continue,
+            };
+            let has_steps = matches!(
+                self,
+                Self::AlterTable { .. }
+                    | Self::AlterType { .. }
+                    | Self::Finish(_)
+                    | Self::TakeBack(_)
+            );
+            if !has_steps && old.types().len() != new.types().len() {
+                let what = before.described(id);
+                return Err(SqlError::unsupported(format_args!(
+                    "CASCADE to the row type of {what}"
+                )));
+            }
+            is_altered |= old != new;
+            is_renaming &= old.types().eq(new.types());
+        }
+        if is_altered {
+            write_copies(&after(before, change)?, is_renaming && self.only_renames(), change)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the statement leaves every field where it is.
+    fn only_renames(&self) -> bool {
+        match self {
+            Self::AlterType { alteration, .. } => !matches!(alteration, TypeAlteration::Fields(_)),
+            Self::AlterTable { alterations, .. } => {
+                !alterations.iter().any(|it| matches!(it, Alteration::AddColumn { .. }))
+            }
+            _ => !matches!(self, Self::Finish(_) | Self::TakeBack(_)),
+        }
+    }
+}
+
+/// Writes the types and views whose copies of composite types are out of date, and the tables too
+/// if their stored values stay as they are.
+fn write_copies(
+    catalog: &CatalogSnapshot,
+    with_tables: bool,
+    change: &mut CatalogChange,
+) -> SqlResult<()> {
+    let update = |column: &mut ColumnDef| column.ty = catalog.current(column.ty);
+    for old in catalog.types() {
+        let (mut def, ty) = (TypeDef::clone(old), catalog.current(old.ty()));
+        match (&mut def.kind, RowType::in_type(ty)) {
+            (TypeKind::Domain(domain), _) => domain.ty = ty,
+            (TypeKind::Composite(row), Some(current)) => *row = current,
+            _ => {}
+        }
+        change.writes.extend((def != **old).then(|| codec::put_type(&def)).transpose()?);
+    }
+    for old in catalog.views() {
+        let mut view = ViewDef::clone(old);
+        view.columns.iter_mut().for_each(update);
+        change.writes.extend((view != **old).then(|| codec::put_view(&view)).transpose()?);
+    }
+    for old in catalog.tables().filter(|_| with_tables) {
+        let mut table = TableDef::clone(old);
+        table.columns.iter_mut().chain(&mut table.computed).for_each(update);
+        if table != **old {
+            crate::ddl::changed(table, change)?;
+        }
+    }
+    Ok(())
+}
