@@ -42,7 +42,8 @@ const SHOP: &str = "
     CREATE TRIGGER quiet AFTER DELETE OR TRUNCATE ON book EXECUTE FUNCTION shout();
     ALTER TABLE book DISABLE TRIGGER quiet;
     COMMENT ON TRIGGER shout ON book IS 'adds a mark';
-    CREATE TRIGGER batch AFTER DELETE ON book REFERENCING OLD TABLE AS gone EXECUTE FUNCTION shout();
+    CREATE TRIGGER batch AFTER DELETE ON book REFERENCING OLD TABLE AS gone
+        EXECUTE FUNCTION shout();
     CREATE DOMAIN app.positive AS int CHECK (VALUE > 0);
     CREATE DOMAIN app.even AS app.positive CHECK (VALUE % 2 = 0);
     CREATE FUNCTION app.half(n bigint) RETURNS bigint LANGUAGE sql AS 'SELECT n / 2';

@@ -11,6 +11,7 @@ mod adaptive;
 mod aggregate;
 mod ahead;
 mod basic;
+mod distinct;
 mod fold;
 mod join;
 pub mod keys;

@@ -6,7 +6,7 @@ use quorate_bind::tree::{Col, CteId, Expr};
 use quorate_types::error::SqlResult;
 use quorate_types::keyenc::Datum;
 
-use super::aggregate::Seen;
+use super::distinct::Seen;
 use super::{Boxed, Builder, Next, Operator, Reset, row, slots};
 use crate::frame::Dependencies;
 use crate::plan::{Plan, Selection};
