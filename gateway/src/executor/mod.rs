@@ -185,7 +185,7 @@ impl Executor {
 
     /// The text format for rows with these columns.
     pub fn text_format(&self, columns: &[OutColumn]) -> TextFormat {
-        let named = [PgType::RegClass, PgType::Simple(Simple::RegProc)];
+        let named = [PgType::RegClass, PgType::RegType, PgType::Simple(Simple::RegProc)];
         let named = columns.iter().any(|column| named.contains(&column.ty));
         let names = named.then(|| names_of(&self.txn.catalog(), &self.planner_settings.path));
         TextFormat { style: self.settings.style(), names }

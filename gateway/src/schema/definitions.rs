@@ -21,7 +21,7 @@ use quorate_planner::catalog::{
     TypeKind, codec,
 };
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::full_name::parts;
+use quorate_planner::full_name::{database_of, parts};
 use quorate_planner::kv::WriteOp;
 use serde::{Deserialize, Serialize};
 
@@ -179,6 +179,7 @@ impl Definitions {
 
     /// Keeps only the definitions that these tables need.
     pub fn only_for(&mut self, tables: &[&TableDef]) {
+        self.keep_databases_of(tables);
         // Keep the views that depend only on these tables and on such views.
         let mut there: Vec<ObjectId> = tables.iter().map(|table| table.id).collect();
         loop {
@@ -191,6 +192,10 @@ impl Definitions {
             there.extend(new);
         }
         self.views.retain(|view| there.contains(&view.id));
+        self.keep_connected_views(tables);
+        there.retain(|id| {
+            tables.iter().any(|it| it.id == *id) || self.views.iter().any(|it| it.id == *id)
+        });
         self.keep_called_by(tables, &there);
         self.keep_named_by(tables);
         let types = self.types.iter().map(|def| &def.name);
@@ -210,6 +215,37 @@ impl Definitions {
         self.roles.retain(|role| named.contains(&role.id));
         self.disarm_roles();
         self.system = SystemSettings::default();
+    }
+
+    /// Drops the objects of other databases, which may have the same names.
+    fn keep_databases_of(&mut self, tables: &[&TableDef]) {
+        let is_there = |name: &str| {
+            tables.iter().any(|it| database_of(parts(&it.name).0) == database_of(parts(name).0))
+        };
+        self.types.retain(|def| is_there(&def.name));
+        self.sequences.retain(|sequence| is_there(&sequence.definition.name));
+        self.routines.retain(|def| is_there(&def.name));
+    }
+
+    /// Drops the views that read none of these tables, unless a view that does reads them.
+    fn keep_connected_views(&mut self, tables: &[&TableDef]) {
+        let mut kept: Vec<ObjectId> = tables.iter().map(|table| table.id).collect();
+        let reads =
+            |view: &ViewDef, ids: &[ObjectId]| view.reads.iter().any(|it| ids.contains(&it.0));
+        while let Some(view) =
+            self.views.iter().find(|it| !kept.contains(&it.id) && reads(it, &kept))
+        {
+            kept.push(view.id);
+        }
+        let is_read = |id, kept: &[ObjectId]| {
+            self.views.iter().any(|view| kept.contains(&view.id) && reads(view, &[id]))
+        };
+        while let Some(view) =
+            self.views.iter().find(|it| !kept.contains(&it.id) && is_read(it.id, &kept))
+        {
+            kept.push(view.id);
+        }
+        self.views.retain(|view| kept.contains(&view.id));
     }
 
     /// Keeps only the routines that these tables and the views may call, at any depth. A routine

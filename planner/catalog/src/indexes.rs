@@ -403,6 +403,11 @@ pub(super) fn drop(
     };
     let id = index.id;
     def.indexes.retain(|i| i.id != id);
+    crate::foreign_keys::refuse_if_referred(catalog, table, &format!("index {name}"), |key| {
+        let index_in = |table| crate::foreign_keys::key_index(table, &key.parent_columns);
+        index_in(table).is_some() && index_in(&def).is_none()
+    })
+    .map_err(|error| error.with_hint("Drop the foreign key first."))?;
     def.forget_unused_parts();
     changed(def, change)
 }

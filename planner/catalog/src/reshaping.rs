@@ -15,6 +15,7 @@ use crate::after::after;
 use crate::change::CatalogChange;
 use crate::codec::{self, Definition};
 use crate::defs::{ColumnDef, ObjectId, TableDef, ViewDef};
+use crate::foreign_keys::referring;
 use crate::operations::{Alteration, DdlOp};
 use crate::row_types::{contains_itself, in_use, named_rows};
 use crate::snapshot::CatalogSnapshot;
@@ -48,7 +49,8 @@ impl CatalogSnapshot {
             };
             (2..tokens.len()).any(|at| match (&tokens[at - 2].token, &tokens[at - 1].token) {
                 (Token::RParen | Token::RBracket, Token::Period) => {
-                    words(at).any(|word| lost.contains(&word))
+                    is_resized && tokens[at].token == Token::Mul
+                        || words(at).any(|word| lost.contains(&word))
                 }
                 (_, Token::DoubleColon) => is_resized && words(at).any(|word| word == name),
                 (_, Token::Word(word)) if word.value.eq_ignore_ascii_case("as") => {
@@ -60,7 +62,24 @@ impl CatalogSnapshot {
             })
         };
         let mut texts = of_tables.chain(of_views).chain(of_types);
-        let Some((user, _)) = texts.find(|(_, sql)| is_affected(sql)) else { return Ok(()) };
+        let has_values = |relation| {
+            self.columns_by_id(relation).iter().any(|column| named_rows(column.ty).contains(&id))
+        };
+        let may_use = |user: ObjectId, sql: &str| {
+            let named = self.named_in(sql).into_iter().chain([user]);
+            let reads = self.view_by_id(user).into_iter().flat_map(|view| &view.reads);
+            named.chain(reads.map(|read| read.0)).any(|other| {
+                let is_made_of = self.type_by_id(other).map(|it| named_rows(it.ty()).contains(&id));
+                other == id
+                    || has_values(other)
+                    || is_made_of == Some(true)
+                    || self.routine_by_id(other).is_some()
+            })
+        };
+        let Some((user, _)) = texts.find(|(user, sql)| is_affected(sql) && may_use(*user, sql))
+        else {
+            return Ok(());
+        };
         let what =
             format!("changing the fields of {name} while {} uses them", self.described(user));
         Err(SqlError::unsupported(what).with_hint("Drop that use, and add it again afterwards."))
@@ -142,6 +161,13 @@ impl DdlOp {
             if is_refused {
                 return Err(in_use(catalog.name_by_id(id).unwrap_or_default(), table, column));
             }
+            // The two ends of a key would be converted one after the other.
+            let of_table = table.foreign_keys.iter().map(|key| &key.columns);
+            let mut keys =
+                of_table.chain(referring(catalog, table.id).map(|it| &it.1.parent_columns));
+            if is_resized && keys.any(|columns| columns.contains(&column.id)) {
+                return Err(in_use(catalog.name_by_id(id).unwrap_or_default(), table, column));
+            }
             tables.extend(is_resized.then_some(&**table));
         }
         tables.dedup_by_key(|table| table.id);
@@ -165,6 +191,9 @@ impl DdlOp {
                     if new.columns.iter().any(|column| is_used(column.ty)) {
                         return Err(contains_itself(&new.name));
                     }
+                    // The views of a refitted table were bound while it had the old definition.
+                    is_altered |= old.is_copied()
+                        && new.columns.iter().any(|it| !named_rows(it.ty).is_empty());
                     if old.name == new.name && old.columns == new.columns && !old.is_copied()
                         || !before.stored_types().any(is_used)
                     {

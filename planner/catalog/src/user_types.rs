@@ -146,7 +146,8 @@ impl TypeDef {
             }
             TypeKind::Domain(domain) => TypeKind::Domain(domain.clone()),
             TypeKind::Composite(own) => {
-                return Self::of_fields(id, &self.name, own.def().fields.clone());
+                let oids = (id.oid(), array_oid(id));
+                TypeKind::Composite(RowType::of(RowDef { oids, ..own.def().clone() }))
             }
         };
         Self { id, name: self.name.clone(), kind }

@@ -154,6 +154,12 @@ pub(crate) fn parsed(text: &str) -> SqlResult<Statement> {
     parse(text)?.pop().ok_or_else(|| SqlError::internal("a text without a statement"))
 }
 
+/// Whether a command may name a transition table. The session would look for a stored relation.
+fn reads_transition_table(statement: &Statement, variables: &dyn Variables) -> bool {
+    let is_named = |name: &str| quorate_catalog::expressions::mentions(&statement.text, name);
+    variables.transition_tables().iter().any(|table| is_named(&table.name))
+}
+
 pub(crate) fn binder(host: &dyn Host) -> Binder<'_> {
     Binder::new(host.context(), host.purpose(), Vec::new())
 }
@@ -177,6 +183,9 @@ impl Plan {
             StatementKind::Do(body) => binder.block(body)?,
             StatementKind::Plan if !explains => {
                 binder.statement(&statement.tree_with_literals()?)?
+            }
+            _ if reads_transition_table(&statement, variables) => {
+                return Err(SqlError::unsupported("a transition table in this command"));
             }
             _ => {
                 let (inputs, demands, calls) = Default::default();

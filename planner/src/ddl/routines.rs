@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_bind::tree::RoutineCall;
 use quorate_catalog::after::after;
 use quorate_catalog::roles::FIRST;
-use quorate_catalog::routines::changes::{NewRoutine, RoutineOp};
+use quorate_catalog::routines::changes::{NewRoutine, Property, RoutineOp};
 use quorate_catalog::routines::lookup::WrittenType;
 use quorate_catalog::routines::{Language, RoutineDef, RoutineType};
 use quorate_catalog::{DdlOp, ObjectId};
@@ -77,6 +77,9 @@ pub(crate) fn check_body(op: &DdlOp, build: &Build<'_>) -> SqlResult<()> {
     let Some(change) = super::trial(|ids| op.apply(build.catalog, ids, Timestamp::ZERO)) else {
         return Ok(());
     };
+    // `FROM CURRENT` has no value yet. The session's settings are in force anyway.
+    let mut new = new.clone();
+    new.properties.retain(|it| !matches!(it, Property::Set(_, values) if values.is_empty()));
     let def = Arc::new(new.definition(build.catalog, ObjectId(u64::MAX))?);
     // The catalog with the routine is costly to make, and only a recursive body needs it.
     let name = quorate_types::full_name::local(&def.name).to_lowercase();

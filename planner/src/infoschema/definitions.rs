@@ -66,7 +66,14 @@ pub fn exists(catalog: &CatalogSnapshot, oid: u32) -> bool {
 /// What gives relations their names in a session.
 pub fn names(catalog: &Arc<CatalogSnapshot>, path: &Path) -> Names {
     let (known, path) = (of(catalog), Arc::clone(path));
-    Arc::new(move |oid| known.relation(oid, &path))
+    let catalog = Arc::clone(catalog);
+    Arc::new(move |oid| {
+        let id = quorate_catalog::ObjectId::of_oid(oid);
+        match id.and_then(|id| catalog.type_by_id(id)) {
+            Some(def) => quorate_catalog::routines::lookup::visible_name(&def.name, &path),
+            None => known.relation(oid, &path),
+        }
+    })
 }
 
 impl Definitions {

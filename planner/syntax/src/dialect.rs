@@ -103,8 +103,8 @@ impl Dialect for Postgres {
     }
 
     fn is_column_alias(&self, kw: &Keyword, parser: &mut Parser) -> bool {
-        // `SELECT 1 FOR UPDATE`
-        *kw != Keyword::FOR && INNER.is_column_alias(kw, parser)
+        // `SELECT 1 FOR UPDATE`, `INSERT … SELECT 1 ON CONFLICT`
+        !matches!(kw, Keyword::FOR | Keyword::ON) && INNER.is_column_alias(kw, parser)
     }
 
     fn is_reserved_for_identifier(&self, kw: Keyword) -> bool {

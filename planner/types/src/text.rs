@@ -144,9 +144,23 @@ fn parse_regtype(text: &str) -> SqlResult<u32> {
 pub fn write_regtype(oid: u32, out: &mut Vec<u8>) {
     match (oid, PgType::by_oid(oid)) {
         (0, _) => out.push(b'-'),
+        (_, Some(PgType::Array(element))) if element.ty().is_of_a_user() => {
+            write_regtype(element.ty().oid(), out);
+            out.extend_from_slice(b"[]");
+        }
+        // Only the session knows whether the name of a user's type needs its schema.
+        (_, known)
+            if known.is_none_or(|ty| ty.is_of_a_user())
+                && let name = crate::relations::name_of(oid)
+                && name != oid.to_string() =>
+        {
+            out.extend_from_slice(name.as_bytes());
+        }
         (_, Some(ty)) => out.extend_from_slice(ty.sql_name().as_bytes()),
         (oid, None) => {
-            let name = crate::enums::domain_named(oid).unwrap_or_else(|| oid.to_string());
+            let pseudo = crate::pseudo::Pseudo::all().find(|pseudo| pseudo.oid() == oid);
+            let name = crate::enums::domain_named(oid).or(pseudo.map(|it| it.name().to_owned()));
+            let name = name.unwrap_or_else(|| oid.to_string());
             out.extend_from_slice(name.as_bytes());
         }
     }

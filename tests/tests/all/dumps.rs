@@ -49,6 +49,11 @@ const SHOP: &str = "
     CREATE FUNCTION app.half(n bigint) RETURNS bigint LANGUAGE sql AS 'SELECT n / 2';
     CREATE AGGREGATE app.half_sum(bigint) (sfunc = int8pl, stype = bigint, initcond = '0',
         finalfunc = app.half);
+    CREATE TYPE tally AS (n int);
+    CREATE FUNCTION keep(anyelement, anyelement) RETURNS anyelement STRICT LANGUAGE sql
+        AS 'SELECT $1';
+    CREATE AGGREGATE earliest(anyelement) (sfunc = keep, stype = anyelement);
+    CREATE AGGREGATE earliest_tally(tally) (sfunc = keep, stype = tally);
     CREATE TABLE shelf (n int PRIMARY KEY) PARTITION BY RANGE (n);
     CREATE TABLE shelf_rest PARTITION OF shelf DEFAULT;
     CREATE TABLE app.place (x int, y int);

@@ -140,7 +140,10 @@ impl Executor {
                 let role = catalog.access().owner(On::Object(table));
                 let (home, author) =
                     (&self.client.home, Author { role, style: self.settings.style() });
-                self.gateway.schema.change_as(op, Some(home), author).await?;
+                if let Err(error) = self.gateway.schema.change_as(op, Some(home), author).await {
+                    let message = format!("a new partition lacks an index: {}", error.message);
+                    self.notices.warn(error.sqlstate, message);
+                }
             }
         }
         Ok(())
