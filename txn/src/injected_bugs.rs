@@ -105,6 +105,10 @@ pub enum Bug {
     ParentUnchecked,
     /// A restarted statement keeps the writes of its earlier attempt (K4).
     RestartKeepsWrites,
+    /// A key that a statement adds is not locked (W1).
+    KeysUnclaimed,
+    /// A split or a merge drops the row locks of the keys that change ranges (W3).
+    LocksLeftBehind,
     /// A range does not know what was read of one that it took over (L5).
     MergedReadsForgotten,
     /// A range takes over what another one was when it was asked before (L5).

@@ -195,13 +195,6 @@ pub fn waited_for(kv: &KvClient, error: SqlError, wait: &CutOff) -> SqlError {
     }
 }
 
-/// `54000` for more row locks than a transaction may have.
-pub fn too_many_locks() -> SqlError {
-    let most = super::locks::ROWS_LOCKED_MAX;
-    let message = format!("a transaction locks at most {most} rows with NOWAIT or SKIP LOCKED");
-    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
-}
-
 /// `40P01`; the first wait of the cycle is the victim's.
 pub fn deadlock(kv: &KvClient, cycle: &[pb::RowLock]) -> SqlError {
     let line = |lock: &pb::RowLock| {

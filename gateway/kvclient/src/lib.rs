@@ -55,6 +55,7 @@ pub mod statement_info;
 pub mod testing;
 pub mod tokens;
 pub mod txn;
+mod unlocking;
 mod unseen;
 mod write_snapshot;
 mod written;

@@ -56,6 +56,7 @@ async fn a_lock_that_somebody_else_has_got_is_missed() {
     write(&kv, &["a"], "0").await.unwrap();
     let (own, other, keys) = (Locks::new(&kv), Locks::new(&kv), [Bytes::from("a")]);
     let wanted = Wanted {
+        purpose: Default::default(),
         strength: LockStrength::Update,
         wait: LockWait::NoWait,
         timeout: None,
@@ -66,7 +67,12 @@ async fn a_lock_that_somebody_else_has_got_is_missed() {
     own.lock(&keys, &wanted).await.unwrap();
     let forget = async || {
         let owner_id = own.owner().unwrap().to_bytes();
-        let unlock = pb::UnlockRequest { owner_id, keys: keys.to_vec(), sequence: u64::MAX };
+        let unlock = pb::UnlockRequest {
+            owner_id,
+            keys: keys.to_vec(),
+            sequence: u64::MAX,
+            ..Default::default()
+        };
         let request = Outgoing { key: keys[0].clone(), body: Body::Unlock(unlock) };
         assert!(kv.sender().round(vec![request], ATTEMPT_TIMEOUT).await[0].is_ok());
     };

@@ -3,8 +3,8 @@
 //! at commit, so a lock that is lost with its leader costs at most another attempt.
 //!
 //! # Invariants
-//! * Every key that may be locked or queued for at a leader is in `held`, `doubted` or `asked`, so
-//!   everything is released wherever the transaction is interrupted.
+//! * Every key that may be locked or queued for at a leader is in `held`, `doubted` or `asked`, or
+//!   within `spans`, so everything is released wherever the transaction is interrupted.
 //! * A release has a sequence number above that of the request that acquired the lock, and below
 //!   those of later requests: it cancels the former and never the latter.
 //! * An owner is in the registry while it holds or requests rows, and its gateway sends keep-alives
@@ -21,16 +21,18 @@ use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
 use quorate_proto::{Timestamp, TxnId};
 use quorate_txn::config::{ATTEMPT_TIMEOUT, LOCK_WAIT};
+use quorate_txn::keys::{next_key, table_and_index};
 use quorate_types::error::SqlError;
 use tokio::sync::Notify;
 
 use super::KvClient;
 use super::errors::{self, Change};
 use super::sender::{Failure, Outgoing};
-use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT, UNLOCK_RETRY_PAUSE, UNLOCK_TIMEOUT};
+use super::unlocking::Unlocked;
+use crate::config::{LOCK_RELEASE_TIMEOUT, READ_TIMEOUT};
 use crate::runtime;
 
-/// The most rows that a transaction locks; further rows are only checked at commit.
+/// The most rows that a transaction locks one by one. Further locks are escalated (rule W3).
 pub const ROWS_LOCKED_MAX: usize = 20_000;
 /// The most rows that one request locks.
 const ROWS_PER_REQUEST: usize = 512;
@@ -50,6 +52,8 @@ pub struct Wanted {
     pub who: pb::LockOwner,
     /// The owner held these locks before.
     pub held_before: bool,
+    /// Which of the keys need a lock.
+    pub purpose: pb::LockPurpose,
 }
 
 /// The result of a lock request.
@@ -63,6 +67,17 @@ pub struct Locked {
     pub newest: Timestamp,
     /// The number of request rounds.
     pub rounds: u64,
+    /// For a request with a purpose: the keys that a leader has looked at.
+    pub seen: BTreeMap<Bytes, Seen>,
+}
+
+/// The current state of a key at its leader.
+#[derive(Debug, Clone, Copy)]
+pub struct Seen {
+    /// The key has a row.
+    pub is_present: bool,
+    /// The key was written or deleted after it was read.
+    pub is_changed: bool,
 }
 
 /// The signal that ends a wait which is part of a deadlock.
@@ -86,6 +101,8 @@ struct State {
     held: BTreeMap<Bytes, LockStrength>,
     /// Locks of an earlier attempt, which must be reacquired before they count.
     doubted: BTreeMap<Bytes, LockStrength>,
+    /// The first and the last escalated key in each index. They stay locked until the end.
+    spans: BTreeMap<(u64, u32), (Bytes, Bytes)>,
     /// The sequence number of the last request.
     sequence: u64,
     /// Newly locked keys in order of acquisition, for rolling back to a savepoint.
@@ -97,6 +114,22 @@ struct State {
     waits_for: Option<pb::RowLock>,
     /// The last interrupted wait.
     cut_off: Option<CutOff>,
+}
+
+impl State {
+    fn is_empty(&self) -> bool {
+        self.held.is_empty() && self.doubted.is_empty() && self.spans.is_empty()
+    }
+
+    fn widen(&mut self, key: &Bytes) {
+        let index = table_and_index(key).unwrap_or_default();
+        let (first, last) = self.spans.entry(index).or_insert_with(|| (key.clone(), key.clone()));
+        if key < first {
+            *first = key.clone();
+        } else if key > last {
+            *last = key.clone();
+        }
+    }
 }
 
 /// An interrupted wait.
@@ -207,18 +240,23 @@ impl Locks {
     /// The owner id, if any locks may be held.
     pub fn owner(&self) -> Option<TxnId> {
         let state = self.owner.state.lock();
-        (!state.held.is_empty() || !state.doubted.is_empty()).then_some(self.owner.id)
+        (!state.is_empty()).then_some(self.owner.id)
     }
 
     /// Releases all locks at the end of the transaction.
     pub fn release(&self) {
         let mut state = self.owner.state.lock();
         let (held, doubted) = (std::mem::take(&mut state.held), std::mem::take(&mut state.doubted));
+        let spans: Vec<_> = std::mem::take(&mut state.spans)
+            .into_values()
+            .map(|(first, last)| (first, next_key(&last)))
+            .collect();
         state.order.clear();
         drop(state);
         self.kv.lock_owners.remove(self.owner.id);
-        if !held.is_empty() || !doubted.is_empty() {
-            self.give_up(held.into_keys().chain(doubted.into_keys()).collect());
+        if !held.is_empty() || !doubted.is_empty() || !spans.is_empty() {
+            let keys = held.into_keys().chain(doubted.into_keys()).collect();
+            self.kv.unlock_later(self.owner.id, Unlocked { keys, spans }, self.next_sequence());
         }
     }
 
@@ -268,7 +306,7 @@ impl Locks {
         let mut state = self.owner.state.lock();
         state.held.retain(|key, _| !keys.contains(key));
         state.order.retain(|key| !keys.contains(key));
-        let nothing = state.held.is_empty() && state.doubted.is_empty();
+        let nothing = state.is_empty();
         drop(state);
         if nothing {
             self.kv.lock_owners.remove(self.owner.id);
@@ -285,10 +323,18 @@ impl Locks {
             let keys: Vec<Bytes> = of_it.map(|(key, _)| key.clone()).collect();
             let (who, read_at) = (who.clone(), Timestamp::MAX);
             let (wait, timeout) = (LockWait::NoWait, None);
-            let wanted = Wanted { strength, wait, timeout, read_at, who, held_before: true };
+            let wanted = Wanted {
+                strength,
+                wait,
+                timeout,
+                read_at,
+                who,
+                held_before: true,
+                purpose: pb::LockPurpose::Rows,
+            };
             // A leader that does not answer now is asked again soon.
             let now = self.kv.clock().monotonic();
-            let answers = self.ask(&keys, &wanted, now).await.unwrap_or_default();
+            let answers = self.ask(&keys, &wanted, (now, false)).await.unwrap_or_default();
             // A lock released in the meantime may have been reacquired by this request.
             let (gone, sequence) = {
                 let mut state = self.owner.state.lock();
@@ -331,19 +377,9 @@ impl Locks {
 
     /// Releases locks acquired by requests before this sequence number.
     fn give_up_before(&self, sequence: u64, keys: Vec<Bytes>) {
-        if keys.is_empty() {
-            return;
+        if !keys.is_empty() {
+            self.kv.unlock_later(self.owner.id, Unlocked { keys, spans: Vec::new() }, sequence);
         }
-        let (kv, owner_id) = (self.kv.clone(), self.owner.id.to_bytes());
-        let going_on = self.kv.releases.begin();
-        runtime::spawn_if_running(self.kv.left_over.track_future(async move {
-            let mut unlock = std::pin::pin!(kv.unlock(owner_id, keys, sequence));
-            if runtime::within(LOCK_RELEASE_TIMEOUT, &mut unlock).await.is_none() {
-                // Stop making other statements wait for this release.
-                drop(going_on);
-                unlock.await;
-            }
-        }));
     }
 
     fn next_sequence(&self) -> u64 {
@@ -365,13 +401,14 @@ impl Locks {
         }
         let mut keys: Vec<Bytes> = {
             let state = self.owner.state.lock();
-            let room = ROWS_LOCKED_MAX.saturating_sub(state.held.len());
-            if room < keys.len() && wanted.wait != LockWait::Block {
-                // Skipping or refusing locked rows requires actually locking them.
-                return Err(errors::too_many_locks());
-            }
-            let held = |key: &Bytes| state.held.get(key).is_some_and(|h| *h >= wanted.strength);
-            keys.iter().filter(|key| !held(key)).take(room).cloned().collect()
+            // A leader drops the lock on a key that a purpose does not need.
+            let is_enough = |held: &LockStrength| {
+                *held >= wanted.strength || wanted.purpose != pb::LockPurpose::Rows
+            };
+            keys.iter()
+                .filter(|key| !state.held.get(*key).is_some_and(is_enough))
+                .cloned()
+                .collect()
         };
         // All transactions lock in key order, so that two with the same rows do not deadlock.
         keys.sort_unstable();
@@ -393,13 +430,17 @@ impl Locks {
     ) -> Result<(), SqlError> {
         let since = self.kv.clock().monotonic();
         let mut asking = Asking { locks: self, since, done: false };
-        {
+        let escalates = {
             let mut state = self.owner.state.lock();
+            let escalates = state.held.len() >= ROWS_LOCKED_MAX
+                && keys.iter().all(|key| table_and_index(key).is_some());
+            keys.iter().filter(|_| escalates).for_each(|key| state.widen(key));
             state.asked.clone_from(&keys);
             state.waits_since = (wanted.wait == LockWait::Block).then_some(since);
             (state.waits_for, state.cut_off) = (None, None);
             *self.owner.doom.cycle.lock() = None;
-        }
+            escalates
+        };
         let mut left = keys;
         let mut failing_since = None;
         while !left.is_empty() {
@@ -410,12 +451,12 @@ impl Locks {
                 LockWait::Block => self.beyond_first_range(&mut left).await?,
                 LockWait::NoWait | LockWait::SkipLocked => Vec::new(),
             };
-            let answers = self.ask(&left, wanted, asking.since).await?;
+            let answers = self.ask(&left, wanted, (asking.since, escalates)).await?;
             left = Vec::new();
             for (keys, answer) in answers {
                 match answer {
                     Ok(range_response::Body::Lock(locked)) => {
-                        self.got(keys, wanted.strength, locked, found);
+                        self.got(keys, (wanted, escalates), locked, found);
                     }
                     Ok(_) => return Err(SqlError::internal("a lock was answered wrongly")),
                     Err(failure) => {
@@ -444,7 +485,7 @@ impl Locks {
         &self,
         keys: &[Bytes],
         wanted: &Wanted,
-        since: Duration,
+        (since, escalates): (Duration, bool),
     ) -> Result<Vec<(Vec<Bytes>, Result<range_response::Body, Failure>)>, SqlError> {
         let places = (0..keys.len()).collect();
         let groups = self.kv.group_keys(keys, places).await?;
@@ -466,6 +507,8 @@ impl Locks {
                 read_at: wanted.read_at.0,
                 sequence,
                 held_before: wanted.held_before,
+                purpose: i32::from(wanted.purpose),
+                escalates,
             });
             rows.push(some);
             requests.push(Outgoing { key, body });
@@ -480,13 +523,26 @@ impl Locks {
     fn got(
         &self,
         keys: Vec<Bytes>,
-        strength: LockStrength,
+        (wanted, escalates): (&Wanted, bool),
         locked: pb::LockResponse,
         found: &mut Locked,
     ) {
         let skipped: BTreeSet<Bytes> = locked.skipped.into_iter().collect();
         let mut state = self.owner.state.lock();
+        let unneeded: BTreeSet<&Bytes> = locked.unneeded.iter().collect();
+        let changed: BTreeSet<&Bytes> = locked.changed.iter().collect();
+        let strength = wanted.strength;
         for key in keys.into_iter().filter(|key| !skipped.contains(key)) {
+            let is_locked = !unneeded.contains(&key);
+            if locked.is_heeded && wanted.purpose != pb::LockPurpose::Rows {
+                let is_present = is_locked == (wanted.purpose == pb::LockPurpose::Referencing);
+                found
+                    .seen
+                    .insert(key.clone(), Seen { is_present, is_changed: changed.contains(&key) });
+            }
+            if !is_locked || escalates && locked.is_heeded {
+                continue;
+            }
             state.doubted.remove(&key);
             match state.held.get_mut(&key) {
                 Some(held) => *held = (*held).max(strength),
@@ -500,7 +556,10 @@ impl Locks {
         found.skipped.extend(skipped);
         found.newest = found.newest.max(Timestamp(locked.newest));
         let writer = locked.writer;
-        let change = locked.changed.into_iter().next().map(|key| Change { key, writer });
+        // A referenced row may change as long as it stays.
+        let is_referenced = locked.is_heeded && wanted.purpose == pb::LockPurpose::Referencing;
+        let key = locked.changed.iter().find(|key| !is_referenced || unneeded.contains(key));
+        let change = key.cloned().map(|key| Change { key, writer });
         found.changed = found.changed.take().or(change);
     }
 
@@ -549,31 +608,6 @@ impl Locks {
                 Ok(())
             }
             failure => Err(self.kv.read_error(failure)),
-        }
-    }
-}
-
-impl KvClient {
-    /// Releases row locks, retrying until the current leader confirms, because they may be in a
-    /// handover. Locks that remain after the timeout expire on their own.
-    async fn unlock(self: Arc<Self>, owner_id: Bytes, keys: Vec<Bytes>, sequence: u64) {
-        let places = (0..keys.len()).collect();
-        let Ok(groups) = self.group_keys(&keys, places).await else { return };
-        let request = |(key, members): (Bytes, Vec<usize>)| {
-            let keys = members.into_iter().map(|i| keys[i].clone()).collect();
-            let unlock = pb::UnlockRequest { owner_id: owner_id.clone(), keys, sequence };
-            Outgoing { key, body: range_request::Body::Unlock(unlock) }
-        };
-        let ends = self.clock().monotonic() + UNLOCK_TIMEOUT;
-        let mut left: Vec<Outgoing> = groups.into_iter().map(request).collect();
-        loop {
-            let answers = self.sender().round(left.clone(), ATTEMPT_TIMEOUT).await;
-            let lost = left.into_iter().zip(answers).filter(|(_, answer)| answer.is_err());
-            left = lost.map(|(request, _)| request).collect();
-            if left.is_empty() || self.clock().monotonic() > ends {
-                return;
-            }
-            runtime::pause(UNLOCK_RETRY_PAUSE).await;
         }
     }
 }

@@ -42,12 +42,24 @@ impl Txn {
         self.own.lock().deferred = Some(all_before);
     }
 
-    /// Moves the read timestamp past an uncertain event.
+    /// Moves the read timestamp past an uncertain event. If that fails under READ COMMITTED, the
+    /// statement may be restarted.
     pub(super) async fn refresh_to(&self, event: Timestamp, what: &Change) -> Result<(), SqlError> {
-        match self.move_forward(event).await? {
-            None => Ok(()),
-            Some(stuck) => Err(errors::uncertain(&self.kv, what, &stuck)),
+        let Some(stuck) = self.move_forward(event).await? else { return Ok(()) };
+        let is_read_committed = self.isolation() == IsolationLevel::ReadCommitted;
+        if is_read_committed && !self.current.given.load(Ordering::Relaxed) {
+            self.forget_statement();
+            self.current.overtaken.store(true, Ordering::Relaxed);
         }
+        Err(errors::uncertain(&self.kv, what, &stuck))
+    }
+
+    /// Forgets the commit checks of the current statement, and returns the isolation level.
+    fn forget_statement(&self) -> IsolationLevel {
+        let mut own = self.own.lock();
+        let before = own.locked_before;
+        own.locked.truncate(before);
+        own.isolation
     }
 
     /// Advances the read timestamp past an event if everything read so far is unchanged up to
@@ -152,12 +164,7 @@ impl Txn {
         if self.current.given.load(Ordering::Relaxed) {
             return failed(None);
         }
-        let isolation = {
-            let mut own = self.own.lock();
-            let before = own.locked_before;
-            own.locked.truncate(before);
-            own.isolation
-        };
+        let isolation = self.forget_statement();
         // The next attempt must see the change, whatever the writer's clock was.
         self.kv.clock().observe(newest).map_err(|e| errors::clock(&e))?;
         if isolation != IsolationLevel::ReadCommitted {

@@ -5,6 +5,7 @@
 //! [`Sender`]: super::sender::Sender
 
 mod access;
+mod unique_keys;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_catalog::kv::{KvTxn, LockStrength, RowLock, Span};
-use quorate_proto::{Timestamp, TxnId};
+use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_syntax::locking::IsolationLevel;
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::memory::{Charge, Ledger};
@@ -252,6 +253,11 @@ impl Txn {
             if let Some(current) = Arc::get_mut(&mut again.current) {
                 current.row_locks_before = self.current.row_locks_before;
             }
+            // The window of uncertainty keeps its end, so that restarts for it come to an end.
+            let first_end = self.snapshot.times.lock().uncertain_upto;
+            let mut times = again.snapshot.times.lock();
+            times.uncertain_upto = times.uncertain_upto.min(first_end.max(times.read_ts));
+            drop(times);
             again
         })
     }
@@ -312,6 +318,7 @@ impl Txn {
             read_at,
             who: self.kv.who(self.begun, info),
             held_before: false,
+            purpose: pb::LockPurpose::Rows,
         }
     }
 

@@ -185,6 +185,7 @@ impl Advisory {
     ) -> Result<(), SqlError> {
         let info = self.state.lock().info.clone();
         let wanted = Wanted {
+            purpose: Default::default(),
             strength,
             wait,
             timeout: info.lock_timeout,

@@ -7,14 +7,17 @@
 //! * When the replica no longer leads, or rows leave by a split, all parked requests are woken and
 //!   check again.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{TxnId, pb};
+use quorate_txn::config::LOCK_TTL;
 use quorate_txn::leader::row_lock_requests::{Locking, Progress};
+use quorate_txn::leader::row_locks::RowLocks;
 use quorate_txn::leader::{LeaderState, ReadSet, busy};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -73,6 +76,25 @@ impl Parked {
     /// Wakes all requests, so that they check again.
     pub fn wake_all(&self) {
         self.0.values().flatten().for_each(|parked| parked.notify.notify_one());
+    }
+}
+
+/// The row locks of ranges that have just been split off here, by their first keys. Each waits for
+/// this node to lead its range, which the leader of the left half asks for at once.
+#[derive(Default)]
+pub(crate) struct SplitLocks(parking_lot::Mutex<Vec<(Bytes, RowLocks, Duration)>>);
+
+impl SplitLocks {
+    pub fn put(&self, start: Bytes, locks: RowLocks, now: Duration) {
+        let mut all = self.0.lock();
+        all.retain(|(_, _, since)| now < *since + LOCK_TTL);
+        all.extend((!locks.is_empty()).then_some((start, locks, now)));
+    }
+
+    pub fn take(&self, start: &[u8], now: Duration) -> Vec<pb::OwnerRowLocks> {
+        let mut all = self.0.lock();
+        let taken = all.extract_if(.., |(key, ..)| key == start);
+        taken.flat_map(|(_, locks, _)| locks.hand_over(usize::MAX, &BTreeSet::new(), now)).collect()
     }
 }
 
@@ -175,22 +197,30 @@ impl Replica {
         })
     }
 
-    /// The route is not checked: keys outside this range are not held here anyway.
+    /// Releases what is held here in any case. The sender gets an error if some locks are elsewhere
+    /// or on their way there (rule W3).
     pub(crate) fn unlock(&self, request: &pb::UnlockRequest) -> Outcome {
         let owner = TxnId::from_bytes(&request.owner_id);
         let owner = owner.ok_or_else(|| errors::invalid("a lock has an owner"))?;
         // A former leader has forgotten the locks; the sender must find the current one.
         let term = self.lead()?;
         let now = self.node.clock.monotonic();
-        {
+        let (descriptor, is_frozen) = {
             let mut core = self.core.lock();
-            let leader = self.leader(&mut core, term)?;
-            let woken = leader.unlock(owner, &request.keys, request.sequence, now)?;
+            let woken = self.leader(&mut core, term)?.unlock(owner, request, now)?;
             core.parked.give_up(owner, request.sequence);
             core.parked.wake(&woken);
-        }
+            (core.descriptor(), core.state.frozen.is_some())
+        };
         // Commits wait for them, too.
         self.changed.notify_waiters();
+        let bounds = span_of(&descriptor);
+        let ends_early = !bounds.end.is_empty() && bounds.end < request.all_upto;
+        if ends_early || !request.keys.iter().all(|key| bounds.contains(key)) {
+            return Err(errors::stale_route(self.range, vec![descriptor]));
+        } else if is_frozen {
+            return Err(errors::unavailable("the range is being merged"));
+        }
         Ok(Answer::Unlock(pb::UnlockResponse {}))
     }
 

@@ -384,6 +384,7 @@ pub struct Ranges {
     /// Counters.
     pub metrics: super::metrics::RangeMetrics,
     pub(crate) events: Arc<dyn RangeEvents>,
+    pub(crate) split_locks: super::locks::SplitLocks,
     node: NodeId,
     raft: OnceLock<RaftHandle>,
     cluster: OnceLock<Weak<dyn Cluster>>,
@@ -411,6 +412,7 @@ impl Ranges {
             metrics: super::metrics::RangeMetrics::default(),
             events,
             node,
+            split_locks: Default::default(),
             raft: OnceLock::new(),
             cluster: OnceLock::new(),
             replicas: RwLock::default(),

@@ -41,6 +41,8 @@ pub type Rows = Vec<Vec<Option<i64>>>;
 pub struct Client {
     session: Session,
     up: Up,
+    /// The last error that the server returned.
+    pub last_error: Option<SqlError>,
 }
 
 impl Client {
@@ -56,7 +58,7 @@ impl Client {
             settings: Vec::new(),
         };
         let session = Session::open(gateway, hello).map_err(Failed::Sql)?;
-        Ok(Self { session, up: up.clone() })
+        Ok(Self { session, up: up.clone(), last_error: None })
     }
 
     /// Runs a text of one statement and takes all of its rows, as the simple protocol does.
@@ -95,7 +97,7 @@ impl Client {
         let Some(result) = result.filter(|_| !over.is_cancelled()) else {
             return Err(Failed::Broken);
         };
-        result.map_err(Failed::Sql)
+        result.inspect_err(|error| self.last_error = Some(error.clone())).map_err(Failed::Sql)
     }
 }
 

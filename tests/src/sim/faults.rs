@@ -100,6 +100,14 @@ impl Faults {
         }
     }
 
+    /// Moves leaderships until that time.
+    pub async fn move_leads(&mut self, until: Duration) {
+        while system::now() < until {
+            runtime::pause(Duration::from_millis(self.rng.random_range(1..GAP_MAX_MS))).await;
+            self.move_lead();
+        }
+    }
+
     /// Ends all faults.
     pub fn cease(&self) {
         self.trace.event("the faults end");

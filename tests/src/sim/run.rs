@@ -63,6 +63,11 @@ impl Setup {
         self.seed.is_multiple_of(5)
     }
 
+    /// Whether only ranges and their leaders change: in one of forty seeds, all with constraints.
+    fn is_healthy(&self) -> bool {
+        self.seed % 40 == 30
+    }
+
     /// Whether disks run full: in one of sixteen seeds.
     fn fills_disks(&self) -> bool {
         self.seed % 16 == 15
@@ -114,7 +119,8 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
     let accounts = rng.random_range(6..30);
     let bank = Bank::new(&machines, accounts, rng.random(), trace);
     let lists = Lists::new(&machines, &bank, rng.random(), trace);
-    let constraints = setup.has_constraints().then(|| Constraints::new(&bank, trace));
+    let constraints =
+        setup.has_constraints().then(|| Constraints::new(&bank, trace, setup.is_healthy()));
     let load = Load { bank: bank.clone(), lists: lists.clone(), constraints };
     let life = async {
         let founders = machines.len() - usize::from(setup.leaver().is_some());
@@ -270,6 +276,9 @@ async fn work(
     if let Some(workload) = constraints {
         let client = |_| runtime::spawn(workload.clone().work(rng.random()));
         tasks.extend((0..constraints::CLIENTS).map(client));
+        tasks.extend(
+            setup.is_healthy().then(|| runtime::spawn(workload.clone().split(rng.random()))),
+        );
     }
     if let Some(leaver) = setup.leaver() {
         start(&machines[COPIES]).await?;
@@ -296,7 +305,10 @@ async fn work(
         let rng = StdRng::seed_from_u64(rng.random());
         runtime::spawn(faults.fill_disks_until(rng, system::now() + setup.faults));
     }
-    faults.rage(system::now() + setup.faults).await;
+    match setup.is_healthy() {
+        true => faults.move_leads(system::now() + setup.faults).await,
+        false => faults.rage(system::now() + setup.faults).await,
+    }
     faults.cease();
     // The load goes on for a while on a cluster that heals.
     runtime::pause(Duration::from_secs(3)).await;

@@ -62,6 +62,14 @@ async fn full_disks_lose_nothing() {
     assert!(trace.contains("the disk of m"), "no disk ran full");
 }
 
+/// W1 and W3: while ranges split and merge and leaders move, READ COMMITTED waits and never fails.
+#[tokio::test]
+async fn read_committed_has_no_conflicts_on_a_healthy_cluster() {
+    let _permit = permit::busy().await;
+    let output = simulate(&["--seed", "30", "--seconds", "30"]).await;
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 /// Violations that do not count as finding a plant: delays and panics.
 const NO_HARM: [&str; 4] = [" is stuck", "waited too long", "does not answer", "panicked at"];
 /// The exception: for this plant, a panic of Raft about lost entries counts.
@@ -76,7 +84,9 @@ fn shows_harm(plant: &Plant, violation: &str) -> bool {
 const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("clock-bound-forgotten", 4),
     ("family-not-flushed", 6),
+    ("keys-unclaimed", 30),
     ("leases-unguarded", 4),
+    ("locks-left-behind", 30),
     ("locks-not-rebuilt", 4),
     ("log-cut-too-far", 59),
     ("older-copy-let-in", 7),

@@ -218,10 +218,10 @@ impl LeaderState {
     }
 
     /// The row lock that blocks a write, unless the write was prepared before: a prepare is not
-    /// taken back. (A new row has no lock; if the row already exists, that is the error.)
+    /// taken back. A new row yields only to an owner that adds the key or may delete it (W1).
     fn row_in_the_way(&self, candidate: &Candidate<'_>) -> Option<pb::RangeError> {
-        candidate.writes.iter().filter(|write| !write.must_be_absent).find_map(|write| {
-            let mode = Mode::of_write(write);
+        candidate.writes.iter().find_map(|write| {
+            let mode = if write.must_be_absent { Mode::KeyShare } else { Mode::of_write(write) };
             let other = self.rows.against_write(&write.key, candidate.lock_owner, mode)?;
             if self.table.held(&write.key).is_some() {
                 return None;

@@ -6,7 +6,8 @@
 //! * [`reading`]: reads and checks against the table (P1, P9, R2).
 //! * [`commit_hints`]: locks known to be committed before their verdict is replicated (P10).
 //! * [`liveness`]: which coordinators are considered dead (P11).
-//! * [`row_locks`]: row locks and their queues; [`row_lock_requests`]: requests for them.
+//! * [`row_locks`]: row locks and their queues; [`row_lock_requests`]: requests for them;
+//!   `lock_modes`: their modes; `span_locks`: those that are escalated.
 //! * [`recent`]: the recent writers of keys, to name them in conflict errors.
 //!
 //! The owner calls every method under one lock (or on one worker) and, per request, in this order:
@@ -27,10 +28,12 @@ pub mod admission;
 pub mod commit_hints;
 pub mod intent_table;
 pub mod liveness;
+mod lock_modes;
 pub mod reading;
 pub mod recent;
 pub mod row_lock_requests;
 pub mod row_locks;
+mod span_locks;
 
 use std::fmt;
 use std::time::Duration;
@@ -260,12 +263,14 @@ impl LeaderState {
     pub fn unlock(
         &mut self,
         owner: TxnId,
-        keys: &[Bytes],
-        sequence: u64,
+        request: &pb::UnlockRequest,
         now: Duration,
     ) -> Result<Vec<TxnId>, pb::RangeError> {
         self.check_serves()?;
-        Ok(self.rows.give_up(owner, keys, sequence, now))
+        Ok(match request.all_upto.is_empty() {
+            true => self.rows.give_up(owner, &request.keys, request.sequence, now),
+            false => self.rows.give_up_all(owner, request.sequence, now),
+        })
     }
 
     /// The term this memory belongs to.
@@ -355,10 +360,10 @@ impl LeaderState {
         self.table.release(ticket)
     }
 
-    /// Forgets the keys at or above `key`, which left by a split.
-    pub fn split_off(&mut self, key: &[u8]) {
+    /// Forgets the keys at or above `key`, which left by a split. Returns their row locks.
+    pub fn split_off(&mut self, key: &[u8]) -> RowLocks {
         self.table.truncate(key);
-        self.rows.truncate(key);
+        self.rows.split_off(key)
     }
 
     /// Adds the keys of a merged range (L5), with their locks. That range was read up to

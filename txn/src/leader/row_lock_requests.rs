@@ -15,6 +15,7 @@ use quorate_proto::{Timestamp, TxnId, pb};
 use super::row_locks::{Asked, Mode};
 use super::{LeaderState, Waiting, busy, unavailable};
 use crate::apply::{StateView, ViewError, invalid};
+use crate::injected_bugs::Bug;
 use crate::keys;
 
 /// The most blockers that are reported to a waiter.
@@ -25,6 +26,8 @@ const BLOCKERS_REPORTED_MAX: usize = 4;
 pub struct Progress {
     next: usize,
     skipped: BTreeSet<Bytes>,
+    /// For a request with a purpose: what is known of the keys so far.
+    found: pb::LockResponse,
 }
 
 /// The result of a step.
@@ -72,39 +75,97 @@ impl LeaderState {
             let why = "a new leader waits for those who hold advisory locks";
             return Ok(Locking::Refuse(unavailable(why)));
         }
-        let (mode, wait) = (Mode::from_pb(request.mode()), request.wait());
-        let block = wait == pb::LockWait::Block;
         while let Some(key) = request.keys.get(progress.next) {
-            // Another transaction may be committing the row right now; only a blocking request
-            // waits for that.
-            let committing = !block && self.table.in_writers_way(key, TxnId::default()).is_some();
-            let mut blockers = Vec::new();
-            let taken = committing || {
-                let owner = (id, who, request.sequence);
-                match self.rows.ask(key, owner, mode, block, now, woken) {
-                    Asked::Held => false,
-                    Asked::Busy(ids) => {
-                        let reported = ids.iter().take(BLOCKERS_REPORTED_MAX);
-                        blockers = reported.filter_map(|id| self.rows.who(*id)).cloned().collect();
-                        true
-                    }
+            let purpose = request.purpose();
+            if purpose != pb::LockPurpose::Rows
+                && request.wait() == pb::LockWait::Block
+                && let Some(wait) = self.wait_for_writer(key)
+            {
+                return Ok(wait);
+            }
+            let seen = (purpose != pb::LockPurpose::Rows).then(|| newest_event(key, view));
+            let (is_present, event) = seen.transpose()?.unwrap_or_default();
+            let (is_needed, is_awaited) = match purpose {
+                pb::LockPurpose::Rows => (true, true),
+                pb::LockPurpose::Referencing => (is_present, is_present),
+                pb::LockPurpose::Adding if Bug::KeysUnclaimed.is_injected() => (!is_present, false),
+                // The row may be about to be deleted.
+                pb::LockPurpose::Adding => {
+                    let deleter = self.rows.against_write(key, Some(id), Mode::KeyShare);
+                    (!is_present, !is_present || deleter.is_some())
                 }
             };
-            match (taken, wait) {
-                (false, _) => {}
-                (true, pb::LockWait::Block) => {
+            let blockers = is_awaited.then(|| self.ask_for(key, (id, who), request, now, woken));
+            match (blockers.flatten(), request.wait()) {
+                (None, _) => {
+                    if !is_needed {
+                        woken.extend(self.rows.withdraw(key, id, now));
+                        progress.found.unneeded.push(key.clone());
+                    }
+                    self.note_change(request, key, event, &mut progress.found);
+                }
+                (Some(blockers), pb::LockWait::Block) => {
                     return Ok(Locking::Queued { key: key.clone(), blockers });
                 }
-                (true, pb::LockWait::Nowait) => {
-                    return Ok(Locking::Refuse(busy(key, std::mem::take(&mut blockers))));
+                (Some(blockers), pb::LockWait::Nowait) => {
+                    return Ok(Locking::Refuse(busy(key, blockers)));
                 }
-                (true, pb::LockWait::SkipLocked) => {
-                    progress.skipped.insert(key.clone());
-                }
+                (Some(_), pb::LockWait::SkipLocked) => _ = progress.skipped.insert(key.clone()),
             }
             progress.next += 1;
         }
-        self.look_at_locked(request, progress, view)
+        let done = self.look_at_locked(request, progress, view)?;
+        if request.escalates && matches!(done, Locking::Done(_)) {
+            request.keys.iter().for_each(|key| self.rows.escalate(key, id, now));
+        }
+        Ok(done)
+    }
+
+    /// Asks for one key of a request. Returns some of the owners in the way, unless it is locked.
+    fn ask_for(
+        &mut self,
+        key: &Bytes,
+        (id, who): (TxnId, &pb::LockOwner),
+        request: &pb::LockRequest,
+        now: Duration,
+        woken: &mut Vec<TxnId>,
+    ) -> Option<Vec<pb::LockOwner>> {
+        let (mode, block) = (Mode::from_pb(request.mode()), request.wait() == pb::LockWait::Block);
+        // Another transaction may be committing the row right now; only a blocking request waits
+        // for that.
+        if !block && self.table.in_writers_way(key, TxnId::default()).is_some() {
+            return Some(Vec::new());
+        }
+        let owner = (id, who, request.sequence);
+        let Asked::Busy(ids) = self.rows.ask(key, owner, mode, block, now, woken) else {
+            return None;
+        };
+        let reported = ids.iter().take(BLOCKERS_REPORTED_MAX);
+        Some(reported.filter_map(|id| self.rows.who(*id)).cloned().collect())
+    }
+
+    /// What a request must do about a write of the key that is under way.
+    fn wait_for_writer(&self, key: &Bytes) -> Option<Locking> {
+        Some(match self.table.in_writers_way(key, TxnId::default())? {
+            waiting if waiting.ends_by_itself() => Locking::Wait(waiting),
+            waiting => Locking::Refuse(waiting.give_up()),
+        })
+    }
+
+    /// Adds a key to the changed ones if its newest event came after it was read.
+    fn note_change(
+        &self,
+        request: &pb::LockRequest,
+        key: &Bytes,
+        event: Option<Timestamp>,
+        found: &mut pb::LockResponse,
+    ) {
+        let Some(event) = event.filter(|event| event.0 > request.read_at) else { return };
+        found.newest = found.newest.max(event.0);
+        if found.changed.is_empty() {
+            found.writer = self.writer_of(key, event).cloned();
+        }
+        found.changed.push(key.clone());
     }
 
     /// Everything is locked: what changed since it was read?
@@ -114,30 +175,23 @@ impl LeaderState {
         progress: &mut Progress,
         view: &dyn StateView,
     ) -> Result<Locking, ViewError> {
-        let mut done = pb::LockResponse::default();
-        let mut newest = Timestamp::ZERO;
-        for key in request.keys.iter().filter(|key| !progress.skipped.contains(*key)) {
-            match self.table.in_writers_way(key, TxnId::default()) {
-                None => {}
-                Some(waiting) if waiting.ends_by_itself() => {
-                    return Ok(Locking::Wait(waiting));
-                }
-                Some(waiting) => return Ok(Locking::Refuse(waiting.give_up())),
+        let mut done = std::mem::take(&mut progress.found);
+        let unseen = request.keys.iter().filter(|_| request.purpose() == pb::LockPurpose::Rows);
+        for key in unseen.filter(|key| !progress.skipped.contains(*key)) {
+            if let Some(wait) = self.wait_for_writer(key) {
+                return Ok(wait);
             }
-            let event = match view.latest(key)? {
-                Some(version) => Some(version.commit_ts),
-                None => view.newest_end(key)?,
-            };
-            if let Some(event) = event.filter(|event| event.0 > request.read_at) {
-                newest = newest.max(event);
-                if done.changed.is_empty() {
-                    done.writer = self.writer_of(key, event).cloned();
-                }
-                done.changed.push(key.clone());
-            }
+            self.note_change(request, key, newest_event(key, view)?.1, &mut done);
         }
-        done.newest = newest.0;
         done.skipped = std::mem::take(&mut progress.skipped).into_iter().collect();
-        Ok(Locking::Done(done))
+        Ok(Locking::Done(pb::LockResponse { is_heeded: true, ..done }))
     }
+}
+
+/// Whether a key has a row, and when it was last written or deleted.
+fn newest_event(key: &Bytes, view: &dyn StateView) -> Result<(bool, Option<Timestamp>), ViewError> {
+    Ok(match view.latest(key)? {
+        Some(version) => (true, Some(version.commit_ts)),
+        None => (false, view.newest_end(key)?),
+    })
 }

@@ -1,6 +1,6 @@
 //! Row locks: the holders of each row, which keep it for the rest of their transaction, and its
 //! queue. The locks are only in the leader's memory and are lost with it, except for those handed
-//! to the next leader. Correctness depends only on the check at commit (P14); the locks make
+//! to the next leader (W3). Correctness depends only on the check at commit (P14); the locks make
 //! contenders wait for their turn, as in PostgreSQL.
 //!
 //! # Invariants
@@ -11,7 +11,7 @@
 //! * The first in a queue conflicts with a holder; rows without holders are not kept.
 //! * An owner's requests are numbered; giving up takes back what was asked for before it, never
 //!   what was asked for later: it may have been on its way for long.
-//! * An owner is known exactly while it holds a row or queues for one.
+//! * An owner is known exactly while it holds a row or a span, or queues for a row.
 //! * An owner without a keepalive for [`LOCK_TTL`] is considered dead when it blocks a request, and
 //!   loses all its locks here.
 
@@ -23,58 +23,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_proto::{TxnId, pb};
 
+pub use super::lock_modes::Mode;
+use super::span_locks::{SpanLock, SpanLocks};
 use crate::config::LOCK_TTL;
 use crate::injected_bugs::Bug;
-use crate::keys::Pretty;
-
-/// How strong a row lock is, weakest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mode {
-    /// `FOR KEY SHARE`
-    KeyShare,
-    /// `FOR SHARE`
-    Share,
-    /// `FOR NO KEY UPDATE`, and writing a row
-    NoKeyUpdate,
-    /// `FOR UPDATE`, and deleting a row
-    Update,
-}
-
-impl Mode {
-    /// Converts from the wire form.
-    pub fn from_pb(mode: pb::LockMode) -> Self {
-        match mode {
-            pb::LockMode::KeyShare => Self::KeyShare,
-            pb::LockMode::Share => Self::Share,
-            pb::LockMode::NoKeyUpdate => Self::NoKeyUpdate,
-            pb::LockMode::Update => Self::Update,
-        }
-    }
-
-    /// Converts to the wire form.
-    pub fn to_pb(self) -> pb::LockMode {
-        match self {
-            Self::KeyShare => pb::LockMode::KeyShare,
-            Self::Share => pb::LockMode::Share,
-            Self::NoKeyUpdate => pb::LockMode::NoKeyUpdate,
-            Self::Update => pb::LockMode::Update,
-        }
-    }
-
-    /// What a write of a row needs.
-    pub fn of_write(write: &pb::Write) -> Self {
-        if write.delete { Self::Update } else { Self::NoKeyUpdate }
-    }
-
-    /// Table 13.3 of PostgreSQL's manual (Explicit Locking, Row-Level Locks).
-    pub fn conflicts(self, other: Self) -> bool {
-        match (self.min(other), self.max(other)) {
-            (_, Self::Update) => true,
-            (weaker, Self::NoKeyUpdate) => weaker >= Self::Share,
-            (_, Self::KeyShare | Self::Share) => false,
-        }
-    }
-}
+use crate::keys::{Pretty, table_and_index};
 
 #[derive(Debug, Clone, Copy)]
 struct Claim {
@@ -151,6 +104,7 @@ pub struct RowLocks {
     /// The rows that have a queue.
     contended: BTreeSet<Bytes>,
     owners: BTreeMap<TxnId, Known>,
+    spans: SpanLocks,
 }
 
 impl RowLocks {
@@ -170,6 +124,7 @@ impl RowLocks {
             return Asked::Held;
         }
         self.touch(id, now);
+        self.deescalate(key, id, mode, now);
         let mut in_the_way = self.in_the_way(key, id, mode);
         if in_the_way.iter().any(|other| self.is_dead(*other, now)) {
             self.drop_dead(now, woken);
@@ -206,6 +161,39 @@ impl RowLocks {
         if held { Asked::Held } else { Asked::Busy(in_the_way) }
     }
 
+    /// Makes row locks of the escalated locks on a key that matter to a request, so that it can
+    /// queue for them.
+    fn deescalate(&mut self, key: &Bytes, asking: TxnId, mode: Mode, now: Duration) {
+        let matters = |span: &&SpanLock| span.owner == asking || span.mode.conflicts(mode);
+        for &SpanLock { owner, mode, sequence, .. } in self.spans.holding(key).filter(matters) {
+            let row = self.rows.entry(key.clone()).or_default();
+            // A span without hashes also covers rows that other owners had before.
+            if row.against(owner, mode).next().is_none() {
+                row.hold(Claim { owner, mode, since: now, sequence });
+                self.owners
+                    .get_mut(&owner)
+                    .into_iter()
+                    .for_each(|it| _ = it.keys.insert(key.clone()));
+            }
+        }
+    }
+
+    /// Moves an owner's lock on a row into its span. The row lock stays too while others wait.
+    pub fn escalate(&mut self, key: &Bytes, owner: TxnId, now: Duration) {
+        let Some(row) = self.rows.get(key) else { return };
+        let Some(claim) = row.holders.iter().find(|claim| claim.owner == owner) else { return };
+        self.spans.add(key, owner, claim.mode, claim.sequence);
+        if row.queue.is_empty() {
+            self.drop_claims(owner, vec![key.clone()], now, |_| true);
+        }
+    }
+
+    /// Drops an owner's row lock on a key, or its place in the queue. Returns the owners that were
+    /// granted the row as a result.
+    pub fn withdraw(&mut self, key: &Bytes, owner: TxnId, now: Duration) -> Vec<TxnId> {
+        self.drop_claims(owner, vec![key.clone()], now, |_| true)
+    }
+
     /// The conflicting holders of a row, and the conflicting waiter right ahead of the owner.
     /// Earlier waiters wait for each other, so following the chain finds them all.
     fn in_the_way(&self, key: &[u8], owner: TxnId, mode: Mode) -> Vec<TxnId> {
@@ -235,7 +223,15 @@ impl RowLocks {
     pub fn against_write(&self, key: &[u8], owner: Option<TxnId>, mode: Mode) -> Option<TxnId> {
         // No transaction has id 0.
         let owner = owner.unwrap_or_default();
-        self.rows.get(key)?.against(owner, mode).next()
+        let row = self.rows.get(key);
+        if row.and_then(|row| row.held_by(owner)).is_some_and(|held| held >= mode) {
+            return None;
+        }
+        let conflicts = |span: &&SpanLock| span.owner != owner && span.mode.conflicts(mode);
+        let of_span = || self.spans.holding(key).find(conflicts).map(|span| span.owner);
+        let is_ours = || self.spans.holding(key).any(|it| it.owner == owner && it.mode >= mode);
+        row.and_then(|row| row.against(owner, mode).next())
+            .or_else(|| of_span().filter(|_| !is_ours()))
     }
 
     /// Releases an owner's claims on these keys from requests before `sequence`. Returns the owners
@@ -248,7 +244,19 @@ impl RowLocks {
         now: Duration,
     ) -> Vec<TxnId> {
         let Some(known) = self.owners.get(&owner) else { return Vec::new() };
-        let keys = keys.iter().filter(|key| known.keys.contains(*key)).cloned().collect();
+        let mut held: Vec<_> =
+            keys.iter().filter(|key| known.keys.contains(*key)).cloned().collect();
+        for span in self.spans.give_up(owner, keys, sequence) {
+            held.extend(known.keys.iter().filter(|key| span.spans(key)).cloned());
+        }
+        self.drop_claims(owner, held, now, |claim| claim.sequence < sequence)
+    }
+
+    /// Like [`Self::give_up`] for all keys.
+    pub fn give_up_all(&mut self, owner: TxnId, sequence: u64, now: Duration) -> Vec<TxnId> {
+        let Some(known) = self.owners.get(&owner) else { return Vec::new() };
+        let keys = known.keys.iter().cloned().collect();
+        self.spans.remove(|span| span.owner == owner && span.sequence < sequence);
         self.drop_claims(owner, keys, now, |claim| claim.sequence < sequence)
     }
 
@@ -256,6 +264,7 @@ impl RowLocks {
     pub fn release(&mut self, owner: TxnId, now: Duration) -> Vec<TxnId> {
         let Some(known) = self.owners.get(&owner) else { return Vec::new() };
         let keys = known.keys.iter().cloned().collect();
+        self.spans.remove(|span| span.owner == owner);
         self.drop_claims(owner, keys, now, |_| true)
     }
 
@@ -283,10 +292,11 @@ impl RowLocks {
                 && let Some(known) = self.owners.get_mut(&owner)
             {
                 known.keys.remove(&key);
-                if known.keys.is_empty() {
-                    self.owners.remove(&owner);
-                }
             }
+        }
+        let has_rows = self.owners.get(&owner).is_some_and(|known| !known.keys.is_empty());
+        if !has_rows && self.spans.of(owner).next().is_none() {
+            self.owners.remove(&owner);
         }
         woken
     }
@@ -313,19 +323,26 @@ impl RowLocks {
         woken.retain(|id| !dead.contains(id));
     }
 
-    /// Forgets the rows at or above `bound`, which left by a split.
-    pub fn truncate(&mut self, bound: &[u8]) {
-        self.rows.split_off(bound);
-        self.contended.split_off(bound);
-        self.owners.retain(|_, known| {
-            known.keys.retain(|key| key.as_ref() < bound);
-            !known.keys.is_empty()
+    /// Removes the locks at or above `bound`, whose rows have left by a split, and returns them.
+    pub fn split_off(&mut self, bound: &[u8]) -> Self {
+        let (rows, contended) = (self.rows.split_off(bound), self.contended.split_off(bound));
+        let (spans, mut owners) = (self.spans.split_off(bound), BTreeMap::new());
+        self.owners.retain(|id, known| {
+            let keys = known.keys.split_off(bound);
+            if !keys.is_empty() || spans.of(*id).next().is_some() {
+                owners.insert(
+                    *id,
+                    Known { who: known.who.clone(), last_seen: known.last_seen, keys },
+                );
+            }
+            !known.keys.is_empty() || self.spans.of(*id).next().is_some()
         });
+        Self { rows, contended, owners, spans }
     }
 
-    /// The held locks for the next leader, up to an approximate byte limit, starting with the
-    /// owners that hold few. Omits the given owners, whose commit ends their locks. Waiters repeat
-    /// their request at the next leader.
+    /// The held locks for another leader. Those of the owners that hold the most become spans
+    /// without hashes if all together would exceed about `bytes_max`. Omits the given owners, whose
+    /// commit ends their locks. Waiters repeat their request at the other leader.
     pub fn hand_over(
         &self,
         bytes_max: usize,
@@ -342,14 +359,22 @@ impl RowLocks {
                 let mode = i32::from(claim.mode.to_pb());
                 Some(pb::HeldRowLock { key: key.clone(), mode, sequence: claim.sequence })
             };
-            let owner = Some(known.who.clone());
-            let held = known.keys.iter().filter_map(held).collect();
-            let locks = pb::OwnerRowLocks { owner, held };
-            match left.checked_sub(locks.encoded_len()) {
-                Some(rest) => left = rest,
-                None => break,
+            let mut locks = pb::OwnerRowLocks {
+                owner: Some(known.who.clone()),
+                held: known.keys.iter().filter_map(held).collect(),
+                spans: self.spans.of(*id).map(|span| span.to_pb(true)).collect(),
+            };
+            if locks.encoded_len() > left {
+                let mut spans = SpanLocks::default();
+                // The gateway releases an advisory lock by itself, and needs the others kept.
+                for row in locks.held.extract_if(.., |row| table_and_index(&row.key).is_some()) {
+                    spans.add(&row.key, *id, Mode::from_pb(row.mode()), row.sequence);
+                }
+                locks.spans =
+                    spans.iter().chain(self.spans.of(*id)).map(|it| it.to_pb(false)).collect();
             }
-            if !locks.held.is_empty() {
+            left = left.saturating_sub(locks.encoded_len());
+            if !locks.held.is_empty() || !locks.spans.is_empty() {
                 handed.push(locks);
             }
         }
@@ -359,7 +384,7 @@ impl RowLocks {
     /// Adopts the locks that the previous leader handed over. A lock may have ended since: its
     /// gateway then releases it, or stops sending keepalives for its owner.
     pub fn take_over(&mut self, handed: &[pb::OwnerRowLocks], now: Duration) {
-        for pb::OwnerRowLocks { owner, held } in handed {
+        for pb::OwnerRowLocks { owner, held, spans } in handed {
             let who = owner.as_ref();
             let Some((id, who)) = who.and_then(|who| Some((TxnId::from_bytes(&who.id)?, who)))
             else {
@@ -368,6 +393,11 @@ impl RowLocks {
             for lock in held {
                 let (mode, owner) = (Mode::from_pb(lock.mode()), (id, who, lock.sequence));
                 self.ask(&lock.key, owner, mode, false, now, &mut Vec::new());
+            }
+            for span in spans {
+                let known = || Known { who: who.clone(), last_seen: now, keys: BTreeSet::new() };
+                self.owners.entry(id).or_insert_with(known);
+                self.spans.adopt(id, span);
             }
         }
     }
@@ -382,14 +412,20 @@ impl RowLocks {
         self.owners.get(&owner).map(|known| &known.who)
     }
 
-    /// Lists every lock for diagnostics: for each row its holders, then its queue.
+    /// Lists every lock for diagnostics: for each row its holders, then its queue. A span is
+    /// listed by its first key.
     pub fn list(&self, limit: usize, now: Duration) -> Vec<pb::RowLock> {
         let of_row = |(key, row): (&Bytes, &Row)| {
             let holders = row.holders.iter().map(|claim| self.describe(key, claim, true, now));
             let queue = row.queue.iter().map(|claim| self.describe(key, claim, false, now));
             holders.chain(queue).collect::<Vec<_>>()
         };
-        self.rows.iter().flat_map(of_row).take(limit).collect()
+        let of_span = |span: &SpanLock| {
+            let claim = Claim { owner: span.owner, mode: span.mode, since: now, sequence: 0 };
+            self.describe(&span.first, &claim, true, now)
+        };
+        let spans = self.spans.iter().map(of_span);
+        self.rows.iter().flat_map(of_row).chain(spans).take(limit).collect()
     }
 
     /// Lists which owner waits for which, with only the detail that deadlock detection needs.

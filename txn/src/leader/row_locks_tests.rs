@@ -124,12 +124,12 @@ fn a_long_queue_is_told_in_few_words() {
 }
 
 #[test]
-fn rows_that_leave_by_a_split_are_forgotten() {
+fn rows_that_leave_by_a_split_take_their_locks_along() {
     let mut locks = Locks::new();
     locks.ask(1, "a", Mode::Update);
     locks.ask(1, "m", Mode::Update);
     locks.ask(2, "m", Mode::Update);
-    locks.rows.truncate(b"m");
+    assert_eq!(locks.rows.split_off(b"m").to_string(), " | m rows: t1=Update < t2=Update");
     assert_eq!(locks.shown(), " | a rows: t1=Update");
     assert!(locks.rows.who(TxnId(2)).is_none());
 }
@@ -202,11 +202,73 @@ fn the_next_leader_goes_on_with_what_is_held() {
     assert_eq!(next.rows.give_up(TxnId(1), &[Bytes::from("a")], 1, next.now), []);
     assert_eq!(next.release(1), []);
     assert_eq!(next.release(2), [3]);
-    let all = old.rows.hand_over(1000, &BTreeSet::new(), old.now);
-    let room = all.iter().take(1).map(prost::Message::encoded_len).sum();
-    assert_eq!(old.rows.hand_over(room, &BTreeSet::new(), old.now), all[..1]);
     let late = old.now + LOCK_TTL + SECOND;
     assert_eq!(old.rows.hand_over(1000, &BTreeSet::new(), late), []);
+}
+
+/// The key of a row in the primary index of a table.
+fn row_key(table: u64, row: u16) -> Bytes {
+    [&crate::keys::index_prefix(table, 1)[..], &row.to_be_bytes()].concat().into()
+}
+
+impl Locks {
+    fn try_row(&mut self, id: u128, key: &Bytes, mode: Mode) -> Asked {
+        self.rows.ask(key, (TxnId(id), &who(id), 1), mode, false, self.now, &mut Vec::new())
+    }
+
+    /// Owner 1 holds the even rows below 1,000 of table 7.
+    fn with_even_rows(escalates: bool) -> Self {
+        let mut locks = Self::new();
+        for key in (0..1_000).step_by(2).map(|row| row_key(7, row)) {
+            assert_eq!(locks.try_row(1, &key, Mode::NoKeyUpdate), Asked::Held);
+            if escalates {
+                locks.rows.escalate(&key, TxnId(1), locks.now);
+            }
+        }
+        locks
+    }
+}
+
+#[test]
+fn escalated_locks_hold_their_rows_and_no_others() {
+    let mut locks = Locks::with_even_rows(true);
+    assert!(locks.rows.rows.is_empty());
+    let (even, odd) = (row_key(7, 500), row_key(7, 501));
+    assert_eq!(locks.rows.against_write(&even, None, Mode::NoKeyUpdate), Some(TxnId(1)));
+    assert_eq!(locks.rows.against_write(&even, Some(TxnId(1)), Mode::NoKeyUpdate), None);
+    assert_eq!(locks.rows.against_write(&odd, None, Mode::Update), None);
+    assert_eq!(locks.try_row(2, &odd, Mode::Update), Asked::Held);
+    assert_eq!(locks.try_row(2, &row_key(7, 2), Mode::KeyShare), Asked::Held);
+    let waiter = (TxnId(3), &who(3), 1);
+    let asked = locks.rows.ask(&even, waiter, Mode::Share, true, locks.now, &mut Vec::new());
+    assert_eq!(asked, busy(&[1]));
+    assert_eq!(locks.rows.give_up_all(TxnId(1), 2, locks.now), [TxnId(3)]);
+    assert!(locks.rows.who(TxnId(1)).is_none());
+}
+
+#[test]
+fn a_split_divides_escalated_locks() {
+    let mut left = Locks::with_even_rows(true);
+    let mut right = Locks { rows: left.rows.split_off(&row_key(7, 500)), now: left.now };
+    assert_eq!(left.try_row(2, &row_key(7, 498), Mode::Update), busy(&[1]));
+    assert_eq!(right.try_row(2, &row_key(7, 500), Mode::Update), busy(&[1]));
+    assert_eq!(right.try_row(2, &row_key(7, 998), Mode::Update), busy(&[1]));
+    assert_eq!(right.try_row(2, &row_key(7, 997), Mode::Update), Asked::Held);
+}
+
+/// The message has a limit, so the next leader holds more rows than the last, but never fewer.
+#[test]
+fn too_many_locks_for_the_next_leader_become_one_span() {
+    let old = Locks::with_even_rows(false);
+    let handed = old.rows.hand_over(1_000, &BTreeSet::new(), old.now);
+    assert!(handed.iter().map(prost::Message::encoded_len).sum::<usize>() < 100);
+    let mut next = Locks::new();
+    next.rows.take_over(&handed, next.now);
+    assert_eq!(next.try_row(2, &row_key(7, 998), Mode::Share), busy(&[1]));
+    assert_eq!(next.try_row(2, &row_key(7, 999), Mode::Share), Asked::Held);
+    assert_eq!(next.try_row(2, &row_key(8, 0), Mode::Share), Asked::Held);
+    next.rows.give_up(TxnId(1), &[row_key(7, 0)], 2, next.now);
+    assert_eq!(next.try_row(2, &row_key(7, 998), Mode::Share), Asked::Held);
 }
 
 proptest! {
@@ -239,7 +301,12 @@ proptest! {
                     assert_eq!(next.held(), locks.rows.held());
                     locks.rows = next;
                 }
-                7 if mode == 0 => locks.rows.truncate(&key),
+                7 if mode == 0 => {
+                    let before = locks.rows.held();
+                    let right = locks.rows.split_off(&key);
+                    right.check();
+                    assert_eq!(&locks.rows.held() | &right.held(), before);
+                }
                 _ => locks.now += SECOND,
             }
             for id in woken {

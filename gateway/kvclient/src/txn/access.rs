@@ -8,7 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_catalog::kv::{KvStats, KvTxn, Mark, RowLock, ScanPage, ScanRequest, Span, WriteOp};
+use quorate_catalog::kv::{
+    Addition, KvStats, KvTxn, LockStrength, Mark, RowLock, ScanPage, ScanRequest, Span, WriteOp,
+};
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
@@ -16,10 +18,10 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::Txn;
 use crate::config::{READ_RETRY_PAUSE, READ_TIMEOUT};
-use crate::costs::{Costs, add_micros};
+use crate::costs::Costs;
 use crate::errors::{self, Change};
 use crate::pages::{Past, progress};
-use crate::reads::ReadSet;
+use crate::reads::{LockedRows, ReadSet};
 use crate::runtime;
 use crate::sender::{Failure, Outgoing};
 use crate::statement_info::StatementInfo;
@@ -68,7 +70,7 @@ impl Txn {
 
     /// Records reads made at `read_ts`. Returns `false` if the timestamp has moved and they must be
     /// repeated.
-    fn remember(&self, read_ts: Timestamp, add: impl FnOnce(&mut ReadSet)) -> bool {
+    pub(super) fn remember(&self, read_ts: Timestamp, add: impl FnOnce(&mut ReadSet)) -> bool {
         let mut times = self.snapshot.times.lock();
         let current = times.read_ts == read_ts;
         if current {
@@ -304,25 +306,49 @@ impl KvTxn for Txn {
             // No other transaction can lock a row that this one has inserted.
             keys.into_iter().filter(|key| !own.buffer.is_new(key)).collect()
         };
-        let wanted = self.wanted(how, read_at);
-        let clock = self.kv.clock();
-        let since = clock.monotonic();
-        let locked = self.locks.lock(&keys, &wanted).await;
-        let waited = clock.monotonic().saturating_sub(since);
-        add_micros(&self.counters.locking_us, waited);
-        let locked = locked?;
+        let is_reference = how.strength == LockStrength::KeyShare;
+        let purpose =
+            if is_reference { pb::LockPurpose::Referencing } else { pb::LockPurpose::Rows };
+        let (locked, waited) = self.lock_for(&keys, how, (purpose, read_at)).await?;
         self.current.locked_rows.lock().extend(keys.iter().cloned());
-        self.counters.rpc_rounds.fetch_add(locked.rounds, Ordering::Relaxed);
         if let Some(row) = &locked.changed {
             self.overtaken(locked.newest, row, waited).await?;
         }
         if !how.for_write {
             let mut own = self.own.lock();
             let kept = keys.into_iter().filter(|key| !locked.skipped.contains(key));
-            kept.for_each(|key| own.locked.add(key, read_at));
+            let add = if is_reference { LockedRows::add_present } else { LockedRows::add };
+            kept.for_each(|key| add(&mut own.locked, key, read_at));
             own.check_size(0)?;
         }
         Ok(locked.skipped)
+    }
+
+    async fn claim(&self, keys: Vec<Bytes>, addition: Addition) -> SqlResult<Vec<Option<Bytes>>> {
+        match self.locks_before_writing() && !self.is_private(&keys) {
+            true => self.claim_keys(keys, addition).await,
+            false => self.get(keys).await,
+        }
+    }
+
+    async fn reference(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
+        self.reference_keys(keys).await
+    }
+
+    async fn wait_for_deletes(&self, keys: Vec<Bytes>) -> SqlResult<bool> {
+        if !self.locks_before_writing() || self.is_private(&keys) {
+            return Ok(false);
+        }
+        let locked = self.lock_referenced(&keys).await?;
+        Ok(locked.seen.values().any(|seen| !seen.is_present))
+    }
+
+    fn latest(&self) -> Option<Arc<dyn KvTxn>> {
+        let is_later = self.takes_snapshot() && self.locks_before_writing() && !self.sees_now;
+        is_later.then(|| {
+            let current = self.current.clone();
+            Arc::new(Self { current, sees_now: false, ..self.seeing_now() }) as Arc<dyn KvTxn>
+        })
     }
 
     fn keep(&self, span: Span) -> Result<(), SqlError> {

@@ -79,6 +79,31 @@ pub trait KvTxn: Send + Sync + Debug {
     /// changed since: then the statement is restarted.
     async fn lock(&self, keys: Vec<Bytes>, how: RowLock) -> Result<BTreeSet<Bytes>, SqlError>;
 
+    /// Like [`KvTxn::get`] for unique keys that the statement is about to add. A transaction that
+    /// locks before writing waits for others that add or delete them, and locks the free ones.
+    ///
+    /// # Errors
+    /// As [`KvTxn::lock`]; `23505` for an insert whose key has got a row since the snapshot.
+    async fn claim(&self, keys: Vec<Bytes>, _addition: Addition) -> SqlResult<Vec<Option<Bytes>>> {
+        self.get(keys).await
+    }
+
+    /// Whether each key has a row. Such a row gets a `FOR KEY SHARE` lock.
+    async fn reference(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
+        Ok(self.get(keys).await?.iter().map(Option::is_some).collect())
+    }
+
+    /// Waits for the transactions that may delete some rows, and returns whether one is gone.
+    async fn wait_for_deletes(&self, _keys: Vec<Bytes>) -> SqlResult<bool> {
+        Ok(false)
+    }
+
+    /// Under READ COMMITTED: a handle of the same statement with a new snapshot, which shows what
+    /// the transactions have done that it has waited for.
+    fn latest(&self) -> Option<Arc<dyn KvTxn>> {
+        None
+    }
+
     /// Requires that what was read of a span so far is unchanged at commit, at every isolation
     /// level. A span without an end is a single key.
     ///
@@ -128,6 +153,15 @@ pub trait KvTxn: Send + Sync + Debug {
     fn stats(&self) -> KvStats {
         KvStats::default()
     }
+}
+
+/// What a statement does if a key that it adds is taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Addition {
+    /// The statement fails.
+    Insert,
+    /// `ON CONFLICT`
+    Upsert,
 }
 
 /// The number of a command within its transaction.

@@ -17,12 +17,13 @@ use quorate_catalog::named::public_alone;
 use quorate_types::error::SqlResult;
 use quorate_types::watchdog;
 
+use super::claims::reference;
 use super::events::{Cause, Changed, Event, Events, Referenced, Removed};
 use super::foreign::{ForeignKey, Key};
 use super::queue::Check;
 use super::triggers::of_statement;
 use super::unique;
-use crate::ops::reads::{GETS_PER_REQUEST, get_all};
+use crate::ops::reads::GETS_PER_REQUEST;
 use crate::plan::Planning;
 use crate::{Demands, Engine, Executable, Firing, Placement, RowBuffer, Run, Transition};
 use quorate_catalog::rules::{Timing, TriggerEvent};
@@ -128,7 +129,8 @@ impl ActionPlans {
         let (changed_tables, begun, ending, transitions) = Default::default();
         let mut queue = Queue {
             plans: self,
-            run,
+            run: run.clone(),
+            has_waited: true,
             events: VecDeque::new(),
             changed_tables,
             has_fired: false,
@@ -143,7 +145,9 @@ impl ActionPlans {
 
 struct Queue<'a> {
     plans: &'a ActionPlans,
-    run: &'a Run,
+    run: Run,
+    /// Whether the statement may have waited for a row since it took its snapshot.
+    has_waited: bool,
     events: VecDeque<Event>,
     /// The tables in which actions have changed rows.
     changed_tables: HashSet<ObjectId>,
@@ -214,7 +218,7 @@ impl Queue<'_> {
             self.transitions.retain(|_, open| !Arc::ptr_eq(open, given));
         }
         self.has_fired = true;
-        firing.run(self.run).await
+        firing.run(&self.run).await
     }
 
     /// Runs the statement of a referential action, and returns its number of rows.
@@ -239,7 +243,8 @@ impl Queue<'_> {
         }
         self.has_fired |= plan.planned().calls.may_write;
         let (count, mut events) = plan.write(run, params, RowBuffer::default()).await?;
-        events.end_statement(triggers, self.run).await?;
+        self.has_waited |= count > 0;
+        events.end_statement(triggers, &self.run).await?;
         self.extend(events).map(|()| count)
     }
 
@@ -264,7 +269,7 @@ impl Queue<'_> {
                     Box::pin(self.fire(firing)).await?;
                 }
                 Event::Unique(values) => {
-                    if Box::pin(unique::check(&values, self.run)).await?
+                    if Box::pin(unique::check(&values, &self.run)).await?
                         && let Some(deferred) = self.run.session.deferred()
                     {
                         deferred.add(Check::Unique(values));
@@ -276,7 +281,7 @@ impl Queue<'_> {
     }
 
     async fn check_parents(&self, batch: Vec<Referenced>) -> SqlResult<()> {
-        for missing in without_parents(batch, self.run).await? {
+        for missing in without_parents(batch, &self.run).await? {
             let Referenced { foreign_key, key, .. } = &missing;
             if let Some(deferred) = self.run.session.deferred()
                 && deferred.waits(&foreign_key.def)
@@ -286,7 +291,8 @@ impl Queue<'_> {
             }
             // An action may have deleted or changed the row since it was written.
             let may_be_gone = self.has_fired || self.changed_tables.contains(&foreign_key.child.id);
-            if !may_be_gone || Box::pin(self.plans.has_children(foreign_key, key, self.run)).await?
+            if !may_be_gone
+                || Box::pin(self.plans.has_children(foreign_key, key, &self.run)).await?
             {
                 return Err(missing.violation());
             }
@@ -295,6 +301,12 @@ impl Queue<'_> {
     }
 
     async fn act(&mut self, removed: Removed) -> SqlResult<()> {
+        // The transactions that the statement has waited for may have added children.
+        if std::mem::take(&mut self.has_waited)
+            && let Some(latest) = self.run.txn.latest()
+        {
+            self.run.txn = latest;
+        }
         let Removed { foreign_key, key, new } = removed;
         let is_update = new.is_some();
         let action = foreign_key.action(is_update);
@@ -302,7 +314,7 @@ impl Queue<'_> {
             let Some(search) = foreign_key.search(&key)? else { return Ok(()) };
             self.run.txn.keep(search.span)?;
             let task = if is_update { Task::OnUpdate } else { Task::OnDelete };
-            let plan = self.plans.admitted(&foreign_key, task, self.run)?;
+            let plan = self.plans.admitted(&foreign_key, task, &self.run)?;
             let params = search.values.into_iter().chain(new.into_iter().flatten()).collect();
             let changes_rows = plan.planned().calls.may_write;
             if self.write(&plan, foreign_key.child.id, params).await? == 0 && !changes_rows {
@@ -330,7 +342,7 @@ impl Queue<'_> {
         {
             return Ok(());
         }
-        if !self.plans.has_children(&foreign_key, &key, self.run).await? {
+        if !self.plans.has_children(&foreign_key, &key, &self.run).await? {
             return Ok(());
         }
         let may_wait = action != Action::Restrict;
@@ -345,18 +357,21 @@ impl Queue<'_> {
     }
 }
 
-/// Reads the parents of some keys, and returns the keys that have none. The commit validates that
+/// Locks the parents of some keys, and returns the keys that have none. The commit validates that
 /// the other parents still exist (rule K1).
 pub(super) async fn without_parents(
     mut keys: Vec<Referenced>,
     run: &Run,
 ) -> SqlResult<Vec<Referenced>> {
+    if keys.is_empty() {
+        return Ok(keys);
+    }
     let entries: Vec<_> = keys.iter().filter_map(|key| key.entry.clone()).collect();
-    let parents = get_all(&*run.txn, &entries).await?;
-    for (entry, _) in entries.into_iter().zip(&parents).filter(|(_, parent)| parent.is_some()) {
+    let parents = reference(&*run.txn, &run.catalog, &entries).await?;
+    for (entry, _) in entries.into_iter().zip(&parents).filter(|(_, is_found)| **is_found) {
         run.txn.keep_present(entry)?;
     }
     let mut parents = parents.into_iter();
-    keys.retain(|key| key.entry.is_none() || parents.next().flatten().is_none());
+    keys.retain(|key| key.entry.is_none() || parents.next() != Some(true));
     Ok(keys)
 }

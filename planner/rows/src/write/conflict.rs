@@ -1,7 +1,7 @@
 //! `INSERT … ON CONFLICT`.
 //!
-//! The rows of a statement are looked up in the arbiter indexes as the transaction sees them. The
-//! commit checks the keys again, so a row that another transaction has inserted meanwhile causes
+//! The rows of a statement are looked up in the arbiter indexes, after other transactions that add
+//! or delete the same keys have ended. The commit checks the keys again, so a lost lock causes
 //! `40001` or `23505`, and never a lost update.
 
 use std::collections::HashMap;
@@ -10,11 +10,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_bind::tree::Effect;
 use quorate_catalog::IndexId;
-use quorate_catalog::kv::{KvTxn, RowLock};
+use quorate_catalog::kv::{Addition, KvTxn, RowLock};
 use quorate_catalog::row::{Decoding, RowLayout, primary_key_of_entry};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 
+use super::claims::claim;
 use super::entries::Entries;
 use super::shape::Row;
 use super::{Pending, Writer};
@@ -91,12 +92,19 @@ impl Writer {
             .as_ref()
             .filter(|conflict| conflict.action.effect == Effect::Update)
             .map(|conflict| conflict.strength);
-        let keys = all
+        let keys: Vec<Bytes> = all
             .iter()
             .flat_map(|proposed| self.arbiter_keys(proposed))
             .map(|(_, key)| key.clone())
             .collect();
-        let mut values = stored(&*txn, keys).await?;
+        let found = claim(&*txn, &frame.run()?.catalog, &keys, Addition::Upsert).await?;
+        let mut values = HashMap::new();
+        for (key, value) in keys.into_iter().zip(found) {
+            match value {
+                Some(value) => _ = values.insert(key, value),
+                None => _ = pending.free.insert(key),
+            }
+        }
         let obstacles = self.obstacles(&all, &values)?;
         if let Some(strength) = strength.filter(|_| !obstacles.is_empty()) {
             let mut rows: Vec<Bytes> = obstacles.values().cloned().collect();

@@ -5,10 +5,11 @@
 //! * [`shape`] computes and checks a row; [`entries`] makes the keys and values of its indexes.
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
 //!   them when the statement has buffered its writes. `foreign` and `unique` know the keys, and
-//!   `routing` the partitions of a parent.
+//!   `routing` the partitions of a parent; `claims` waits for the other writers of a key.
 //! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
 
 mod actions;
+mod claims;
 mod conflict;
 pub mod deferred;
 pub mod entries;
@@ -26,13 +27,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::tree::{Action, Effect, Modify};
-use quorate_catalog::kv::{KvTxn, LockStrength};
+use quorate_catalog::kv::{Addition, KvTxn, LockStrength};
 use quorate_catalog::row::Encoding;
 use quorate_catalog::{CatalogSnapshot, TableDef, describe_key};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use crate::Run;
-use crate::ops::reads::GETS_PER_REQUEST;
 use crate::plan::Planning;
 pub(crate) use actions::ActionPlans;
 use entries::{Entries, Writes};
@@ -99,6 +99,8 @@ pub(crate) struct Pending {
     changed: HashSet<Bytes>,
     /// The unique keys that the statement's rows have claimed.
     claimed: HashSet<Bytes>,
+    /// The unique keys that `ON CONFLICT` has found free.
+    free: HashSet<Bytes>,
     pub events: Events,
     /// Each row is handed to the transaction at once, which the statement reads through a view.
     is_eager: bool,
@@ -114,13 +116,10 @@ fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
 }
 
 async fn check_absent(keys: &[Bytes], txn: &dyn KvTxn, catalog: &CatalogSnapshot) -> SqlResult<()> {
-    for some in keys.chunks(GETS_PER_REQUEST) {
-        let values = txn.get(some.to_vec()).await?;
-        if let Some(at) = values.iter().position(Option::is_some) {
-            return Err(duplicate(catalog, &some[at]));
-        }
-    }
-    Ok(())
+    let keys: Vec<Bytes> =
+        keys.iter().filter(|key| !claims::is_row_id(catalog, key)).cloned().collect();
+    let values = claims::claim(txn, catalog, &keys, Addition::Insert).await?;
+    values.iter().position(Option::is_some).map_or(Ok(()), |at| Err(duplicate(catalog, &keys[at])))
 }
 
 impl Pending {
@@ -178,8 +177,11 @@ changes to other rows.";
     pub async fn apply(self, run: &Run, must_check: bool) -> SqlResult<Events> {
         check_absent(&self.unchecked, &*run.txn, &run.catalog).await?;
         // A routine may handle the error.
-        if must_check || run.nesting.depth > 0 || !run.txn.checks_at_commit() {
-            check_absent(&self.writes.wanted(), &*run.txn, &run.catalog).await?;
+        let is_early = run.txn.locks_before_writing() || !run.txn.checks_at_commit();
+        if must_check || run.nesting.depth > 0 || is_early {
+            let mut keys = self.writes.wanted();
+            keys.retain(|key| !self.free.contains(key));
+            check_absent(&keys, &*run.txn, &run.catalog).await?;
         }
         self.writes.into_ops().into_iter().try_for_each(|op| run.txn.write(op))?;
         Ok(self.events)

@@ -18,7 +18,7 @@ impl Cluster {
         .await
     }
 
-    async fn merge(&self, left: &[u8], right: u64) -> pb::RangeDescriptor {
+    pub(super) async fn merge(&self, left: &[u8], right: u64) -> pb::RangeDescriptor {
         let request = Ask::Merge(pb::MergeRequest { right_range_id: right });
         match self.send(left, request).await {
             Ok(Answer::Merge(answer)) => answer.descriptor.expect("a descriptor"),

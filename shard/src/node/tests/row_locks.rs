@@ -1,4 +1,4 @@
-//! Row locks with whole nodes: they move with the leadership.
+//! Row locks with whole nodes: they move with the leadership and with their rows (rule W3).
 
 use super::*;
 
@@ -17,6 +17,25 @@ impl Cluster {
             ..pb::LockRequest::default()
         };
         self.send(key, Ask::Lock(request)).await
+    }
+
+    async fn unlock(&self, owner: u128, key: &[u8]) {
+        let unlock = pb::UnlockRequest {
+            owner_id: TxnId(owner).to_bytes(),
+            keys: vec![Bytes::copy_from_slice(key)],
+            sequence: 2,
+            ..pb::UnlockRequest::default()
+        };
+        self.send(key, Ask::Unlock(unlock)).await.expect("it is given up");
+    }
+
+    /// Checks that owner 1 holds a row.
+    async fn is_locked(&self, key: &[u8]) {
+        self.keep_locks(1).await;
+        match self.lock(2, key).await.expect_err("the first owner has it still").kind {
+            Some(Kind::Busy(busy)) => assert_eq!(busy.blockers[0].id, TxnId(1).to_bytes()),
+            other => panic!("refused with {other:?}"),
+        }
     }
 
     /// Sends a keepalive for an owner, as its gateway would: on a busy machine the test may outlast
@@ -52,19 +71,37 @@ async fn row_locks_go_with_the_lead() {
     })
     .await;
     assert_ne!(next.id(), leader.id());
-    cluster.keep_locks(1).await;
-    let busy = cluster.lock(2, &k).await.expect_err("the first owner has it still");
-    match busy.kind {
-        Some(Kind::Busy(busy)) => assert_eq!(busy.blockers[0].id, TxnId(1).to_bytes()),
-        other => panic!("refused with {other:?}"),
-    }
-    let unlock = pb::UnlockRequest {
-        owner_id: TxnId(1).to_bytes(),
-        keys: vec![k.clone().into()],
-        sequence: 2,
-    };
-    cluster.send(&k, Ask::Unlock(unlock)).await.expect("it is given up");
+    cluster.is_locked(&k).await;
+    cluster.unlock(1, &k).await;
     cluster.lock(2, &k).await.expect("nobody has it any more");
     drop((leader, next));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn row_locks_go_with_a_split_and_a_merge() {
+    let cluster = Cluster::start(3).await;
+    let (left_key, right_key) = (key("a"), key("z"));
+    cluster.commit(&right_key, b"1").await.expect("committed");
+    let work = async {
+        for key in [&left_key, &right_key] {
+            cluster.lock(1, key).await.expect("nobody has it");
+        }
+        let (_, right) = cluster.split(&key("m")).await;
+        cluster.is_locked(&right_key).await;
+        cluster.is_locked(&left_key).await;
+        cluster.merge(&left_key, right.range_id).await;
+        cluster.is_locked(&right_key).await;
+        cluster.unlock(1, &right_key).await;
+        cluster.lock(2, &right_key).await.expect("nobody has it any more");
+        cluster.is_locked(&left_key).await;
+    };
+    let keep_alive = async {
+        loop {
+            cluster.keep_locks(1).await;
+            tokio::time::sleep(quorate_txn::config::LOCK_TTL / 10).await;
+        }
+    };
+    tokio::select! { () = work => {}, () = keep_alive => {} }
     cluster.stop().await;
 }

@@ -132,11 +132,17 @@ impl Machine {
             let marked = matches!(done.change, Some(Change::Split(_) | Change::Frozen));
             match done.change {
                 Some(Change::Split(Some(key))) => {
-                    leader.split_off(&key);
+                    let locks = leader.split_off(&key);
+                    if !Bug::LocksLeftBehind.is_injected() {
+                        self.node().split_locks.put(key, locks, now);
+                    }
                     RangeMetrics::inc(&self.node().metrics.splits);
                 }
                 Some(Change::Merged(taken)) => {
                     leader.take_over(taken.locks, taken.read_upto, taken.clock);
+                    if !Bug::LocksLeftBehind.is_injected() {
+                        leader.rows.take_over(&taken.row_locks, now);
+                    }
                 }
                 Some(Change::Split(None) | Change::Frozen) | None => {}
             }
@@ -308,6 +314,9 @@ impl RangeMachine for Machine {
                         None if clock.is_none() => leader.row_locks_are_lost(now),
                         None => {}
                     }
+                    let start =
+                        state.descriptor.as_ref().map(|it| &it.start[..]).unwrap_or_default();
+                    leader.rows.take_over(&self.node().split_locks.take(start, now), now);
                     leader.ready(max_read_ts, clock);
                 }
                 self.node().events.routes_changed();

@@ -105,6 +105,8 @@ pub fn takes_over(
 pub struct TakenOver {
     /// Replicated locks.
     pub locks: Vec<(Bytes, Lock)>,
+    /// The row locks that their leader had.
+    pub row_locks: Vec<pb::OwnerRowLocks>,
     /// Refusals that stand.
     pub refusals: Vec<(Bytes, TxnId)>,
     /// The keys were read up to this timestamp.
@@ -127,6 +129,7 @@ pub fn merge(
     let mut taken = TakenOver {
         read_upto: Timestamp(right.max_read_ts),
         clock: Timestamp(right.clock),
+        row_locks: right.row_locks.clone(),
         ..TakenOver::default()
     };
     let span = span_of(&descriptor);

@@ -119,6 +119,8 @@ impl Replica {
                 max_read_ts: leader.max_read_ts().0.max(state.read_upto),
                 clock: self.node.clock.now().0,
                 by: state.frozen,
+                row_locks: leader
+                    .hand_over_row_locks(std::iter::empty(), self.node.clock.monotonic()),
             }
         };
         self.still_leads(term)?;

@@ -76,6 +76,7 @@ fn locks_go_to_the_next_leader_unless_their_commit_is_in_the_log() {
     let mut core = alone.replica.core.lock();
     let leader = core.leader.as_mut().expect("set");
     let now = alone.ranges.clock.monotonic();
-    let told = leader.unlock(TxnId(3), &[key("c")], 2, now);
+    let unlock = pb::UnlockRequest { keys: vec![key("c")], sequence: 2, ..Default::default() };
+    let told = leader.unlock(TxnId(3), &unlock, now);
     assert!(told.is_err(), "it was handed over already: {told:?}");
 }

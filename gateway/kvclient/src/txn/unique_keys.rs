@@ -1,0 +1,123 @@
+//! Locks the unique keys that a statement adds or references, and learns in the same call whether
+//! they have a row (rule W1 in docs/protocol.md).
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_catalog::kv::{Addition, KvTxn as _, LockStrength, RowLock};
+use quorate_proto::{Timestamp, pb};
+use quorate_syntax::locking::IsolationLevel;
+use quorate_types::error::SqlResult;
+
+use super::Txn;
+use crate::costs::add_micros;
+use crate::errors;
+use crate::locks::{Locked, Seen, Wanted};
+
+impl Txn {
+    /// Makes a lock request, and returns its result with the time that it took.
+    pub(super) async fn lock_for(
+        &self,
+        keys: &[Bytes],
+        how: RowLock,
+        (purpose, read_at): (pb::LockPurpose, Timestamp),
+    ) -> SqlResult<(Locked, Duration)> {
+        let (clock, wanted) = (self.kv.clock(), Wanted { purpose, ..self.wanted(how, read_at) });
+        let since = clock.monotonic();
+        let locked = self.locks.lock(keys, &wanted).await;
+        let waited = clock.monotonic().saturating_sub(since);
+        add_micros(&self.counters.locking_us, waited);
+        let locked = locked?;
+        self.counters.rpc_rounds.fetch_add(locked.rounds, Ordering::Relaxed);
+        Ok((locked, waited))
+    }
+
+    /// Whether no other transaction knows the table of some keys.
+    pub(super) fn is_private(&self, keys: &[Bytes]) -> bool {
+        keys.first().is_none_or(|key| self.for_private(key).is_some())
+    }
+
+    /// The keys that the transaction has not written.
+    fn unwritten(&self, keys: &[Bytes]) -> Vec<Bytes> {
+        self.written(|written| {
+            keys.iter().filter(|key| written.get(key).is_none()).cloned().collect()
+        })
+    }
+
+    /// A result for each key: the one that is `known`, or else what `of_value` makes of its value.
+    async fn completed<T>(
+        &self,
+        keys: &[Bytes],
+        known: impl Fn(&Bytes) -> Option<T>,
+        of_value: impl Fn(Option<Bytes>) -> T,
+    ) -> SqlResult<Vec<T>> {
+        let unknown: Vec<Bytes> = keys.iter().filter(|key| known(key).is_none()).cloned().collect();
+        let mut values = self.get(unknown).await?.into_iter();
+        let result = |key| known(key).unwrap_or_else(|| of_value(values.next().flatten()));
+        Ok(keys.iter().map(result).collect())
+    }
+
+    pub(super) async fn claim_keys(
+        &self,
+        keys: Vec<Bytes>,
+        addition: Addition,
+    ) -> SqlResult<Vec<Option<Bytes>>> {
+        self.snapshot.may_be_read().await?;
+        let (stored, read_at) = (self.unwritten(&keys), self.read_ts());
+        let how = RowLock::of_write(LockStrength::Update);
+        let (locked, waited) =
+            self.lock_for(&stored, how, (pb::LockPurpose::Adding, read_at)).await?;
+        let is_taken = |key: &Bytes| locked.seen.get(key).is_some_and(|seen| seen.is_present);
+        self.current.locked_rows.lock().extend(stored.into_iter().filter(|key| !is_taken(key)));
+        if let Some(change) = &locked.changed {
+            let is_read_committed = self.isolation() == IsolationLevel::ReadCommitted;
+            // A transaction that has read the key may have seen it without a row.
+            let is_duplicate = |(key, seen): &(&Bytes, &Seen)| {
+                seen.is_present
+                    && seen.is_changed
+                    && (is_read_committed || !self.snapshot.times.lock().may_hold(key))
+            };
+            if let Some((key, _)) = locked.seen.iter().find(is_duplicate)
+                && addition == Addition::Insert
+            {
+                return Err(errors::already_exists(&self.kv, key));
+            }
+            self.overtaken(locked.newest, change, waited).await?;
+        }
+        let free = locked.seen.iter().filter(|(_, seen)| !seen.is_present).map(|(key, _)| key);
+        let is_current = self.remember(read_at, |reads| reads.add_keys(free.cloned()));
+        let known = |key: &Bytes| {
+            locked.seen.get(key).filter(|it| is_current && !it.is_present).map(|_| None)
+        };
+        self.completed(&keys, known, |value| value).await
+    }
+
+    pub(super) async fn lock_referenced(&self, keys: &[Bytes]) -> SqlResult<Locked> {
+        let (how, purpose) =
+            (RowLock::of_write(LockStrength::KeyShare), pb::LockPurpose::Referencing);
+        Ok(self.lock_for(&self.unwritten(keys), how, (purpose, self.read_ts())).await?.0)
+    }
+
+    pub(super) async fn reference_keys(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
+        if self.is_private(&keys) {
+            return self.completed(&keys, |_| None, |value| value.is_some()).await;
+        }
+        self.snapshot.may_be_read().await?;
+        let locked = self.lock_referenced(&keys).await?;
+        self.current.locked_rows.lock().extend(keys.iter().cloned());
+        // At the higher levels, a row that has changed must also be in the snapshot.
+        let takes_latest = self.isolation() == IsolationLevel::ReadCommitted;
+        let known = |key: &Bytes| {
+            let seen = locked.seen.get(key).filter(|seen| takes_latest || !seen.is_changed)?;
+            // That a parent is missing may be shown to the client, so it counts as a read.
+            (takes_latest || seen.is_present).then_some(seen.is_present)
+        };
+        let found = self.completed(&keys, known, |value| value.is_some()).await?;
+        let is_gone = |key: &Bytes| locked.seen.get(key).is_some_and(|seen| !seen.is_present);
+        match keys.iter().zip(&found).find(|(key, is_found)| **is_found && is_gone(key)) {
+            Some((key, _)) => Err(errors::conflict(&self.kv, key)),
+            None => Ok(found),
+        }
+    }
+}
