@@ -264,9 +264,9 @@ impl Access {
     fn find(&self, name: SequenceName<'_>) -> Result<&SequenceDef, SqlError> {
         match name {
             SequenceName::Oid(oid) => {
-                let mut all = self.catalog.sequences();
-                all.find(|def| def.id.oid() == oid).ok_or_else(|| {
-                    let table = self.catalog.tables().find(|table| table.id.oid() == oid);
+                let id = ObjectId::of_oid(oid);
+                id.and_then(|id| self.catalog.sequence_by_id(id)).ok_or_else(|| {
+                    let table = id.and_then(|id| self.catalog.table_by_id(id));
                     match table {
                         Some(table) => not_a_sequence(&table.name),
                         None => undefined(&oid.to_string()),

@@ -109,6 +109,8 @@ pub enum Bug {
     KeysUnclaimed,
     /// A split or a merge drops the row locks of the keys that change ranges (W3).
     LocksLeftBehind,
+    /// The changes of the catalog omit what was deleted (D6).
+    DropsUnreported,
     /// A range does not know what was read of one that it took over (L5).
     MergedReadsForgotten,
     /// A range takes over what another one was when it was asked before (L5).

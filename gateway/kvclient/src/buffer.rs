@@ -325,6 +325,11 @@ impl Written<'_> {
         self.in_span(span).next().is_some()
     }
 
+    /// The writes in a span, in key order.
+    pub fn all_in(&self, span: &Span) -> Vec<(Bytes, Option<Bytes>)> {
+        self.in_span(span).map(|(key, version)| (key.clone(), version.value.clone())).collect()
+    }
+
     fn in_span(&self, span: &Span) -> impl Iterator<Item = (&Bytes, &Version)> {
         within(self.writes, span).filter_map(|(key, own)| Some((key, own.before(self.before)?)))
     }

@@ -1,4 +1,5 @@
-//! The changes between two historical timestamps, for incremental backups (rule Z2).
+//! The changes between two timestamps, for incremental backups (rule Z2) and for the copy of the
+//! catalog (D6).
 
 use bytes::Bytes;
 use quorate_catalog::kv::{ScanRequest, Span};
@@ -47,7 +48,48 @@ impl From<pb::RowEvent> for Event {
     }
 }
 
+/// The keys of a span that were written, with their values; `None` for a delete.
+pub type Writes = Vec<(Bytes, Option<Bytes>)>;
+
 impl Txn {
+    /// What was committed in a span between a timestamp and this transaction's snapshot; `None` if
+    /// that is no longer known. The whole span counts as read.
+    ///
+    /// # Errors
+    /// As for [`quorate_catalog::kv::KvTxn::scan`].
+    pub async fn committed_since(
+        &self,
+        span: Span,
+        after: Timestamp,
+    ) -> Result<Option<Writes>, SqlError> {
+        let past = Past { changes_after: after, history_after: Timestamp::ZERO };
+        let (mut left, mut writes) = (Some(span), Vec::new());
+        let started = self.kv().clock().monotonic();
+        while let Some(req) = left.clone().map(ScanRequest::all) {
+            if let Some((page, clipped, read_ts)) =
+                self.stored_page(&req, Bytes::new(), past).await?
+            {
+                if !page.only_changes {
+                    return Ok(None);
+                }
+                let (covered, resume) = progress(&req, &clipped, &page);
+                if self.remember(read_ts, |reads| reads.add_span(covered)) {
+                    writes.extend(page.rows.into_iter().map(|row| (row.key, Some(row.value))));
+                    writes.extend(page.deleted.into_iter().map(|key| (key, None)));
+                    left = resume;
+                    continue;
+                }
+            }
+            self.check_timeout(started, "scanning")?;
+        }
+        Ok(Some(writes))
+    }
+
+    /// The transaction's own writes in a span, in key order.
+    pub fn writes_in(&self, span: &Span) -> Writes {
+        self.written(|written| written.all_in(span))
+    }
+
     /// Reads a page of the changes between a timestamp and this transaction's snapshot, or a page
     /// of all rows.
     ///

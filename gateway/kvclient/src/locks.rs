@@ -103,6 +103,9 @@ struct State {
     doubted: BTreeMap<Bytes, LockStrength>,
     /// The first and the last escalated key in each index. They stay locked until the end.
     spans: BTreeMap<(u64, u32), (Bytes, Bytes)>,
+    /// The storages that the transaction has created. No other one knows them, so their keys need
+    /// no locks, and a bulk load writes them in transactions of its own.
+    unshared: BTreeSet<u64>,
     /// The sequence number of the last request.
     sequence: u64,
     /// Newly locked keys in order of acquisition, for rolling back to a savepoint.
@@ -241,6 +244,11 @@ impl Locks {
     pub fn owner(&self) -> Option<TxnId> {
         let state = self.owner.state.lock();
         (!state.is_empty()).then_some(self.owner.id)
+    }
+
+    /// Takes no more locks in a storage.
+    pub fn skip_storage(&self, storage: u64) {
+        self.owner.state.lock().unshared.insert(storage);
     }
 
     /// Releases all locks at the end of the transaction.
@@ -405,7 +413,11 @@ impl Locks {
             let is_enough = |held: &LockStrength| {
                 *held >= wanted.strength || wanted.purpose != pb::LockPurpose::Rows
             };
+            let is_shared = |key: &&Bytes| {
+                table_and_index(key).is_none_or(|(storage, _)| !state.unshared.contains(&storage))
+            };
             keys.iter()
+                .filter(is_shared)
                 .filter(|key| !state.held.get(*key).is_some_and(is_enough))
                 .cloned()
                 .collect()

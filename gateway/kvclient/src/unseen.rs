@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_catalog::ObjectId;
 use quorate_catalog::kv::{KvTxn as _, Span, WriteOp};
 
 use super::snapshot::Snapshot;
@@ -16,6 +17,11 @@ impl Txn {
         let snapshot = Snapshot::now(self.kv.clock(), self.kv.sender().connector().own());
         let same = self.with_info(self.current.info.clone());
         Self { snapshot: Arc::new(snapshot.read_by(right)), sees_now: true, ..same }
+    }
+
+    /// Declares that the transaction has created a storage, so no other one writes to it.
+    pub fn has_created(&self, storage: ObjectId) {
+        self.locks.skip_storage(storage.0);
     }
 
     /// Declares a private span, whose rows are committed ahead of the transaction from now on.

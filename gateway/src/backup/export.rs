@@ -30,8 +30,9 @@ use super::store::{self, Store};
 use super::{PARALLEL, Summary, Wanted};
 use crate::cluster::Cluster;
 use crate::jobs::Jobs;
-use crate::schema::catalog::{CatalogStore, read};
+use crate::schema::catalog::CatalogStore;
 use crate::schema::definitions::{read_definitions, with_partitions};
+use crate::schema::reading::read;
 
 /// The number of files between two partial manifests.
 const NOTED_EVERY: usize = 32;

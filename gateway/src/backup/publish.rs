@@ -11,8 +11,8 @@ use super::import::Restores;
 use super::is_retryable;
 use super::markers::RestoreMarker;
 use crate::config::{ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
-use crate::schema::catalog::read;
 use crate::schema::definitions::Definitions;
+use crate::schema::reading::read;
 
 /// Fails if the name of a table or of one of its indexes is taken.
 ///

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_kvclient::sender::Outgoing;
-use quorate_planner::catalog::{CatalogSnapshot, TableDef};
+use quorate_planner::catalog::{CatalogSnapshot, Link, TableDef};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_proto::locality::{Locality, total_nearness};
 use quorate_proto::pb::{self, node_request, node_response, range_request};
@@ -111,7 +111,8 @@ impl Cluster {
                     (&old.constraints, old.replicas) != (&table.constraints, table.replicas)
                 })
         };
-        let changed: Vec<&Arc<TableDef>> = after.tables().filter(is_changed).collect();
+        let changed: Vec<&Arc<TableDef>> =
+            after.linked_tables(Link::Placed).filter(is_changed).collect();
         if changed.is_empty() {
             return Vec::new();
         }

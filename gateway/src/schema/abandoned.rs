@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_kvclient::runtime;
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::schemas::SchemaOp;
-use quorate_planner::catalog::{DdlOp, IndexState, ObjectId, TableDef, Work};
+use quorate_planner::catalog::{DdlOp, IndexState, Link, ObjectId, TableDef, Work};
 
 use super::changer::SchemaChanger;
 use crate::config::ABANDONED_AFTER;
@@ -43,7 +43,8 @@ impl SchemaChanger {
     /// Checks once for abandoned changes, and resumes them or rolls them back.
     pub async fn check_abandoned(self: &Arc<Self>, orphans: &mut Orphans) {
         let catalog = self.catalog.current();
-        let under_way: Vec<Work> = catalog.tables().flat_map(|table| under_way(table)).collect();
+        let tables = catalog.linked_tables(Link::Unfinished);
+        let under_way: Vec<Work> = tables.flat_map(|table| under_way(table)).collect();
         orphans.retain(|work, _| under_way.contains(work));
         let now = self.kv.clock().monotonic();
         for work in under_way {

@@ -24,14 +24,17 @@ use quorate_kvclient::runtime;
 use quorate_kvclient::snapshot::ReadRight;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::{CatalogSnapshot, ObjectId, TableDef, catalog_span, decode_catalog};
+use quorate_planner::catalog::{
+    CatalogSnapshot, Link, ObjectId, TableDef, catalog_span, decode_version, version_key,
+};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{Locality, NodeId, Timestamp};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::SystemClass;
 use tokio::sync::Notify;
 
+use super::reading::Committed;
 use crate::config::{
     BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
 };
@@ -60,7 +63,7 @@ pub struct Placement {
 pub struct CatalogStore {
     kv: Arc<KvClient>,
     gc_window: Duration,
-    current: RwLock<Arc<CatalogSnapshot>>,
+    current: RwLock<Committed>,
     pins: Mutex<Pins>,
     unpinned: Notify,
     refreshing: tokio::sync::Mutex<Refreshed>,
@@ -109,6 +112,8 @@ pub struct Pin(Arc<Pinned>);
 struct Pinned {
     store: Arc<CatalogStore>,
     id: u64,
+    /// The copy that `catalog` is part of.
+    committed: Committed,
     catalog: Arc<CatalogSnapshot>,
     state: Arc<PinState>,
 }
@@ -117,6 +122,11 @@ impl Pin {
     /// The catalog that the transaction uses.
     pub fn catalog(&self) -> &Arc<CatalogSnapshot> {
         &self.0.catalog
+    }
+
+    /// The copy of the whole catalog at the pinned version.
+    pub(super) fn committed(&self) -> &Committed {
+        &self.0.committed
     }
 
     /// The right that a snapshot needs to be read with this catalog.
@@ -144,7 +154,7 @@ impl Pin {
         // Check under the lock that a barrier revokes with, so that one of the two sees the other.
         let pins = store.pins.lock();
         let good = pins.is_good(catalog.version(), store.kv.clock().monotonic());
-        let overtaken = catalog.version() < store.current.read().version();
+        let overtaken = catalog.version() < store.current.read().catalog.version();
         if state.revoked.load(Ordering::Relaxed) || (overtaken && !good) {
             drop(pins);
             return Err(overtaken_by(&store.current(), catalog));
@@ -247,7 +257,7 @@ impl CatalogStore {
         Arc::new(Self {
             kv,
             gc_window,
-            current: RwLock::new(Arc::new(CatalogSnapshot::default())),
+            current: RwLock::default(),
             pins: Mutex::new(Pins::default()),
             unpinned: Notify::new(),
             refreshing: tokio::sync::Mutex::default(),
@@ -256,6 +266,11 @@ impl CatalogStore {
 
     /// The newest catalog known here.
     pub fn current(&self) -> Arc<CatalogSnapshot> {
+        self.current.read().catalog.clone()
+    }
+
+    /// The same with the time when it was read.
+    pub(super) fn committed(&self) -> Committed {
         self.current.read().clone()
     }
 
@@ -267,21 +282,22 @@ impl CatalogStore {
     /// Like [`Self::pin`], for a transaction in the given database.
     pub fn pin_of(self: &Arc<Self>, home: &DatabaseName) -> Pin {
         let mut pins = self.pins.lock();
-        let catalog = self.current.read().of(home);
+        let committed = self.committed();
+        let catalog = committed.catalog.of(home);
         let id = pins.next;
         pins.next += 1;
         let state = Arc::new(PinState::default());
         pins.open.insert(id, (catalog.version(), state.clone()));
         drop(pins);
-        Pin(Arc::new(Pinned { store: self.clone(), id, catalog, state }))
+        Pin(Arc::new(Pinned { store: self.clone(), id, committed, catalog, state }))
     }
 
     /// Adopts a catalog unless a newer one is known. Within one version, the copy read last has the
     /// current storage parameters.
-    pub fn adopt(&self, catalog: Arc<CatalogSnapshot>) {
+    fn adopt(&self, copy: Committed) {
         let mut current = self.current.write();
-        if catalog.version() >= current.version() {
-            *current = catalog;
+        if copy.catalog.version() >= current.catalog.version() {
+            *current = copy;
         }
     }
 
@@ -299,16 +315,24 @@ impl CatalogStore {
     }
 
     async fn reload(&self, asked: Duration) -> Result<(), SqlError> {
-        let catalog = loop {
+        let mut copy = self.committed();
+        loop {
             let txn = Txn::begin(self.kv.clone(), true);
-            let catalog = read(&txn).await?;
-            // Rule N5: while its mark exists, this gateway is not asked for barriers.
-            if Bug::AbsenceUnheeded.is_injected() || !remove_own_mark(&txn).await? {
-                break Arc::new(catalog);
+            copy = copy.updated(&txn).await?;
+            let node = self.kv.sender().connector().own();
+            let mark = node.filter(|_| !Bug::AbsenceUnheeded.is_injected()).map(mark_key);
+            let values = txn.get([version_key()].into_iter().chain(mark.clone()).collect()).await?;
+            if decode_version(values[0].as_deref())? != copy.catalog.version() {
+                // A clock beyond its bound can put a commit below an earlier read.
+                copy = Committed::read(&txn).await?;
             }
-        };
-        let version = catalog.version();
-        self.adopt(catalog);
+            // Rule N5: while its mark exists, this gateway is not asked for barriers.
+            let Some(mark) = mark.filter(|_| values[1].is_some()) else { break };
+            txn.write(WriteOp::delete(mark))?;
+            txn.commit_writes().await?;
+        }
+        let version = copy.catalog.version();
+        self.adopt(copy);
         self.pins.lock().renew(version, asked + CATALOG_LEASE);
         Ok(())
     }
@@ -339,7 +363,7 @@ impl CatalogStore {
             return None;
         }
         let catalog = self.current();
-        let spans = catalog.tables().filter_map(|table| {
+        let spans = catalog.linked_tables(Link::Placed).filter_map(|table| {
             let prefix = table.prefix();
             let end = quorate_txn::keys::prefix_end(&prefix);
             Some((Span::new(prefix, end), Duration::from_secs(table.gc_window_s?)))
@@ -359,7 +383,8 @@ impl CatalogStore {
             return None;
         }
         let catalog = self.current();
-        let spans = catalog.tables().filter(|t| t.replicas.is_some() || t.constraints.is_some());
+        let spans = catalog.linked_tables(Link::Placed);
+        let spans = spans.filter(|t| t.replicas.is_some() || t.constraints.is_some());
         let mut spans: Vec<_> = spans
             .map(|table| {
                 let prefix = table.prefix();
@@ -418,34 +443,9 @@ impl CatalogStore {
     }
 }
 
-/// The whole catalog at the transaction's read timestamp.
-pub async fn read(txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
-    let mut rows = Vec::new();
-    let mut span = Some(catalog_span());
-    while let Some(next) = span {
-        let page = txn.scan(ScanRequest::all(next)).await?;
-        rows.extend(page.rows);
-        span = page.resume;
-    }
-    decode_catalog(rows.iter().map(|(key, value)| (key.as_ref(), value.as_ref())))
-}
-
 /// The key of a gateway's absence mark.
 pub(crate) fn mark_key(node: NodeId) -> bytes::Bytes {
     quorate_txn::keys::system_key(SystemClass::AbsentGateways, &node.0.to_be_bytes())
-}
-
-/// Whether the transaction sees a mark for its own gateway. If so, it deletes the mark and commits.
-async fn remove_own_mark(txn: &Txn) -> Result<bool, SqlError> {
-    let Some(own) = txn.kv().sender().connector().own() else { return Ok(false) };
-    if txn.get(vec![mark_key(own)]).await?.iter().all(Option::is_none) {
-        return Ok(false);
-    }
-    txn.write(WriteOp::delete(mark_key(own)))?;
-    if let Some(intent) = txn.intent() {
-        txn.kv().clone().commit(intent).await?;
-    }
-    Ok(true)
 }
 
 #[cfg(test)]

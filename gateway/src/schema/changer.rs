@@ -40,7 +40,7 @@ use quorate_planner::plan::Planner;
 use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
 use super::builds::Builds;
-use super::catalog::{CatalogStore, read};
+use super::catalog::CatalogStore;
 use super::upgrade::Upgrade;
 use crate::cluster::Cluster;
 use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
@@ -234,8 +234,8 @@ impl SchemaChanger {
     ) -> Result<CatalogChange, SqlError> {
         let mut last = None;
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
-            let txn = Txn::begin(self.kv.clone(), true);
-            let whole = Arc::new(read(&txn).await?);
+            let (copy, txn) = (self.catalog.committed(), Txn::begin(self.kv.clone(), true));
+            let whole = copy.updated(&txn).await?.catalog;
             let catalog = match home.filter(|_| !op.is_of_all()) {
                 Some(home) => whole.of(home),
                 None => whole.clone(),

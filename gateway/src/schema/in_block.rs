@@ -17,7 +17,6 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use quorate_kvclient::Txn;
 use quorate_kvclient::runtime;
-use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::{
     CatalogChange, CatalogSnapshot, DdlOp, IndexId, ObjectId, Work, catalog_span,
 };
@@ -27,8 +26,9 @@ use tokio::sync::oneshot;
 
 use super::backfill::Author;
 use super::builds::BuildGuard;
-use super::catalog::{Pin, overtaken, read};
+use super::catalog::{Pin, overtaken};
 use super::changer::SchemaChanger;
+use super::reading::Uncommitted;
 use crate::config::ANNOUNCE_TIMEOUT;
 
 /// Above every version of a stored catalog.
@@ -54,6 +54,8 @@ pub struct PendingSchema {
     /// Indexes with entries for rows that the snapshot may not show, so the transaction does not
     /// read through them.
     unread: Vec<(ObjectId, IndexId)>,
+    /// The catalog of all databases as the transaction read it last.
+    last_read: Uncommitted,
 }
 
 /// The pending releases of tables that a session has held.
@@ -133,18 +135,18 @@ impl SchemaChanger {
     ) -> Result<(Vec<SqlError>, bool), SqlError> {
         let (mut txn, role) = (block.txn.clone(), author.role);
         let home = block.pin.catalog().home().clone();
-        let mut change = self.apply_in_block(&txn, (op, role), &home).await?;
+        let mut change = self.apply_in_block(&mut block, &txn, (op, role)).await?;
         if let Some(table) = change.0.work.map(Work::table)
             && !block.pending.made.contains(&table)
             && block.held.iter().all(|held| held.table != table)
         {
             txn = self.hold(&mut block, table).await?;
-            change = self.apply_in_block(&txn, (op, role), &home).await?;
+            change = self.apply_in_block(&mut block, &txn, (op, role)).await?;
         } else if !block.held.is_empty() {
             txn = Arc::new(block.txn.seeing_now());
         }
         let (change, catalog) = change;
-        let pending = block.pending;
+        let pending = &mut *block.pending;
         let is_new = |table: &&ObjectId| catalog.table_by_id(**table).is_none();
         pending.made.extend(change.tables.iter().filter(is_new));
         pending.attached.extend(op.attached().and_then(|name| catalog.table(name)).map(|it| it.id));
@@ -153,7 +155,8 @@ impl SchemaChanger {
         }
         let mut version = change.version;
         if let Some(work) = change.work {
-            let built = Arc::new(read(&txn).await?);
+            let built = self.read_in(&mut block, &txn).await?;
+            let pending = &mut *block.pending;
             self.backfiller.fill_in_block(&txn, &built.around(work.table()), work, author).await?;
             let done = self
                 .apply(&DdlOp::Finish(work), &built, quorate_planner::catalog::roles::FIRST)
@@ -169,15 +172,21 @@ impl SchemaChanger {
                 pending.unread.extend(new.map(|index| (work.table(), index.id)));
             }
         }
+        let after = CatalogSnapshot::clone(&self.read_in(&mut block, &txn).await?.of(&home));
+        let storages =
+            change.tables.iter().filter_map(|id| Some(after.table_by_id(*id)?.storage_id));
+        storages
+            .filter(|id| catalog.table_of_storage(*id).is_none())
+            .for_each(|id| txn.has_created(id));
+        let pending = block.pending;
         if op.changes_meaning() {
             pending.version = Some(version);
         }
         pending.garbage.extend(change.garbage);
-        let changed = catalog.sequences().filter(|def| change.sequences.contains(&def.id));
+        let changed = change.sequences.iter().filter_map(|id| catalog.sequence_by_id(*id));
         let restarted = changed.filter(|def| change.writes.iter().any(|w| w.key == def.key()));
         pending.restarted.extend(restarted.map(|def| def.id));
         pending.sequences.extend(change.sequences);
-        let after = CatalogSnapshot::clone(&Arc::new(read(&txn).await?).of(&home));
         let after = after.without_reading_by(&pending.unread);
         // Plans are cached by version, and other sessions must not find the plans for this private
         // catalog.
@@ -186,15 +195,24 @@ impl SchemaChanger {
         Ok((change.notices, !change.writes.is_empty()))
     }
 
+    /// The catalog of all databases that a handle of the block's transaction sees.
+    async fn read_in(
+        &self,
+        block: &mut Block<'_>,
+        txn: &Txn,
+    ) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        let newest = self.catalog.committed();
+        block.pending.last_read.read(txn, [&newest, block.pin.committed()]).await
+    }
+
     /// Computes the effect of a statement on the catalog that a transaction sees.
     async fn apply_in_block(
         &self,
+        block: &mut Block<'_>,
         txn: &Txn,
         (op, role): (&DdlOp, ObjectId),
-
-        home: &DatabaseName,
     ) -> Result<(CatalogChange, Arc<CatalogSnapshot>), SqlError> {
-        let catalog = Arc::new(read(txn).await?).of(home);
+        let catalog = self.read_in(block, txn).await?.of(block.pin.catalog().home());
         Ok((self.apply(op, &catalog, role).await?, catalog))
     }
 
@@ -225,7 +243,7 @@ impl SchemaChanger {
         let txn = Arc::new(block.txn.seeing_now());
         // The hold is the only catalog change that is concurrent with the block's own.
         txn.wrote_now(&catalog_span());
-        let catalog = read(&txn).await?;
+        let catalog = self.read_in(block, &txn).await?;
         let free = DdlOp::TakeBack(Work::Held(table));
         let now = self.kv.clock().now();
         for write in free.apply(&catalog, &mut || 0, now)?.writes {

@@ -1,6 +1,7 @@
 //! The catalog, and changes to it.
 //!
 //! * [`catalog`]: this gateway's copy of the catalog, and the transactions pinned to each version.
+//! * `reading`: reads the catalog, or its changes since an earlier copy.
 //! * [`changer`]: runs a schema change; [`in_block`]: runs one inside a transaction block.
 //! * [`barrier`]: waits until no gateway commits with an older catalog; `fencing`: marks gateways
 //!   that do not answer.
@@ -24,6 +25,7 @@ mod fencing;
 pub mod in_block;
 pub(crate) mod key_names;
 pub(crate) mod password;
+pub(crate) mod reading;
 #[cfg(test)]
 mod tests;
 pub mod upgrade;

@@ -24,8 +24,8 @@ use quorate_txn::config::{ATTEMPT_TIMEOUT, MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
 use quorate_txn::injected_bugs::Bug;
 
 use super::abandoned::Orphans;
-use super::catalog::read;
 use super::fencing;
+use super::reading::read;
 use crate::Gateway;
 use crate::config::CATALOG_LEASE;
 
@@ -245,6 +245,22 @@ async fn the_catalog_is_kept_for_as_long_as_any_table() {
     let hours = |hours: u64| Duration::from_secs(hours * 3600);
     assert!(windows.contains(&(catalog_span(), hours(2))), "{windows:?}");
     assert!(windows.iter().any(|(_, window)| *window == hours(1)), "{windows:?}");
+}
+
+/// D6: a refresh reads and decodes only what has changed, deletes included.
+#[tokio::test]
+async fn only_the_changes_of_the_catalog_are_read() {
+    let cluster = cluster(1, &[1]);
+    let (store, changer) = (cluster.gateway.catalog(), &cluster.gateway.schema);
+    for sql in ["create table kept (a int)", "create table dropped (a int)"] {
+        changer.change(ddl(sql)).await.unwrap();
+    }
+    let before = store.refresh().await.unwrap();
+    assert!(Arc::ptr_eq(&before, &store.refresh().await.unwrap()));
+    cluster.change_and_die(&ddl("drop table dropped")).await;
+    let after = store.refresh().await.unwrap();
+    assert!(after.table("dropped").is_none());
+    assert!(Arc::ptr_eq(before.table("kept").unwrap(), after.table("kept").unwrap()));
 }
 
 const NOT_YET: Duration = Duration::from_secs(3);

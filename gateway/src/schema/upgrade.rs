@@ -12,7 +12,7 @@ use quorate_kvclient::runtime;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::formats::RESOLVED_FORMAT;
 use quorate_planner::catalog::roles::FIRST;
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexId, ObjectId};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexId, Link, ObjectId};
 use quorate_planner::ddl::reindex;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
@@ -31,8 +31,8 @@ pub struct Upgrade {
 
 /// Whether a catalog has work left for the upgrade, beside the indexes that have failed.
 fn is_pending(catalog: &CatalogSnapshot, failed: &BTreeSet<(ObjectId, IndexId)>) -> bool {
-    let mut indexes =
-        catalog.tables().flat_map(|table| table.indexes.iter().map(|it| (table.id, it)));
+    let tables = catalog.linked_tables(Link::Unfinished);
+    let mut indexes = tables.flat_map(|table| table.indexes.iter().map(|it| (table.id, it)));
     !catalog.is_resolved()
         || indexes.any(|(table, index)| index.stale && !failed.contains(&(table, index.id)))
 }

@@ -165,7 +165,9 @@ pub(super) fn withdraw(
         let is_read = index.state == IndexState::Public && index.noted.is_none();
         is_read && !index.constraint && names.contains(&index.name)
     };
-    for table in catalog.tables().filter(|table| table.indexes.iter().any(goes)) {
+    let tables = names.iter().filter_map(|name| catalog.index(name));
+    let tables = std::collections::BTreeMap::from_iter(tables.map(|(table, _)| (table.id, table)));
+    for table in tables.into_values().filter(|table| table.indexes.iter().any(goes)) {
         let mut table = TableDef::clone(table);
         let going = table.indexes.iter_mut().filter(|index| goes(index));
         going.for_each(|index| index.state = IndexState::Withdrawn);

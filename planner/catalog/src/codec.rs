@@ -4,16 +4,18 @@
 //! format byte and the definition as JSON. Each object's privileges have a row in the same format.
 //! One more row holds the catalog version. Every DDL statement writes it, so that two conflict.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_txn::keys::{self, SystemClass};
 use quorate_types::error::{SqlError, SqlResult};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::decoded::Decoded;
 use crate::defs::{ObjectId, SchemaDef, SequenceDef, TableDef, ViewDef};
 use crate::kv::{Span, WriteOp};
-use crate::roles::{Access, AccessDef, On, RoleDef, SystemSettings};
+use crate::objects::Object;
+use crate::roles::{AccessDef, On, RoleDef, SystemSettings};
 use crate::routines::RoutineDef;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::TypeDef;
@@ -40,6 +42,10 @@ const SYSTEM_TAG: u8 = 0x08;
 const ROUTINE_TAG: u8 = 0x09;
 /// The byte after the privileges tag if the object is a relation, type or schema.
 const OF_OBJECT: u8 = 0;
+/// The same for a database.
+const OF_DATABASE: u8 = 1;
+/// The same for the schema `public` of a database.
+const OF_PUBLIC: u8 = 2;
 /// The first byte of every value.
 const FORMAT: u8 = 1;
 
@@ -132,8 +138,8 @@ pub fn put_system(settings: &SystemSettings) -> SqlResult<WriteOp> {
 pub fn access_key(on: On) -> Bytes {
     let (sort, id) = match on {
         On::Object(id) => (OF_OBJECT, id),
-        On::Database(id) => (1, id),
-        On::Public(id) => (2, id),
+        On::Database(id) => (OF_DATABASE, id),
+        On::Public(id) => (OF_PUBLIC, id),
     };
     let mut rest = vec![ACCESS_TAG, sort];
     rest.extend_from_slice(&id.0.to_be_bytes());
@@ -250,42 +256,55 @@ pub fn decode_version(value: Option<&[u8]>) -> SqlResult<u64> {
     }
 }
 
-/// The catalog from all rows of [`catalog_span`].
-pub fn decode_catalog<'a>(
-    rows: impl IntoIterator<Item = (&'a [u8], &'a [u8])>,
-) -> SqlResult<CatalogSnapshot> {
-    static TABLES: Decoded<TableDef> = Decoded::new();
-    static ROUTINES: Decoded<RoutineDef> = Decoded::new();
-    static SEQUENCES: Decoded<SequenceDef> = Decoded::new();
-    let (mut version, mut system) = (0, SystemSettings::default());
-    let (mut tables, mut types, mut routines) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut sequences, mut views, mut schemas) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut roles, mut access) = (Vec::new(), Vec::new());
-    let prefix = keys::system_prefix(SystemClass::Catalog);
-    for (key, value) in rows {
+/// A change of one row of the catalog.
+pub(crate) enum RowChange {
+    Version(u64),
+    /// The object that the row had, and the one that it has now.
+    Object(Option<Object>, Option<Object>),
+    Role(ObjectId, Option<RoleDef>),
+    Rights(On, Option<AccessDef>),
+    System(SystemSettings),
+}
+
+impl RowChange {
+    /// What the new value of a row changes in a catalog; `None` deletes the row.
+    pub fn of(catalog: &CatalogSnapshot, key: &[u8], value: Option<&[u8]>) -> SqlResult<Self> {
+        fn object<T>(
+            kind: fn(Arc<T>) -> Object,
+            old: Option<&Arc<T>>,
+            new: Option<SqlResult<T>>,
+        ) -> SqlResult<RowChange> {
+            Ok(RowChange::Object(old.cloned().map(kind), new.transpose()?.map(Arc::new).map(kind)))
+        }
         let rest = key
-            .strip_prefix(prefix.as_ref())
+            .strip_prefix(keys::system_prefix(SystemClass::Catalog).as_ref())
             .ok_or_else(|| SqlError::corrupt("a row that is not of the catalog"))?;
         let id = ObjectId(rest.last_chunk().map_or(0, |id| u64::from_be_bytes(*id)));
-        match rest.first() {
-            Some(&VERSION_TAG) => version = decode_version(Some(value))?,
-            Some(&TABLE_TAG) => tables.push(TABLES.of(id, value, sound_table)?),
-            Some(&TYPE_TAG) => types.push(decode(value)?),
-            Some(&SEQUENCE_TAG) => sequences.push(SEQUENCES.of(id, value, decode)?),
-            Some(&VIEW_TAG) => views.push(decode(value)?),
-            Some(&SCHEMA_TAG) => schemas.push(decode(value)?),
-            Some(&ROUTINE_TAG) => routines.push(ROUTINES.of(id, value, decode)?),
-            Some(&ROLE_TAG) => roles.push(decode(value)?),
-            Some(&ACCESS_TAG) => access.push(decode(value)?),
-            Some(&SYSTEM_TAG) => system = decode(value)?,
-            _ => return Err(SqlError::corrupt("an unknown row in the catalog")),
+        let rights = |on| Ok(Self::Rights(on, value.map(decode).transpose()?));
+        match rest {
+            [VERSION_TAG, ..] => Ok(Self::Version(decode_version(value)?)),
+            [TABLE_TAG, ..] => {
+                object(Object::Table, catalog.table_by_id(id), value.map(sound_table))
+            }
+            [TYPE_TAG, ..] => object(Object::Type, catalog.type_by_id(id), value.map(decode)),
+            [SEQUENCE_TAG, ..] => {
+                object(Object::Sequence, catalog.sequences.get(&id), value.map(decode))
+            }
+            [VIEW_TAG, ..] => object(Object::View, catalog.views.get(&id), value.map(decode)),
+            [SCHEMA_TAG, ..] => object(Object::Schema, catalog.schemas.get(&id), value.map(decode)),
+            [ROUTINE_TAG, ..] => {
+                object(Object::Routine, catalog.routine_by_id(id), value.map(decode))
+            }
+            [ROLE_TAG, ..] => Ok(Self::Role(id, value.map(decode).transpose()?)),
+            [ACCESS_TAG, OF_OBJECT, ..] => rights(On::Object(id)),
+            [ACCESS_TAG, OF_DATABASE, ..] => rights(On::Database(id)),
+            [ACCESS_TAG, OF_PUBLIC, ..] => rights(On::Public(id)),
+            [SYSTEM_TAG, ..] => {
+                Ok(Self::System(value.map(decode).transpose()?.unwrap_or_default()))
+            }
+            _ => Err(SqlError::corrupt("an unknown row in the catalog")),
         }
     }
-    let catalog = CatalogSnapshot::new(version, tables)?.with_types(types)?;
-    let catalog = catalog.with_sequences(sequences)?.with_views(views)?.with_schemas(schemas);
-    let mut access = Access::new(roles, access);
-    access.system = system;
-    Ok(catalog.with_routines(routines).with_access(access))
 }
 
 /// A table's definition from its row.

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::{
     self, IN_DATABASE, PUBLIC, database_of, in_database, schema_in_database,
@@ -17,6 +18,7 @@ use crate::change::CatalogChange;
 use crate::codec::{self, Definition};
 use crate::defs::{ObjectId, SchemaDef, TableDef, ViewDef};
 use crate::kv::WriteOp;
+use crate::objects::Object;
 use crate::routines::RoutineDef;
 use crate::schemas::SchemaOp;
 use crate::snapshot::CatalogSnapshot;
@@ -128,6 +130,42 @@ fn renamed(definition: Definition, name: &dyn Fn(&str) -> String) -> Definition 
     }
 }
 
+/// An object of the whole catalog as a database has it; `None` if it is in another database.
+fn seen_in(home: &DatabaseName, object: &Object) -> Option<Object> {
+    let schema = match object {
+        Object::Table(def) => full_name::parts(&def.name).0,
+        Object::Type(def) => full_name::parts(&def.name).0,
+        Object::Sequence(def) => full_name::parts(&def.name).0,
+        Object::View(def) => full_name::parts(&def.name).0,
+        Object::Routine(def) => full_name::parts(&def.name).0,
+        Object::Schema(def) => &def.name,
+    };
+    if database_of(schema) != home.as_deref() {
+        return None;
+    }
+    let definition = match object {
+        Object::Schema(def) => {
+            let name = full_name::schema_without_database(schema).to_owned();
+            let def = (name != PUBLIC).then(|| SchemaDef { name, ..SchemaDef::clone(def) })?;
+            return Some(Object::Schema(Arc::new(def)));
+        }
+        _ if home.is_none() => return Some(object.clone()),
+        Object::Table(def) => Definition::Table(Box::new(TableDef::clone(def))),
+        Object::Type(def) => Definition::Type(TypeDef::clone(def)),
+        Object::Sequence(def) => Definition::Sequence(SequenceDef::clone(def)),
+        Object::View(def) => Definition::View(ViewDef::clone(def)),
+        Object::Routine(def) => Definition::Routine(RoutineDef::clone(def)),
+    };
+    Some(match renamed(definition, &full_name::without_database) {
+        Definition::Table(def) => Object::Table(Arc::from(def)),
+        Definition::Type(def) => Object::Type(Arc::new(def)),
+        Definition::Sequence(def) => Object::Sequence(Arc::new(def)),
+        Definition::View(def) => Object::View(Arc::new(def)),
+        Definition::Schema(def) => Object::Schema(Arc::new(def)),
+        Definition::Routine(def) => Object::Routine(Arc::new(def)),
+    })
+}
+
 /// Translates the writes of a change in a session's database to the whole catalog.
 ///
 /// # Errors
@@ -172,50 +210,58 @@ impl CatalogSnapshot {
         if let Some(known) = self.seen_from.lock().get(home) {
             return Arc::clone(known);
         }
-        let seen = self.seen(home).unwrap_or_else(|error| {
+        let mut seen = Self::default();
+        let mut objects = self.objects().filter_map(|object| seen_in(home, &object));
+        if let Err(error) = objects.try_for_each(|object| seen.insert(object)) {
             tracing::error!(%error, "the catalog of a database");
-            Self::default()
-        });
-        let mut seen = seen.as_version(self.version());
+            seen = Self::default();
+        }
         seen.home.clone_from(home);
         seen.home_id = self.database_id(home.as_deref());
-        let named = |name: &str| (name.to_owned(), self.database_id(Some(name)));
-        seen.other_databases = self.databases().map(named).collect();
-        let seen = Arc::new(seen);
+        let seen = self.completed(seen, self.named_databases());
         self.seen_from.lock().insert(home.clone(), Arc::clone(&seen));
         seen
     }
 
-    fn seen(&self, home: &DatabaseName) -> SqlResult<Self> {
-        let is_own = |name: &str| database_of(full_name::parts(name).0) == home.as_deref();
-        let own = |name: &str| full_name::without_database(name);
-        let tables = self.tables().filter(|def| is_own(&def.name)).map(|def| match home {
-            None => Arc::clone(def),
-            Some(_) => match renamed(Definition::Table(Box::new(TableDef::clone(def))), &own) {
-                Definition::Table(def) => Arc::new(*def),
-                _ => Arc::clone(def),
-            },
-        });
-        let types = self.types().filter(|def| is_own(&def.name));
-        let types = types.map(|def| TypeDef { name: own(&def.name), ..TypeDef::clone(def) });
-        let sequences = self.sequences().filter(|def| is_own(&def.name));
-        let sequences = sequences.map(|def| SequenceDef { name: own(&def.name), ..def.clone() });
-        let views = self.views().filter(|def| is_own(&def.name));
-        let views = views.map(|def| ViewDef { name: own(&def.name), ..ViewDef::clone(def) });
-        let routines = self.routines().filter(|def| is_own(&def.name)).map(|def| match home {
-            None => Arc::clone(def),
-            Some(_) => Arc::new(RoutineDef { name: own(&def.name), ..RoutineDef::clone(def) }),
-        });
-        let schemas = self.kept_schemas();
-        let schemas = schemas.filter(|def| database_of(&def.name) == home.as_deref());
-        let schemas = schemas.map(|def| {
-            let name = full_name::schema_without_database(&def.name).to_owned();
-            SchemaDef { name, ..SchemaDef::clone(def) }
-        });
-        let schemas = schemas.filter(|def| def.name != PUBLIC);
-        let seen = Self::new(self.version(), tables)?.with_types(types)?;
-        let seen = seen.with_sequences(sequences)?.with_views(views)?.with_schemas(schemas);
-        Ok(seen.with_routines(routines).with_access(self.access().clone()))
+    fn named_databases(&self) -> Arc<[(String, ObjectId)]> {
+        let database = |def: &Arc<SchemaDef>| {
+            let (database, schema) = def.name.split_once(IN_DATABASE)?;
+            (schema == PUBLIC).then(|| (database.to_owned(), def.id))
+        };
+        self.schemas().filter_map(database).collect()
+    }
+
+    /// Gives the catalog of a database what all databases share.
+    fn completed(&self, mut seen: Self, databases: Arc<[(String, ObjectId)]>) -> Arc<Self> {
+        (seen.version, seen.access) = (self.version, self.access.clone());
+        (seen.other_databases, seen.seen_from) = (databases, Arc::default());
+        Arc::new(seen)
+    }
+
+    /// Applies a change of the whole catalog to the catalogs of the databases that were asked for.
+    pub(super) fn update_databases(
+        &mut self,
+        removed: &[Object],
+        added: &[Object],
+    ) -> SqlResult<()> {
+        let mut all = self.seen_from.lock().clone();
+        let has_schemas = removed.iter().chain(added).any(|it| matches!(it, Object::Schema(_)));
+        let databases = (has_schemas && !all.is_empty()).then(|| self.named_databases());
+        if let Some(databases) = &databases {
+            let ids: std::collections::HashMap<_, _> = databases.iter().cloned().collect();
+            all.retain(|home, seen| {
+                home.as_deref().is_none_or(|it| ids.get(it) == Some(&seen.home_id))
+            });
+        }
+        for (home, seen) in &mut all {
+            let mut next = Self::clone(seen);
+            removed.iter().filter_map(|it| seen_in(home, it)).for_each(|it| next.remove(&it));
+            added.iter().filter_map(|it| seen_in(home, it)).try_for_each(|it| next.insert(it))?;
+            let databases = databases.as_ref().unwrap_or(&seen.other_databases).clone();
+            *seen = self.completed(next, databases);
+        }
+        self.seen_from = Arc::new(Mutex::new(all));
+        Ok(())
     }
 
     /// The id of a database: that of its schema `public`.

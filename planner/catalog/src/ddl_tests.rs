@@ -28,7 +28,7 @@ struct Store {
 
 impl Store {
     fn catalog(&self) -> CatalogSnapshot {
-        codec::decode_catalog(self.rows.iter().map(|(k, v)| (k.as_ref(), v.as_ref())))
+        crate::decode_catalog(self.rows.iter().map(|(k, v)| (k.as_ref(), v.as_ref())))
             .expect("own rows")
     }
 

@@ -16,6 +16,7 @@ use crate::change::CatalogChange;
 use crate::defs::{CheckDef, DefaultExpr, ObjectId, Reads, TableDef, Uses};
 use crate::expressions::may_contain;
 use crate::kv::WriteOp;
+use crate::objects::Link;
 use crate::operations::{Alteration, DdlOp};
 use crate::routines::changes::RoutineOp;
 use crate::rules::{TriggerDef, TriggerFunction};
@@ -111,7 +112,8 @@ impl Search<'_> {
         let before = self.before;
         loop {
             let views = before.views().map(|v| (v.id, &v.sql, &v.reads, &v.uses));
-            let stored = before.tables().filter_map(|t| Some((t.id, t.materialized.as_ref()?)));
+            let stored = before.linked_tables(Link::Materialized);
+            let stored = stored.filter_map(|t| Some((t.id, t.materialized.as_ref()?)));
             let all =
                 views.chain(stored.map(|(id, query)| (id, &query.sql, &query.reads, &query.uses)));
             let needing = all.filter(|(id, ..)| !self.gone.contains(id)).filter_map(
@@ -216,14 +218,14 @@ impl Search<'_> {
 
     fn expressions(&mut self, change: &mut CatalogChange) -> SqlResult<()> {
         let is_left = |id: &ObjectId| !self.gone.contains(id);
-        let of_tables =
-            self.before.tables().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
+        let names = self.gone.iter().filter_map(|id| self.before.name_by_id(*id));
+        let tables = names.flat_map(|name| self.before.tables_naming(local(name)));
+        let of_tables = tables.filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
         let of_types =
             self.before.types().filter(|def| is_left(&def.id)).flat_map(|def| def.texts());
-        let mut triggers = self.before.tables().flat_map(|def| &def.rules.triggers);
         if !of_tables.chain(of_types).any(|sql| self.dropped_in(sql).is_some())
             && self.before.stored_types().all(|ty| self.dropped_rows_in(ty).is_none())
-            && triggers.all(|it| self.dropped_function(it).is_none())
+            && self.gone.iter().all(|id| self.before.linked(Link::Calls(*id)).next().is_none())
         {
             return Ok(());
         }

@@ -11,6 +11,7 @@ use crate::codec::{Definition, definition_in};
 use crate::ddl::{changed, constraint_name, short_name};
 use crate::defs::{Action, ColumnId, ForeignKeyDef, IndexDef, IndexState, ObjectId, TableDef};
 use crate::key_types::KeyTypes;
+use crate::objects::Link;
 use crate::snapshot::CatalogSnapshot;
 
 /// A foreign key of a `CREATE` or `ALTER TABLE`.
@@ -115,7 +116,8 @@ pub fn stores_converting_key(catalog: &CatalogSnapshot, change: &CatalogChange) 
         let types = parent.and_then(|parent| KeyTypes::of(key, child, parent).ok());
         types.into_iter().flatten().any(KeyTypes::crosses_kinds)
     };
-    let ids = written.keys().copied().chain(catalog.tables().map(|table| table.id));
+    let children = written.keys().flat_map(|id| catalog.linked(Link::RefersTo(*id)));
+    let ids = written.keys().copied().chain(children);
     ids.filter_map(table).any(|child| child.foreign_keys.iter().any(|key| converts(child, key)))
 }
 
@@ -233,8 +235,8 @@ pub fn referring(
     catalog: &CatalogSnapshot,
     parent: ObjectId,
 ) -> impl Iterator<Item = (&std::sync::Arc<TableDef>, &ForeignKeyDef)> {
-    let keys =
-        catalog.tables().flat_map(|table| table.foreign_keys.iter().map(move |k| (table, k)));
+    let children = catalog.linked_tables(Link::RefersTo(parent));
+    let keys = children.flat_map(|table| table.foreign_keys.iter().map(move |key| (table, key)));
     keys.filter(move |(_, key)| key.parent == parent)
 }
 
@@ -285,7 +287,9 @@ pub(super) fn before_drop(
     let dropped = gone.iter().filter_map(|id| catalog.table_by_id(*id));
     let above: Vec<_> =
         dropped.flat_map(|table| catalog.ancestors(table)).map(|it| it.id).collect();
-    for table in catalog.tables().filter(|table| !gone.contains(&table.id)) {
+    let children = gone.iter().chain(&above).flat_map(|id| catalog.linked(Link::RefersTo(*id)));
+    let children = std::collections::BTreeSet::from_iter(children.filter(|id| !gone.contains(id)));
+    for table in children.into_iter().filter_map(|id| catalog.table_by_id(id)) {
         let mut left = TableDef::clone(table);
         left.foreign_keys.retain(|key| !gone.contains(&key.parent) && !above.contains(&key.parent));
         if left.foreign_keys.len() < table.foreign_keys.len() {

@@ -565,8 +565,8 @@ impl CatalogSnapshot {
             return def.described(self);
         }
         let view = self.view_by_id(id).map(|view| ("view", &view.name));
-        let sequence = self.sequences().find(|def| def.id == id).map(|d| ("sequence", &d.name));
-        let ty = self.types().find(|def| def.id == id).map(|def| ("type", &def.name));
+        let sequence = self.sequence_by_id(id).map(|d| ("sequence", &d.name));
+        let ty = self.type_by_id(id).map(|def| ("type", &def.name));
         match view.or(sequence).or(ty) {
             Some((kind, name)) => format!("{kind} {}", sql(name)),
             None => match self.schemas().find(|def| def.id == id) {
@@ -628,12 +628,7 @@ pub fn settle(
             continue;
         }
         let Some(definition) = codec::definition_in(write)? else { continue };
-        let is_known = catalog.table_by_id(id).is_some()
-            || catalog.view_by_id(id).is_some()
-            || catalog.routine_by_id(id).is_some()
-            || catalog.sequences().any(|def| def.id == id)
-            || catalog.types().any(|def| def.id == id)
-            || catalog.schemas().any(|def| def.id == id);
+        let is_known = catalog.name_by_id(id).is_some() || catalog.schemas().any(|it| it.id == id);
         if !is_known && let Some(def) = new_access(catalog, maker, &definition)? {
             more.push(codec::put_access(&def)?);
         }

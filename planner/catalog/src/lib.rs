@@ -50,7 +50,6 @@ pub mod constraint_parse;
 pub mod databases;
 pub mod ddl;
 pub mod ddl_parse;
-mod decoded;
 pub mod defs;
 mod dependents;
 pub mod describe;
@@ -64,8 +63,10 @@ pub mod indexes;
 pub mod key_types;
 pub mod kv;
 pub mod like;
+mod loading;
 pub mod named;
 mod new_type;
+mod objects;
 pub mod operations;
 pub mod options;
 pub mod partition_keys;
@@ -94,15 +95,15 @@ pub mod view_options;
 pub mod views;
 
 pub use alter_parse::{create_domain, new_type};
-pub use codec::{
-    catalog_span, decode_catalog, decode_table, decode_version, table_key, version_key,
-};
+pub use codec::{catalog_span, decode_table, decode_version, table_key, version_key};
 pub use ddl_parse::{ddl_op, object_name, object_named, pg_type, type_named, type_oid};
 pub use defs::{
     CheckDef, ColumnDef, ColumnId, DefaultExpr, DomainUse, IndexColumn, IndexDef, IndexId,
     IndexState, ObjectId, SequenceDef, TableDef,
 };
 pub use describe::{KeyDescription, describe_bound, describe_key};
+pub use loading::decode_catalog;
+pub use objects::Link;
 pub use operations::{CatalogChange, Commented, DdlOp, NewColumn, NewKey, NewType, Work};
 pub use options::{OnCommit, TableOptions};
 pub use sequences::{SequenceOptions, SequenceState};

@@ -9,6 +9,7 @@ use quorate_types::full_name::local;
 use crate::bounds::{BOUND, Bound, NewBound, Partitioning, overlap};
 use crate::defs::{ColumnId, ForeignKeyDef, ObjectId, PartitionOf, TableDef};
 use crate::expressions::quoted;
+use crate::objects::Link;
 use crate::snapshot::CatalogSnapshot;
 
 impl Partitioning {
@@ -52,8 +53,7 @@ impl Partitioning {
 impl CatalogSnapshot {
     /// The partitions of a table, in the order they were made.
     pub fn partitions(&self, parent: ObjectId) -> impl Iterator<Item = &Arc<TableDef>> {
-        self.tables()
-            .filter(move |table| table.partition_of.as_ref().is_some_and(|of| of.parent == parent))
+        self.linked_tables(Link::PartitionOf(parent))
     }
 
     /// The tables that a table is a partition of, the nearest first.

@@ -113,7 +113,7 @@ fn relation(catalog: &CatalogSnapshot, id: ObjectId) -> Option<(Sort, &'static s
     if let Some(def) = catalog.routine_by_id(id) {
         return Some((Sort::Routine, def.kind.word(), &def.name));
     }
-    let found = catalog.sequences().find(|def| def.id == id)?;
+    let found = catalog.sequence_by_id(id)?;
     Some((Sort::Sequence, "sequence", &found.name))
 }
 

@@ -16,6 +16,7 @@ use crate::change::CatalogChange;
 use crate::codec::{self, Definition};
 use crate::defs::{ColumnDef, ObjectId, TableDef, ViewDef};
 use crate::foreign_keys::referring;
+use crate::objects::Link;
 use crate::operations::{Alteration, DdlOp};
 use crate::row_types::{contains_itself, in_use, named_rows};
 use crate::snapshot::CatalogSnapshot;
@@ -25,7 +26,7 @@ use crate::user_types::{TypeDef, TypeKind};
 impl CatalogSnapshot {
     /// The columns that store rows of a composite type or of a table.
     fn columns_of_rows(&self, id: ObjectId) -> impl Iterator<Item = (&Arc<TableDef>, &ColumnDef)> {
-        let columns = self.tables().flat_map(|table| {
+        let columns = self.linked_tables(Link::StoresRows).flat_map(|table| {
             table.columns.iter().chain(&table.computed).map(move |column| (table, column))
         });
         columns.filter(move |(_, column)| named_rows(column.ty).contains(&id))
@@ -267,7 +268,7 @@ fn write_copies(
         view.columns.iter_mut().for_each(update);
         change.writes.extend((view != **old).then(|| codec::put_view(&view)).transpose()?);
     }
-    for old in catalog.tables().filter(|_| with_tables) {
+    for old in catalog.linked_tables(Link::StoresRows).filter(|_| with_tables) {
         let mut table = TableDef::clone(old);
         table.columns.iter_mut().chain(&mut table.computed).for_each(update);
         if table != **old {

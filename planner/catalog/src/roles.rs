@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
 
 use quorate_types::error::{SqlError, SqlState};
+use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use crate::defs::{ColumnId, ObjectId};
@@ -328,7 +329,7 @@ impl SystemSettings {
 pub struct Access {
     roles: BTreeMap<ObjectId, Arc<RoleDef>>,
     names: HashMap<String, ObjectId>,
-    objects: BTreeMap<On, Arc<AccessDef>>,
+    objects: RedBlackTreeMapSync<On, Arc<AccessDef>>,
     /// The settings for all roles.
     pub system: SystemSettings,
 }
@@ -379,6 +380,27 @@ impl Access {
         let objects = objects.into_iter().map(|def| (def.on, Arc::new(def))).collect();
         let names = known.values().map(|role| (role.name.clone(), role.id)).collect();
         Self { roles: known, names, objects, system: SystemSettings::default() }
+    }
+
+    /// Replaces or removes a role.
+    pub(crate) fn set_role(&mut self, id: ObjectId, def: Option<RoleDef>) {
+        if let Some(old) = self.roles.remove(&id)
+            && self.names.get(&old.name) == Some(&id)
+        {
+            self.names.remove(&old.name);
+        }
+        if let Some(def) = def.map(Arc::new).or_else(|| (id == FIRST).then(|| BEGINNING.clone())) {
+            self.names.insert(def.name.clone(), id);
+            self.roles.insert(id, def);
+        }
+    }
+
+    /// Replaces or removes the owner and privileges of an object.
+    pub(crate) fn set_rights(&mut self, on: On, def: Option<AccessDef>) {
+        match def {
+            Some(def) => self.objects.insert_mut(on, Arc::new(def)),
+            None => _ = self.objects.remove_mut(&on),
+        }
     }
 
     /// All roles, by id.

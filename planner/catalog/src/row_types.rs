@@ -11,6 +11,7 @@ use quorate_types::{PgType, RowType};
 
 use crate::defs::{ColumnDef, ObjectId, TableDef};
 use crate::expressions::quoted;
+use crate::objects::Link;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::{TypeDef, TypeKind};
 
@@ -49,9 +50,10 @@ pub fn named_rows(ty: PgType) -> Vec<ObjectId> {
 }
 
 impl CatalogSnapshot {
-    /// The types of all columns and of all users' types.
+    /// The types of all columns that may contain rows, and of all users' types.
     pub(crate) fn stored_types(&self) -> impl Iterator<Item = PgType> {
-        let columns = self.tables().flat_map(|table| &table.columns).map(|column| column.ty);
+        let columns = self.linked_tables(Link::StoresRows).flat_map(|table| &table.columns);
+        let columns = columns.map(|column| column.ty);
         columns.chain(self.types().map(|def| def.ty()))
     }
 

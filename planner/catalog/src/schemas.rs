@@ -354,10 +354,8 @@ impl CatalogSnapshot {
         }
     }
 
-    /// Returns the catalog with these schemas.
-    #[must_use]
-    pub fn with_schemas(mut self, schemas: impl IntoIterator<Item = SchemaDef>) -> Self {
-        self.schemas.extend(schemas.into_iter().map(|def| (def.id, Arc::new(def))));
-        self
+    /// A stored schema by id.
+    pub fn schema_by_id(&self, id: ObjectId) -> Option<&Arc<SchemaDef>> {
+        self.schemas.get(&id)
     }
 }

@@ -359,9 +359,8 @@ pub(super) fn owned(
     table: ObjectId,
     column: Option<ColumnId>,
 ) -> impl Iterator<Item = &SequenceDef> {
-    catalog.sequences().filter(move |def| {
-        def.owner.is_some_and(|(of, part)| of == table && column.is_none_or(|id| id == part))
-    })
+    let all = catalog.sequences_of(table);
+    all.filter(move |def| column.is_none_or(|id| def.owner == Some((table, id))))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! All definitions at one version.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
@@ -9,125 +9,217 @@ use quorate_types::RowType;
 use quorate_types::enums::name_domain;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::full_name::without_database;
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::defs::{
     DatabaseName, IndexDef, IndexId, IndexState, ObjectId, SchemaDef, SequenceDef, TableDef,
     ViewDef,
 };
+use crate::objects::{Link, Object};
 use crate::roles::{Access, On};
 use crate::routines::RoutineDef;
 use crate::user_types::TypeDef;
 
-/// The catalog at one version. Cheap to clone, never changed.
+type ById<T> = RedBlackTreeMapSync<ObjectId, Arc<T>>;
+type ByName<T> = HashTrieMapSync<String, T>;
+
+/// The catalog at one version. Its maps are persistent, so a clone costs nothing, and a change of
+/// the clone costs the same in a large catalog as in a small one.
 ///
 /// # Invariants
 ///
 /// * No two tables or indexes share a name.
 /// * Every table keeps the invariants of [`TableDef`].
+/// * The maps of names and links describe exactly the objects of the catalog.
 #[derive(Debug, Clone, Default)]
 pub struct CatalogSnapshot {
-    version: u64,
-    /// A hash of the tables' `gc_window`, a storage parameter that changes without raising the
-    /// version.
+    pub(super) version: u64,
+    /// A sum of hashes of the tables' `gc_window`, a storage parameter that changes without raising
+    /// the version.
     parameters: u64,
-    tables: BTreeMap<ObjectId, Arc<TableDef>>,
+    tables: ById<TableDef>,
     /// The ids of tables, views and sequences by name.
-    pub(super) names: HashMap<String, ObjectId>,
-    index_names: HashMap<String, ObjectId>,
-    storage: HashMap<ObjectId, ObjectId>,
-    types: BTreeMap<ObjectId, Arc<TypeDef>>,
-    sequences: BTreeMap<ObjectId, Arc<SequenceDef>>,
-    pub(super) views: BTreeMap<ObjectId, Arc<ViewDef>>,
-    pub(super) schemas: BTreeMap<ObjectId, Arc<SchemaDef>>,
-
-    routines: BTreeMap<ObjectId, Arc<RoutineDef>>,
-    /// The ids of the routines of each name.
-    overloads: HashMap<String, Vec<ObjectId>>,
+    pub(super) names: ByName<ObjectId>,
+    index_names: ByName<ObjectId>,
+    storage: RedBlackTreeMapSync<ObjectId, ObjectId>,
+    types: ById<TypeDef>,
+    type_names: ByName<ObjectId>,
+    pub(super) sequences: ById<SequenceDef>,
+    pub(super) views: ById<ViewDef>,
+    pub(super) schemas: ById<SchemaDef>,
+    routines: ById<RoutineDef>,
+    /// The ids of the routines of each name, in order.
+    overloads: ByName<Vec<ObjectId>>,
+    links: RedBlackTreeSetSync<(Link, ObjectId)>,
     /// Roles, and what they may do; the same from every database.
-    access: Arc<Access>,
+    pub(super) access: Arc<Access>,
     /// The database that this catalog belongs to.
     pub(super) home: DatabaseName,
     /// The id of the `home` database; 0 for the first.
     pub(super) home_id: ObjectId,
     /// The databases beside the first with their ids, where this is the catalog of one.
-    pub other_databases: Vec<(String, ObjectId)>,
+    pub other_databases: Arc<[(String, ObjectId)]>,
     /// The catalogs of databases that were asked for.
     pub(super) seen_from: Arc<Mutex<BTreeMap<DatabaseName, Arc<CatalogSnapshot>>>>,
 }
 
+fn parameters_of(table: &TableDef) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (table.id, table.gc_window_s).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The table's storage, and the one that it has until an alteration is complete.
+fn storages_of(table: &TableDef) -> impl Iterator<Item = ObjectId> {
+    table.before.iter().map(|before| before.storage_id).chain([table.storage_id])
+}
+
+fn add_name(names: &mut ByName<ObjectId>, name: &str, id: ObjectId) -> SqlResult<()> {
+    if names.contains_key(name) {
+        return Err(SqlError::corrupt(format!("the catalog is damaged: the name {name} twice")));
+    }
+    names.insert_mut(name.to_owned(), id);
+    Ok(())
+}
+
 impl CatalogSnapshot {
-    /// The catalog of these tables; `XX001` if two have one name.
-    pub fn new(version: u64, tables: impl IntoIterator<Item = Arc<TableDef>>) -> SqlResult<Self> {
-        let mut snapshot = Self { version, ..Self::default() };
-        let tables = tables.into_iter();
-        let (count, _) = tables.size_hint();
-        snapshot.names.reserve(2 * count);
-        snapshot.index_names.reserve(count);
-        snapshot.storage.reserve(count);
-        let mut parameters = DefaultHasher::new();
-        for table in tables {
-            let taken = |name: &str| {
-                SqlError::corrupt(format!("the catalog is damaged: the name {name} twice"))
-            };
-            if snapshot.names.insert(table.name.clone(), table.id).is_some() {
-                return Err(taken(&table.name));
-            }
-            for index in &table.indexes {
-                if snapshot.index_names.insert(index.name.clone(), table.id).is_some() {
-                    return Err(taken(&index.name));
+    /// Adds an object that the catalog does not have; `XX001` if its name is taken.
+    pub(super) fn insert(&mut self, object: Object) -> SqlResult<()> {
+        let id = object.id();
+        object.links().into_iter().for_each(|link| self.links.insert_mut((link, id)));
+        match object {
+            Object::Table(def) => {
+                add_name(&mut self.names, &def.name, id)?;
+                for index in &def.indexes {
+                    add_name(&mut self.index_names, &index.name, id)?;
                 }
+                storages_of(&def).for_each(|storage| self.storage.insert_mut(storage, id));
+                self.parameters = self.parameters.wrapping_add(parameters_of(&def));
+                self.tables.insert_mut(id, def);
             }
-            (table.id, table.gc_window_s).hash(&mut parameters);
-            snapshot.storage.insert(table.storage_id, table.id);
-            if let Some(before) = &table.before {
-                snapshot.storage.insert(before.storage_id, table.id);
+            Object::Type(def) => {
+                add_name(&mut self.type_names, &def.name, id)?;
+                if def.domain().is_some() {
+                    name_domain(id.oid(), &without_database(&def.name));
+                }
+                self.types.insert_mut(id, def);
             }
-
-            snapshot.tables.insert(table.id, table);
+            Object::Sequence(def) => {
+                add_name(&mut self.names, &def.name, id)?;
+                self.sequences.insert_mut(id, def);
+            }
+            Object::View(def) => {
+                add_name(&mut self.names, &def.name, id)?;
+                self.views.insert_mut(id, def);
+            }
+            Object::Schema(def) => self.schemas.insert_mut(id, def),
+            Object::Routine(def) => {
+                let mut ids = self.overloads.get(&def.name).cloned().unwrap_or_default();
+                ids.insert(ids.partition_point(|other| *other < id), id);
+                self.overloads.insert_mut(def.name.clone(), ids);
+                self.routines.insert_mut(id, def);
+            }
         }
-        snapshot.parameters = parameters.finish();
-        Ok(snapshot)
+        Ok(())
     }
 
-    /// Returns the catalog with these user-defined types; `XX001` if two have one name.
-    pub fn with_types(mut self, types: impl IntoIterator<Item = TypeDef>) -> SqlResult<Self> {
-        for def in types {
-            if self.user_type(&def.name).is_some() {
-                let message = format!("the catalog is damaged: the type {} twice", def.name);
-                return Err(SqlError::corrupt(message));
+    /// Removes an object that the catalog has.
+    pub(super) fn remove(&mut self, object: &Object) {
+        let id = object.id();
+        object.links().into_iter().for_each(|link| _ = self.links.remove_mut(&(link, id)));
+        match object {
+            Object::Table(def) => {
+                self.names.remove_mut(&def.name);
+                def.indexes.iter().for_each(|index| _ = self.index_names.remove_mut(&index.name));
+                storages_of(def).for_each(|storage| _ = self.storage.remove_mut(&storage));
+                self.parameters = self.parameters.wrapping_sub(parameters_of(def));
+                self.tables.remove_mut(&id);
             }
-            if def.domain().is_some() {
-                name_domain(def.id.oid(), &without_database(&def.name));
+            Object::Type(def) => {
+                self.type_names.remove_mut(&def.name);
+                self.types.remove_mut(&id);
             }
-            self.types.insert(def.id, Arc::new(def));
+            Object::Sequence(def) => {
+                self.names.remove_mut(&def.name);
+                self.sequences.remove_mut(&id);
+            }
+            Object::View(def) => {
+                self.names.remove_mut(&def.name);
+                self.views.remove_mut(&id);
+            }
+            Object::Schema(_) => _ = self.schemas.remove_mut(&id),
+            Object::Routine(def) => {
+                let mut ids = self.overloads.get(&def.name).cloned().unwrap_or_default();
+                ids.retain(|other| *other != id);
+                match ids.is_empty() {
+                    true => _ = self.overloads.remove_mut(&def.name),
+                    false => self.overloads.insert_mut(def.name.clone(), ids),
+                }
+                self.routines.remove_mut(&id);
+            }
         }
-        Ok(self)
     }
 
-    /// Returns the catalog with these sequences; `XX001` if two have one name.
-    pub fn with_sequences(
-        mut self,
-        sequences: impl IntoIterator<Item = impl Into<Arc<SequenceDef>>>,
-    ) -> SqlResult<Self> {
-        for def in sequences.into_iter().map(Into::into) {
-            if self.is_taken(&def.name) {
-                let message = format!("the catalog is damaged: the name {} twice", def.name);
-                return Err(SqlError::corrupt(message));
-            }
-            self.names.insert(def.name.clone(), def.id);
-            self.sequences.insert(def.id, def);
-        }
-        Ok(self)
+    /// All objects.
+    pub(super) fn objects(&self) -> impl Iterator<Item = Object> {
+        (self.tables.values().cloned().map(Object::Table))
+            .chain(self.types.values().cloned().map(Object::Type))
+            .chain(self.sequences.values().cloned().map(Object::Sequence))
+            .chain(self.views.values().cloned().map(Object::View))
+            .chain(self.schemas.values().cloned().map(Object::Schema))
+            .chain(self.routines.values().cloned().map(Object::Routine))
     }
 
-    /// Returns the catalog with these routines.
-    #[must_use]
-    pub fn with_routines(mut self, routines: impl IntoIterator<Item = Arc<RoutineDef>>) -> Self {
-        for def in routines {
-            self.overloads.entry(def.name.clone()).or_default().push(def.id);
-            self.routines.insert(def.id, def);
+    /// The objects that have a link, by id.
+    pub fn linked(&self, link: Link) -> impl Iterator<Item = ObjectId> + use<'_> {
+        self.links.range((link, ObjectId(0))..=(link, ObjectId(u64::MAX))).map(|(_, id)| *id)
+    }
+
+    /// The tables that have a link, by id.
+    pub fn linked_tables(&self, link: Link) -> impl Iterator<Item = &Arc<TableDef>> {
+        self.linked(link).filter_map(|id| self.tables.get(&id))
+    }
+
+    /// The tables whose stored expressions may have a name, by id.
+    pub fn tables_naming(&self, name: &str) -> Vec<&Arc<TableDef>> {
+        let words = Vec::from_iter(Link::of_words(name));
+        let mut lists = Vec::from_iter(words.iter().map(|word| self.linked(*word)));
+        if lists.is_empty() {
+            return self.tables().collect();
         }
-        self
+        // The lists advance together, so the rarest word is found in the time that its list takes.
+        let rarest = loop {
+            if let Some(place) = lists.iter_mut().position(|list| list.next().is_none()) {
+                break words[place];
+            }
+        };
+        self.linked_tables(rarest).collect()
+    }
+
+    /// The sequences that belong to the columns of a table.
+    pub fn sequences_of(&self, table: ObjectId) -> impl Iterator<Item = &SequenceDef> {
+        self.linked(Link::OwnedBy(table)).filter_map(|id| self.sequence_by_id(id))
+    }
+
+    /// The ids of the tables up to an id, the nearest first.
+    pub fn tables_up_to(&self, id: ObjectId) -> impl Iterator<Item = ObjectId> + use<'_> {
+        self.tables.range(..=id).rev().map(|(id, _)| *id)
+    }
+
+    /// The number of tables, views and sequences.
+    pub fn relation_count(&self) -> usize {
+        self.names.size()
+    }
+
+    /// Replaces a view by another version of it that has the same name.
+    pub fn replace_view(&mut self, view: ViewDef) {
+        let link = (Link::Unfinished, view.id);
+        match view.uses {
+            Some(_) => _ = self.links.remove_mut(&link),
+            None => self.links.insert_mut(link),
+        }
+        self.views.insert_mut(view.id, Arc::new(view));
+        self.seen_from = Arc::default();
     }
 
     /// All functions and procedures, by id.
@@ -186,9 +278,9 @@ impl CatalogSnapshot {
     pub fn without_reading_by(mut self, indexes: &[(ObjectId, IndexId)]) -> Self {
         for (table, index) in indexes {
             if let Some(def) = self.tables.get_mut(table) {
-                let own = Arc::make_mut(def).indexes.iter_mut();
-                let own = own.filter(|own| own.id == *index && own.id != IndexId::PRIMARY);
-                own.for_each(|own| own.state = IndexState::Unread);
+                let all = Arc::make_mut(def).indexes.iter_mut();
+                let hidden = all.filter(|it| it.id == *index && it.id != IndexId::PRIMARY);
+                hidden.for_each(|it| it.state = IndexState::Unread);
             }
         }
         self
@@ -207,7 +299,7 @@ impl CatalogSnapshot {
 
     /// A type that a user made, by name.
     pub fn user_type(&self, name: &str) -> Option<&Arc<TypeDef>> {
-        self.types.values().find(|def| def.name == name)
+        self.types.get(self.type_names.get(name)?)
     }
 
     /// A composite type by name, or that of the rows of a table or view.

@@ -9,6 +9,7 @@ use quorate_types::error::SqlResult;
 use crate::bounds::key_sql;
 use crate::defs::{ColumnDef, ObjectId, TableDef};
 use crate::expressions::{parse, quoted};
+use crate::objects::Link;
 use crate::routines::RoutineDef;
 use crate::snapshot::CatalogSnapshot;
 use crate::user_types::{TypeDef, TypeKind};
@@ -75,8 +76,8 @@ impl CatalogSnapshot {
         let is_done = |table: &Arc<TableDef>| {
             table.resolved && table.materialized.iter().all(|query| query.uses.is_some())
         };
-        self.tables().all(is_done)
-            && self.views().all(|view| view.uses.is_some())
+        self.linked_tables(Link::Unfinished).all(is_done)
+            && self.linked(Link::Unfinished).all(|id| self.view_by_id(id).is_none())
             && self.types().all(|def| def.is_resolved())
     }
 

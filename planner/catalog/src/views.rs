@@ -18,6 +18,7 @@ use crate::defs::{
     ColumnDef, ColumnId, IndexDef, IndexId, Materialized, ObjectId, Reads, TableDef, Uses, ViewDef,
 };
 use crate::kv::WriteOp;
+use crate::objects::Link;
 use crate::operations::NewColumn;
 use crate::options::OnCommit;
 use crate::snapshot::CatalogSnapshot;
@@ -184,7 +185,7 @@ fn view_columns(columns: &[(String, PgType)]) -> SqlResult<Vec<ColumnDef>> {
 pub fn reading(catalog: &CatalogSnapshot, of: &[ObjectId]) -> Vec<(ObjectId, ObjectId)> {
     let read = |reads: &Reads| reads.iter().map(|(id, _)| *id).find(|id| of.contains(id));
     let views = catalog.views().filter_map(|view| Some((view.id, read(&view.reads)?)));
-    let tables = catalog.tables().filter_map(|table| {
+    let tables = catalog.linked_tables(Link::Materialized).filter_map(|table| {
         table.materialized.as_ref().and_then(|own| Some((table.id, read(&own.reads)?)))
     });
     views.chain(tables).collect()
@@ -286,23 +287,5 @@ impl CatalogSnapshot {
     /// A view by id.
     pub fn view_by_id(&self, id: ObjectId) -> Option<&Arc<ViewDef>> {
         self.views.get(&id)
-    }
-
-    /// Replaces a view by another version of it that has the same name.
-    pub fn replace_view(&mut self, view: ViewDef) {
-        self.views.insert(view.id, Arc::new(view));
-    }
-
-    /// Returns the catalog with these views; `XX001` if a name is taken.
-    pub fn with_views(mut self, views: impl IntoIterator<Item = ViewDef>) -> SqlResult<Self> {
-        for view in views {
-            if self.is_taken(&view.name) {
-                let message = format!("the catalog is damaged: the name {} twice", view.name);
-                return Err(SqlError::corrupt(message));
-            }
-            self.names.insert(view.name.clone(), view.id);
-            self.views.insert(view.id, Arc::new(view));
-        }
-        Ok(self)
     }
 }

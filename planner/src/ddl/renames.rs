@@ -248,7 +248,7 @@ impl Following<'_> {
                 Arc::make_mut(&mut self.renamed).replace_view(new);
             }
         }
-        for table in self.renamed.tables() {
+        for table in self.renamed.linked_tables(quorate_catalog::Link::Materialized) {
             let Some(stored) = &table.materialized else { continue };
             let Some(query) = self.query(table.id, &stored.sql, &stored.reads) else { continue };
             let mut new = TableDef::clone(table);

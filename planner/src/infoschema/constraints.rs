@@ -39,7 +39,7 @@ fn names(table: &TableDef, columns: impl Iterator<Item = ColumnId>) -> Vec<&str>
 
 fn constraints<'a>(about: &About<'a>) -> Vec<Constraint<'a>> {
     let mut out = Vec::new();
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         for index in table.indexes.iter().filter(|index| index.constraint) {
             let kind = if table.is_primary_key(index) { "PRIMARY KEY" } else { "UNIQUE" };
             let columns = names(table, index.columns.iter().map(|part| part.column));
@@ -108,7 +108,7 @@ fn checks(about: &About<'_>) -> Relation {
         ("constraint_name", Text),
         ("check_clause", Text),
     ]);
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         for check in &table.checks {
             let mut row = named(about, &beside(&table.name, &check.name)).to_vec();
             row.push(text(format!("({})", about.shown().expression(&check.sql))));
@@ -172,7 +172,7 @@ fn references(about: &About<'_>) -> Relation {
             Action::SetDefault => "SET DEFAULT",
         })
     };
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         for key in &table.foreign_keys {
             let Some(parent) = about.catalog.table_by_id(key.parent) else { continue };
             let mut row = named(about, &beside(&table.name, &key.name)).to_vec();

@@ -26,8 +26,8 @@ type Query<'a> = (&'a str, &'a Reads, &'a Option<Uses>);
 
 /// Views with their queries, plain and materialized ones.
 fn views<'a>(about: &About<'a>) -> impl Iterator<Item = (ObjectId, Query<'a>)> {
-    let plain = about.catalog.views().map(|view| (view.id, (&*view.sql, &view.reads, &view.uses)));
-    let stored = about.catalog.tables().filter_map(|table| {
+    let plain = about.views().map(|view| (view.id, (&*view.sql, &view.reads, &view.uses)));
+    let stored = about.tables().filter_map(|table| {
         table
             .materialized
             .as_ref()
@@ -211,7 +211,7 @@ fn dependencies(about: &About<'_>) -> Relation {
         all.add_on(ty, parts.map(|part| part.id).chain(catalog.tables_in(def.ty())));
         def.texts().into_iter().for_each(|sql| all.add_named(ty, sql));
     }
-    for (id, table, def) in super::triggers::all(catalog) {
+    for (id, table, def) in super::triggers::all(catalog.tables()) {
         let trigger = object("pg_trigger", id);
         all.add(trigger, object("pg_class", table.id.oid()), 0, "a");
         if let quorate_catalog::rules::TriggerFunction::Routine(function) = def.function {

@@ -9,7 +9,7 @@ use super::{About, Relation, layout, made, queries};
 
 static EMPTY: LazyLock<HashSet<&'static str>> = LazyLock::new(|| {
     let catalog = Arc::new(CatalogSnapshot::default());
-    let about = About { catalog: &catalog, database: "", path: &[] };
+    let about = About { catalog: &catalog, database: "", path: &[], only: None };
     let has_rows = |name: &str| {
         name == "pg_timezone_names"
             || queries::defines("pg_catalog", name)

@@ -1,7 +1,5 @@
 //! `information_schema`.
 
-use std::collections::HashMap;
-
 use quorate_catalog::{ColumnDef, ColumnId, SequenceDef};
 use quorate_types::PgType::{self, Int4, Text};
 use quorate_types::keyenc::Datum;
@@ -39,9 +37,9 @@ fn tables(about: &About<'_>) -> Relation {
         ("table_type", Text),
         ("is_insertable_into", Text),
     ]);
-    let tables = about.catalog.tables().filter(|table| table.materialized.is_none());
+    let tables = about.tables().filter(|table| table.materialized.is_none());
     let tables = tables.map(|table| (&table.name, "BASE TABLE"));
-    let views = about.catalog.views().map(|view| (&view.name, "VIEW"));
+    let views = about.views().map(|view| (&view.name, "VIEW"));
     for (name, kind) in tables.chain(views) {
         let insertable = yes(kind == "BASE TABLE");
         let (database, schema) = (text(about.database), text("public"));
@@ -137,14 +135,11 @@ const COLUMNS: &[(&str, PgType)] = &[
 
 fn columns(about: &About<'_>) -> Relation {
     let mut out = Relation::new(COLUMNS);
-    let tables = about.catalog.tables().filter(|table| table.materialized.is_none());
+    let tables = about.tables().filter(|table| table.materialized.is_none());
     let tables =
         tables.map(|table| (table.id, &table.name, table.visible_columns().collect::<Vec<_>>()));
-    let views =
-        about.catalog.views().map(|view| (view.id, &view.name, view.columns.iter().collect()));
+    let views = about.views().map(|view| (view.id, &view.name, view.columns.iter().collect()));
     let shown = |sql: &String| text(about.shown().expression(sql));
-    let sequences: HashMap<_, &SequenceDef> =
-        about.catalog.sequences().filter_map(|def| Some((def.owner?, def))).collect();
     for (id, table, columns) in tables.chain(views) {
         for (position, column) in (1..).zip(columns) {
             let default = column.default.as_ref().filter(|_| column.identity.is_none());
@@ -176,8 +171,10 @@ fn columns(about: &About<'_>) -> Relation {
                 text(if column.generated.is_some() { "ALWAYS" } else { "NEVER" }),
                 column.generated.as_ref().map_or(Datum::Null, shown),
             ]);
-            let sequence = column.identity.and_then(|_| sequences.get(&(id, column.id)));
-            row.extend(identity_values(sequence.copied()));
+            let sequence = column.identity.and_then(|_| {
+                about.catalog.sequences_of(id).find(|def| def.owner == Some((id, column.id)))
+            });
+            row.extend(identity_values(sequence));
             out.push(row);
         }
     }
@@ -201,7 +198,7 @@ fn domains(about: &About<'_>) -> Relation {
         ("udt_schema", Text),
         ("udt_name", Text),
     ]);
-    for def in about.catalog.types() {
+    for def in about.types() {
         let Some(domain) = base_of(def) else { continue };
         let default = domain.default.as_ref().map(|default| about.shown().expression(&default.sql));
         let mut row = vec![text(about.database), text("public"), text(&def.name)];
@@ -265,7 +262,7 @@ fn sequences(about: &About<'_>) -> Relation {
         ("increment", Text),
         ("cycle_option", Text),
     ]);
-    for def in about.catalog.sequences() {
+    for def in about.sequences() {
         out.push(vec![
             text(about.database),
             text("public"),

@@ -7,6 +7,7 @@ mod depend;
 mod empty;
 mod information;
 mod io_functions;
+pub(crate) mod keys;
 mod keywords;
 pub mod layout;
 mod parts;
@@ -29,7 +30,9 @@ pub use roles::DATABASE_OWNER_OID;
 
 use std::sync::Arc;
 
-use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId};
+use quorate_catalog::defs::ViewDef;
+use quorate_catalog::routines::RoutineDef;
+use quorate_catalog::{CatalogSnapshot, ColumnDef, ObjectId, SequenceDef, TableDef, TypeDef};
 use quorate_types::array::PgArray;
 use quorate_types::error::SqlResult;
 use quorate_types::full_name::{self, BETWEEN};
@@ -59,6 +62,8 @@ pub(crate) struct About<'a> {
     pub database: &'a str,
     /// The schemas whose objects are shown without their schema.
     pub path: &'a [String],
+    /// The objects whose rows are wanted, by id; `None` for all.
+    pub only: Option<&'a [ObjectId]>,
 }
 
 impl<'a> About<'a> {
@@ -66,11 +71,45 @@ impl<'a> About<'a> {
         Shown { catalog: self.catalog, path: self.path, brackets: Brackets::All }
     }
 
+    /// The wanted objects among all of one kind.
+    fn wanted<T, All: Iterator<Item = T>, Find: Fn(ObjectId) -> Option<T>>(
+        &self,
+        all: All,
+        find: Find,
+    ) -> impl Iterator<Item = T> + use<'a, T, All, Find> {
+        let listed = self.only.into_iter().flatten().filter_map(move |id| find(*id));
+        self.only.is_none().then_some(all).into_iter().flatten().chain(listed)
+    }
+
+    fn tables(&self) -> impl Iterator<Item = &'a Arc<TableDef>> + use<'a> {
+        let catalog = self.catalog;
+        self.wanted(catalog.tables(), |id| catalog.table_by_id(id))
+    }
+
+    fn views(&self) -> impl Iterator<Item = &'a Arc<ViewDef>> + use<'a> {
+        let catalog = self.catalog;
+        self.wanted(catalog.views(), |id| catalog.view_by_id(id))
+    }
+
+    fn sequences(&self) -> impl Iterator<Item = &'a SequenceDef> + use<'a> {
+        let catalog = self.catalog;
+        self.wanted(catalog.sequences(), |id| catalog.sequence_by_id(id))
+    }
+
+    fn types(&self) -> impl Iterator<Item = &'a Arc<TypeDef>> + use<'a> {
+        let catalog = self.catalog;
+        self.wanted(catalog.types(), |id| catalog.type_by_id(id))
+    }
+
+    fn routines(&self) -> impl Iterator<Item = &'a Arc<RoutineDef>> + use<'a> {
+        let catalog = self.catalog;
+        self.wanted(catalog.routines(), |id| catalog.routine_by_id(id))
+    }
+
     /// The columns of tables and views that clients see.
     fn columns(&self) -> impl Iterator<Item = (ObjectId, Vec<&'a ColumnDef>)> {
-        let tables =
-            self.catalog.tables().map(|table| (table.id, table.visible_columns().collect()));
-        let views = self.catalog.views().map(|view| (view.id, view.columns.iter().collect()));
+        let tables = self.tables().map(|table| (table.id, table.visible_columns().collect()));
+        let views = self.views().map(|view| (view.id, view.columns.iter().collect()));
         tables.chain(views)
     }
 }
@@ -128,10 +167,10 @@ impl Relation {
         }) else {
             return self.finish(INFORMATION_SCHEMA, name, about);
         };
-        let known = definitions::of(about.catalog);
+        let known = definitions::Definitions(about.catalog);
         let oid_of = |name: &str| match self.columns[place].0 {
             "specific_name" => name.rsplit('_').next()?.parse().ok(),
-            _ => known.oids.get(name).copied(),
+            _ => known.oid_of_relation(name),
         };
         let oids: Vec<_> =
             self.rows.iter().map(|row| string(&row[place]).ok().and_then(oid_of)).collect();
@@ -286,6 +325,18 @@ fn made(name: &str, about: &About<'_>) -> Option<Relation> {
         .or_else(|| views::relation(name, about))
 }
 
+/// A table whose rows follow from the catalog.
+fn built(schema: &str, name: &str, about: &About<'_>) -> Option<SystemTable> {
+    match schema {
+        "pg_catalog" => {
+            let relation = made(name, about).or_else(|| empty::relation(name))?;
+            Some(relation.finish(schema, name, about))
+        }
+        INFORMATION_SCHEMA => Some(information::relation(name, about)?.guarded(name, about)),
+        _ => None,
+    }
+}
+
 /// The system tables, for the binder.
 pub(crate) struct System;
 
@@ -296,8 +347,12 @@ impl SystemTables for System {
         name: &str,
         context: &Context<'_>,
     ) -> SqlResult<Option<Arc<SystemTable>>> {
-        let about =
-            About { catalog: context.catalog, database: context.database, path: context.path };
+        let about = About {
+            catalog: context.catalog,
+            database: context.database,
+            path: context.path,
+            only: None,
+        };
         let live = |columns: &[(&str, PgType)]| {
             let columns = columns.iter().map(|(name, ty)| ((*name).to_owned(), *ty)).collect();
             Some(SystemTable { name: name.to_owned(), columns, rows: SystemRows::Live })
@@ -311,13 +366,7 @@ impl SystemTables for System {
             ("pg_catalog", "pg_stat_activity") => live(views::ACTIVITY),
             ("pg_catalog", "pg_stat_progress_copy") => live(views::COPIES),
             ("pg_catalog", "pg_stat_statements") => live(&views::statements()),
-            ("pg_catalog", _) => made(name, &about)
-                .or_else(|| empty::relation(name))
-                .map(|relation| relation.finish(schema, name, &about)),
-            ("information_schema", _) => {
-                information::relation(name, &about).map(|own| own.guarded(name, &about))
-            }
-            _ => None,
+            _ => keys::keyed(schema, name, &about).or_else(|| built(schema, name, &about)),
         };
         Ok(table.map(Arc::new))
     }

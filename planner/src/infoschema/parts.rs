@@ -43,7 +43,7 @@ fn keys<'a>(about: &About<'a>) -> impl Iterator<Item = (&'a TableDef, &'a IndexD
         let own = shown_indexes(table).filter(|index| index.constraint);
         own.map(move |index| (table.as_ref(), index))
     };
-    about.catalog.tables().flat_map(of)
+    about.tables().flat_map(of)
 }
 
 /// Columns of `pg_constraint`.
@@ -121,7 +121,7 @@ pub(super) fn domain_check_oid(def: &TypeDef, place: usize) -> u32 {
 
 /// Conditions of domains.
 fn of_domains(about: &About<'_>, out: &mut Relation) {
-    for def in about.catalog.types() {
+    for def in about.types() {
         for (i, check) in base_of(def).iter().flat_map(|domain| &domain.checks).enumerate() {
             let mut row = vec![
                 oid(domain_check_oid(def, i)),
@@ -170,7 +170,7 @@ fn partitioned<'a>(about: &About<'a>, table: &TableDef) -> Option<&'a TableDef> 
 }
 
 fn foreign_keys(about: &About<'_>, out: &mut Relation) {
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         for (i, key) in table.foreign_keys.iter().enumerate() {
             let Some(parent) = about.catalog.table_by_id(key.parent) else { continue };
             let index = key_index(parent, &key.parent_columns);
@@ -211,7 +211,7 @@ fn foreign_keys(about: &About<'_>, out: &mut Relation) {
 }
 
 fn check_constraints(about: &About<'_>, out: &mut Relation) {
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         for (i, check) in table.checks.iter().enumerate() {
             let named = columns_of(&check.sql);
             let shown = table.visible_columns().enumerate();
@@ -253,7 +253,7 @@ pub(super) fn default_oid(table: &TableDef, place: usize) -> u32 {
 fn defaults(about: &About<'_>) -> Relation {
     let mut out =
         Relation::new(&[("oid", Oid), ("adrelid", Oid), ("adnum", Int2), ("adbin", Text)]);
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         for (i, column) in table.visible_columns().enumerate() {
             let default = column.default.as_ref().map(|default| &default.sql);
             if let Some(default) =

@@ -74,7 +74,7 @@ fn pg_tables(about: &About<'_>) -> Relation {
         ("hastriggers", Bool),
         ("rowsecurity", Bool),
     ]);
-    for table in about.catalog.tables().filter(|table| table.materialized.is_none()) {
+    for table in about.tables().filter(|table| table.materialized.is_none()) {
         out.push(vec![
             text("public"),
             text(&table.name),
@@ -116,7 +116,7 @@ fn pg_indexes(about: &About<'_>) -> Relation {
         ("tablespace", Name),
         ("indexdef", Text),
     ]);
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         for index in shown_indexes(table) {
             out.push(vec![
                 text("public"),
@@ -198,7 +198,7 @@ fn pg_inherits(about: &About<'_>) -> Relation {
         ("inhseqno", Int4),
         ("inhdetachpending", Bool),
     ]);
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         if let Some(of) = &table.partition_of {
             out.push(vec![oid(table.id.oid()), oid(of.parent.oid()), int(1), boolean(false)]);
             for index in shown_indexes(table) {
@@ -223,7 +223,7 @@ fn pg_partitioned_table(about: &About<'_>) -> Relation {
         ("partcollation", OID_VECTOR),
         ("partexprs", Text),
     ]);
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         let Some(by) = &table.partitioning else { continue };
         let place = |name: &String| {
             let at = table.visible_columns().position(|column| quoted(&column.name) == *name);
@@ -260,7 +260,7 @@ fn partitions_within(about: &About<'_>) -> Relation {
     let part = |table: &&std::sync::Arc<TableDef>| {
         table.partitioning.is_some() || table.partition_of.is_some()
     };
-    for root in about.catalog.tables().filter(part) {
+    for root in about.tables().filter(part) {
         let mut levels = std::collections::HashMap::new();
         for table in about.catalog.with_partitions(root) {
             let parent = table.partition_of.as_ref().map(|of| of.parent);
@@ -383,7 +383,7 @@ fn pg_class(about: &About<'_>) -> Relation {
             of.map_or(Datum::Null, |of| text(of.bound.sql())),
         ]);
     };
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         let refers = has_triggers(about, table);
 
         let counts = (table.visible_columns().count(), table.checks.len(), refers);
@@ -399,11 +399,11 @@ fn pg_class(about: &About<'_>) -> Relation {
     for (def, fields) in composites(about) {
         add(def.id.oid(), &def.name, "c", (fields.len(), 0, false), Datum::Null);
     }
-    for view in about.catalog.views() {
+    for view in about.views() {
         let counts = (view.columns.len(), 0, false);
         add(view.id.oid(), &view.name, "v", counts, options(view_options::shown(view)));
     }
-    for def in about.catalog.sequences() {
+    for def in about.sequences() {
         add(def.id.oid(), &def.name, "S", (3, 0, false), Datum::Null);
     }
     out
@@ -525,7 +525,7 @@ fn pg_index(about: &About<'_>) -> Relation {
         ("indclass", OID_VECTOR),
         ("indcollation", OID_VECTOR),
     ]);
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         for index in shown_indexes(table) {
             let places = key_places(table, index);
             let types = || index.columns.iter().filter_map(|part| table.part(part.column));

@@ -215,7 +215,7 @@ pub(super) fn parameters(about: &About<'_>) -> Relation {
         ("udt_schema", Text),
         ("udt_name", Text),
     ]);
-    for def in about.catalog.routines() {
+    for def in about.routines() {
         for (position, argument) in (1..).zip(&def.arguments) {
             let mode = match argument.mode {
                 Mode::In | Mode::Variadic => "IN",
@@ -257,7 +257,7 @@ pub(super) fn information(about: &About<'_>) -> Relation {
         ("is_null_call", Text),
         ("security_type", Text),
     ]);
-    for def in about.catalog.routines() {
+    for def in about.routines() {
         let (properties, database) = (&def.properties, about.database);
         let of_function =
             |value| if def.kind != RoutineKind::Procedure { value } else { Datum::Null };

@@ -1,8 +1,10 @@
 //! Triggers in `pg_catalog` and `information_schema`, and their definitions in SQL.
 
+use std::sync::Arc;
+
+use quorate_catalog::TableDef;
 use quorate_catalog::routines::lookup::visible_name;
 use quorate_catalog::rules::{Deferral, Timing, TriggerDef, TriggerEvent, TriggerFunction};
-use quorate_catalog::{CatalogSnapshot, TableDef};
 use quorate_syntax::deparse::{Brackets, name};
 use quorate_syntax::print::literal;
 use quorate_types::PgType::{Bool, Byte, Bytea, Int2, Int4, Name, Oid, Text};
@@ -14,10 +16,10 @@ use super::shown::Shown;
 use super::{About, INT2_VECTOR, Relation, boolean, oid, text, vector};
 
 /// Each trigger with its oid and its table.
-pub(crate) fn all(
-    catalog: &CatalogSnapshot,
-) -> impl Iterator<Item = (u32, &TableDef, &TriggerDef)> {
-    catalog.tables().flat_map(|table| {
+pub(crate) fn all<'a>(
+    tables: impl Iterator<Item = &'a Arc<TableDef>>,
+) -> impl Iterator<Item = (u32, &'a TableDef, &'a TriggerDef)> {
+    tables.flat_map(|table| {
         let first = 1 << 30 | table.id.oid().wrapping_mul(64);
         (0..)
             .zip(&table.rules.triggers)
@@ -50,7 +52,7 @@ fn pg_trigger(about: &About<'_>) -> Relation {
         ("tgoldtable", Name),
         ("tgnewtable", Name),
     ]);
-    for (id, table, def) in all(about.catalog) {
+    for (id, table, def) in all(about.tables()) {
         let function = match &def.function {
             TriggerFunction::Routine(id) => id.oid(),
             TriggerFunction::BuiltIn(name) => {
@@ -105,7 +107,7 @@ pub(super) fn information(about: &About<'_>) -> Relation {
         ("created", quorate_types::PgType::TimestampTz),
     ]);
     let shown = Shown { catalog: about.catalog, path: about.path, brackets: Brackets::All };
-    for (_, table, def) in all(about.catalog) {
+    for (_, table, def) in all(about.tables()) {
         let (schema, name) = parts(&table.name);
         for event in def.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
             let is_earlier = |other: &&TriggerDef| {

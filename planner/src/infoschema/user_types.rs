@@ -34,7 +34,7 @@ fn labels(about: &About<'_>) -> Relation {
         ("enumsortorder", Float4),
         ("enumlabel", Name),
     ]);
-    for def in about.catalog.types() {
+    for def in about.types() {
         let TypeKind::Enum(own) = def.kind else { continue };
         for (i, (place, label)) in own.def().labels.iter().enumerate() {
             // Unique to each label, and stable for as long as the label exists.
@@ -57,7 +57,7 @@ fn sequences(about: &About<'_>) -> Relation {
         ("seqcycle", Bool),
     ]);
     let long = |value| Datum::Int(value);
-    for def in about.catalog.sequences() {
+    for def in about.sequences() {
         out.push(vec![
             oid(def.id.oid()),
             oid(def.ty.oid()),
@@ -97,19 +97,19 @@ pub(super) fn comments(about: &About<'_>) -> Relation {
     for schema in about.catalog.schemas() {
         add(schema.id.oid(), SCHEMA_TABLE, 0, &schema.comment);
     }
-    for (id, _, def) in super::triggers::all(about.catalog) {
+    for (id, _, def) in super::triggers::all(about.tables()) {
         add(id, super::layout::oid_of("pg_trigger").unwrap_or_default(), 0, &def.comment);
     }
-    for def in about.catalog.routines() {
+    for def in about.routines() {
         add(def.id.oid(), ROUTINE_TABLE, 0, &def.comment);
     }
-    for view in about.catalog.views() {
+    for view in about.views() {
         add(view.id.oid(), CLASS_TABLE, 0, &view.comment);
         for (i, column) in view.columns.iter().enumerate() {
             add(view.id.oid(), CLASS_TABLE, i + 1, &column.comment);
         }
     }
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         add(table.id.oid(), CLASS_TABLE, 0, &table.comment);
         for (i, column) in table.visible_columns().enumerate() {
             add(table.id.oid(), CLASS_TABLE, i + 1, &column.comment);
@@ -187,13 +187,13 @@ pub(super) fn composites<'a>(about: &About<'a>) -> Vec<(&'a TypeDef, Vec<ColumnD
         };
         Some((&**def, (1..).zip(&own.def().fields).map(column).collect()))
     };
-    about.catalog.types().filter_map(columns).collect()
+    about.types().filter_map(columns).collect()
 }
 
 /// Adds the types of users to `pg_type`, and those of tables whose rows are stored as values.
 pub(super) fn add_types(about: &About<'_>, out: &mut Relation) {
     let tables = about.catalog.tables_as_types();
-    for def in about.catalog.types().map(AsRef::as_ref).chain(&tables) {
+    for def in about.types().map(AsRef::as_ref).chain(&tables) {
         let (ty, domain) = (def.ty(), base_of(def));
         let array = Element::of(ty);
         let mut add = |ty: PgType, id: u32, name: String, kind: &str, element: u32, array: u32| {

@@ -88,7 +88,7 @@ fn plain(about: &About<'_>) -> Relation {
         ("viewowner", Name),
         ("definition", Text),
     ]);
-    for view in about.catalog.views() {
+    for view in about.views() {
         out.push(vec![
             text("public"),
             text(&view.name),
@@ -109,7 +109,7 @@ fn materialized(about: &About<'_>) -> Relation {
         ("ispopulated", Bool),
         ("definition", Text),
     ]);
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         let Some(own) = &table.materialized else { continue };
         out.push(vec![
             text("public"),
@@ -166,7 +166,7 @@ const BLOCK_COUNTS: &[(&str, PgType)] = &[
 /// A row for each table, with counters that Quorate does not keep. Tools look up table names here.
 fn uncounted(about: &About<'_>, columns: &'static [(&'static str, PgType)]) -> Relation {
     let mut out = Relation::new(columns);
-    for table in about.catalog.tables() {
+    for table in about.tables() {
         let mut row = vec![oid(table.id.oid()), text("public"), text(&table.name)];
         row.resize(columns.len(), Datum::Null);
         out.push(row);
@@ -188,7 +188,7 @@ pub(super) fn information(about: &About<'_>) -> Relation {
         ("is_trigger_deletable", Text),
         ("is_trigger_insertable_into", Text),
     ]);
-    for view in about.catalog.views() {
+    for view in about.views() {
         let mut row = vec![
             text(about.database),
             text("public"),

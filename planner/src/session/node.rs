@@ -84,7 +84,8 @@ fn spans_of_relation(catalog: &CatalogSnapshot, name: &str, oid: u32) -> Option<
         "pg_indexes_size" => index != IndexId::PRIMARY,
         _ => index == IndexId::PRIMARY,
     };
-    let stored = catalog.tables().find_map(|table| {
+    let owners = crate::infoschema::keys::owners(catalog, oid);
+    let stored = owners.into_iter().filter_map(|id| catalog.table_by_id(id)).find_map(|table| {
         match table.indexes.iter().find(|index| table.index_oid(index) == oid) {
             Some(index) => Some(spans_of(table, |own| {
                 own == index.id && own != IndexId::PRIMARY && counts(IndexId::PRIMARY)

@@ -1,8 +1,6 @@
 //! Functions that return the name or definition of a relation by oid. They use the statement's
 //! catalog.
 
-use std::sync::Arc;
-
 use quorate_catalog::expressions::parts_of_name;
 use quorate_catalog::named::Names;
 use quorate_catalog::routines::lookup::visible_name;
@@ -21,14 +19,14 @@ use quorate_types::text::to_text;
 use quorate_types::{PgType, Simple};
 
 use super::{SessionValues, oid, oid_of, text_of};
-use crate::infoschema::definitions::{Definitions, PG_CATALOG, is_visible, of};
+use crate::infoschema::definitions::{Definitions, PG_CATALOG, is_visible};
 use crate::infoschema::shown::Shown;
 use quorate_types::keyenc::Datum;
 
 /// What a statement runs with.
 struct Asked<'a> {
     catalog: &'a CatalogSnapshot,
-    known: Arc<Definitions>,
+    known: Definitions<'a>,
     path: &'a [String],
 }
 
@@ -63,8 +61,7 @@ impl Asked<'_> {
             return Ok(text.parse().ok());
         }
         let parts = parts_of_name(text)?;
-        let found =
-            |schema: &str, name: &str| self.known.oids.get(&in_schema(schema, name)).copied();
+        let found = |schema: &str, name: &str| self.known.oid_of_relation(&in_schema(schema, name));
         Ok(match parts.as_slice() {
             [name] => {
                 let path = self.path.iter().map(String::as_str);
@@ -82,14 +79,15 @@ impl Asked<'_> {
             SqlError::new(SqlState::UNDEFINED_TABLE, message)
         };
         let oid = self.oid(table)?.ok_or_else(undefined)?;
-        let found = self.catalog.tables().find(|own| own.id.oid() == oid).ok_or_else(undefined)?;
+        let found = ObjectId::of_oid(oid).and_then(|id| self.catalog.table_by_id(id));
+        let found = found.ok_or_else(undefined)?;
         let Some(column) = found.column_named(column) else {
             let of = full_name::local(&found.name);
             let message = format!("column \"{column}\" of relation \"{of}\" does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
         };
         let owner = Some((found.id, column.id));
-        let def = self.catalog.sequences().find(|def| def.owner == owner);
+        let def = self.catalog.sequences_of(found.id).find(|def| def.owner == owner);
         Ok(def.map(|def| full_name::sql_with_schema(&def.name)))
     }
 }
@@ -108,11 +106,11 @@ pub(super) fn call(
         let found = type_oid(text, Names::new(catalog, path));
         return Ok(oid(if name == TO_REGTYPE { found.ok() } else { Some(found?) }));
     }
-    let asked = Asked { catalog, known: of(catalog), path };
+    let asked = Asked { catalog, known: Definitions(catalog), path };
     Ok(match name {
         IS_VISIBLE => first
-            .and_then(|oid| asked.known.relations.get(&oid))
-            .map_or(Datum::Null, |full| Datum::Bool(is_visible(full, path))),
+            .and_then(|oid| asked.known.full_name(oid))
+            .map_or(Datum::Null, |full| Datum::Bool(is_visible(&full, path))),
         OBJECT_OID => oid(Some(asked.known.oid(text, text_of(&args[1]))?)),
         TO_REGCLASS => oid(asked.oid(text)?),
         ANCESTORS => {
@@ -180,9 +178,7 @@ fn definition(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> Option<Strin
     let table = || catalog.table_by_id(ObjectId::of_oid(oid)?);
     match name {
         INDEX => {
-            let (table, index) = asked.known.indexes.get(&oid)?;
-            let table = catalog.table_by_id(*table)?;
-            let index = table.index(*index)?;
+            let (table, index) = asked.known.index(oid)?;
             let Some(place) = number.and_then(|number| number.checked_sub(1)) else {
                 return Some(shown.index(table, index));
             };
@@ -203,8 +199,7 @@ fn definition(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> Option<Strin
 fn description(asked: &Asked<'_>, name: &str, args: &[Datum<'_>]) -> SqlResult<Option<String>> {
     let (oid, text) = (oid_of(&args[0]).unwrap_or(0), |place: usize| text_of(&args[place]));
     let number = args.get(1).and_then(|own| own.int().ok()).map(|own| own as i32);
-    let comment =
-        |class: Option<&str>, part: i32| asked.known.comment(oid, class, part).map(str::to_owned);
+    let comment = |class: Option<&str>, part: i32| asked.known.comment(oid, class, part);
     Ok(match name {
         QUALIFIED_TYPE => Some(asked.ty(oid, number)?),
         OBJECT_NAME if oid_of(&args[0]).is_none() => Some(text(0).to_owned()),

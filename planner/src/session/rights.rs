@@ -11,7 +11,7 @@ use quorate_types::full_name::in_schema;
 
 use super::built_in::{self, Named};
 use super::{SessionValues, oid_of, text, text_of};
-use crate::infoschema::definitions::of;
+use crate::infoschema::layout;
 use crate::infoschema::{DATABASE_OWNER_OID, PG_CATALOG_OID, PUBLIC_OID};
 use quorate_types::keyenc::Datum;
 
@@ -72,9 +72,7 @@ impl Asked<'_> {
             (_, Named::Oid(oid)) => ObjectId::of_oid(*oid).map(On::Object),
             (_, Named::Text(text)) => {
                 let parts = parts_of_name(text)?;
-                let known = of(self.catalog);
-                let is_system =
-                    |name: &str| known.oids.contains_key(&in_schema("pg_catalog", name));
+                let is_system = |name: &str| layout::oid_of(name).is_some();
                 let find = |schema: &str, name: &str| {
                     self.catalog.object(sort, &in_schema(schema, name)).ok()
                 };

@@ -17,6 +17,7 @@ use quorate_types::keyenc::Datum;
 use quorate_types::simple::procedure;
 
 use super::{SessionValues, oid_of, text_of};
+use crate::infoschema::keys::owners;
 use crate::infoschema::routines::is_visible;
 use crate::infoschema::shown::Shown;
 
@@ -47,8 +48,9 @@ pub(super) fn call(
             } else {
                 Brackets::All
             };
-            let found = crate::infoschema::triggers::all(catalog)
-                .find(|(id, ..)| oid_of(&args[0]) == Some(*id));
+            let oid = oid_of(&args[0]).unwrap_or(0);
+            let tables = owners(catalog, oid).into_iter().filter_map(|id| catalog.table_by_id(id));
+            let found = crate::infoschema::triggers::all(tables).find(|(id, ..)| *id == oid);
             found.map(|(_, table, def)| Shown { brackets, ..shown }.trigger(table, def))
         }
         (name, _) if TO_REGPROC.contains(&name) => {

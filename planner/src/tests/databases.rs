@@ -6,7 +6,7 @@ use quorate_bind::parse;
 use quorate_catalog::after::after;
 use quorate_catalog::databases::*;
 use quorate_catalog::named::Names;
-use quorate_catalog::{CatalogSnapshot, DdlOp, ddl_op};
+use quorate_catalog::{CatalogSnapshot, DdlOp, Link, ddl_op};
 
 fn change(whole: &Arc<CatalogSnapshot>, home: &DatabaseName, op: &DdlOp) -> Arc<CatalogSnapshot> {
     let mut ids = 100 * (whole.version() + 1)..;
@@ -48,4 +48,33 @@ fn databases_have_tables_of_one_name() {
     assert_ne!(first.stamp(), second.stamp());
     whole = change(&whole, &None, &DdlOp::Database(DatabaseOp::Drop { name, if_exists: false }));
     assert_eq!((whole.tables().count(), whole.schemas().count()), (1, 0));
+}
+
+/// The catalog of a database follows each change, and equals one that is extracted anew.
+#[test]
+fn a_change_is_applied_to_the_databases_and_shares_the_other_definitions() {
+    let shop: DatabaseName = Some(Arc::from("shop"));
+    let op = DatabaseOp::Create { name: "shop".into(), template: None, owner: None };
+    let mut whole = change(&Arc::default(), &None, &DdlOp::Database(op));
+    whole = change(&whole, &shop, &ddl("CREATE TABLE kept (id int PRIMARY KEY)"));
+    let kept = whole.of(&shop).table("kept").expect("there").clone();
+    let shown = |catalog: &CatalogSnapshot| {
+        let (tables, sequences) =
+            (Vec::from_iter(catalog.tables()), Vec::from_iter(catalog.sequences()));
+        let names = ["a", "b", "a_pkey", "a_id_seq"].map(|name| catalog.is_taken(name));
+        let children = Vec::from_iter(catalog.linked(Link::RefersTo(kept.id)));
+        format!("{tables:?} {sequences:?} {names:?} {children:?} {:?}", catalog.stamp())
+    };
+    for (sql, children) in [
+        ("CREATE TABLE a (id serial PRIMARY KEY, k int REFERENCES kept)", 1),
+        ("ALTER TABLE a RENAME TO b", 1),
+        ("CREATE SCHEMA app", 1),
+        ("DROP TABLE b", 0),
+    ] {
+        whole = change(&whole, &shop, &ddl(sql));
+        let anew = Arc::new(whole.as_version(whole.version())).of(&shop);
+        assert_eq!(shown(&whole.of(&shop)), shown(&anew), "{sql}");
+        assert_eq!(anew.linked(Link::RefersTo(kept.id)).count(), children, "{sql}");
+        assert!(Arc::ptr_eq(whole.of(&shop).table("kept").expect("there"), &kept), "{sql}");
+    }
 }

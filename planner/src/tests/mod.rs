@@ -17,6 +17,7 @@ mod signatures;
 mod slt;
 mod spelling;
 mod statistics;
+mod system_keys;
 mod yielding;
 
 use quorate_types::allocator::Counting;

@@ -18,6 +18,7 @@ use super::{LocalNetwork, MemoryDisk, Network, Node, Start, Storage, SystemClock
 use crate::range::{FIRST_DB_RANGE, META_RANGE, NoPrograms};
 use clocks::ShiftedClock;
 
+mod catalog_changes;
 mod clocks;
 mod disks;
 mod draining;

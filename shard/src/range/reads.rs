@@ -18,7 +18,7 @@ use bytes::Bytes;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_response::Body as Answer;
 use quorate_proto::{Timestamp, TxnId, pb};
-use quorate_txn::apply::ViewError;
+use quorate_txn::apply::{StateView as _, ViewError};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::{self, Pretty};
 use quorate_txn::leader::{DecidedLock, LeaderState, ReadSet, ReadStart, Window, uncertain};
@@ -277,7 +277,11 @@ impl Replica {
             Ok(begun) => begun,
             Err(wait) => return Ok(wait),
         };
-        let mut page = match self.changes(request, &span, &begun)? {
+        let changes = match self.changed_catalog_keys(request, &span, &begun)? {
+            Some(keys) => Some(self.rows_of(request, keys, &begun)?),
+            None => self.changes(request, &span, &begun)?,
+        };
+        let mut page = match changes {
             Some(changes) => changes,
             None => self.page(request, &span, &begun, Timestamp::ZERO)?.0,
         };
@@ -289,6 +293,67 @@ impl Replica {
         }
         RangeMetrics::add(&self.node.metrics.scan_rows, page.rows_read);
         Ok(Attempt::Done(Answer::Scan(page)))
+    }
+
+    /// The keys that may have changed, if the request asks for the changes of the catalog and the
+    /// leader remembers them all (rule D6).
+    fn changed_catalog_keys(
+        &self,
+        request: &pb::ScanRequest,
+        span: &KeySpan,
+        begun: &Begun,
+    ) -> Result<Option<BTreeSet<Bytes>>, pb::RangeError> {
+        let is_plain = request.history_after == 0 && request.program.is_empty() && !request.reverse;
+        let (Leave::Lease { term }, true) = (&begun.leave, is_plain && request.changed_after > 0)
+        else {
+            return Ok(None);
+        };
+        let mut core = self.core.lock();
+        let bounds = span_of(&core.descriptor());
+        let events = &mut self.leader(&mut core, *term)?.catalog;
+        let catalog = KeySpan::new(events.prefix().clone(), keys::prefix_end(events.prefix()));
+        if *span != catalog {
+            return Ok(None);
+        }
+        if !events.has_inherited() {
+            // Earlier leaders' clocks may have been ahead, so the rows themselves give the bound.
+            let (snapshot, now) = (self.node.engine.snapshot(), begun.window.read_ts);
+            let view = EngineView::new(&*snapshot, bounds);
+            let later = view.first_event_after(span, now, Timestamp::MAX);
+            if later.map_err(|e| self.broken(&e))?.is_none() {
+                events.inherit(now);
+            }
+        }
+        let decided = begun.decided.iter().map(|lock| &lock.key).filter(|key| span.contains(key));
+        let applied = events.keys_after(Timestamp(request.changed_after));
+        Ok(applied.map(|keys| keys.chain(decided).cloned().collect()))
+    }
+
+    /// Some keys as changes: each has a row, or counts as deleted.
+    fn rows_of(
+        &self,
+        request: &pb::ScanRequest,
+        keys: BTreeSet<Bytes>,
+        begun: &Begun,
+    ) -> Result<pb::ScanResponse, pb::RangeError> {
+        let mut all = pb::ScanResponse { done: true, only_changes: true, ..Default::default() };
+        let mut bytes = 0;
+        for key in keys {
+            if bytes >= limits(request).bytes {
+                (all.done, all.resume) = (false, key);
+                break;
+            }
+            match self.page(request, &KeySpan::key(&key), begun, Timestamp::ZERO)?.0.rows.pop() {
+                Some(row) => {
+                    bytes += row.value.len() as u64;
+                    all.rows.push(row);
+                }
+                None if Bug::DropsUnreported.is_injected() => {}
+                None => all.deleted.push(key),
+            }
+            all.rows_read += 1;
+        }
+        Ok(all)
     }
 
     /// The changes after a timestamp, if all deletes since then are still known (rule Z2).

@@ -53,6 +53,7 @@ pub const PLANTS: &[Plant] = &[
     plant("restart-keeps-writes", "K4", &[Bug::RestartKeepsWrites], 40),
     plant("keys-unclaimed", "W1", &[Bug::KeysUnclaimed], 30),
     plant("locks-left-behind", "W3", &[Bug::LocksLeftBehind], 30),
+    plant("drops-unreported", "D6", &[Bug::DropsUnreported], 30),
     plant("log-without-sync", "X2", &[Bug::SyncForgotten], 10),
     plant("replay-uncompared", "sessions", &[Bug::ReplayUncompared], 30),
     plant("retried-after-sending", "sessions", &[Bug::RetriedAfterSending], 30),

@@ -130,6 +130,9 @@ pub async fn run(setup: Setup, dir: &Path, trace: &Arc<Trace>) -> Report {
         if let Some(leaver) = setup.leaver().map(|at| members.remove(at)) {
             until("the node has left", || leaver.has_left().then_some(())).await?;
         }
+        if setup.is_healthy() {
+            drop_is_seen(&members).await?;
+        }
         settle(&members, &load, trace).await?;
         shows_something(&setup, &load)
     };
@@ -316,6 +319,23 @@ async fn work(
     for task in tasks {
         // A panic has ended the process already.
         let _ = task.await;
+    }
+    Ok(())
+}
+
+/// Rule D6: every node learns that a table was created, and then that it was dropped.
+async fn drop_is_seen(machines: &[Arc<Machine>]) -> Result<(), String> {
+    let connect = |machine: &Arc<Machine>| {
+        Client::connect(&machine.up().ok_or("a node is gone")?).map_err(|why| why.to_string())
+    };
+    for (change, exists) in [("CREATE TABLE passing (n int)", true), ("DROP TABLE passing", false)]
+    {
+        connect(&machines[0])?.query(change).await.map_err(|why| format!("{change}: {why}"))?;
+        for machine in machines {
+            if connect(machine)?.query("SELECT n FROM passing").await.is_ok() != exists {
+                return Err(format!("m{} has not seen {change}", machine.number));
+            }
+        }
     }
     Ok(())
 }

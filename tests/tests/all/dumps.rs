@@ -134,7 +134,7 @@ async fn dumps_go_to_other_databases_and_to_postgresql_and_back() {
     };
     assert!(routines(&first).len() >= 4, "{first}");
     assert_eq!(routines(&back), routines(&first));
-    assert_eq!(rows(&first).len(), 5, "{first}");
+    assert_eq!(rows(&first).len(), 8, "{first}");
     assert_eq!(rows(&back), rows(&first));
     assert_eq!(rows(&copied), rows(&first));
 

@@ -83,6 +83,7 @@ fn shows_harm(plant: &Plant, violation: &str) -> bool {
 /// Tried first, to save time. If one no longer finds its plant, the others are tried.
 const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("clock-bound-forgotten", 4),
+    ("drops-unreported", 30),
     ("family-not-flushed", 6),
     ("keys-unclaimed", 30),
     ("leases-unguarded", 4),

@@ -9,6 +9,7 @@
 //! * [`row_locks`]: row locks and their queues; [`row_lock_requests`]: requests for them;
 //!   `lock_modes`: their modes; `span_locks`: those that are escalated.
 //! * [`recent`]: the recent writers of keys, to name them in conflict errors.
+//! * [`catalog_events`]: the recent changes of the catalog (D6).
 //!
 //! The owner calls every method under one lock (or on one worker) and, per request, in this order:
 //! lease check, method, engine, lease check (L1).
@@ -25,6 +26,7 @@
 //! * *Nothing is answered before the leader is ready* (L2): not even a look-up.
 
 pub mod admission;
+pub mod catalog_events;
 pub mod commit_hints;
 pub mod intent_table;
 pub mod liveness;
@@ -46,6 +48,7 @@ use crate::config::LOCK_TTL;
 use crate::injected_bugs::Bug;
 use crate::state::{Lock, Record, TxnMeta};
 pub use admission::Admission;
+use catalog_events::CatalogEvents;
 pub use commit_hints::DecidedLock;
 use intent_table::LockTable;
 use liveness::CoordinatorLiveness;
@@ -139,6 +142,8 @@ pub struct LeaderState {
     /// Until this time, advisory locks go only to owners that held them under the previous leader.
     advisory_from: Duration,
     recent: RecentWriters,
+    /// The recent changes of the catalog, if this range has it.
+    pub catalog: CatalogEvents,
     liveness: CoordinatorLiveness,
     next_ticket: u64,
 }
@@ -195,6 +200,7 @@ impl LeaderState {
             rows: RowLocks::default(),
             advisory_from: Duration::ZERO,
             recent: RecentWriters::default(),
+            catalog: CatalogEvents::default(),
             liveness: CoordinatorLiveness::new(began),
             next_ticket: 1,
         }
@@ -325,6 +331,7 @@ impl LeaderState {
         now: Duration,
     ) -> Vec<TxnId> {
         for mutation in mutations {
+            self.catalog.note(mutation);
             match mutation {
                 Mutation::PutLock { key, lock } => {
                     self.table.hold(key.clone(), lock);
@@ -378,6 +385,7 @@ impl LeaderState {
         for (key, lock) in locks {
             self.table.hold(key, &lock);
         }
+        self.catalog = CatalogEvents::default();
         if !Bug::MergedReadsForgotten.is_injected() {
             self.max_read_ts = self.max_read_ts.max(read_upto);
         }

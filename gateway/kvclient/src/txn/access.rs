@@ -70,7 +70,7 @@ impl Txn {
 
     /// Records reads made at `read_ts`. Returns `false` if the timestamp has moved and they must be
     /// repeated.
-    pub(super) fn remember(&self, read_ts: Timestamp, add: impl FnOnce(&mut ReadSet)) -> bool {
+    pub(crate) fn remember(&self, read_ts: Timestamp, add: impl FnOnce(&mut ReadSet)) -> bool {
         let mut times = self.snapshot.times.lock();
         let current = times.read_ts == read_ts;
         if current {

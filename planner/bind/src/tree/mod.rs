@@ -16,8 +16,9 @@ pub use expr::{
     CompareOp, Expr, Function, Kind, Offset, RoutineCall, Scope, Subquery, SubqueryKind,
 };
 pub use rel::{
-    AggregateCall, Edge, Fold, Frame, InputRows, JoinKind, Op, Rel, SetCall, SetOperator, SortKey,
-    SystemRows, SystemTable, Table, Units, Window, WindowCall, WindowFunction,
+    AggregateCall, Edge, Fold, Frame, InputRows, JoinKind, KeyedRows, Op, Rel, Rows, SetCall,
+    SetOperator, SortKey, SystemRows, SystemTable, Table, Units, Window, WindowCall,
+    WindowFunction,
 };
 pub use statement::{
     Action, Body, Bound, Calls, Check, CheckKind, ColumnInfo, Command, Conflict, Cte, Effect,

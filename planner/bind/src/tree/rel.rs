@@ -135,13 +135,44 @@ impl SystemTable {
     pub const GUARD: &str = "quorate_guard";
 }
 
+/// Rows with all their values.
+pub type Rows = Arc<Vec<Vec<Datum<'static>>>>;
+
 /// The rows of a system table.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub enum SystemRows {
     /// They follow from the catalog that the statement is bound to.
-    Fixed(Arc<Vec<Vec<Datum<'static>>>>),
+    Fixed(Rows),
+    /// The same, but they are built when they are read.
+    Keyed(Arc<dyn KeyedRows>),
     /// The session supplies them at each execution.
     Live,
+}
+
+impl PartialEq for SystemRows {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Fixed(a), Self::Fixed(b)) => a == b,
+            // A statement has one catalog, so the table's name decides.
+            (Self::Keyed(_), Self::Keyed(_)) | (Self::Live, Self::Live) => true,
+            _ => false,
+        }
+    }
+}
+
+/// A system table that can build just the rows with a given value in one of its key columns.
+pub trait KeyedRows: std::fmt::Debug + Send + Sync {
+    /// All rows.
+    fn all(&self) -> Rows;
+
+    /// The rows that have a value in the column at a place, and perhaps a few others.
+    fn with_key(&self, place: usize, value: &Datum<'_>) -> Rows;
+
+    /// Whether the column at a place is a key.
+    fn is_key(&self, place: usize) -> bool;
+
+    /// The expected number of all rows, and of those with one value of a key.
+    fn estimates(&self) -> (f64, f64);
 }
 
 /// A call of a set-returning function. A scalar function counts as returning one row.

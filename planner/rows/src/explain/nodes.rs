@@ -134,6 +134,12 @@ impl Printer<'_> {
             Node::Groups(_) | Node::ReadAhead(_) => return self.item(&plan.inputs[0]),
             Node::Op(Op::Lock(locks)) if locks[0].1.for_write => return self.item(&plan.inputs[0]),
             Node::Scan(scan) => self.scan(scan, plan),
+            Node::SystemSearch(Op::System(table, _), key, value) => {
+                let (column, value) = (&table.columns[key.place].0, self.names.expr(value));
+                let operator = if key.is_pattern { "~" } else { "=" };
+                let item = Item::new("Index Scan").on(&table.name, &table.name);
+                item.with("Index Cond", vec![format!("({column} {operator} {value})")])
+            }
             Node::Lookup(lookup) => self.lookup(lookup, plan),
             Node::Op(Op::Join(kind, on)) => self.join(*kind, on, plan, &plan.inputs[1]),
             Node::Op(Op::Filter(conditions)) => self.filter(conditions, plan),

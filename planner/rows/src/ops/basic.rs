@@ -1,9 +1,8 @@
 //! Operators that hold no more than one row.
 
-use std::sync::Arc;
 use std::task::{Context, ready};
 
-use quorate_bind::tree::{Col, Expr, Function, SetCall, SystemRows, SystemTable};
+use quorate_bind::tree::{Col, Expr, Function, SetCall};
 use quorate_functions::call::Call;
 use quorate_functions::registry::Code;
 use quorate_functions::sets;
@@ -202,40 +201,6 @@ impl Operator for Values {
     fn reset(&mut self, how: Reset) {
         self.at = 0;
         self.rows.iter_mut().for_each(|program| program.reset(how));
-    }
-}
-
-struct System {
-    table: Arc<SystemTable>,
-    columns: Vec<(usize, Col)>,
-    rows: Option<Arc<Vec<Vec<Datum<'static>>>>>,
-    at: usize,
-}
-
-pub(super) fn system(table: &Arc<SystemTable>, columns: &[(usize, Col)]) -> Boxed {
-    Box::new(System { table: Arc::clone(table), columns: columns.to_vec(), rows: None, at: 0 })
-}
-
-impl Operator for System {
-    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
-        ready!(frame.tick(cx))?;
-        let rows = match (&self.rows, &self.table.rows) {
-            (Some(rows), _) | (_, SystemRows::Fixed(rows)) => rows,
-            (None, SystemRows::Live) => {
-                self.rows.insert(Arc::new(frame.run()?.session.rows_of(&self.table)?))
-            }
-        };
-        let Some(values) = rows.get(self.at) else { return row(false) };
-        self.columns
-            .iter()
-            .for_each(|(place, col)| frame[Slot::from(*col)].assign(&values[*place]));
-        self.at += 1;
-        row(true)
-    }
-
-    fn reset(&mut self, how: Reset) {
-        self.at = 0;
-        self.rows.take_if(|_| how == Reset::Release);
     }
 }
 

@@ -26,6 +26,7 @@ mod scan;
 mod search;
 mod sets;
 mod sort;
+mod system;
 mod transition;
 mod window;
 pub(crate) mod with;
@@ -184,6 +185,7 @@ impl<'a> Builder<'a> {
         let op = match &plan.node {
             Node::Op(op) => op,
             Node::Scan(scan) => return Ok(Box::new(scan::Scan::new(self, scan, plan)?)),
+            Node::SystemSearch(op, key, value) => return self.system(op, Some((*key, value))),
             Node::Groups(keys) => return self.groups(plan, keys),
             Node::Merge(union, order) => return self.merge(plan, union, order),
             Node::ReadAhead(scans) => return self.read_ahead(plan, scans),
@@ -194,7 +196,7 @@ impl<'a> Builder<'a> {
         };
         match op {
             Op::Table(_) => Err(SqlError::internal("a table without an access path")),
-            Op::System(table, columns) => Ok(basic::system(table, columns)),
+            Op::System(..) => self.system(op, None),
             Op::Values(columns, rows) => self.values_rows(columns, rows),
             Op::Input(columns, InputRows::Supplied) => Ok(basic::input(columns)),
             Op::Input(columns, rows) => Ok(transition::scan(columns, *rows)),

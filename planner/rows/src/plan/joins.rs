@@ -62,6 +62,7 @@ fn hash_keys(conditions: &[Expr], own: &Cols) -> (Vec<[Expr; 2]>, Vec<Expr>) {
 fn probes_by(plan: &Plan, outer: &Cols) -> bool {
     match &plan.node {
         Node::Scan(scan) => scan.is_keyed_by(outer),
+        Node::SystemSearch(.., key) => reads_any(key, outer),
         _ => plan.inputs.iter().any(|input| probes_by(input, outer)),
     }
 }
@@ -140,7 +141,7 @@ impl Planner<'_> {
         if keys.is_empty() || input.is_volatile() {
             return self.plain_filter(input, conditions, want);
         }
-        let direct = matches!(input.op, Op::Table(_))
+        let direct = matches!(input.op, Op::Table(_) | Op::System(..))
             .then(|| self.plain_filter(input.clone(), conditions, want));
         let direct = match direct.filter(|own| probes_by(own, &outer)) {
             Some(own) if self.is_probing => return own,

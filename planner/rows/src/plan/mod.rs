@@ -27,6 +27,7 @@ mod restrictions;
 mod scan;
 mod searches;
 mod simplify;
+mod system;
 mod tree;
 mod variants;
 
@@ -35,5 +36,5 @@ pub use questions::Values;
 pub use scan::{Access, By, Equal, Holds, Keys, Mixed, Pruning, Scan, Search, Terms};
 pub use simplify::simplify;
 pub(crate) use tree::{Change, Main, Selection};
-pub use tree::{Lookup, Node, Plan, Planned, Planning, Subplan};
+pub use tree::{Lookup, Node, Plan, Planned, Planning, Subplan, SystemKey};
 pub use variants::Variants;

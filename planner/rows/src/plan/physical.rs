@@ -15,7 +15,7 @@ use super::pushdown::{push, reads_any, substituted};
 use super::questions::Values;
 use super::restrictions::varies;
 use super::simplify::specialize;
-use super::{Node, Plan, Planning, Subplan};
+use super::{Node, Plan, Planning, Subplan, system};
 
 /// The rows that a function is taken to return, and a limit that is not known to keep.
 const GUESSED_ROWS: f64 = 100.0;
@@ -312,6 +312,9 @@ impl<'a> Planner<'a> {
 
     /// Operators that need no order and promise none.
     fn unordered(&mut self, Rel { op, inputs }: Rel) -> Plan {
+        if let Some(plan) = system::whole(&op) {
+            return plan;
+        }
         let loops = self.estimator.loops;
         let plan = |(place, input)| {
             let times =
@@ -377,6 +380,9 @@ impl<'a> Planner<'a> {
     }
 
     pub fn plain_filter(&mut self, input: Rel, mut conditions: Vec<Expr>, want: &Want) -> Plan {
+        if let Some(plan) = system::search(&input.op, &conditions) {
+            return plan.then(Node::Op(Op::Filter(conditions)), 1.0);
+        }
         let own = input.defined();
         let is_correlated = |part: &Expr| match &part.kind {
             Kind::Subquery(query) => !query.outer_columns().is_disjoint(&own),

@@ -46,6 +46,8 @@ pub enum Node {
     Op(Op),
     /// A table through one of its indexes.
     Scan(Arc<Scan>),
+    /// The rows of a system table that may have the value of an expression in a column.
+    SystemSearch(Op, SystemKey, Box<Expr>),
     /// The input's rows if all conditions hold, which read none of its columns.
     Gate(Vec<Expr>),
     /// The input's rows whose keys equal outer values. It is read once, into a hash table.
@@ -67,6 +69,15 @@ pub enum Node {
     ReadAhead(Vec<Arc<Scan>>),
     /// A pure subtree, for the batch engine if it turns out to be large.
     Batch(Arc<Plan>),
+}
+
+/// The column of a [`Node::SystemSearch`].
+#[derive(Debug, Clone, Copy)]
+pub struct SystemKey {
+    /// The column's place in its table.
+    pub place: usize,
+    /// The value is a regular expression. One for a single name, as psql sends it, is a key too.
+    pub is_pattern: bool,
 }
 
 /// See [`Node::Lookup`].
@@ -206,6 +217,7 @@ impl Node {
                 op.exprs().into_iter().chain(order.iter().map(|key| &key.expr)).collect()
             }
             Node::Scan(scan) => scan.exprs().concat(),
+            Node::SystemSearch(.., key) => vec![key],
             Node::Gate(own) | Node::Groups(own) => own.iter().collect(),
             Node::Hashed { keys, .. } => keys.iter().flatten().collect(),
             Node::Lookup(own) => {
@@ -229,6 +241,7 @@ impl Node {
             // The keys of a merge have no subqueries.
             Node::Op(op) | Node::Merge(op, _) => op.exprs_mut(),
             Node::Scan(scan) => Arc::make_mut(scan).exprs_mut().into_iter().flatten().collect(),
+            Node::SystemSearch(.., key) => vec![key],
             Node::Gate(own) | Node::Groups(own) => own.iter_mut().collect(),
             Node::Hashed { keys, .. } => keys.iter_mut().flatten().collect(),
             Node::Lookup(own) => {
@@ -269,7 +282,9 @@ impl Plan {
     pub fn defined(&self) -> Cols {
         let mut all = Cols::new();
         self.visit(&mut |node| match node {
-            Node::Op(op) | Node::Merge(op, _) => all.extend(op.own_columns()),
+            Node::Op(op) | Node::Merge(op, _) | Node::SystemSearch(op, ..) => {
+                all.extend(op.own_columns())
+            }
             Node::Scan(scan) => {
                 all.extend(scan.table.columns.iter().map(|(_, col)| *col).chain(scan.table.key))
             }

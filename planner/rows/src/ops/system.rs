@@ -1,0 +1,86 @@
+//! The rows of a system table.
+
+use std::sync::Arc;
+use std::task::{Context, ready};
+
+use quorate_bind::tree::{Col, Expr, KeyedRows, Op, Rows, SystemRows, SystemTable};
+use quorate_types::error::{SqlError, SqlResult};
+use quorate_types::keyenc::Datum;
+
+use super::{Boxed, Builder, Next, Operator, Reset, row};
+use crate::eval::Program;
+use crate::plan::SystemKey;
+use crate::{Frame, Slot};
+
+/// The value that the wanted rows have in a column.
+struct Key {
+    column: SystemKey,
+    program: Program,
+    value: Slot,
+}
+
+struct System {
+    table: Arc<SystemTable>,
+    columns: Vec<(usize, Col)>,
+    key: Option<Key>,
+    rows: Option<Rows>,
+    at: usize,
+}
+
+impl Builder<'_> {
+    pub(super) fn system(&mut self, op: &Op, key: Option<(SystemKey, &Expr)>) -> SqlResult<Boxed> {
+        let Op::System(table, columns) = op else {
+            return Err(SqlError::internal("a search in something else than a system table"));
+        };
+        let key = key.map(|(column, value)| {
+            self.program([value]).map(|(program, slots)| Key { column, program, value: slots[0] })
+        });
+        let (table, columns) = (Arc::clone(table), columns.clone());
+        Ok(Box::new(System { table, columns, key: key.transpose()?, rows: None, at: 0 }))
+    }
+}
+
+/// The only text that a regular expression like `^(name)$` matches.
+fn literal_of(pattern: &[u8]) -> Option<&[u8]> {
+    let name = pattern.strip_prefix(b"^(")?.strip_suffix(b")$")?;
+    name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_').then_some(name)
+}
+
+fn search(source: &dyn KeyedRows, column: SystemKey, value: &Datum<'_>) -> Rows {
+    if !column.is_pattern {
+        return source.with_key(column.place, value);
+    }
+    match value.bytes().ok().and_then(literal_of) {
+        Some(name) => source.with_key(column.place, &Datum::Bytes(name.into())),
+        None => source.all(),
+    }
+}
+
+impl Operator for System {
+    fn next(&mut self, frame: &mut Frame, cx: &mut Context<'_>) -> Next {
+        ready!(frame.tick(cx))?;
+        let rows = match (&self.rows, &self.table.rows, &mut self.key) {
+            (Some(rows), ..) | (_, SystemRows::Fixed(rows), _) => rows,
+            (None, SystemRows::Keyed(source), None) => self.rows.insert(source.all()),
+            (None, SystemRows::Keyed(source), Some(key)) => {
+                ready!(key.program.poll(frame, cx))?;
+                self.rows.insert(search(&**source, key.column, &frame[key.value]))
+            }
+            (None, SystemRows::Live, _) => {
+                self.rows.insert(Arc::new(frame.run()?.session.rows_of(&self.table)?))
+            }
+        };
+        let Some(values) = rows.get(self.at) else { return row(false) };
+        self.columns
+            .iter()
+            .for_each(|(place, col)| frame[Slot::from(*col)].assign(&values[*place]));
+        self.at += 1;
+        row(true)
+    }
+
+    fn reset(&mut self, how: Reset) {
+        self.at = 0;
+        self.rows.take_if(|_| how == Reset::Release || self.key.is_some());
+        self.key.iter_mut().for_each(|key| key.program.reset(how));
+    }
+}

@@ -1,0 +1,103 @@
+//! The recent events of the catalog's keys. Every gateway asks again and again what has changed in
+//! the catalog (rule D6), and the leader answers from here without a scan.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use quorate_proto::Timestamp;
+
+use crate::apply::Mutation;
+use crate::keys::{SystemClass, system_prefix};
+
+/// The most events that are remembered. An update makes two.
+const EVENTS_MAX: usize = 2_048;
+
+/// The last events that a leader has applied.
+///
+/// # Invariants
+/// * Every applied event of the range's catalog keys is in `events`, or not later than `forgotten`,
+///   or was applied before this memory began and is not later than `inherited`.
+#[derive(Debug)]
+pub struct CatalogEvents {
+    prefix: Bytes,
+    events: VecDeque<(Timestamp, Bytes)>,
+    forgotten: Timestamp,
+    /// `None` until the stored rows have been looked at.
+    inherited: Option<Timestamp>,
+}
+
+impl Default for CatalogEvents {
+    fn default() -> Self {
+        let prefix = system_prefix(SystemClass::Catalog);
+        Self { prefix, events: VecDeque::new(), forgotten: Timestamp::ZERO, inherited: None }
+    }
+}
+
+impl CatalogEvents {
+    /// The prefix of the catalog's keys.
+    pub fn prefix(&self) -> &Bytes {
+        &self.prefix
+    }
+
+    /// Records an applied mutation if it is an event of the catalog.
+    pub fn note(&mut self, mutation: &Mutation) {
+        let (key, at) = match mutation {
+            Mutation::PutLatest { key, version } => (key, version.commit_ts),
+            Mutation::PutInterval { key, interval } => (key, interval.end),
+            _ => return,
+        };
+        if !key.starts_with(&self.prefix) {
+            return;
+        }
+        if self.events.len() == EVENTS_MAX
+            && let Some((oldest, _)) = self.events.pop_front()
+        {
+            self.forgotten = self.forgotten.max(oldest);
+        }
+        // A slice would keep the whole log entry alive.
+        self.events.push_back((at, Bytes::copy_from_slice(key)));
+    }
+
+    /// Whether [`Self::inherit`] has been called.
+    pub fn has_inherited(&self) -> bool {
+        self.inherited.is_some()
+    }
+
+    /// Records that the stored rows have no event after a timestamp.
+    pub fn inherit(&mut self, newest: Timestamp) {
+        self.inherited = Some(newest);
+    }
+
+    /// The keys with an event after a timestamp; `None` if they may not all be known.
+    pub fn keys_after(&self, after: Timestamp) -> Option<impl Iterator<Item = &Bytes>> {
+        let later = self.events.iter().filter(move |(at, _)| *at > after);
+        (after >= self.inherited?.max(self.forgotten)).then(|| later.map(|(_, key)| key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::system_key;
+    use crate::state::Version;
+
+    fn put(key: Bytes, at: u64) -> Mutation {
+        let (commit_ts, value) = (Timestamp(at), Bytes::new());
+        Mutation::PutLatest { key, version: Version { commit_ts, local_ts: commit_ts, value } }
+    }
+
+    #[test]
+    fn the_keys_are_given_only_if_all_are_known() {
+        let (mut events, key) = (CatalogEvents::default(), system_key(SystemClass::Catalog, b"k"));
+        let count = |events: &CatalogEvents, after| {
+            events.keys_after(Timestamp(after)).map(Iterator::count)
+        };
+        events.note(&put(key.clone(), 20));
+        events.note(&put(Bytes::from("a row"), 21));
+        assert_eq!(count(&events, 15), None);
+        events.inherit(Timestamp(10));
+        assert_eq!([9, 10, 20].map(|after| count(&events, after)), [None, Some(1), Some(0)]);
+        (0..EVENTS_MAX).for_each(|_| events.note(&put(key.clone(), 30)));
+        assert_eq!([19, 20].map(|after| count(&events, after)), [None, Some(EVENTS_MAX)]);
+    }
+}
