@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::SinkExt as _;
 use futures::future::poll_fn;
+use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::process::wait_until_async;
 use quorate_tests::shared::Database;
 use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage};
@@ -267,4 +268,36 @@ async fn copy_fires_triggers_as_one_statement() {
     assert_eq!(sink.finish().await.expect("the copy ends"), 2);
     let fired = ["BEFORE", "BEFORE 3 30", "BEFORE 4 40", "AFTER 3 30", "AFTER 4 40", "AFTER"];
     assert_fired(&session, &fired).await;
+}
+
+/// W1: two blocks that PostgreSQL lets go on side by side do not wait for each other.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn children_block_only_what_may_remove_their_parent() {
+    let database = Database::create().await;
+    let connect = async |node| bank::connect(&database.url(node)).await.expect("it answers");
+    let (first, second) = (connect(0).await, connect(1).await);
+    let schema = "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, n int, is_used bool);
+        CREATE UNIQUE INDEX ON t (n) WHERE is_used;
+        CREATE TABLE at_once (id int REFERENCES t);
+        CREATE TABLE later (id int REFERENCES t INITIALLY DEFERRED);
+        INSERT INTO t VALUES (1, 1, 1, true)";
+    first.batch_execute(schema).await.expect("made");
+    for (held, other, waits) in [
+        ("INSERT INTO at_once VALUES (1)", "UPDATE t SET u = 1, is_used = false", false),
+        ("INSERT INTO at_once VALUES (1)", "UPDATE t SET u = 2", true),
+        ("INSERT INTO at_once VALUES (1)", "DELETE FROM t", true),
+        ("INSERT INTO later VALUES (1)", "SELECT FROM t FOR UPDATE", false),
+        ("UPDATE t SET is_used = false", "INSERT INTO t VALUES (2, 2, 1, true)", true),
+        ("SELECT FROM t FOR UPDATE", "INSERT INTO t VALUES (2, 1) ON CONFLICT DO NOTHING", false),
+    ] {
+        let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
+        first.batch_execute(&format!("{begin}; {held}")).await.expect(held);
+        let limit = if waits { "100ms" } else { "1min" };
+        let block = format!("{begin}; SET LOCAL lock_timeout = '{limit}'; {other}");
+        let done = second.batch_execute(&block).await.map_err(|error| sqlstate(&error).to_owned());
+        assert_eq!(done.err().as_deref(), waits.then_some("55P03"), "{held}; {other}");
+        for client in [&first, &second] {
+            client.batch_execute("ROLLBACK").await.expect("over");
+        }
+    }
 }

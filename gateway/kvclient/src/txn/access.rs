@@ -307,8 +307,11 @@ impl KvTxn for Txn {
             keys.into_iter().filter(|key| !own.buffer.is_new(key)).collect()
         };
         let is_reference = how.strength == LockStrength::KeyShare;
-        let purpose =
-            if is_reference { pb::LockPurpose::Referencing } else { pb::LockPurpose::Rows };
+        // READ COMMITTED reads a changed row again, because it may no longer match.
+        let purpose = match is_reference && !self.takes_snapshot() {
+            true => pb::LockPurpose::Referencing,
+            false => pb::LockPurpose::Rows,
+        };
         let (locked, waited) = self.lock_for(&keys, how, (purpose, read_at)).await?;
         self.current.locked_rows.lock().extend(keys.iter().cloned());
         if let Some(row) = &locked.changed {
@@ -333,14 +336,6 @@ impl KvTxn for Txn {
 
     async fn reference(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
         self.reference_keys(keys).await
-    }
-
-    async fn wait_for_deletes(&self, keys: Vec<Bytes>) -> SqlResult<bool> {
-        if !self.locks_before_writing() || self.is_private(&keys) {
-            return Ok(false);
-        }
-        let locked = self.lock_referenced(&keys).await?;
-        Ok(locked.seen.values().any(|seen| !seen.is_present))
     }
 
     fn latest(&self) -> Option<Arc<dyn KvTxn>> {

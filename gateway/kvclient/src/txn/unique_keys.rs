@@ -93,7 +93,7 @@ impl Txn {
         self.completed(&keys, known, |value| value).await
     }
 
-    pub(super) async fn lock_referenced(&self, keys: &[Bytes]) -> SqlResult<Locked> {
+    async fn lock_referenced(&self, keys: &[Bytes]) -> SqlResult<Locked> {
         let (how, purpose) =
             (RowLock::of_write(LockStrength::KeyShare), pb::LockPurpose::Referencing);
         Ok(self.lock_for(&self.unwritten(keys), how, (purpose, self.read_ts())).await?.0)

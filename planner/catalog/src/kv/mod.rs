@@ -93,11 +93,6 @@ pub trait KvTxn: Send + Sync + Debug {
         Ok(self.get(keys).await?.iter().map(Option::is_some).collect())
     }
 
-    /// Waits for the transactions that may delete some rows, and returns whether one is gone.
-    async fn wait_for_deletes(&self, _keys: Vec<Bytes>) -> SqlResult<bool> {
-        Ok(false)
-    }
-
     /// Under READ COMMITTED: a handle of the same statement with a new snapshot, which shows what
     /// the transactions have done that it has waited for.
     fn latest(&self) -> Option<Arc<dyn KvTxn>> {

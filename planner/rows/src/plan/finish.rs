@@ -350,7 +350,7 @@ fn write_lock(modify: &Modify) -> (Expr, RowLock) {
     let changing = || {
         modify.actions.iter().filter(|own| matches!(own.effect, Effect::Update | Effect::Delete))
     };
-    let strength = changing().map(|action| strength_of(&modify.table, action)).max();
+    let strength = changing().map(strength_of).max();
     let (key, applies) = (
         Expr::column(modify.key, PgType::Bytea),
         Expr::any(changing().map(|own| own.condition.clone()).collect()),

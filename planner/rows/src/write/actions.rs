@@ -143,6 +143,9 @@ impl ActionPlans {
     }
 }
 
+/// The queued checks above which a deferred key is queued only if it has no parent yet.
+const DEFERRED_MAX: usize = 10_000;
+
 struct Queue<'a> {
     plans: &'a ActionPlans,
     run: Run,
@@ -280,7 +283,12 @@ impl Queue<'_> {
         self.check_parents(batch).await
     }
 
-    async fn check_parents(&self, batch: Vec<Referenced>) -> SqlResult<()> {
+    async fn check_parents(&self, mut batch: Vec<Referenced>) -> SqlResult<()> {
+        // A deferred key locks its parent only at the commit, unless that takes too much memory.
+        if let Some(deferred) = self.run.session.deferred().filter(|it| it.count() < DEFERRED_MAX) {
+            let later = batch.extract_if(.., |key| deferred.waits(&key.foreign_key.def));
+            later.for_each(|key| deferred.add(Check::Foreign(key)));
+        }
         for missing in without_parents(batch, &self.run).await? {
             let Referenced { foreign_key, key, .. } = &missing;
             if let Some(deferred) = self.run.session.deferred()

@@ -1,8 +1,8 @@
 //! Finds out whether unique keys are free or have a parent, and waits for the transactions that may
 //! change that (rule W1).
 //!
-//! A writer locks a row by its primary key, not by its other entries. A statement that depends on
-//! such an entry therefore waits for its row.
+//! A foreign key protects the row of its parent, as in PostgreSQL. A reference to an entry of a
+//! secondary index therefore locks the entry's row.
 
 use bytes::Bytes;
 use quorate_catalog::kv::{Addition, KvTxn};
@@ -24,8 +24,8 @@ pub(super) fn is_row_id(catalog: &CatalogSnapshot, key: &[u8]) -> bool {
         .is_some_and(|(table, id)| id == IndexId::PRIMARY && table.has_hidden_key())
 }
 
-/// The entries of secondary indexes among some keys that have a value, with the keys of their rows.
-fn with_rows(
+/// The keys of the rows that some entries of secondary indexes belong to.
+fn rows_of(
     catalog: &CatalogSnapshot,
     keys: &[Bytes],
     values: &[Option<Bytes>],
@@ -33,10 +33,9 @@ fn with_rows(
     let mut all = Vec::new();
     for (key, value) in keys.iter().zip(values) {
         if let (Some(value), Some((table, id))) = (value, place_of(catalog, key))
-            && let Some(index) =
-                table.index(id).filter(|_| id != IndexId::PRIMARY && !table.is_copied())
+            && let Some(index) = table.index(id).filter(|_| !table.is_copied())
         {
-            all.extend([primary_key_of_entry(table, index, key, value)?, key.clone()]);
+            all.push(primary_key_of_entry(table, index, key, value)?);
         }
     }
     Ok(all)
@@ -45,18 +44,12 @@ fn with_rows(
 /// The values under keys that the statement wants to add.
 pub(super) async fn claim(
     txn: &dyn KvTxn,
-    catalog: &CatalogSnapshot,
     keys: &[Bytes],
     addition: Addition,
 ) -> SqlResult<Vec<Option<Bytes>>> {
     let mut all = Vec::with_capacity(keys.len());
     for some in keys.chunks(GETS_PER_REQUEST) {
-        let mut values = txn.claim(some.to_vec(), addition).await?;
-        let taken = with_rows(catalog, some, &values)?;
-        if !taken.is_empty() && txn.wait_for_deletes(taken).await? {
-            values = txn.claim(some.to_vec(), addition).await?;
-        }
-        all.extend(values);
+        all.extend(txn.claim(some.to_vec(), addition).await?);
     }
     Ok(all)
 }
@@ -90,7 +83,7 @@ async fn with_locked_rows(
     loop {
         let latest = txn.latest().filter(|_| !entries.is_empty());
         let values = get_all(latest.as_deref().unwrap_or(txn), entries).await?;
-        let rows: Vec<_> = with_rows(catalog, entries, &values)?.into_iter().step_by(2).collect();
+        let rows = rows_of(catalog, entries, &values)?;
         if rows == locked {
             return Ok(values);
         }

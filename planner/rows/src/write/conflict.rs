@@ -97,7 +97,7 @@ impl Writer {
             .flat_map(|proposed| self.arbiter_keys(proposed))
             .map(|(_, key)| key.clone())
             .collect();
-        let found = claim(&*txn, &frame.run()?.catalog, &keys, Addition::Upsert).await?;
+        let found = claim(&*txn, &keys, Addition::Upsert).await?;
         let mut values = HashMap::new();
         for (key, value) in keys.into_iter().zip(found) {
             match value {

@@ -23,6 +23,8 @@ pub struct Writes {
     puts: BTreeMap<Bytes, Bytes>,
     /// The unique keys that must be absent.
     wanted: Vec<Bytes>,
+    /// The unique keys that are removed, and the rows that lose a key which may be referenced.
+    pub(super) removed: Vec<Bytes>,
     /// The size of the keys and values in `puts`.
     bytes: usize,
 }
@@ -38,11 +40,17 @@ pub struct Entry {
     pub terms: Vec<Bytes>,
     /// Whether no other row may have the key.
     pub is_unique: bool,
+    /// Whether a foreign key could reference the key: the index has no predicate or expression.
+    pub is_plain: bool,
     /// Whether writers insert the entry. In a delete-only index they only delete (rule D1).
     pub added: bool,
 }
 
 impl Entry {
+    fn unique_key(&self) -> Option<&Bytes> {
+        self.pair.as_ref().filter(|_| self.is_unique).map(|(key, _)| key)
+    }
+
     /// The writes that put the entry into an index that lacks it.
     pub fn into_ops(self) -> impl Iterator<Item = WriteOp> {
         let (pair, must_be_absent) = (self.pair.into_iter(), self.is_unique);
@@ -70,7 +78,14 @@ fn entries_with(table: &Target, row: &[Datum<'_>], value: Bytes) -> SqlResult<En
     let pair = (table.encoding.key(row)?, value);
     let mut entries = Vec::with_capacity(table.def.indexes.len());
     let (index, terms) = (IndexId::PRIMARY, Vec::new());
-    entries.push(Entry { index, pair: Some(pair), terms, is_unique: true, added: true });
+    entries.push(Entry {
+        index,
+        pair: Some(pair),
+        terms,
+        is_unique: true,
+        is_plain: true,
+        added: true,
+    });
     for index in table.def.indexes.iter().filter(|index| index.id != IndexId::PRIMARY) {
         entries.push(entry_of(&table.def, index, row)?);
     }
@@ -94,8 +109,17 @@ pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlRes
         Some(predicate) => value_of(predicate)? != Datum::Bool(true),
         None => !index.has_entries(),
     };
-    let empty =
-        Entry { index: index.id, pair: None, terms: Vec::new(), is_unique: false, added: true };
+    let is_plain = index.unique
+        && index.predicate.is_none()
+        && index.columns.iter().all(|part| table.column(part.column).is_some());
+    let empty = Entry {
+        index: index.id,
+        pair: None,
+        terms: Vec::new(),
+        is_unique: false,
+        is_plain,
+        added: true,
+    };
     if left_out {
         return Ok(empty);
     }
@@ -148,12 +172,21 @@ impl Writes {
 
     /// Deletes a row.
     pub fn delete(&mut self, before: Entries) {
+        self.removed.extend(before.iter().filter_map(Entry::unique_key).cloned());
         self.deletes.extend(before.into_iter().flat_map(Entry::into_ops).map(|op| op.key));
     }
 
     /// Updates a row. Only the entries that differ are written.
     pub fn update(&mut self, before: Entries, after: Entries) -> SqlResult<()> {
-        for (old, Entry { index, pair, terms, is_unique, added }) in before.into_iter().zip(after) {
+        for (old, new) in before.iter().zip(&after) {
+            if let Some(key) = old.unique_key().filter(|key| new.unique_key() != Some(*key)) {
+                let row = before[0].unique_key().filter(|_| old.is_plain);
+                self.removed.extend(row.into_iter().chain([key]).cloned());
+            }
+        }
+        for (old, Entry { index, pair, terms, is_unique, added, .. }) in
+            before.into_iter().zip(after)
+        {
             let gone = old.terms.iter().filter(|key| terms.binary_search(key).is_err());
             self.deletes.extend(gone.cloned());
             for key in

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_bind::tree::{Action, Effect, Modify};
-use quorate_catalog::kv::{Addition, KvTxn, LockStrength};
+use quorate_catalog::kv::{Addition, KvTxn, LockStrength, RowLock};
 use quorate_catalog::row::Encoding;
 use quorate_catalog::{CatalogSnapshot, TableDef, describe_key};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
@@ -78,16 +78,11 @@ impl Target {
     }
 }
 
-/// The lock for an action. It is the strongest if the action may change a referenced key.
-pub(crate) fn strength_of(table: &TableDef, action: &Action) -> LockStrength {
-    let mut keys =
-        table.indexes.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
-    let changes_key = keys
-        .any(|part| action.values.iter().any(|(place, _)| table.columns[*place].id == part.column));
-    if action.effect == Effect::Delete || changes_key {
-        LockStrength::Update
-    } else {
-        LockStrength::NoKeyUpdate
+/// The lock for an action. An update gets the strongest one later, if it does change a key.
+pub(crate) fn strength_of(action: &Action) -> LockStrength {
+    match action.effect {
+        Effect::Delete => LockStrength::Update,
+        _ => LockStrength::NoKeyUpdate,
     }
 }
 
@@ -118,7 +113,7 @@ fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
 async fn check_absent(keys: &[Bytes], txn: &dyn KvTxn, catalog: &CatalogSnapshot) -> SqlResult<()> {
     let keys: Vec<Bytes> =
         keys.iter().filter(|key| !claims::is_row_id(catalog, key)).cloned().collect();
-    let values = claims::claim(txn, catalog, &keys, Addition::Insert).await?;
+    let values = claims::claim(txn, &keys, Addition::Insert).await?;
     values.iter().position(Option::is_some).map_or(Ok(()), |at| Err(duplicate(catalog, &keys[at])))
 }
 
@@ -133,7 +128,8 @@ impl Pending {
         if !self.is_eager {
             return Ok(());
         }
-        let writes = std::mem::take(&mut self.writes);
+        let mut writes = std::mem::take(&mut self.writes);
+        self.writes.removed = std::mem::take(&mut writes.removed);
         let (written, others): (Vec<_>, Vec<_>) =
             writes.wanted().into_iter().partition(|key| run.txn.is_written_since(key));
         self.unchecked.extend(others);
@@ -173,8 +169,13 @@ changes to other rows.";
         })
     }
 
-    /// Checks the unique keys unless the commit may do that, and buffers the writes.
-    pub async fn apply(self, run: &Run, must_check: bool) -> SqlResult<Events> {
+    /// Locks the unique keys that are removed, checks the new ones unless the commit may do that,
+    /// and buffers the writes.
+    pub async fn apply(mut self, run: &Run, must_check: bool) -> SqlResult<Events> {
+        let removed = std::mem::take(&mut self.writes.removed);
+        if !removed.is_empty() && run.txn.locks_before_writing() {
+            run.txn.lock(removed, RowLock::of_write(LockStrength::Update)).await?;
+        }
         check_absent(&self.unchecked, &*run.txn, &run.catalog).await?;
         // A routine may handle the error.
         let is_early = run.txn.locks_before_writing() || !run.txn.checks_at_commit();

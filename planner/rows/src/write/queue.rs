@@ -98,6 +98,11 @@ impl Deferred {
         self.checks.lock().push(check);
     }
 
+    /// The number of queued checks.
+    pub(super) fn count(&self) -> usize {
+        self.checks.lock().len()
+    }
+
     /// Whether no check is queued.
     pub fn is_empty(&self) -> bool {
         self.checks.lock().is_empty()

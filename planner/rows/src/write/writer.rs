@@ -193,7 +193,7 @@ impl Writer {
             Ok::<_, SqlError>(Conflict {
                 excluded: slots(&conflict.excluded),
                 action,
-                strength: strength_of(table, &conflict.action),
+                strength: strength_of(&conflict.action),
             })
         });
         Ok(Self {
