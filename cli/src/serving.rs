@@ -133,6 +133,10 @@ impl GatewayHook for Barrier {
         self.0.jobs.answer(request)
     }
 
+    fn sessions(&self, request: &pb::SessionsRequest) -> Vec<pb::ClientSession> {
+        self.0.sessions.answer(request)
+    }
+
     fn oldest_read(&self) -> Option<Timestamp> {
         self.0.oldest_read()
     }

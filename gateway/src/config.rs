@@ -95,6 +95,8 @@ pub const RELOCATE_TIMEOUT: Duration = Duration::from_secs(300);
 pub const RANGE_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a manual split or unsplit of one range may take.
 pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a node may take to list or interrupt its sessions.
+pub const SESSION_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node may take to list its jobs.
 pub const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 /// `SHOW NODES` reports a node as silent when it has not answered for this long.

@@ -60,6 +60,7 @@ use config::MAINTENANCE_INTERVAL;
 use executor::contention::Contention;
 use jobs::Jobs;
 use monitor::cancel::CancelRegistry;
+use monitor::sessions::ClusterSessions;
 use notifications::Notifications;
 use schema::abandoned::Orphans;
 use schema::builds::Builds;
@@ -103,6 +104,8 @@ pub struct Gateway {
     pub began: Timestamp,
     /// The open sessions, for cancel requests and `pg_stat_activity`.
     pub cancels: Arc<CancelRegistry>,
+    /// The sessions of all nodes.
+    pub sessions: Arc<ClusterSessions>,
     /// Failed logins.
     pub attempts: pg::login::Attempts,
     /// Signals the shutdown to sessions.
@@ -133,6 +136,7 @@ impl Gateway {
         let schema =
             SchemaChanger::new(&kv, &catalog, &planner, &cluster, &builds, &jobs, &sequences);
         let schedules = Schedules::new(&kv, &cluster);
+        let cancels = CancelRegistry::new(kv.sender().connector().own());
         let markers = RestoreMarkers::new(&kv, &builds);
         Arc::new(Self {
             notifications: Notifications::new(&kv),
@@ -143,7 +147,8 @@ impl Gateway {
             ),
             contended: Arc::default(),
             began: kv.clock().physical(),
-            cancels: Arc::default(),
+            sessions: ClusterSessions::new(&kv, &catalog, &cancels),
+            cancels,
             attempts: pg::login::Attempts::default(),
             stop: Stop::default(),
             metrics: monitor::metrics::SessionMetrics::default(),

@@ -22,20 +22,35 @@ pub fn row_of(key: AdvisoryKey) -> Bytes {
     }
 }
 
+/// What a key without a row is locked for.
+#[derive(Debug, Clone, Copy)]
+pub enum Subject {
+    /// An advisory lock.
+    Advisory(AdvisoryKey),
+    /// `LOCK TABLE`
+    Table(ObjectId),
+}
+
+/// The subject of a lock, given without the prefix of its key.
+pub fn subject_of(lock: &[u8]) -> Option<Subject> {
+    let number = |bytes: &[u8]| bytes.try_into().map(i32::from_be_bytes).unwrap_or_default();
+    Some(match lock {
+        [TWO, halves @ ..] if halves.len() == 8 => {
+            Subject::Advisory(AdvisoryKey::Two(number(&halves[..4]), number(&halves[4..])))
+        }
+        [TABLE, table @ ..] if let Ok(id) = table.try_into() => {
+            Subject::Table(ObjectId(u64::from_be_bytes(id)))
+        }
+        _ => Subject::Advisory(AdvisoryKey::One(i64::from_be_bytes(lock.try_into().ok()?))),
+    })
+}
+
 /// Formats a lock for messages.
 pub fn described(lock: &[u8]) -> String {
-    let number = |bytes: &[u8]| bytes.try_into().map(i32::from_be_bytes).unwrap_or_default();
-    match lock {
-        [TWO, halves @ ..] if halves.len() == 8 => {
-            AdvisoryKey::Two(number(&halves[..4]), number(&halves[4..])).to_string()
-        }
-        [TABLE, table @ ..] if table.len() == 8 => {
-            format!("of the table with oid {}", number(&table[4..]))
-        }
-        _ => match lock.try_into() {
-            Ok(key) => AdvisoryKey::One(i64::from_be_bytes(key)).to_string(),
-            Err(_) => hex::encode(lock),
-        },
+    match subject_of(lock) {
+        Some(Subject::Advisory(key)) => key.to_string(),
+        Some(Subject::Table(id)) => format!("of the table with oid {}", id.oid()),
+        None => hex::encode(lock),
     }
 }
 

@@ -56,7 +56,7 @@ impl KvClient {
     }
 
     /// The waits on all nodes that answer promptly.
-    pub(super) async fn list_waits(self: &Arc<Self>) -> Vec<pb::RowLock> {
+    pub async fn list_waits(self: &Arc<Self>) -> Vec<pb::RowLock> {
         let nodes = self.sender().connector().nodes();
         let lists = nodes.into_iter().map(|node| self.list_waits_at(node));
         futures::future::join_all(lists).await.into_iter().flatten().collect()

@@ -180,6 +180,7 @@ impl Executor {
     /// Makes the session visible to others under its registration.
     pub fn registered(&mut self, own: &Registration, addresses: Addresses) {
         self.client.register(&self.gateway, own, addresses);
+        self.client.activity.set_lock_session(self.advisory.session());
         self.client.update_application(&self.settings);
     }
 

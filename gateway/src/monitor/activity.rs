@@ -33,6 +33,11 @@ impl Activity {
         (row.user, row.database) = (user.to_owned(), database.to_owned());
     }
 
+    /// Records the id by which the owners of locks name the session.
+    pub fn set_lock_session(&self, id: u64) {
+        self.row.lock().lock_session = id;
+    }
+
     /// Whether the session belongs to this user.
     pub fn has_user(&self, user: &str) -> bool {
         self.row.lock().user == user

@@ -5,11 +5,24 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use pgwire::messages::startup::SecretKey;
-use quorate_planner::session::activity::{ActivityAccess, ActivityRow, StatementRow};
+use quorate_proto::NodeId;
 use tokio::sync::Notify;
 
 use crate::monitor::activity::Activity;
 use crate::monitor::statements::Statements;
+
+/// The bits of a process id that count the sessions of a node. The others have the node's id.
+const COUNT_BITS: u32 = 18;
+
+/// The part of a process id that is the same for all sessions of a node.
+fn pid_prefix(node: NodeId) -> i32 {
+    ((node.0 % (1 << (31 - COUNT_BITS))) as i32) << COUNT_BITS
+}
+
+/// Whether a process id is one that a node gives out.
+pub(super) fn is_pid_of(pid: i32, node: NodeId) -> bool {
+    pid >> COUNT_BITS << COUNT_BITS == pid_prefix(node)
+}
 
 /// The sessions that can be cancelled.
 ///
@@ -17,6 +30,7 @@ use crate::monitor::statements::Statements;
 /// * A session is in the map exactly while its [`Registration`] lives.
 #[derive(Debug, Default)]
 pub struct CancelRegistry {
+    pid_prefix: i32,
     sessions: Mutex<Sessions>,
     /// The statistics of the sessions' statements.
     pub statements: Statements,
@@ -41,7 +55,7 @@ impl Entry {
 #[derive(Debug, Default)]
 struct Sessions {
     by_pid: HashMap<i32, Entry>,
-    next_pid: i32,
+    last_count: i32,
 }
 
 /// A session's entry in the registry, removed on drop.
@@ -58,14 +72,20 @@ pub struct Registration {
 }
 
 impl CancelRegistry {
+    /// The registry of a node, whose process ids differ from those of other nodes.
+    pub fn new(node: Option<NodeId>) -> Arc<Self> {
+        Arc::new(Self { pid_prefix: node.map_or(0, pid_prefix), ..Self::default() })
+    }
+
     /// Gives a new session its process id and secret.
     pub fn register(self: &Arc<Self>, secret: i32) -> Registration {
         let cancelled = Arc::new(Notify::new());
         let mut sessions = self.sessions.lock();
         let pid = loop {
-            sessions.next_pid = sessions.next_pid.checked_add(1).unwrap_or(1);
-            if !sessions.by_pid.contains_key(&sessions.next_pid) {
-                break sessions.next_pid;
+            sessions.last_count = sessions.last_count % ((1 << COUNT_BITS) - 1) + 1;
+            let pid = self.pid_prefix | sessions.last_count;
+            if !sessions.by_pid.contains_key(&pid) {
+                break pid;
             }
         };
         let activity = Arc::new(Activity::default());
@@ -120,31 +140,6 @@ impl CancelRegistry {
     /// Whether no session is open.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-}
-
-impl ActivityAccess for CancelRegistry {
-    fn all(&self) -> Vec<ActivityRow> {
-        let mut rows: Vec<_> =
-            self.activities().iter().map(|(pid, activity)| activity.row(*pid)).collect();
-        rows.sort_by_key(|row| row.pid);
-        rows
-    }
-
-    fn cancel(&self, pid: i32) -> bool {
-        self.interrupt(pid, false)
-    }
-
-    fn terminate(&self, pid: i32) -> bool {
-        self.interrupt(pid, true)
-    }
-
-    fn statements(&self) -> Vec<StatementRow> {
-        self.statements.rows()
-    }
-
-    fn forget_statements(&self) {
-        self.statements.clear();
     }
 }
 

@@ -75,6 +75,8 @@ pub const COLUMN_COMMENT: &str = "col_description";
 
 /// Cancels another session's statement.
 pub const CANCEL: &str = "pg_cancel_backend";
+/// The sessions that one waits for.
+pub const BLOCKING_PIDS: &str = "pg_blocking_pids";
 /// Terminates another session.
 pub const TERMINATE: &str = "pg_terminate_backend";
 
@@ -222,7 +224,7 @@ fn types(name: &str, args: &[Arg]) -> Option<Resolved> {
         // A `regprocedure` of a built-in function is its name.
         (name, 1) if OF_ROUTINES.contains(&name) && args[0].ty == Text => vec![Text],
         (name, 1) if OF_RELATIONS.contains(&name) || OF_ROUTINES.contains(&name) => vec![Oid],
-        (CANCEL | TERMINATE, 1) => vec![Int4],
+        (CANCEL | TERMINATE | BLOCKING_PIDS, 1) => vec![Int4],
         (USER_BY_ID | ESTIMATED_ROWS, 1) => vec![Oid],
         (NOTIFY, 2) => vec![Text, Text],
         (RESET_STATEMENTS | CLIENT_ENCODING, 0) => vec![],
@@ -275,6 +277,7 @@ fn result_type(name: &str) -> PgType {
         name if RELATION_SIZES.contains(&name) => Int8,
         CLOCK => PgType::TimestampTz,
         ESTIMATED_ROWS => Int8,
+        BLOCKING_PIDS => PgType::Array(quorate_types::Element::Int4),
         ANCESTORS => PgType::Array(quorate_types::Element::RegClass),
         "inet_client_addr" | "inet_server_addr" => PgType::Simple(quorate_types::Simple::Inet),
         "inet_client_port" | "inet_server_port" => PgType::Int4,
@@ -324,7 +327,7 @@ pub enum SessionValue {
 pub(crate) fn define(all: &mut Registry) {
     all.of_session(
         [
-            "pg_stat_statements_reset|pg_cancel_backend volatile",
+            "pg_stat_statements_reset|pg_cancel_backend|pg_blocking_pids volatile",
             "pg_terminate_backend|nextval|currval|lastval|setval|pg_sequence_place volatile",
             "pg_advisory_lock|pg_advisory_lock_shared|pg_advisory_xact_lock volatile",
             "pg_advisory_xact_lock_shared|pg_try_advisory_lock volatile",

@@ -129,7 +129,10 @@ pub trait Session: Debug + Send + Sync {
     fn is_replica(&self) -> bool;
 
     /// The current rows of a system table that shows sessions or settings.
-    fn rows_of(&self, table: &SystemTable) -> SqlResult<Vec<Vec<Datum<'static>>>>;
+    fn rows_of(
+        self: Arc<Self>,
+        table: Arc<SystemTable>,
+    ) -> BoxFuture<'static, SqlResult<Vec<Vec<Datum<'static>>>>>;
 
     /// Checks that a plan may run inside the current statement, and sets the transaction's locking
     /// mode for it.

@@ -363,6 +363,7 @@ impl SystemTables for System {
             ("pg_catalog", "pg_timezone_names") => live(layout::columns(schema, name)),
             ("pg_catalog", "pg_stats") => live(&STATISTICS),
             ("pg_catalog", "pg_prepared_statements") => live(&PREPARED),
+            ("pg_catalog", "pg_locks") => live(views::LOCKS),
             ("pg_catalog", "pg_stat_activity") => live(views::ACTIVITY),
             ("pg_catalog", "pg_stat_progress_copy") => live(views::COPIES),
             ("pg_catalog", "pg_stat_statements") => live(&views::statements()),

@@ -8,7 +8,27 @@ use quorate_types::keyenc::Datum;
 use super::roles::owner_name;
 use super::{About, Relation, boolean, oid, text, yes};
 
-/// The columns of `pg_stat_activity`, whose rows are the node's.
+/// The columns of `pg_locks`.
+pub(super) const LOCKS: &[(&str, PgType)] = &[
+    ("locktype", Text),
+    ("database", Oid),
+    ("relation", Oid),
+    ("page", Int4),
+    ("tuple", PgType::Int2),
+    ("virtualxid", Text),
+    ("transactionid", Oid),
+    ("classid", Oid),
+    ("objid", Oid),
+    ("objsubid", PgType::Int2),
+    ("virtualtransaction", Text),
+    ("pid", Int4),
+    ("mode", Text),
+    ("granted", PgType::Bool),
+    ("fastpath", PgType::Bool),
+    ("waitstart", TimestampTz),
+];
+
+/// The columns of `pg_stat_activity`.
 pub(super) const ACTIVITY: &[(&str, PgType)] = &[
     ("datid", Oid),
     ("datname", Name),

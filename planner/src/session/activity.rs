@@ -4,16 +4,20 @@
 use std::fmt;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::roles::{FIRST, role_oid};
+use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_functions::session::CANCEL;
-use quorate_rows::Session as _;
+use quorate_rows::Reply;
+use quorate_types::array::PgArray;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use quorate_types::keyenc::Datum;
 use quorate_types::notice::Notice;
 use quorate_types::text::from_text;
 use quorate_types::{PgType, Simple};
 
+use super::locks::LockRow;
 use super::{Rows, SessionValues, oid, rows, text};
 
 /// What a session is doing.
@@ -43,6 +47,10 @@ pub struct ActivityRow {
     pub text: Arc<str>,
     /// The `COPY` that the session is running.
     pub copy: Option<CopyProgress>,
+    /// The id by which the owners of locks name the session.
+    pub lock_session: u64,
+    /// PostgreSQL's wait event for the lock that the session waits for.
+    pub awaited_lock: Option<&'static str>,
 }
 
 /// How far a `COPY` has come.
@@ -87,16 +95,25 @@ pub struct StatementRow {
     pub deviation: f64,
 }
 
-/// The sessions of a node, as one of them sees them.
+/// The sessions of the cluster, as one of them sees them. A node that does not answer is left out.
 pub trait ActivityAccess: fmt::Debug + Send + Sync {
-    /// All sessions of the node.
-    fn all(&self) -> Vec<ActivityRow>;
+    /// The sessions of this node.
+    fn local(&self) -> Vec<ActivityRow>;
 
-    /// Cancels a session's statement. Returns whether the session exists.
-    fn cancel(&self, pid: i32) -> bool;
+    /// All sessions, with their waits.
+    fn all(&self) -> BoxFuture<'_, Vec<ActivityRow>>;
 
-    /// Terminates a session. Returns whether it exists.
-    fn terminate(&self, pid: i32) -> bool;
+    /// The user of a session.
+    fn user_of(&self, pid: i32) -> BoxFuture<'_, Option<String>>;
+
+    /// Cancels a session's statement, or ends the session. Returns whether the session exists.
+    fn interrupt(&self, pid: i32, terminates: bool) -> BoxFuture<'_, bool>;
+
+    /// The locks of all sessions.
+    fn locks(&self) -> BoxFuture<'_, Vec<LockRow>>;
+
+    /// The sessions that a session waits for.
+    fn blockers_of(&self, pid: i32) -> BoxFuture<'_, Vec<i32>>;
 
     /// The statement statistics of the node.
     fn statements(&self) -> Vec<StatementRow>;
@@ -121,6 +138,10 @@ fn value(row: &ActivityRow, column: &str) -> Datum<'static> {
         "xact_start" => row.transaction.map_or(Datum::Null, Datum::Int),
         "query_start" => row.statement.map_or(Datum::Null, Datum::Int),
         "state_change" => Datum::Int(row.changed),
+        "wait_event_type" if row.state != "active" => text("Client"),
+        "wait_event" if row.state != "active" => text("ClientRead"),
+        "wait_event_type" if row.awaited_lock.is_some() => text("Lock"),
+        "wait_event" => row.awaited_lock.map_or(Datum::Null, text),
         "state" => text(row.state),
         "query" => text(&row.text),
         "backend_type" => text("client backend"),
@@ -129,7 +150,12 @@ fn value(row: &ActivityRow, column: &str) -> Datum<'static> {
 }
 
 /// The oid of a user or of a database.
-fn oid_of(session: &SessionValues, user: &str, database: &str, column: &str) -> Datum<'static> {
+pub(super) fn oid_of(
+    session: &SessionValues,
+    user: &str,
+    database: &str,
+    column: &str,
+) -> Datum<'static> {
     let Some((catalog, _)) = &session.names else { return Datum::Null };
     oid(match column {
         "usesysid" | "userid" => {
@@ -143,33 +169,32 @@ fn oid_of(session: &SessionValues, user: &str, database: &str, column: &str) -> 
     })
 }
 
-/// Whether the asking session has the privileges of a user's role.
-fn is_for(session: &SessionValues, user: &str) -> bool {
-    let Some((catalog, _)) = &session.names else { return false };
+/// Whether a role has the privileges of a user's role.
+fn is_for(catalog: &CatalogSnapshot, role: ObjectId, user: &str) -> bool {
     let access = catalog.access();
-    access.has_rights_of(session.role, access.role_named(user).map_or(FIRST, |role| role.id))
+    access.has_rights_of(role, access.role_named(user).map_or(FIRST, |role| role.id))
 }
 
 /// Whether the asking session may see what the sessions of a user do.
 fn is_shown(session: &SessionValues, user: &str) -> bool {
     let stats = quorate_catalog::predefined::READ_ALL_STATS;
-    is_for(session, user)
-        || session
-            .names
-            .as_ref()
-            .is_some_and(|(catalog, _)| catalog.access().has_rights_of(session.role, stats))
+    session.names.as_ref().is_some_and(|(catalog, _)| {
+        is_for(catalog, session.role, user) || catalog.access().has_rights_of(session.role, stats)
+    })
 }
 
 const HIDDEN: &str = "<insufficient privilege>";
 
 /// The rows of `pg_stat_activity`.
-pub(super) fn sessions(session: &SessionValues, table: &SystemTable) -> Rows {
-    let mut all = session.activity.as_ref().map_or_else(Vec::new, |access| access.all());
+pub(super) async fn sessions(session: &SessionValues, table: &SystemTable) -> Rows {
+    let Some(access) = &session.activity else { return Rows::new() };
+    let mut all = access.all().await;
     for row in all.iter_mut().filter(|row| !is_shown(session, &row.user)) {
         (row.text, row.address) = (Arc::from(HIDDEN), None);
     }
     rows(&all, table, |row, column| match column {
         "backend_start" | "xact_start" | "query_start" | "state_change" | "state"
+        | "wait_event_type" | "wait_event"
             if !is_shown(session, &row.user) =>
         {
             Datum::Null
@@ -184,7 +209,7 @@ pub(super) fn copies(session: &SessionValues, table: &SystemTable) -> Rows {
     let all: Vec<_> = session
         .activity
         .iter()
-        .flat_map(|access| access.all())
+        .flat_map(|access| access.local())
         .filter_map(|row| Some((row.copy?, row)))
         .collect();
     let count = |count: usize| Datum::Int(i64::try_from(count).unwrap_or(i64::MAX));
@@ -234,24 +259,36 @@ pub(super) fn reset(session: &SessionValues, name: &str) -> SqlResult<Datum<'sta
     Ok(Datum::Null)
 }
 
+fn access_of(session: &SessionValues) -> SqlResult<Arc<dyn ActivityAccess>> {
+    session.activity.clone().ok_or_else(|| SqlError::unsupported("another session here"))
+}
+
 /// `pg_cancel_backend` or `pg_terminate_backend`
-pub(super) fn signal(
-    session: &SessionValues,
-    name: &str,
-    args: &[Datum<'_>],
-) -> SqlResult<Datum<'static>> {
-    let access =
-        session.activity.as_ref().ok_or_else(|| SqlError::unsupported("ending a session here"))?;
-    let pid = args[0].int()? as i32;
-    if access.all().iter().any(|own| own.pid == pid && !is_for(session, &own.user)) {
-        let message = "must be a member of the role whose process is being terminated or whose \
-                       query is being canceled";
-        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-    }
-    let exists = if name == CANCEL { access.cancel(pid) } else { access.terminate(pid) };
-    if !exists {
-        let message = format!("PID {pid} is not a PostgreSQL backend process");
-        session.raise(Notice::warning(SqlState::WARNING, message));
-    }
-    Ok(Datum::Bool(exists))
+pub(super) fn signal(session: &SessionValues, name: &str, args: &[Datum<'_>]) -> SqlResult<Reply> {
+    let (access, pid, terminates) = (access_of(session)?, args[0].int()? as i32, name != CANCEL);
+    let (catalog, role) = (session.names()?.0.clone(), session.role);
+    let notices = session.notices.clone();
+    Ok(Reply::Later(Box::pin(async move {
+        let user = access.user_of(pid).await;
+        if user.as_ref().is_some_and(|user| !is_for(&catalog, role, user)) {
+            let message = "must be a member of the role whose process is being terminated or \
+                           whose query is being canceled";
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        let exists = user.is_some() && access.interrupt(pid, terminates).await;
+        if let Some(notices) = notices.filter(|_| !exists) {
+            let message = format!("PID {pid} is not a PostgreSQL backend process");
+            notices.raise(Notice::warning(SqlState::WARNING, message));
+        }
+        Ok(Datum::Bool(exists))
+    })))
+}
+
+/// `pg_blocking_pids`
+pub(super) fn blocking_pids(session: &SessionValues, pid: &Datum<'_>) -> SqlResult<Reply> {
+    let (access, pid) = (access_of(session)?, pid.int()? as i32);
+    Ok(Reply::Later(Box::pin(async move {
+        let pids = access.blockers_of(pid).await.into_iter().map(|pid| Datum::Int(pid.into()));
+        Ok(PgArray::of(pids.collect()).to_bytes(PgType::Int4)?.into())
+    })))
 }

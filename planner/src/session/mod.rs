@@ -10,6 +10,7 @@ pub mod advisory;
 mod built_in;
 pub mod host;
 pub mod link;
+pub mod locks;
 pub mod nested;
 pub mod node;
 pub mod notify;
@@ -186,7 +187,8 @@ impl Session for SessionValues {
             CLIENT_ENCODING | CURRENT_SETTING | names::CHANGED_SETTING | SET_CONFIG => {
                 settings::call(self, call.name, args)
             }
-            CANCEL | TERMINATE => activity::signal(self, call.name, args),
+            CANCEL | TERMINATE => return activity::signal(self, call.name, args),
+            names::BLOCKING_PIDS => return activity::blocking_pids(self, &args[0]),
             RESET_STATEMENTS => activity::reset(self, call.name),
             names::CHANNELS => Ok(crate::infoschema::texts(self.channels.iter().cloned())),
             NOTIFY => notify::call(self, args),
@@ -241,17 +243,23 @@ impl Session for SessionValues {
         )
     }
 
-    fn rows_of(&self, table: &SystemTable) -> SqlResult<Rows> {
-        Ok(match table.name.as_str() {
-            "pg_settings" => settings::all(self, table),
-            "pg_stats" => statistics::all(self, table)?,
-            "pg_timezone_names" => settings::zones(self, table),
-            "pg_cursors" => settings::cursors(self, table),
-            "pg_prepared_statements" => settings::prepared(self, table),
-            "pg_stat_activity" => activity::sessions(self, table),
-            "pg_stat_progress_copy" => activity::copies(self, table),
-            "pg_stat_statements" => activity::statements(self, table),
-            other => return Err(SqlError::internal(format!("the session has no rows of {other}"))),
+    fn rows_of(self: Arc<Self>, table: Arc<SystemTable>) -> BoxFuture<'static, SqlResult<Rows>> {
+        Box::pin(async move {
+            let (session, table) = (&*self, &*table);
+            Ok(match table.name.as_str() {
+                "pg_settings" => settings::all(session, table),
+                "pg_stats" => statistics::all(session, table)?,
+                "pg_timezone_names" => settings::zones(session, table),
+                "pg_cursors" => settings::cursors(session, table),
+                "pg_prepared_statements" => settings::prepared(session, table),
+                "pg_locks" => locks::all(session, table).await,
+                "pg_stat_activity" => activity::sessions(session, table).await,
+                "pg_stat_progress_copy" => activity::copies(session, table),
+                "pg_stat_statements" => activity::statements(session, table),
+                other => {
+                    return Err(SqlError::internal(format!("the session has no rows of {other}")));
+                }
+            })
         })
     }
 

@@ -297,6 +297,7 @@ impl Node {
             | Ask::Ping(_)
             | Ask::KeepLocks(_)
             | Ask::Jobs(_)
+            | Ask::Sessions(_)
             | Ask::ListLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
         }

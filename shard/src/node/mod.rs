@@ -196,6 +196,12 @@ pub trait GatewayHook: Send + Sync {
         Vec::new()
     }
 
+    /// The sessions of this node's gateway that a request names. They get the request's signal.
+    fn sessions(&self, request: &pb::SessionsRequest) -> Vec<pb::ClientSession> {
+        let _ = request;
+        Vec::new()
+    }
+
     /// The oldest read timestamp of the running transactions of this node's gateway.
     fn oldest_read(&self) -> Option<Timestamp> {
         None

@@ -177,6 +177,12 @@ impl Node {
                 let jobs = self.gateway.get().map(|gateway| gateway.jobs(&request));
                 Ok(Answer::Jobs(pb::JobsResponse { jobs: jobs.unwrap_or_default() }))
             }
+            Some(Ask::Sessions(request)) => {
+                let sessions = self.gateway.get().map(|gateway| gateway.sessions(&request));
+                Ok(Answer::Sessions(pb::SessionsResponse {
+                    sessions: sessions.unwrap_or_default(),
+                }))
+            }
             Some(Ask::KeepLocks(request)) => Ok(self.keep_locks(&request)),
             Some(Ask::ListLocks(request)) => Ok(self.list_locks(request)),
             Some(Ask::WriteFormat(request)) => {

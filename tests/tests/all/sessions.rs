@@ -53,6 +53,72 @@ async fn sessions_are_seen_cancelled_and_ended() {
     assert!(watcher.query_opt(spent, &[]).await.expect("asked").is_none());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waits_are_seen_and_ended_from_another_node() {
+    let database = Database::create().await;
+    let connect = async |node| {
+        let client = bank::connect(&database.url(node)).await.expect("it answers");
+        let pid: i32 =
+            client.query_one("SELECT pg_backend_pid()", &[]).await.expect("known").get(0);
+        (client, pid)
+    };
+    let ((holder, holding), (waiter, waiting)) = (connect(0).await, connect(1).await);
+    let (watcher, watching) = connect(2).await;
+    assert!(holding != waiting && waiting != watching && watching != holding);
+    holder.batch_execute("CREATE TABLE t (id int PRIMARY KEY)").await.expect("made");
+    let locks = "SELECT concat_ws(' ', locktype, relation::regclass, classid, objid, objsubid, \
+        mode, granted, waitstart IS NULL) FROM pg_locks WHERE pid = $1 AND database = \
+        (SELECT oid FROM pg_database WHERE datname = current_database())";
+    let event = "SELECT concat_ws(' ', wait_event_type, wait_event) FROM pg_stat_activity \
+        WHERE pid = $1";
+    let text = async |sql: &str, pid: i32| -> String {
+        watcher.query_one(sql, &[&pid]).await.expect(sql).get(0)
+    };
+    for (statement, end, shown) in [
+        (
+            "SELECT pg_advisory_xact_lock(66, -1)",
+            ("pg_cancel_backend", "57014"),
+            [
+                "advisory 66 4294967295 2 ExclusiveLock t t",
+                "advisory 66 4294967295 2 ExclusiveLock f f",
+                "Lock advisory",
+            ],
+        ),
+        (
+            "INSERT INTO t VALUES (1), (2)",
+            ("pg_terminate_backend", "57P01"),
+            [
+                "relation t RowExclusiveLock t t",
+                "tuple t AccessExclusiveLock f f",
+                "Lock transactionid",
+            ],
+        ),
+    ] {
+        let block = format!("BEGIN; {statement}");
+        holder.batch_execute(&block).await.expect("nobody has it");
+        let watch = async {
+            let blockers = "SELECT pg_blocking_pids($1)::text";
+            while text(blockers, waiting).await != format!("{{{holding}}}") {
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+            assert_eq!(text(blockers, holding).await, "{}");
+            assert_eq!(text(event, holding).await, "Client ClientRead");
+            let seen = [
+                text(locks, holding).await,
+                text(locks, waiting).await,
+                text(event, waiting).await,
+            ];
+            assert_eq!(seen, shown);
+            assert_eq!(text(&format!("SELECT {}($1)::text", end.0), waiting).await, "true");
+        };
+        let (waited, ()) = tokio::join!(waiter.batch_execute(&block), watch);
+        assert_eq!(sqlstate(&waited.expect_err("it is woken")), end.1);
+        assert_eq!(waiter.batch_execute("ROLLBACK").await.is_ok(), end.1 == "57014");
+        holder.batch_execute("ROLLBACK").await.expect("over");
+        assert!(holder.query(locks, &[&holding]).await.expect("asked").is_empty());
+    }
+}
+
 type Heard = std::sync::mpsc::Receiver<(String, String)>;
 
 /// A client, and the notifications that it receives.

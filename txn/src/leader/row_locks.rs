@@ -443,7 +443,12 @@ impl RowLocks {
         // The first blocker is described in full, so that a waiter that times out can name it.
         let blocker = |(place, id): (usize, &TxnId)| match (place, self.who(*id)) {
             (0, Some(who)) => who.clone(),
-            _ => pb::LockOwner { id: id.to_bytes(), ..pb::LockOwner::default() },
+            // Deadlock detection finds a blocker's own waits by its session.
+            (_, who) => pb::LockOwner {
+                id: id.to_bytes(),
+                session: who.map_or(0, |who| who.session),
+                ..pb::LockOwner::default()
+            },
         };
         let age = now.saturating_sub(claim.since).as_millis();
         pb::RowLock {

@@ -123,6 +123,18 @@ fn a_long_queue_is_told_in_few_words() {
     assert!(waits.iter().all(|wait| wait.blockers.len() <= 2));
 }
 
+/// A cycle may lead through any holder, and waits are joined by their sessions.
+#[test]
+fn every_blocker_is_listed_with_its_session() {
+    let (mut locks, key) = (Locks::new(), Bytes::from("a"));
+    for (id, mode) in [(1_u64, Mode::KeyShare), (2, Mode::KeyShare), (3, Mode::Update)] {
+        let owner = pb::LockOwner { session: 10 * id, ..who(id.into()) };
+        locks.rows.ask(&key, (TxnId(id.into()), &owner, 1), mode, true, locks.now, &mut Vec::new());
+    }
+    let waits = locks.rows.list_waits(usize::MAX, locks.now);
+    assert_eq!(Vec::from_iter(waits[0].blockers.iter().map(|who| who.session)), [10, 20]);
+}
+
 #[test]
 fn rows_that_leave_by_a_split_take_their_locks_along() {
     let mut locks = Locks::new();

@@ -347,6 +347,7 @@ impl FakeNode {
             | node_request::Body::Status(_)
             | node_request::Body::Standing(_)
             | node_request::Body::Jobs(_)
+            | node_request::Body::Sessions(_)
             | node_request::Body::Moves(_)
             | node_request::Body::Ping(_) => node_response::Body::Error(invalid("not here")),
         }

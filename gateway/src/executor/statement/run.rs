@@ -222,7 +222,7 @@ impl Executor {
                 )),
                 notify: Some(open.notifications.clone()),
                 channels: self.channels.names(),
-                activity: Some(self.gateway.cancels.clone()),
+                activity: Some(self.gateway.sessions.clone()),
                 node: Some(self.gateway.cluster.clone()),
                 statistics: Some(self.gateway.planner().statistics().clone()),
                 addresses: self.client.addresses,

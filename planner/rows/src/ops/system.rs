@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::task::{Context, ready};
 
+use futures::future::BoxFuture;
 use quorate_bind::tree::{Col, Expr, KeyedRows, Op, Rows, SystemRows, SystemTable};
 use quorate_types::error::{SqlError, SqlResult};
 use quorate_types::keyenc::Datum;
 
-use super::{Boxed, Builder, Next, Operator, Reset, row};
+use super::{Boxed, Builder, Next, Operator, Reset, finish, row};
 use crate::eval::Program;
 use crate::plan::SystemKey;
 use crate::{Frame, Slot};
@@ -24,6 +25,8 @@ struct System {
     columns: Vec<(usize, Col)>,
     key: Option<Key>,
     rows: Option<Rows>,
+    /// The session's rows while they are on their way.
+    waiting: Option<BoxFuture<'static, SqlResult<Vec<Vec<Datum<'static>>>>>>,
     at: usize,
 }
 
@@ -36,7 +39,14 @@ impl Builder<'_> {
             self.program([value]).map(|(program, slots)| Key { column, program, value: slots[0] })
         });
         let (table, columns) = (Arc::clone(table), columns.clone());
-        Ok(Box::new(System { table, columns, key: key.transpose()?, rows: None, at: 0 }))
+        Ok(Box::new(System {
+            table,
+            columns,
+            key: key.transpose()?,
+            rows: None,
+            waiting: None,
+            at: 0,
+        }))
     }
 }
 
@@ -67,7 +77,10 @@ impl Operator for System {
                 self.rows.insert(search(&**source, key.column, &frame[key.value]))
             }
             (None, SystemRows::Live, _) => {
-                self.rows.insert(Arc::new(frame.run()?.session.rows_of(&self.table)?))
+                if self.waiting.is_none() {
+                    self.waiting = Some(frame.run()?.session.clone().rows_of(self.table.clone()));
+                }
+                self.rows.insert(Arc::new(ready!(finish(&mut self.waiting, cx))?))
             }
         };
         let Some(values) = rows.get(self.at) else { return row(false) };
@@ -79,7 +92,7 @@ impl Operator for System {
     }
 
     fn reset(&mut self, how: Reset) {
-        self.at = 0;
+        (self.at, self.waiting) = (0, None);
         self.rows.take_if(|_| how == Reset::Release || self.key.is_some());
         self.key.iter_mut().for_each(|key| key.program.reset(how));
     }

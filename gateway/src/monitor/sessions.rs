@@ -1,0 +1,243 @@
+//! The sessions of all nodes and their locks, for `pg_stat_activity`, `pg_locks` and the functions
+//! that take a process id. The leaders know the locks, and the gateways the sessions; an owner's
+//! `session` joins the two.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, join_all};
+use quorate_kvclient::advisory_keys::{Subject, subject_of};
+use quorate_kvclient::{KvClient, runtime};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
+use quorate_planner::session::activity::{ActivityAccess, ActivityRow, StatementRow};
+use quorate_planner::session::locks::{LockRow, Locked};
+use quorate_proto::NodeId;
+use quorate_proto::pb::sessions_request::Signal;
+use quorate_proto::pb::{self, LockMode, node_request, node_response};
+use quorate_txn::keys::{advisory_lock, table_and_index};
+
+use super::cancel::{CancelRegistry, is_pid_of};
+use crate::config::SESSION_LIST_TIMEOUT;
+use crate::schema::catalog::CatalogStore;
+
+/// The most bytes of a statement that are sent to another node.
+const TEXT_BYTES_MAX: usize = 1_024;
+const STATES: [&str; 4] =
+    ["active", "idle", "idle in transaction", "idle in transaction (aborted)"];
+
+fn to_pb(row: ActivityRow) -> pb::ClientSession {
+    pb::ClientSession {
+        pid: row.pid,
+        database: row.database,
+        user: row.user,
+        application: row.application,
+        address: row.address.map(|address| address.to_string()).unwrap_or_default(),
+        begun: row.begun,
+        transaction: row.transaction,
+        statement: row.statement,
+        changed: row.changed,
+        state: row.state.to_owned(),
+        text: row.text[..row.text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned(),
+        lock_session: row.lock_session,
+    }
+}
+
+fn from_pb(session: pb::ClientSession) -> ActivityRow {
+    ActivityRow {
+        pid: session.pid,
+        database: session.database,
+        user: session.user,
+        application: session.application,
+        address: session.address.parse().ok(),
+        begun: session.begun,
+        transaction: session.transaction,
+        statement: session.statement,
+        changed: session.changed,
+        state: STATES.into_iter().find(|state| *state == session.state).unwrap_or_default(),
+        text: session.text.into(),
+        copy: None,
+        lock_session: session.lock_session,
+        awaited_lock: None,
+    }
+}
+
+/// A lock in PostgreSQL's terms. Held rows count as the lock that their statement would hold on the
+/// table there.
+fn shown(catalog: &CatalogSnapshot, lock: &pb::RowLock) -> Option<(Locked, &'static str)> {
+    if let Some(key) = advisory_lock(&lock.key) {
+        return Some(match (subject_of(key)?, lock.mode()) {
+            (Subject::Table(id), _) => (Locked::Relation(id), "ShareUpdateExclusiveLock"),
+            (Subject::Advisory(key), LockMode::Update) => (Locked::Advisory(key), "ExclusiveLock"),
+            (Subject::Advisory(key), _) => (Locked::Advisory(key), "ShareLock"),
+        });
+    }
+    let table = catalog.table_of_storage(ObjectId(table_and_index(&lock.key)?.0))?.id;
+    Some(match (lock.granted, lock.mode()) {
+        (true, LockMode::KeyShare | LockMode::Share) => (Locked::Relation(table), "RowShareLock"),
+        (true, _) => (Locked::Relation(table), "RowExclusiveLock"),
+        (false, LockMode::KeyShare) => (Locked::Tuple(table), "AccessShareLock"),
+        (false, LockMode::Share) => (Locked::Tuple(table), "RowShareLock"),
+        (false, LockMode::NoKeyUpdate) => (Locked::Tuple(table), "ExclusiveLock"),
+        (false, LockMode::Update) => (Locked::Tuple(table), "AccessExclusiveLock"),
+    })
+}
+
+fn session_of(lock: &pb::RowLock) -> u64 {
+    lock.owner.as_ref().map_or(0, |owner| owner.session)
+}
+
+/// The sessions of the cluster.
+pub struct ClusterSessions {
+    kv: Arc<KvClient>,
+    catalog: Arc<CatalogStore>,
+    registry: Arc<CancelRegistry>,
+}
+
+impl fmt::Debug for ClusterSessions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ClusterSessions")
+    }
+}
+
+impl ClusterSessions {
+    pub(crate) fn new(
+        kv: &Arc<KvClient>,
+        catalog: &Arc<CatalogStore>,
+        registry: &Arc<CancelRegistry>,
+    ) -> Arc<Self> {
+        Arc::new(Self { kv: kv.clone(), catalog: catalog.clone(), registry: registry.clone() })
+    }
+
+    /// Answers another node's request.
+    pub fn answer(&self, request: &pb::SessionsRequest) -> Vec<pb::ClientSession> {
+        self.ask_here(request).into_iter().map(to_pb).collect()
+    }
+
+    fn ask_here(&self, request: &pb::SessionsRequest) -> Vec<ActivityRow> {
+        let mut all = self.registry.activities();
+        all.retain(|(pid, _)| request.pid.is_none_or(|wanted| wanted == *pid));
+        if let Some(pid) = request.pid.filter(|_| request.signal() != Signal::None) {
+            self.registry.interrupt(pid, request.signal() == Signal::Terminate);
+        }
+        all.into_iter().map(|(pid, activity)| activity.row(pid)).collect()
+    }
+
+    /// The sessions that a request names on all nodes, by process id.
+    async fn ask(&self, pid: Option<i32>, signal: Signal) -> Vec<ActivityRow> {
+        let (request, sender) =
+            (pb::SessionsRequest { pid, signal: signal.into() }, self.kv.sender());
+        let ask_there = async |node| {
+            let body = Some(node_request::Body::Sessions(request));
+            let call = sender.call(node, Vec::new(), body, SESSION_LIST_TIMEOUT);
+            match runtime::within(SESSION_LIST_TIMEOUT, call).await?.ok()?.node?.body? {
+                node_response::Body::Sessions(answer) => Some(answer.sessions),
+                _ => None,
+            }
+        };
+        let may_have_it = |node: &NodeId| {
+            Some(*node) != sender.connector().own() && pid.is_none_or(|pid| is_pid_of(pid, *node))
+        };
+        let others: Vec<NodeId> =
+            sender.connector().nodes().into_iter().filter(may_have_it).collect();
+        let answers = join_all(others.into_iter().map(ask_there)).await;
+        let mut all = self.ask_here(&request);
+        all.extend(answers.into_iter().flatten().flatten().map(from_pb));
+        all.sort_by_key(|row| row.pid);
+        all
+    }
+
+    async fn with_waits(&self) -> Vec<ActivityRow> {
+        let (mut all, waits) = futures::join!(self.ask(None, Signal::None), self.kv.list_waits());
+        let catalog = self.catalog.current();
+        let event = |lock: &pb::RowLock| match shown(&catalog, lock) {
+            Some((Locked::Advisory(_), _)) => "advisory",
+            Some((Locked::Relation(_), _)) => "relation",
+            Some((Locked::Tuple(_), _)) | None => "transactionid",
+        };
+        let events: BTreeMap<_, _> = waits.iter().map(|it| (session_of(it), event(it))).collect();
+        all.iter_mut().for_each(|row| row.awaited_lock = events.get(&row.lock_session).copied());
+        all
+    }
+
+    async fn all_locks(&self) -> Vec<LockRow> {
+        // A session must not see the locks that it has given up.
+        self.kv.releases.done().await;
+        let (sessions, locks) = futures::join!(self.ask(None, Signal::None), self.kv.list_locks());
+        let sessions: BTreeMap<_, _> = sessions.iter().map(|row| (row.lock_session, row)).collect();
+        let (catalog, now) = (self.catalog.current(), self.kv.clock().physical().to_micros());
+        let mut listed = BTreeSet::new();
+        let row = |lock: &pb::RowLock| {
+            let (session, (on, mode)) = (sessions.get(&session_of(lock))?, shown(&catalog, lock)?);
+            if let Locked::Relation(table) = on
+                && !listed.insert((session.pid, table, mode))
+            {
+                return None;
+            }
+            let age = i64::try_from(lock.age_ms).unwrap_or_default().saturating_mul(1_000);
+            let waits_since = (!lock.granted).then(|| now.saturating_sub(age));
+            Some(LockRow {
+                pid: session.pid,
+                database: session.database.clone(),
+                on,
+                mode,
+                waits_since,
+            })
+        };
+        locks.iter().filter_map(row).collect()
+    }
+
+    async fn blockers(&self, pid: i32) -> Vec<i32> {
+        let waits = self.kv.list_waits().await;
+        if waits.is_empty() {
+            return Vec::new();
+        }
+        let sessions = self.ask(None, Signal::None).await;
+        let waiter = sessions.iter().find(|row| row.pid == pid).map(|row| row.lock_session);
+        let waits = waits.iter().filter(|lock| Some(session_of(lock)) == waiter);
+        let blockers: BTreeSet<u64> =
+            waits.flat_map(|it| &it.blockers).map(|it| it.session).collect();
+        sessions
+            .iter()
+            .filter(|row| blockers.contains(&row.lock_session))
+            .map(|row| row.pid)
+            .collect()
+    }
+}
+
+impl ActivityAccess for ClusterSessions {
+    fn local(&self) -> Vec<ActivityRow> {
+        let mut rows = self.ask_here(&pb::SessionsRequest::default());
+        rows.sort_by_key(|row| row.pid);
+        rows
+    }
+
+    fn all(&self) -> BoxFuture<'_, Vec<ActivityRow>> {
+        Box::pin(self.with_waits())
+    }
+
+    fn user_of(&self, pid: i32) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async move { self.ask(Some(pid), Signal::None).await.pop().map(|row| row.user) })
+    }
+
+    fn interrupt(&self, pid: i32, terminates: bool) -> BoxFuture<'_, bool> {
+        let signal = if terminates { Signal::Terminate } else { Signal::Cancel };
+        Box::pin(async move { !self.ask(Some(pid), signal).await.is_empty() })
+    }
+
+    fn locks(&self) -> BoxFuture<'_, Vec<LockRow>> {
+        Box::pin(self.all_locks())
+    }
+
+    fn blockers_of(&self, pid: i32) -> BoxFuture<'_, Vec<i32>> {
+        Box::pin(self.blockers(pid))
+    }
+
+    fn statements(&self) -> Vec<StatementRow> {
+        self.registry.statements.rows()
+    }
+
+    fn forget_statements(&self) {
+        self.registry.statements.clear();
+    }
+}

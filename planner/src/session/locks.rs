@@ -1,0 +1,65 @@
+//! `pg_locks`
+
+use quorate_bind::tree::SystemTable;
+use quorate_catalog::ObjectId;
+use quorate_functions::advisory::AdvisoryKey;
+use quorate_types::keyenc::Datum;
+
+use super::activity::oid_of;
+use super::{Rows, SessionValues, oid, rows, text};
+
+/// What a lock is on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Locked {
+    /// A table, or some of its rows.
+    Relation(ObjectId),
+    /// The row of a table that a session waits for.
+    Tuple(ObjectId),
+    /// An advisory lock.
+    Advisory(AdvisoryKey),
+}
+
+/// A lock that a session holds or waits for.
+#[derive(Debug, Clone)]
+pub struct LockRow {
+    /// The session.
+    pub pid: i32,
+    /// The session's database.
+    pub database: String,
+    /// What the lock is on.
+    pub on: Locked,
+    /// PostgreSQL's name of the mode.
+    pub mode: &'static str,
+    /// When the wait began, in microseconds since 1970; `None` if the lock is held.
+    pub waits_since: Option<i64>,
+}
+
+/// `classid`, `objid` and `objsubid` of an advisory lock.
+fn numbers(key: AdvisoryKey) -> [u32; 3] {
+    match key {
+        AdvisoryKey::One(key) => [(key >> 32) as u32, key as u32, 1],
+        AdvisoryKey::Two(first, second) => [first.cast_unsigned(), second.cast_unsigned(), 2],
+    }
+}
+
+/// The rows of `pg_locks`. Every role sees all of them, as in PostgreSQL.
+pub(super) async fn all(session: &SessionValues, table: &SystemTable) -> Rows {
+    let Some(access) = session.activity.clone() else { return Rows::new() };
+    rows(&access.locks().await, table, |row, column| match (column, row.on) {
+        ("locktype", Locked::Relation(_)) => text("relation"),
+        ("locktype", Locked::Tuple(_)) => text("tuple"),
+        ("locktype", Locked::Advisory(_)) => text("advisory"),
+        ("database", _) => oid_of(session, "", &row.database, column),
+        ("relation", Locked::Relation(id) | Locked::Tuple(id)) => oid(Some(id.oid())),
+        ("classid", Locked::Advisory(key)) => oid(Some(numbers(key)[0])),
+        ("objid", Locked::Advisory(key)) => oid(Some(numbers(key)[1])),
+        ("objsubid", Locked::Advisory(key)) => oid(Some(numbers(key)[2])),
+        ("virtualtransaction", _) => format!("{}/0", row.pid).into(),
+        ("pid", _) => Datum::Int(row.pid.into()),
+        ("mode", _) => text(row.mode),
+        ("granted", _) => Datum::Bool(row.waits_since.is_none()),
+        ("fastpath", _) => Datum::Bool(false),
+        ("waitstart", _) => row.waits_since.map_or(Datum::Null, Datum::Int),
+        _ => Datum::Null,
+    })
+}
