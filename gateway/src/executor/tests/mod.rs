@@ -424,9 +424,11 @@ async fn a_deferred_key_is_looked_at_again_after_rollback_to() {
 }
 
 /// Rules K1 and K2: if a child is inserted while its parent is deleted, the transaction that
-/// commits last fails, at every level, with and without an index on the child.
+/// commits last fails, at every level, with and without an index on the child. Row locks would
+/// make one of them wait (W1), so all are lost here.
 #[tokio::test]
 async fn a_child_and_the_end_of_its_parent_never_both_commit() {
+    quorate_txn::injected_bugs::Bug::RowLocksForgotten.inject();
     let (.., gateway) = indexed().await;
     let text = "CREATE TABLE p (id bigint PRIMARY KEY, n int); \
                 CREATE TABLE plain (id bigint PRIMARY KEY, p bigint REFERENCES p); \
@@ -453,8 +455,12 @@ async fn a_child_and_the_end_of_its_parent_never_both_commit() {
                 }
                 let (first, last) = if child_first { (&mut a, &mut b) } else { (&mut b, &mut a) };
                 run(first, "COMMIT").await.unwrap_or_else(|e| panic!("{case}: {e}"));
-                let state = state_of(last, "COMMIT").await;
-                assert_eq!(state, SqlState::SERIALIZATION_FAILURE, "{case}");
+                // A deferred key looks for the parent at the commit, and sees that it is gone.
+                let wanted = match (child, child_first) {
+                    ("late", false) => SqlState::FOREIGN_KEY_VIOLATION,
+                    _ => SqlState::SERIALIZATION_FAILURE,
+                };
+                assert_eq!(state_of(last, "COMMIT").await, wanted, "{case}");
                 let orphans = format!(
                     "SELECT 1 FROM {child} AS c LEFT JOIN p ON p.id = c.p WHERE p.id IS NULL"
                 );
