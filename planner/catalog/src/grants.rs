@@ -569,7 +569,7 @@ impl CatalogSnapshot {
         let ty = self.type_by_id(id).map(|def| ("type", &def.name));
         match view.or(sequence).or(ty) {
             Some((kind, name)) => format!("{kind} {}", sql(name)),
-            None => match self.schemas().find(|def| def.id == id) {
+            None => match self.schema_by_id(id) {
                 Some(schema) => format!("schema {}", schema.name),
                 None => String::from("an object of another database"),
             },
@@ -628,7 +628,7 @@ pub fn settle(
             continue;
         }
         let Some(definition) = codec::definition_in(write)? else { continue };
-        let is_known = catalog.name_by_id(id).is_some() || catalog.schemas().any(|it| it.id == id);
+        let is_known = catalog.name_by_id(id).is_some() || catalog.schema_by_id(id).is_some();
         if !is_known && let Some(def) = new_access(catalog, maker, &definition)? {
             more.push(codec::put_access(&def)?);
         }

@@ -354,8 +354,8 @@ impl CatalogSnapshot {
         }
     }
 
-    /// A stored schema by id.
+    /// A schema that a user made, by id.
     pub fn schema_by_id(&self, id: ObjectId) -> Option<&Arc<SchemaDef>> {
-        self.schemas.get(&id)
+        self.schemas.get(&id).filter(|def| local_schema(&def.name) != NO_PUBLIC)
     }
 }
