@@ -137,6 +137,14 @@ impl GatewayHook for Barrier {
         self.0.sessions.answer(request)
     }
 
+    async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
+        self.0.kv().table_locks.answer(request).await
+    }
+
+    fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
+        self.0.kv().table_locks.list(waiting_only)
+    }
+
     fn oldest_read(&self) -> Option<Timestamp> {
         self.0.oldest_read()
     }

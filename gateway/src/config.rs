@@ -53,6 +53,12 @@ pub const BARRIER_GRACE: Duration = Duration::from_secs(1);
 pub const BARRIER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one gateway may take to answer a barrier.
 pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a step of an online index change keeps its table lock while it is announced.
+pub const STEP_LOCK_MAX: Duration = Duration::from_secs(1);
+/// The longest pause between two looks at a table whose change has lost its lock.
+pub const UNLOCKED_CHANGE_POLL_MAX: Duration = Duration::from_millis(200);
+/// How long a statement waits for such a change: longer than it takes to find it abandoned.
+pub const UNLOCKED_CHANGE_TIMEOUT: Duration = Duration::from_secs(180);
 /// A node that has not answered for this long is fenced off.
 pub const FENCE_AFTER: Duration = Duration::from_secs(5);
 /// How often the gateway checks for nodes to fence off.

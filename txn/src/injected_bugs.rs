@@ -109,6 +109,12 @@ pub enum Bug {
     KeysUnclaimed,
     /// A split or a merge drops the row locks of the keys that change ranges (W3).
     LocksLeftBehind,
+    /// Statements and schema changes take no table locks (W2).
+    TablesUnlocked,
+    /// A pin moves to a newer catalog although one of its tables has changed (D4).
+    PinsCarriedOver,
+    /// A block commits its schema changes without checking them against the newest catalog (D5).
+    ChangesUnreplayed,
     /// The changes of the catalog omit what was deleted (D6).
     DropsUnreported,
     /// A range does not know what was read of one that it took over (L5).

@@ -27,7 +27,7 @@ pub fn row_of(key: AdvisoryKey) -> Bytes {
 pub enum Subject {
     /// An advisory lock.
     Advisory(AdvisoryKey),
-    /// `LOCK TABLE`
+    /// A table lock, with its tag.
     Table(ObjectId),
 }
 
@@ -43,15 +43,6 @@ pub fn subject_of(lock: &[u8]) -> Option<Subject> {
         }
         _ => Subject::Advisory(AdvisoryKey::One(i64::from_be_bytes(lock.try_into().ok()?))),
     })
-}
-
-/// Formats a lock for messages.
-pub fn described(lock: &[u8]) -> String {
-    match subject_of(lock) {
-        Some(Subject::Advisory(key)) => key.to_string(),
-        Some(Subject::Table(id)) => format!("of the table with oid {}", id.oid()),
-        None => hex::encode(lock),
-    }
 }
 
 /// The key of a table lock.

@@ -179,12 +179,6 @@ impl WriteBuffer {
         taken.into_iter().map(op).collect()
     }
 
-    /// Sets the timestamp after which commits conflict with the writes in a span.
-    pub fn renew(&mut self, span: &Span, read_at: Timestamp) {
-        let own = self.writes.range_mut(span.start.clone()..span.end.clone());
-        own.for_each(|(_, buffered)| buffered.read_at = read_at);
-    }
-
     /// Sets a mark to roll back to, and returns the first command after it.
     pub fn mark(&mut self) -> CommandId {
         self.command.0 += 1;
@@ -323,11 +317,6 @@ impl Written<'_> {
     /// Whether any key of the span was written.
     pub fn touches(&self, span: &Span) -> bool {
         self.in_span(span).next().is_some()
-    }
-
-    /// The writes in a span, in key order.
-    pub fn all_in(&self, span: &Span) -> Vec<(Bytes, Option<Bytes>)> {
-        self.in_span(span).map(|(key, version)| (key.clone(), version.value.clone())).collect()
     }
 
     fn in_span(&self, span: &Span) -> impl Iterator<Item = (&Bytes, &Version)> {

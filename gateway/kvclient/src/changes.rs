@@ -85,11 +85,6 @@ impl Txn {
         Ok(Some(writes))
     }
 
-    /// The transaction's own writes in a span, in key order.
-    pub fn writes_in(&self, span: &Span) -> Writes {
-        self.written(|written| written.all_in(span))
-    }
-
     /// Reads a page of the changes between a timestamp and this transaction's snapshot, or a page
     /// of all rows.
     ///

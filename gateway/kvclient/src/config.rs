@@ -56,3 +56,20 @@ pub const DEADLOCK_CHECK_INTERVAL_MAX: Duration = Duration::from_millis(400);
 pub const LOCK_LIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for a node that did not answer the previous listing.
 pub const LOCK_LIST_TIMEOUT_UNRESPONSIVE: Duration = Duration::from_millis(100);
+
+// Table locks
+
+/// How long a gateway keeps the table locks of a session on another node without hearing of it.
+pub const TABLE_LOCK_TTL: Duration = Duration::from_secs(5);
+/// How long one request for table locks waits at a gateway.
+pub const TABLE_LOCK_POLL: Duration = Duration::from_millis(500);
+/// How much longer its answer may take. Then the session goes on without that gateway.
+pub const TABLE_LOCK_CALL_MARGIN: Duration = Duration::from_secs(2);
+/// How often a session that waits for a table lock checks whether it is cancelled.
+pub const TABLE_LOCK_INTERRUPT_INTERVAL: Duration = Duration::from_millis(25);
+/// How long a request leaves its queue, so that those behind it can end a deadlock.
+pub const TABLE_LOCK_YIELD: Duration = Duration::from_millis(100);
+/// How long an online schema change keeps new statements away in its first attempt at a lock.
+pub const POLITE_ATTEMPT_MIN: Duration = Duration::from_millis(100);
+/// The same in later attempts, at most.
+pub const POLITE_ATTEMPT_MAX: Duration = Duration::from_secs(5);

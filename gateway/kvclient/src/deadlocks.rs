@@ -16,6 +16,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::pb::{self, node_request};
 use quorate_proto::{Timestamp, TxnId};
+use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_txn::config::LOCK_KEEP_INTERVAL;
 
 use super::KvClient;
@@ -171,10 +172,24 @@ fn party_of(owner: &pb::LockOwner) -> TxnId {
     if owner.session == 0 { id_of(owner) } else { TxnId(u128::from(owner.session)) }
 }
 
-/// The youngest transaction in a cycle.
+/// Whether a wait of a cycle is for a table lock, and the wait before it is behind that request
+/// rather than behind a lock that its session holds. The cycle then ends if the request steps back.
+pub(crate) fn can_yield(cycle: &[pb::RowLock], place: usize) -> bool {
+    let (wait, behind) = (&cycle[place], &cycle[(place + cycle.len() - 1) % cycle.len()]);
+    let held = TableModes(u8::try_from(wait.held_modes).unwrap_or(u8::MAX));
+    let Some(mode) = TableMode::of_number(behind.table_mode) else { return false };
+    wait.table_mode != 0 && wait.key == behind.key && !held.conflict_with(mode)
+}
+
+/// The victim in a cycle: a request that can step back, or else the youngest transaction. A schema
+/// change comes last, because it is not retried.
 fn victim_of(cycle: &[pb::RowLock]) -> Option<TxnId> {
-    let owners = cycle.iter().filter_map(|lock| lock.owner.as_ref());
-    owners.map(|who| (Timestamp(who.began), id_of(who))).max().map(|(_, id)| id)
+    let rank = |(place, lock): (usize, &pb::RowLock)| {
+        let is_ordinary = TableMode::of_number(lock.table_mode).is_none_or(TableMode::is_weak);
+        let who = lock.owner.as_ref()?;
+        Some((can_yield(cycle, place), is_ordinary, Timestamp(who.began), id_of(who)))
+    };
+    cycle.iter().enumerate().filter_map(rank).max().map(|(.., id)| id)
 }
 
 /// The wait-for graph.

@@ -9,6 +9,7 @@
 //! * [`intent`]: the input of its commit.
 //! * [`commit`]: drives commits and recoveries; `record_gc`: deletes their records.
 //! * [`locks`], [`deadlocks`]: row locks and deadlock detection; `releases`: releases in flight.
+//! * [`table_locks`]: the locks by which statements and schema changes wait for each other.
 //! * [`observed`]: the clock readings that a transaction has received from nodes.
 //! * [`snapshot`]: its read timestamp; `pages`: scans over several ranges.
 //! * [`followers`]: historical reads from replicas other than the leader.
@@ -52,6 +53,7 @@ pub mod runtime;
 pub mod sender;
 pub mod snapshot;
 pub mod statement_info;
+pub mod table_locks;
 pub mod testing;
 pub mod tokens;
 pub mod txn;
@@ -82,6 +84,12 @@ pub use txn::Txn;
 pub trait SqlSide: Send + Sync + 'static {
     /// Describes a key in terms of the catalog; `None` if it is not a row's key.
     fn describe(&self, key: &[u8]) -> Option<KeyDescription>;
+
+    /// The name of an object, if the catalog has it.
+    fn object_name(&self, id: ObjectId) -> Option<String> {
+        let _ = id;
+        None
+    }
 
     /// The history retention of a key's table; `None` if it is not a row's key.
     fn history(&self, key: &[u8]) -> Option<History>;
@@ -124,6 +132,8 @@ pub struct KvClient {
     pub commits: commit::CommitMetrics,
     /// The owners of row locks.
     pub lock_owners: deadlocks::LockOwners,
+    /// The table locks at this gateway.
+    pub table_locks: table_locks::LockService,
     /// The key at which the next sweep of old tokens starts.
     tokens_swept: parking_lot::Mutex<Option<Bytes>>,
     drops: record_gc::Drops,
@@ -152,6 +162,7 @@ impl KvClient {
     /// Creates a client that sends through `sender`.
     pub fn new(sender: Sender, sql: Arc<dyn SqlSide>) -> Self {
         Self {
+            table_locks: table_locks::LockService::new(sender.clock().clone()),
             sender,
             sql,
             commits: commit::CommitMetrics::default(),
@@ -201,7 +212,14 @@ impl KvClient {
             return format!("Commit token \"{token}\"");
         }
         if let Some(lock) = keys::advisory_lock(key) {
-            return format!("Advisory lock {}", advisory_keys::described(lock));
+            return match advisory_keys::subject_of(lock) {
+                Some(advisory_keys::Subject::Table(tag)) => match self.sql.object_name(tag) {
+                    Some(name) => format!("Relation \"{name}\""),
+                    None => String::from("A name or a row of the catalog"),
+                },
+                Some(advisory_keys::Subject::Advisory(key)) => format!("Advisory lock {key}"),
+                None => format!("Advisory lock {}", hex::encode(lock)),
+            };
         }
         match self.sql.describe(key) {
             Some(names) => {

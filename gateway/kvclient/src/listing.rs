@@ -23,11 +23,11 @@ pub const LISTED_MAX: u32 = 10_000;
 pub struct Silent(Mutex<BTreeMap<NodeId, bool>>);
 
 impl Silent {
-    fn is(&self, node: NodeId) -> bool {
+    pub(crate) fn is(&self, node: NodeId) -> bool {
         self.0.lock().contains_key(&node)
     }
 
-    fn note(&self, node: NodeId) {
+    pub(crate) fn note(&self, node: NodeId) {
         self.0.lock().entry(node).or_insert(false);
     }
 
@@ -36,7 +36,7 @@ impl Silent {
         self.0.lock().get_mut(&node).is_some_and(|asked| !std::mem::replace(asked, true))
     }
 
-    fn ended(&self, node: NodeId, answered: bool) {
+    pub(crate) fn ended(&self, node: NodeId, answered: bool) {
         let mut silent = self.0.lock();
         match silent.get_mut(&node) {
             Some(_) if answered => drop(silent.remove(&node)),
@@ -47,19 +47,20 @@ impl Silent {
 }
 
 impl KvClient {
-    /// The row locks of all nodes that answer.
+    /// The row and table locks of all nodes that answer.
     pub async fn list_locks(&self) -> Vec<pb::RowLock> {
         let ask = |node| self.ask_for_locks(node, false, LOCK_LIST_TIMEOUT);
         let nodes = self.sender().connector().nodes();
         let lists = futures::future::join_all(nodes.into_iter().map(ask)).await;
-        lists.into_iter().flatten().flatten().collect()
+        lists.into_iter().flatten().flatten().chain(self.table_locks.list(false)).collect()
     }
 
     /// The waits on all nodes that answer promptly.
     pub async fn list_waits(self: &Arc<Self>) -> Vec<pb::RowLock> {
         let nodes = self.sender().connector().nodes();
         let lists = nodes.into_iter().map(|node| self.list_waits_at(node));
-        futures::future::join_all(lists).await.into_iter().flatten().collect()
+        let lists = futures::future::join_all(lists).await;
+        lists.into_iter().flatten().chain(self.table_locks.list(true)).collect()
     }
 
     async fn list_waits_at(self: &Arc<Self>, node: NodeId) -> Vec<pb::RowLock> {
@@ -92,7 +93,8 @@ impl KvClient {
         waiting_only: bool,
         limit: Duration,
     ) -> Option<Vec<pb::RowLock>> {
-        let request = pb::ListLocksRequest { waiting_only, limit: LISTED_MAX };
+        let without_tables = self.sender().connector().own() == Some(node);
+        let request = pb::ListLocksRequest { waiting_only, limit: LISTED_MAX, without_tables };
         let request = node_request::Body::ListLocks(request);
         let call = self.sender().call(node, Vec::new(), Some(request), limit);
         // Connecting has its own timeout, so the whole call is bounded here.

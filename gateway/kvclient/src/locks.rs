@@ -235,6 +235,35 @@ impl Locks {
         Self { kv: kv.clone(), owner: Arc::new(owner) }
     }
 
+    /// The id that this owner's requests carry.
+    pub(crate) fn id(&self) -> TxnId {
+        self.owner.id
+    }
+
+    /// Runs a wait for something other than rows under deadlock detection. Fails with the cycle if
+    /// the wait is chosen as the victim.
+    pub(crate) async fn watched<T>(
+        &self,
+        wait: impl Future<Output = T>,
+    ) -> Result<T, Vec<pb::RowLock>> {
+        struct Watched<'a>(&'a Locks);
+        impl Drop for Watched<'_> {
+            fn drop(&mut self) {
+                self.0.owner.state.lock().waits_since = None;
+                self.0.kv.lock_owners.remove(self.0.owner.id);
+            }
+        }
+        let _watched = Watched(self);
+        *self.owner.doom.cycle.lock() = None;
+        self.owner.state.lock().waits_since = Some(self.kv.clock().monotonic());
+        self.kv.watch_locks(&self.owner);
+        tokio::select! {
+            biased;
+            done = wait => Ok(done),
+            cycle = self.owner.doomed() => Err(cycle),
+        }
+    }
+
     /// Takes the last interrupted wait.
     pub fn cut_off(&self) -> Option<CutOff> {
         self.owner.state.lock().cut_off.take()
@@ -625,7 +654,7 @@ impl Locks {
 }
 
 /// Waits for the rest of a timeout, or forever if there is none.
-async fn until(limit: Option<Duration>, waited: Duration) {
+pub(crate) async fn until(limit: Option<Duration>, waited: Duration) {
     match limit {
         Some(limit) => runtime::pause(limit.saturating_sub(waited)).await,
         None => std::future::pending().await,

@@ -54,6 +54,30 @@ impl Txn {
         Err(errors::uncertain(&self.kv, what, &stuck))
     }
 
+    /// Moves the read timestamp to the present, if everything read so far is unchanged. Returns
+    /// whether it has moved.
+    ///
+    /// # Errors
+    /// As for any read.
+    pub async fn move_to_now(&self) -> Result<bool, SqlError> {
+        Ok(self.move_forward(self.kv.clock().now()).await?.is_none())
+    }
+
+    /// A handle like [`Self::seeing_now`] whose snapshot has no uncertainty, so that concurrent
+    /// writers cannot make a long read fail. It is ready after the maximum clock offset.
+    pub async fn seeing_now_for_sure(&self) -> Self {
+        let clock = self.kv.clock();
+        let all_before = clock.now().bound_after(clock.max_offset());
+        while let wait = clock.wait_until_passed(all_before)
+            && !wait.is_zero()
+        {
+            runtime::pause(wait).await;
+        }
+        let handle = self.seeing_now();
+        handle.snapshot.has_seen(all_before);
+        handle
+    }
+
     /// Forgets the commit checks of the current statement, and returns the isolation level.
     fn forget_statement(&self) -> IsolationLevel {
         let mut own = self.own.lock();

@@ -37,6 +37,11 @@ impl Releases {
         Release { all: self.clone(), number }
     }
 
+    /// Whether a release is in flight.
+    pub fn is_any(&self) -> bool {
+        !self.state.lock().going_on.is_empty()
+    }
+
     /// Waits for all releases that have started so far.
     pub async fn done(&self) {
         let next = self.state.lock().next;

@@ -305,7 +305,7 @@ impl Txn {
     ///
     /// # Errors
     /// As for any lock.
-    pub(super) async fn lock_key(&self, key: Bytes, how: RowLock) -> Result<(), SqlError> {
+    pub async fn lock_key(&self, key: Bytes, how: RowLock) -> Result<(), SqlError> {
         self.locks.lock(&[key], &self.wanted(how, Timestamp::MAX)).await.map(drop)
     }
 
@@ -426,11 +426,6 @@ impl Txn {
     /// The physical time at which the transaction began, which `now()` returns.
     pub fn begun_at(&self) -> Timestamp {
         self.begun
-    }
-
-    /// Whether the transaction has locked rows without writing them.
-    pub fn has_locked(&self) -> bool {
-        self.own.lock().locked.count() > 0
     }
 
     /// Whether a commit has anything to do.

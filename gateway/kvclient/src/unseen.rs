@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::kv::{KvTxn as _, Span, WriteOp};
+use quorate_catalog::kv::{Span, WriteOp};
 
 use super::snapshot::Snapshot;
 use super::txn::Txn;
@@ -51,11 +51,5 @@ impl Txn {
     /// Removes the buffered writes in a span, so that the caller can write them separately.
     pub fn take_writes(&self, span: &Span) -> Vec<WriteOp> {
         self.own.lock().buffer.take(span)
-    }
-
-    /// Makes the writes so far in a span count as made after this handle's snapshot.
-    pub fn wrote_now(&self, span: &Span) {
-        let read_at = self.read_ts();
-        self.own.lock().buffer.renew(span, read_at);
     }
 }

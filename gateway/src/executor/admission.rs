@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_planner::catalog::named::is_temporary;
-use quorate_planner::catalog::{IndexState, ObjectId, TableDef, alter_table};
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::catalog::{ObjectId, TableDef, alter_table};
+use quorate_planner::error::SqlError;
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::KvTxn;
 use quorate_planner::rows::Demands;
@@ -15,6 +16,7 @@ use quorate_planner::session::nested::Admit;
 use super::contention::Contention;
 use super::privileges::Privileges;
 use super::transaction::Restrictions;
+use super::transaction::usage::{NestedUsage, is_closed};
 
 /// The state of a session that decides which plans may run, as of the start of a statement.
 #[derive(Debug, Clone)]
@@ -28,6 +30,8 @@ pub(super) struct Admission {
     pub had_conflict: bool,
     /// The monotonic time.
     pub now: Duration,
+    /// Set if other statements may run inside this one.
+    pub nested: Option<Arc<NestedUsage>>,
 }
 
 impl Admission {
@@ -75,28 +79,27 @@ impl Admit for Admission {
         Arc::new(admission)
     }
 
+    fn enter<'a>(
+        &'a self,
+        demands: &'a Demands,
+        outer: Option<&'a dyn KvTxn>,
+    ) -> BoxFuture<'a, Result<bool, SqlError>> {
+        Box::pin(async move {
+            match &self.nested {
+                Some(nested) => nested.enter(&demands.relations, outer).await,
+                None => Ok(true),
+            }
+        })
+    }
+
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> Result<(), SqlError> {
         self.check_read_only(demands)?;
-        self.written(demands).try_for_each(|table| check_not_held(table))?;
+        // A statement has waited for such a table when it took its relations.
+        if let Some(table) = self.written(demands).find(|table| is_closed(table)) {
+            return Err(alter_table::under_way(&table.name));
+        }
         self.privileges.check_needs(&demands.needs)?;
         self.choose_locking(demands, txn);
         Ok(())
-    }
-}
-
-/// Rejects writes to a table that is being altered, or has an index that is being built offline
-/// (docs/limits.md).
-fn check_not_held(table: &TableDef) -> Result<(), SqlError> {
-    if table.before.is_some() || table.held {
-        return Err(alter_table::under_way(&table.name));
-    }
-    match table.indexes.iter().find(|index| index.state == IndexState::Building) {
-        None => Ok(()),
-        Some(index) => Err(SqlError::new(
-            SqlState::OBJECT_IN_USE,
-            format!("index \"{}\" of table \"{}\" is being built", index.name, table.name),
-        )
-        .with_hint("Try again when it is complete, or drop it.")
-        .on_table(table.name.clone())),
     }
 }

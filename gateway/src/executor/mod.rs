@@ -35,14 +35,16 @@ mod transaction;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kvclient::table_locks::TableLocks;
 use quorate_planner::catalog::databases::{DatabaseName, missing};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::infoschema::names_of;
 use quorate_planner::plan::Settings;
 use quorate_planner::types::{PgType, Simple};
+use quorate_planner::watchdog::Interrupt;
 
 use crate::monitor::cancel::Registration;
-use crate::schema::in_block::Releases;
+use crate::schema::holds::Releases;
 use crate::{Gateway, sequences};
 use admission::Admission;
 use advisory::Advisory;
@@ -180,6 +182,8 @@ impl Executor {
     /// Makes the session visible to others under its registration.
     pub fn registered(&mut self, own: &Registration, addresses: Addresses) {
         self.client.register(&self.gateway, own, addresses);
+        let interrupts = Some(self.client.interrupts.clone() as Arc<dyn Interrupt>);
+        self.txn.locks = TableLocks::new(self.gateway.kv(), self.advisory.session(), interrupts);
         self.client.activity.set_lock_session(self.advisory.session());
         self.client.update_application(&self.settings);
     }
@@ -256,7 +260,13 @@ impl Executor {
             contention: self.gateway.contended.clone(),
             had_conflict: self.situation.had_conflict,
             now: self.gateway.kv().clock().monotonic(),
+            nested: None,
         }
+    }
+
+    /// The same for the statements that run inside the current one.
+    fn nested_admission(&self) -> Arc<Admission> {
+        Arc::new(Admission { nested: self.txn.nested_usage(&self.settings), ..self.admission() })
     }
 
     fn restrictions(&self) -> Restrictions {

@@ -235,17 +235,26 @@ impl Privileges {
     ///
     /// # Errors
     /// `42501`
-    pub(super) fn check_lock(&self, table: &TableDef, exclusive: bool) -> Result<(), SqlError> {
+    pub(super) fn check_lock(
+        &self,
+        id: ObjectId,
+        view: Option<ObjectId>,
+        exclusive: bool,
+    ) -> Result<(), SqlError> {
         let enough =
             [Rights::UPDATE, Rights::DELETE, Rights::TRUNCATE, Rights::SELECT, Rights::INSERT];
         self.check(|catalog, role| {
-            let own = catalog.access().rights(role, On::Object(table.id), Sort::Table);
-            let may =
-                enough.iter().take(if exclusive { 3 } else { 5 }).any(|right| own.has(*right));
+            // The relations below a view need the rights of its owner.
+            let role = view.map_or(role, |view| catalog.access().owner(On::Object(view)));
+            let rights = catalog.access().rights(role, On::Object(id), Sort::Table);
+            let may = enough.iter().take(if exclusive { 3 } else { 5 }).any(|it| rights.has(*it));
             // The newest catalog lacks a table that the transaction has made.
-            match may || catalog.table_by_id(table.id).is_none() {
-                true => Ok(()),
-                false => Err(denied("table", parts(&table.name).1)),
+            match catalog.name_by_id(id).filter(|_| !may) {
+                None => Ok(()),
+                Some(name) if catalog.view_by_id(id).is_some() => {
+                    Err(denied("view", parts(name).1))
+                }
+                Some(name) => Err(denied("table", parts(name).1)),
             }
         })
     }

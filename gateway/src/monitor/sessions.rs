@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, join_all};
 use quorate_kvclient::advisory_keys::{Subject, subject_of};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
+use quorate_planner::kv::TableMode;
 use quorate_planner::session::activity::{ActivityAccess, ActivityRow, StatementRow};
 use quorate_planner::session::locks::{LockRow, Locked};
 use quorate_proto::NodeId;
@@ -67,7 +68,13 @@ fn from_pb(session: pb::ClientSession) -> ActivityRow {
 fn shown(catalog: &CatalogSnapshot, lock: &pb::RowLock) -> Option<(Locked, &'static str)> {
     if let Some(key) = advisory_lock(&lock.key) {
         return Some(match (subject_of(key)?, lock.mode()) {
-            (Subject::Table(id), _) => (Locked::Relation(id), "ShareUpdateExclusiveLock"),
+            (Subject::Table(id), _) => {
+                let mode = TableMode::of_number(lock.table_mode)
+                    .unwrap_or(TableMode::ShareUpdateExclusive);
+                let is_relation =
+                    catalog.table_by_id(id).is_some() || catalog.view_by_id(id).is_some();
+                (if is_relation { Locked::Relation(id) } else { Locked::Object(id) }, mode.name())
+            }
             (Subject::Advisory(key), LockMode::Update) => (Locked::Advisory(key), "ExclusiveLock"),
             (Subject::Advisory(key), _) => (Locked::Advisory(key), "ShareLock"),
         });
@@ -153,6 +160,7 @@ impl ClusterSessions {
         let event = |lock: &pb::RowLock| match shown(&catalog, lock) {
             Some((Locked::Advisory(_), _)) => "advisory",
             Some((Locked::Relation(_), _)) => "relation",
+            Some((Locked::Object(_), _)) => "object",
             Some((Locked::Tuple(_), _)) | None => "transactionid",
         };
         let events: BTreeMap<_, _> = waits.iter().map(|it| (session_of(it), event(it))).collect();
@@ -163,13 +171,16 @@ impl ClusterSessions {
     async fn all_locks(&self) -> Vec<LockRow> {
         // A session must not see the locks that it has given up.
         self.kv.releases.done().await;
-        let (sessions, locks) = futures::join!(self.ask(None, Signal::None), self.kv.list_locks());
+        let (sessions, mut locks) =
+            futures::join!(self.ask(None, Signal::None), self.kv.list_locks());
+        // A table lock is shown once, and as awaited until all gateways have granted it.
+        locks.sort_by_key(|lock| lock.granted);
         let sessions: BTreeMap<_, _> = sessions.iter().map(|row| (row.lock_session, row)).collect();
         let (catalog, now) = (self.catalog.current(), self.kv.clock().physical().to_micros());
         let mut listed = BTreeSet::new();
         let row = |lock: &pb::RowLock| {
             let (session, (on, mode)) = (sessions.get(&session_of(lock))?, shown(&catalog, lock)?);
-            if let Locked::Relation(table) = on
+            if let Locked::Relation(table) | Locked::Object(table) = on
                 && !listed.insert((session.pid, table, mode))
             {
                 return None;

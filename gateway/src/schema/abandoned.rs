@@ -14,8 +14,10 @@ use quorate_kvclient::runtime;
 use quorate_planner::catalog::named::is_temporary;
 use quorate_planner::catalog::schemas::SchemaOp;
 use quorate_planner::catalog::{DdlOp, IndexState, Link, ObjectId, TableDef, Work};
+use quorate_planner::kv::TableMode;
 
 use super::changer::SchemaChanger;
+use super::step_locks::Locker;
 use crate::config::ABANDONED_AFTER;
 
 /// Since when each unfinished change has been seen without a builder.
@@ -67,8 +69,11 @@ impl SchemaChanger {
         tracing::warn!(?work, "goes on with an abandoned index");
         let (changer, building) = (self.clone(), self.builds.begin(work.table()));
         runtime::spawn(async move {
-            let version = changer.catalog.current().version();
-            if let Err(error) = changer.complete(version, work, None).await {
+            let locker = Locker::in_background(&changer.kv);
+            // Other schema changes queue behind this lock. Without it they only find the index.
+            let _lock = locker.lock((work.table(), TableMode::ShareUpdateExclusive)).await;
+            let begun = (changer.catalog.current().version(), locker.guard());
+            if let Err(error) = changer.complete(begun, work, None, &locker).await {
                 tracing::warn!(%error, ?work, "the index was taken back");
             }
             drop(building);

@@ -296,7 +296,6 @@ impl Backfiller {
     ) -> Result<(), SqlError> {
         let table = catalog.table_by_id(work.table()).ok_or_else(gone)?;
         let reads: Arc<dyn KvTxn> = txn.clone();
-        self.keep_parents(txn, catalog, table)?;
         if let Some(before) = table.before.as_ref().filter(|_| table.is_copied()) {
             let (copying, done) = self.copying(catalog, table, work)?;
             let session = self.values(&done, author);
@@ -325,25 +324,6 @@ impl Backfiller {
                     txn.write(WriteOp { must_be_absent: false, ..entry })?;
                 }
             }
-        }
-        Ok(())
-    }
-
-    /// Rechecks the parent rows of a new foreign key at commit, because other transactions do not
-    /// know the key until then.
-    fn keep_parents(
-        &self,
-        txn: &Txn,
-        catalog: &CatalogSnapshot,
-        table: &TableDef,
-    ) -> Result<(), SqlError> {
-        let new = table.foreign_keys.iter().filter(|key| table.valid_then.contains(&key.name));
-        let mut parents: Vec<ObjectId> = new.map(|key| key.parent).collect();
-        parents.sort_unstable();
-        parents.dedup();
-        let parents = parents.iter().filter_map(|id| catalog.table_by_id(*id));
-        for parent in parents.flat_map(|parent| catalog.with_partitions(parent)) {
-            txn.keep(rows_of(&parent))?;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use quorate_planner::kv::Span;
 
 use super::builds::BuildGuard;
 use super::changer::SchemaChanger;
-use super::in_block::Releases;
+use super::holds::Releases;
 use crate::config::ANNOUNCE_TIMEOUT;
 
 /// A load into new storage. If it is dropped unfinished, the table stays unchanged.

@@ -1,46 +1,32 @@
-//! The gateway's copy of the catalog, and the barrier that keeps schema changes and running
-//! transactions apart.
+//! The gateway's copy of the catalog, and its side of the barrier that keeps schema changes and
+//! running transactions apart.
 //!
-//! Every transaction is pinned to the newest catalog version known when its snapshot was taken.
 //! Some schema changes must not overlap with older transactions: an old writer would not maintain a
 //! new index. Such a change asks every gateway for a *barrier*: adopt the newer version, and answer
-//! when no transaction pinned to an older one can commit writes or take another snapshot. An
-//! unreachable gateway loses those rights on its own, because a version is only valid for
-//! [`CATALOG_LEASE`] after it was last read as the newest.
-//!
-//! An existing snapshot stays readable with its catalog, because the data it sees is still stored.
+//! when no transaction that is [pinned](super::pins) to an older one can commit writes or take
+//! another snapshot. An unreachable gateway loses those rights on its own, because a version is only
+//! valid for [`CATALOG_LEASE`] after it was last read as the newest.
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use quorate_kvclient::errors::check_own_clock;
-use quorate_kvclient::intent::Hold;
 use quorate_kvclient::runtime;
-use quorate_kvclient::snapshot::ReadRight;
 use quorate_kvclient::{KvClient, Txn};
-use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::{
-    CatalogSnapshot, Link, ObjectId, TableDef, catalog_span, decode_version, version_key,
-};
-use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::catalog::{CatalogSnapshot, Link, catalog_span, decode_version, version_key};
+use quorate_planner::error::SqlError;
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
-use quorate_proto::{Locality, NodeId, Timestamp};
+use quorate_proto::{Locality, NodeId};
 use quorate_txn::injected_bugs::Bug;
 use quorate_txn::keys::SystemClass;
 use tokio::sync::Notify;
 
+use super::pin_table::PinTable;
 use super::reading::Committed;
 use crate::config::{
     BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
 };
-
-/// The most schema changes listed in the error of a transaction that they aborted.
-const CHANGES_REPORTED_MAX: usize = 3;
 
 /// The replica placement that a table requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,15 +43,15 @@ pub struct Placement {
 /// * The version never decreases.
 /// * A pin with an older version than a finished barrier's commits nothing.
 /// * A snapshot is read with a catalog that has every schema change acknowledged before it.
-/// * A commit begins only while its own version's lease is valid: reading a newer version extends
-///   nothing.
+/// * A commit begins only while the lease of its pin's version is valid.
 /// * A pin whose commit has begun is open until no copy of that commit can be admitted.
 pub struct CatalogStore {
-    kv: Arc<KvClient>,
+    pub(super) kv: Arc<KvClient>,
     gc_window: Duration,
+    /// The same copy as in `pins`, for readers that need no pin.
     current: RwLock<Committed>,
-    pins: Mutex<Pins>,
-    unpinned: Notify,
+    pub(super) pins: Mutex<PinTable>,
+    pub(super) unpinned: Notify,
     refreshing: tokio::sync::Mutex<Refreshed>,
 }
 
@@ -77,178 +63,6 @@ struct Refreshed {
     failed: Option<SqlError>,
 }
 
-#[derive(Default)]
-struct Pins {
-    next: u64,
-    open: BTreeMap<u64, (u64, Arc<PinState>)>,
-    /// The end of each version's lease for commits.
-    good_until: BTreeMap<u64, Duration>,
-}
-
-impl Pins {
-    /// Extends the lease of a version that was just read as the newest.
-    fn renew(&mut self, version: u64, good_until: Duration) {
-        let known = self.good_until.entry(version).or_default();
-        *known = (*known).max(good_until);
-        let oldest = self.open.values().map(|(pinned, _)| *pinned).min().unwrap_or(version);
-        let oldest = oldest.min(version);
-        self.good_until.retain(|version, _| *version >= oldest);
-    }
-
-    fn is_good(&self, version: u64, now: Duration) -> bool {
-        self.good_until.get(&version).is_some_and(|until| now <= *until)
-    }
-}
-
-#[derive(Default)]
-struct PinState {
-    revoked: AtomicBool,
-    committing: AtomicBool,
-}
-
-/// A transaction's hold on a catalog version; ends when it and every [`Pin::hold`] are dropped.
-pub struct Pin(Arc<Pinned>);
-
-struct Pinned {
-    store: Arc<CatalogStore>,
-    id: u64,
-    /// The copy that `catalog` is part of.
-    committed: Committed,
-    catalog: Arc<CatalogSnapshot>,
-    state: Arc<PinState>,
-}
-
-impl Pin {
-    /// The catalog that the transaction uses.
-    pub fn catalog(&self) -> &Arc<CatalogSnapshot> {
-        &self.0.catalog
-    }
-
-    /// The copy of the whole catalog at the pinned version.
-    pub(super) fn committed(&self) -> &Committed {
-        &self.0.committed
-    }
-
-    /// The right that a snapshot needs to be read with this catalog.
-    pub fn right(&self) -> PinRight {
-        let Pinned { store, catalog, state, .. } = &*self.0;
-        PinRight { store: store.clone(), catalog: catalog.clone(), state: state.clone() }
-    }
-
-    /// Keeps the version pinned beyond the pin itself.
-    pub fn hold(&self) -> Hold {
-        self.0.clone()
-    }
-
-    /// Claims the right to commit writes and returns the commit's start (rule P6). From here on a
-    /// barrier waits for the pin to end.
-    ///
-    /// # Errors
-    /// `40001` if a newer version has revoked the right, `57P03` if the copy could not be refreshed
-    /// in time.
-    pub fn begin_commit(&self) -> Result<Timestamp, SqlError> {
-        let Pinned { store, catalog, state, .. } = &*self.0;
-        // Read before the checks: a process that is suspended after them continues with an old
-        // start, which the ranges refuse once a barrier has raised their floors.
-        let start = store.kv.clock().now();
-        // Check under the lock that a barrier revokes with, so that one of the two sees the other.
-        let pins = store.pins.lock();
-        let good = pins.is_good(catalog.version(), store.kv.clock().monotonic());
-        let overtaken = catalog.version() < store.current.read().catalog.version();
-        if state.revoked.load(Ordering::Relaxed) || (overtaken && !good) {
-            drop(pins);
-            return Err(overtaken_by(&store.current(), catalog));
-        }
-        if !good {
-            return Err(SqlError::new(
-                SqlState::CANNOT_CONNECT_NOW,
-                "this node cannot reach the catalog",
-            )
-            .with_detail("Without it, it cannot know whether tables have been changed."));
-        }
-        state.committing.store(true, Ordering::Relaxed);
-        Ok(start)
-    }
-}
-
-/// The right to take snapshots that are read with a pin's catalog. It does not hold the pin open,
-/// and ends with it.
-pub struct PinRight {
-    store: Arc<CatalogStore>,
-    catalog: Arc<CatalogSnapshot>,
-    state: Arc<PinState>,
-}
-
-impl PinRight {
-    fn is_revoked(&self) -> bool {
-        self.state.revoked.load(Ordering::Relaxed)
-    }
-}
-
-impl ReadRight for PinRight {
-    fn is_valid(&self) -> bool {
-        let now = self.store.kv.clock().monotonic();
-        self.store.pins.lock().is_good(self.catalog.version(), now) && !self.is_revoked()
-    }
-
-    fn renew(&self) -> BoxFuture<'_, Result<(), SqlError>> {
-        Box::pin(async {
-            if !self.is_revoked() && self.store.current().version() == self.catalog.version() {
-                // The copy is stale, perhaps only because this node is busy.
-                self.store.refresh().await?;
-            }
-            match self.is_valid() {
-                true => Ok(()),
-                false => Err(overtaken_by(&self.store.current(), &self.catalog)),
-            }
-        })
-    }
-}
-
-impl fmt::Debug for PinRight {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PinRight(catalog {})", self.catalog.version())
-    }
-}
-
-/// `40001` for a transaction whose catalog was changed by others.
-pub fn overtaken() -> SqlError {
-    let message = "a table was changed by a schema change while the transaction was running";
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
-        .with_hint("The transaction might succeed if retried.")
-}
-
-/// [`overtaken`], with the changed tables as detail.
-fn overtaken_by(newer: &Arc<CatalogSnapshot>, older: &CatalogSnapshot) -> SqlError {
-    let error = overtaken();
-    let tables = |catalog: &CatalogSnapshot| -> BTreeMap<ObjectId, (u64, String)> {
-        let version = |table: &Arc<TableDef>| (table.id, (table.version, table.name.clone()));
-        catalog.tables().map(version).collect()
-    };
-    let (before, after) = (tables(older), tables(&newer.of(older.home())));
-    let gone = before.iter().filter(|(id, _)| !after.contains_key(id));
-    let gone = gone.map(|(_, (_, name))| format!("\"{name}\" was dropped"));
-    let other = after.iter().filter_map(|(id, (version, name))| match before.get(id) {
-        None => Some(format!("\"{name}\" was created")),
-        Some((old, _)) if old != version => Some(format!("\"{name}\" was changed")),
-        Some(_) => None,
-    });
-    let changes: Vec<String> = gone.chain(other).take(CHANGES_REPORTED_MAX).collect();
-    match changes.is_empty() {
-        true => error,
-        false => error.with_detail(format!("Table {}.", changes.join(", table "))),
-    }
-}
-
-impl Drop for Pinned {
-    fn drop(&mut self) {
-        // A barrier does not track a `PinRight` without its pin, so revoke it here.
-        self.state.revoked.store(true, Ordering::Relaxed);
-        self.store.pins.lock().open.remove(&self.id);
-        self.store.unpinned.notify_waiters();
-    }
-}
-
 impl CatalogStore {
     /// Creates a store that knows no table until its first refresh.
     ///
@@ -258,7 +72,7 @@ impl CatalogStore {
             kv,
             gc_window,
             current: RwLock::default(),
-            pins: Mutex::new(Pins::default()),
+            pins: Mutex::default(),
             unpinned: Notify::new(),
             refreshing: tokio::sync::Mutex::default(),
         })
@@ -270,34 +84,21 @@ impl CatalogStore {
     }
 
     /// The same with the time when it was read.
-    pub(super) fn committed(&self) -> Committed {
+    pub(crate) fn committed(&self) -> Committed {
         self.current.read().clone()
     }
 
-    /// Pins a transaction to the newest catalog known here.
-    pub fn pin(self: &Arc<Self>) -> Pin {
-        self.pin_of(&None)
+    /// Whether a copy is the newest known here.
+    pub(crate) fn is_current(&self, copy: &Committed) -> bool {
+        Arc::ptr_eq(&self.current.read().catalog, &copy.catalog)
     }
 
-    /// Like [`Self::pin`], for a transaction in the given database.
-    pub fn pin_of(self: &Arc<Self>, home: &DatabaseName) -> Pin {
+    /// Adopts a catalog unless a newer one is known, and renews its lease. Within one version, the
+    /// copy read last has the current storage parameters.
+    fn adopt(&self, copy: Committed, good_until: Duration) {
         let mut pins = self.pins.lock();
-        let committed = self.committed();
-        let catalog = committed.catalog.of(home);
-        let id = pins.next;
-        pins.next += 1;
-        let state = Arc::new(PinState::default());
-        pins.open.insert(id, (catalog.version(), state.clone()));
-        drop(pins);
-        Pin(Arc::new(Pinned { store: self.clone(), id, committed, catalog, state }))
-    }
-
-    /// Adopts a catalog unless a newer one is known. Within one version, the copy read last has the
-    /// current storage parameters.
-    fn adopt(&self, copy: Committed) {
-        let mut current = self.current.write();
-        if copy.catalog.version() >= current.catalog.version() {
-            *current = copy;
+        if pins.adopt(&copy, self.kv.clock().monotonic(), good_until) {
+            *self.current.write() = copy;
         }
     }
 
@@ -331,9 +132,7 @@ impl CatalogStore {
             txn.write(WriteOp::delete(mark))?;
             txn.commit_writes().await?;
         }
-        let version = copy.catalog.version();
-        self.adopt(copy);
-        self.pins.lock().renew(version, asked + CATALOG_LEASE);
+        self.adopt(copy, asked + CATALOG_LEASE);
         Ok(())
     }
 
@@ -343,7 +142,7 @@ impl CatalogStore {
     /// # Errors
     /// The stored catalog could not be read.
     pub async fn loaded(&self) -> Result<(), SqlError> {
-        if self.pins.lock().good_until.is_empty() {
+        if !self.pins.lock().is_loaded() {
             self.refresh().await?;
         }
         Ok(())
@@ -351,8 +150,7 @@ impl CatalogStore {
 
     /// Whether transactions may commit with this copy now.
     pub fn is_fresh(&self) -> bool {
-        let version = self.current().version();
-        self.pins.lock().is_good(version, self.kv.clock().monotonic())
+        self.pins.lock().is_fresh(self.kv.clock().monotonic())
     }
 
     /// The spans whose retention differs from the cluster's window, in key order and with their
@@ -420,26 +218,11 @@ impl CatalogStore {
         loop {
             let unpinned = self.unpinned.notified();
             let waited = self.kv.clock().monotonic() - started;
-            if !self.older_may_commit(version, waited >= BARRIER_GRACE) {
+            if !self.pins.lock().older_may_commit(version, waited >= BARRIER_GRACE) {
                 return Ok(self.current().version());
             }
             runtime::within(BARRIER_POLL_INTERVAL, unpinned).await;
         }
-    }
-
-    /// Whether an older transaction may still commit. With `revoke`, revokes those that have not
-    /// begun to.
-    fn older_may_commit(&self, version: u64, revoke: bool) -> bool {
-        let pins = self.pins.lock();
-        let mut may = false;
-        for (pinned, state) in pins.open.values().filter(|(pinned, _)| *pinned < version) {
-            debug_assert!(*pinned < version);
-            if revoke && !state.committing.load(Ordering::Relaxed) {
-                state.revoked.store(true, Ordering::Relaxed);
-            }
-            may |= !state.revoked.load(Ordering::Relaxed);
-        }
-        may
     }
 }
 
@@ -454,6 +237,7 @@ mod tests {
     use quorate_kvclient::internal::write_all;
     use quorate_kvclient::statement_info::StatementInfo;
     use quorate_kvclient::testing::{TestClock, cluster_of, node_clock};
+    use quorate_planner::error::SqlState;
 
     use super::*;
 

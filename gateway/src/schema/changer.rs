@@ -36,14 +36,17 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_planner::plan::Planner;
+use quorate_proto::Timestamp;
 
 use super::backfill::{Author, Backfiller};
 use super::barrier::Barrier;
+use super::block_commit::take_turn;
 use super::builds::Builds;
 use super::catalog::CatalogStore;
+use super::step_locks::{Locker, StepLock, is_online};
 use super::upgrade::Upgrade;
 use crate::cluster::Cluster;
-use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX};
+use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX, STEP_LOCK_MAX};
 use crate::jobs::Jobs;
 use crate::sequences::Sequences;
 
@@ -67,6 +70,49 @@ fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
             format!("CREATE INDEX {} ON {}", name(&index.name), name(&table.name))
         }
         _ => format!("ALTER TABLE {}", name(&table.name)),
+    }
+}
+
+/// What a change depends on besides its statement and the catalog.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Inputs {
+    role: ObjectId,
+    /// The first id for new objects.
+    first_id: u64,
+    now: Timestamp,
+}
+
+impl Inputs {
+    /// The effect of a statement on the catalog of its database, and the number of ids it takes.
+    fn compute(
+        self,
+        op: &DdlOp,
+        catalog: &CatalogSnapshot,
+    ) -> Result<(CatalogChange, u64), SqlError> {
+        let mut used = 0;
+        let mut ids = || {
+            used += 1;
+            self.first_id + used - 1
+        };
+        let change = quorate_planner::ddl::apply(op, catalog, &mut ids, self.now)?;
+        Ok((change, used))
+    }
+
+    /// Gives the new objects of a change their owner, and its writes their stored form.
+    fn settled(
+        self,
+        op: &DdlOp,
+        catalog: &CatalogSnapshot,
+        mut change: CatalogChange,
+    ) -> Result<CatalogChange, SqlError> {
+        settle(catalog, op.maker(catalog, self.role)?, &mut change)?;
+        change.writes = kept_in(catalog.home(), change.writes)?;
+        Ok(change)
+    }
+
+    /// The whole effect of a statement.
+    pub fn apply(self, op: &DdlOp, catalog: &CatalogSnapshot) -> Result<CatalogChange, SqlError> {
+        self.settled(op, catalog, self.compute(op, catalog)?.0)
     }
 }
 
@@ -131,28 +177,47 @@ impl SchemaChanger {
         home: Option<&DatabaseName>,
         author: impl Into<Author>,
     ) -> Result<Vec<SqlError>, SqlError> {
-        let (mut op, author) = (op, author.into());
+        self.change_for(op, home, author.into(), &Locker::in_background(&self.kv)).await
+    }
+
+    /// Like [`Self::change_as`], for a session. The session has the locks of the whole statement,
+    /// and the steps of an index take theirs here.
+    pub(crate) async fn change_for(
+        self: &Arc<Self>,
+        mut op: DdlOp,
+        home: Option<&DatabaseName>,
+        author: Author,
+        locker: &Locker,
+    ) -> Result<Vec<SqlError>, SqlError> {
         let role = author.role;
         if let DdlOp::CreateIndex(NewIndex { online, .. }) | DdlOp::Rebuild { online, .. } = &mut op
         {
             // With nodes of older releases, the build must block writers.
             *online = self.cluster.has_format(ROUNDED_FORMAT).await.unwrap_or(false);
         }
+        let whole = self.catalog.current();
+        let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
+        let step = match is_online(&op) && op.check_rights(&catalog, role).is_ok() {
+            true => locker.lock_step(&op, &catalog).await?,
+            false => locker.guard(),
+        };
         if let DdlOp::DropIndex { names, .. } = &op {
             self.withdraw(&op, DdlOp::Withdraw(names.clone()), home, role).await?;
         }
-        let change = self.commit_change_of(&op, home, role).await?;
+        let (change, is_temporary) = self.commit_change_of(&op, home, role).await?;
         self.sequences.invalidate_everywhere(&change.sequences).await;
         let mut notices = change.notices;
         if change.writes.is_empty() {
             return Ok(notices);
         }
         let Some(work) = change.work else {
-            let version = op.changes_meaning().then_some(change.version);
-            notices.extend(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT).await);
+            let version = (op.changes_meaning() && !is_temporary).then_some(change.version);
+            notices.extend(
+                step.during(self.announce(version, change.garbage, ANNOUNCE_TIMEOUT)).await,
+            );
             return Ok(notices);
         };
-        notices.extend(self.complete(change.version, work, Some(author)).await?);
+        notices.extend(self.complete((change.version, step), work, Some(author), locker).await?);
         Ok(notices)
     }
 
@@ -168,28 +233,30 @@ impl SchemaChanger {
         let catalog = home.map_or_else(|| whole.clone(), |home| whole.of(home));
         op.apply(&catalog, &mut || 0, self.kv.clock().now())?;
         if self.cluster.has_format(step.format()).await? {
-            let change = self.commit_change_of(&step, home, role).await?;
+            let (change, _) = self.commit_change_of(&step, home, role).await?;
             self.announce_once(Some(change.version)).await?;
         }
         Ok(())
     }
 
     /// Completes a change that has work to do on its table's rows, as a job, or rolls it back.
-    pub(crate) async fn complete(
+    /// `begun` has the version of the change so far, and the locks that it was made under.
+    pub(super) async fn complete(
         self: &Arc<Self>,
-        version: u64,
+        begun: (u64, StepLock),
         work: Work,
         author: Option<Author>,
+        locker: &Locker,
     ) -> Result<Option<SqlError>, SqlError> {
         let _building = self.builds.begin(work.table());
         let mut unfinished = Unfinished(Some((self.clone(), work)));
         let job = async {
             let description = describe(&*self.catalog.refresh().await?, work);
-            self.jobs.run(description, self.make_public(version, work, author)).await
+            self.jobs.run(description, self.make_public(begun, work, author, locker)).await
         };
         let ended = job.await;
         if ended.is_err() {
-            self.roll_back(work).await;
+            self.roll_back_for(work, locker).await;
         }
         unfinished.0 = None;
         ended
@@ -198,21 +265,38 @@ impl SchemaChanger {
     /// Does the pending work of a change, and publishes the result.
     async fn make_public(
         self: &Arc<Self>,
-        version: u64,
+        (version, lock): (u64, StepLock),
         work: Work,
         author: Option<Author>,
+        locker: &Locker,
     ) -> Result<Option<SqlError>, SqlError> {
         // Read before the barrier: another builder may take the step in the meantime.
         let state = self.index_state(work);
-        self.barrier.wait_for_all(version.max(self.catalog.current().version())).await?;
+        lock.during(self.barrier.wait_for_all(version.max(self.catalog.current().version())))
+            .await?;
         if state == Some(IndexState::DeleteOnly) {
-            let step = self.commit_change(&DdlOp::Advance(work)).await?;
-            self.catalog.refresh().await?;
-            self.barrier.wait_for_all(step.version).await?;
+            let (step, lock) = self.commit_step(&DdlOp::Advance(work), work, locker).await?;
+            lock.during(self.announce_once(Some(step.version))).await?;
         }
         self.backfiller.run(work, author).await?;
-        let done = self.commit_change(&DdlOp::Finish(work)).await?;
-        Ok(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT).await)
+        let (done, lock) = self.commit_step(&DdlOp::Finish(work), work, locker).await?;
+        Ok(lock.during(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT)).await)
+    }
+
+    /// Commits a later step of a change. Other work than on an index keeps its locks throughout.
+    async fn commit_step(
+        &self,
+        step: &DdlOp,
+        work: Work,
+        locker: &Locker,
+    ) -> Result<(CatalogChange, StepLock), SqlError> {
+        let lock = match work {
+            Work::Index(table, _) => {
+                locker.lock_step(step, &self.catalog.current().around(table)).await?
+            }
+            Work::Table(_) | Work::Held(_) => locker.guard(),
+        };
+        Ok((self.commit_change(step).await?, lock))
     }
 
     /// The state of the index that this work builds.
@@ -223,36 +307,41 @@ impl SchemaChanger {
 
     /// Commits a change as a transaction on the catalog's rows, with retries on conflicts.
     pub(crate) async fn commit_change(&self, op: &DdlOp) -> Result<CatalogChange, SqlError> {
-        self.commit_change_of(op, None, FIRST).await
+        self.commit_change_of(op, None, FIRST).await.map(|(change, _)| change)
     }
 
+    /// Also returns whether the change concerns only temporary objects.
     async fn commit_change_of(
         &self,
         op: &DdlOp,
         home: Option<&DatabaseName>,
         role: ObjectId,
-    ) -> Result<CatalogChange, SqlError> {
+    ) -> Result<(CatalogChange, bool), SqlError> {
         let mut last = None;
         for _ in 0..CONFLICT_ATTEMPTS_MAX {
-            let (copy, txn) = (self.catalog.committed(), Txn::begin(self.kv.clone(), true));
+            let copy = self.catalog.committed();
+            let txn = take_turn(&Txn::begin(self.kv.clone(), true), 0).await?;
             let whole = copy.updated(&txn).await?.catalog;
             let catalog = match home.filter(|_| !op.is_of_all()) {
                 Some(home) => whole.of(home),
                 None => whole.clone(),
             };
-            let mut change = self.apply(op, &catalog, role).await?;
+            let (mut change, _) = self.apply(op, &catalog, role).await?;
             if let DdlOp::Database(DatabaseOp::Create { name, template: Some(from), .. }) = op {
                 change.writes.extend(self.copied_database(&txn, &whole, (from, name)).await?);
             }
             if change.writes.is_empty() {
-                return Ok(change);
+                return Ok((change, false));
             }
             for write in &change.writes {
                 txn.write(write.clone())?;
             }
             let intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
             match self.kv.clone().commit(intent).await {
-                Ok(_) => return Ok(change),
+                Ok(_) => {
+                    let is_temporary = change.is_temporary(op, &catalog);
+                    return Ok((change, is_temporary));
+                }
                 Err(e) if e.sqlstate == SqlState::SERIALIZATION_FAILURE => last = Some(e),
                 Err(e) => return Err(e),
             }
@@ -261,24 +350,26 @@ impl SchemaChanger {
     }
 
     /// Computes the effect of a role's statement on a catalog, with newly allocated ids.
-    pub(crate) async fn apply(
+    pub(super) async fn apply(
         &self,
         op: &DdlOp,
         catalog: &CatalogSnapshot,
         role: ObjectId,
-    ) -> Result<CatalogChange, SqlError> {
+    ) -> Result<(CatalogChange, Inputs), SqlError> {
         // Since planning, a name may have come to refer to another object.
         op.check_rights(catalog, role)?;
-        let mut count = IDS_PER_CHANGE;
-        let mut change = loop {
-            let (first, mut used) = (self.cluster.allocate_ids(count).await?, 0);
-            let mut ids = || {
-                used += 1;
-                first + used - 1
-            };
-            let change = quorate_planner::ddl::apply(op, catalog, &mut ids, self.kv.clock().now())?;
+        // The later steps of a change, and holds, make no object.
+        let is_step = matches!(
+            op,
+            DdlOp::Advance(_) | DdlOp::Finish(_) | DdlOp::TakeBack(_) | DdlOp::Hold(_)
+        );
+        let mut count = if is_step { 0 } else { IDS_PER_CHANGE };
+        let (change, inputs) = loop {
+            let first_id = if count > 0 { self.cluster.allocate_ids(count).await? } else { 0 };
+            let inputs = Inputs { role, first_id, now: self.kv.clock().now() };
+            let (change, used) = inputs.compute(op, catalog)?;
             if used <= count {
-                break change;
+                break (change, inputs);
             }
             count = used;
         };
@@ -296,9 +387,7 @@ impl SchemaChanger {
         if foreign_keys::stores_converting_key(catalog, &change) {
             self.cluster.check_format(foreign_keys::CONVERTING_FORMAT).await?;
         }
-        settle(catalog, op.maker(catalog, role)?, &mut change)?;
-        change.writes = kept_in(catalog.home(), change.writes)?;
-        Ok(change)
+        Ok((inputs.settled(op, catalog, change)?, inputs))
     }
 
     /// Announces a committed change to every gateway, retrying until that succeeds, and then
@@ -351,11 +440,23 @@ impl SchemaChanger {
 
     /// Rolls back a change that could not be completed, if it is still in progress.
     pub(crate) async fn roll_back(self: &Arc<Self>, work: Work) {
-        let op = DdlOp::TakeBack(work);
+        self.roll_back_for(work, &Locker::in_background(&self.kv)).await;
+    }
+
+    async fn roll_back_for(self: &Arc<Self>, work: Work, locker: &Locker) {
+        let (op, lock) = (DdlOp::TakeBack(work), locker.guard());
+        let catalog = self.catalog.current().around(work.table());
+        // The change may have failed because of a long transaction, which must not delay this too.
+        let _step = match work {
+            Work::Index(..) => {
+                runtime::within(STEP_LOCK_MAX, locker.lock_step(&op, &catalog)).await
+            }
+            Work::Table(_) | Work::Held(_) => None,
+        };
         match self.commit_change(&op).await {
             Ok(change) if change.writes.is_empty() => {}
             Ok(change) => {
-                if let Err(e) = self.barrier.wait_for_all(change.version).await {
+                if let Err(e) = lock.during(self.barrier.wait_for_all(change.version)).await {
                     tracing::warn!(error = %e, "a barrier failed");
                 }
                 self.collect(change.garbage);

@@ -11,7 +11,7 @@ use quorate_planner::error::SqlError;
 use quorate_planner::kv::ScanProgram;
 use quorate_planner::program::ProgramEngine;
 
-use super::catalog::{CatalogStore, overtaken};
+use super::catalog::CatalogStore;
 
 /// Names keys using the newest catalog known here.
 pub struct CatalogNames {
@@ -36,6 +36,11 @@ impl SqlSide for CatalogNames {
         describe_key(&self.catalog.get()?.upgrade()?.current(), key)
     }
 
+    fn object_name(&self, id: ObjectId) -> Option<String> {
+        let catalog = self.catalog.get()?.upgrade()?.current();
+        catalog.name_by_id(id).map(|name| quorate_planner::full_name::local(name).to_owned())
+    }
+
     fn history(&self, key: &[u8]) -> Option<History> {
         let (storage, _) = quorate_txn::keys::table_and_index(key)?;
         let catalog = self.catalog.get()?.upgrade()?.current();
@@ -57,7 +62,7 @@ impl SqlSide for CatalogNames {
         let catalog = self.catalog.get().and_then(Weak::upgrade).map(|catalog| catalog.current());
         match catalog.as_ref().and_then(|catalog| catalog.table_by_id(then.id)) {
             Some(now) if now.version >= then.version => Ok(Some(then.storage_id) == storage),
-            _ => Err(overtaken()),
+            _ => Err(quorate_planner::catalog::impact::schema_changed()),
         }
     }
 

@@ -1,8 +1,11 @@
 //! The catalog, and changes to it.
 //!
-//! * [`catalog`]: this gateway's copy of the catalog, and the transactions pinned to each version.
+//! * [`catalog`]: this gateway's copy of the catalog; [`pins`], `pin_table`: the relations that
+//!   transactions use; `view`: the catalog as one transaction sees it.
 //! * `reading`: reads the catalog, or its changes since an earlier copy.
-//! * [`changer`]: runs a schema change; [`in_block`]: runs one inside a transaction block.
+//! * [`changer`]: runs a schema change; `step_locks`: the table locks of its steps.
+//! * [`in_block`]: runs one inside a transaction block; [`holds`]: the tables that the block keeps
+//!   writers from; `block_commit`: checks and writes its changes.
 //! * [`barrier`]: waits until no gateway commits with an older catalog; `fencing`: marks gateways
 //!   that do not answer.
 //! * `backfill`: builds indexes and rewrites tables; [`bulk_load`]: loads more rows than a
@@ -15,6 +18,7 @@
 pub mod abandoned;
 mod backfill;
 pub mod barrier;
+mod block_commit;
 pub mod builds;
 pub mod bulk_load;
 pub mod catalog;
@@ -22,12 +26,17 @@ pub mod changer;
 mod databases;
 pub mod definitions;
 mod fencing;
+pub mod holds;
 pub mod in_block;
 pub(crate) mod key_names;
 pub(crate) mod password;
+mod pin_table;
+pub mod pins;
 pub(crate) mod reading;
+pub(crate) mod step_locks;
 #[cfg(test)]
 mod tests;
 pub mod upgrade;
+pub(crate) mod view;
 
 pub(crate) use backfill::Author;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_kvclient::Txn;
 use quorate_kvclient::changes::Writes;
 use quorate_planner::catalog::{CatalogSnapshot, catalog_span, decode_catalog};
@@ -21,16 +22,8 @@ pub async fn read(txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
     decode_catalog(rows.iter().map(|(key, value)| (key.as_ref(), value.as_ref())))
 }
 
-/// The catalog after some writes. It is the same copy if there are none.
-fn with_writes(
-    catalog: &Arc<CatalogSnapshot>,
-    writes: &Writes,
-) -> Result<Arc<CatalogSnapshot>, SqlError> {
-    if writes.is_empty() {
-        return Ok(catalog.clone());
-    }
-    catalog.with_rows(writes.iter().map(|(key, value)| (&key[..], value.as_deref()))).map(Arc::new)
-}
+/// The most reads whose changes a copy remembers.
+const RECENT_MAX: usize = 64;
 
 /// A copy of the committed catalog.
 #[derive(Debug, Clone, Default)]
@@ -39,13 +32,19 @@ pub struct Committed {
     pub catalog: Arc<CatalogSnapshot>,
     /// The copy has exactly the commits up to this timestamp. Zero if nothing has been read.
     read_at: Timestamp,
+    /// A snapshot from this timestamp on has all those commits too.
+    pub changed_at: Timestamp,
+    /// The writes that the last reads found, each with the timestamp of its read.
+    recent: Arc<[(Timestamp, Arc<Writes>)]>,
+    /// `recent` has all writes after this timestamp.
+    recent_since: Timestamp,
 }
 
 impl Committed {
     /// Reads the catalog in a transaction that has not written to it.
     pub async fn read(txn: &Txn) -> Result<Self, SqlError> {
-        let catalog = Arc::new(read(txn).await?);
-        Ok(Self { catalog, read_at: txn.read_ts() })
+        let (catalog, at) = (Arc::new(read(txn).await?), txn.read_ts());
+        Ok(Self { catalog, read_at: at, changed_at: at, recent: Arc::default(), recent_since: at })
     }
 
     /// The copy with the changes up to a transaction's snapshot; `None` if they cannot be read.
@@ -56,7 +55,27 @@ impl Committed {
         let Some(writes) = txn.committed_since(catalog_span(), self.read_at).await? else {
             return Ok(None);
         };
-        Ok(Some(Self { catalog: with_writes(&self.catalog, &writes)?, read_at: txn.read_ts() }))
+        let mut copy = Self { read_at: txn.read_ts(), ..self.clone() };
+        if !writes.is_empty() {
+            let rows = writes.iter().map(|(key, value)| (&key[..], value.as_deref()));
+            (copy.catalog, copy.changed_at) =
+                (Arc::new(self.catalog.with_rows(rows)?), copy.read_at);
+            let (forgotten, kept) =
+                self.recent.split_at(usize::from(self.recent.len() == RECENT_MAX));
+            copy.recent_since = forgotten.first().map_or(self.recent_since, |(at, _)| *at);
+            copy.recent = kept.iter().cloned().chain([(copy.read_at, Arc::new(writes))]).collect();
+        }
+        Ok(Some(copy))
+    }
+
+    /// The writes since an earlier copy, in order; `None` if they are no longer known.
+    pub fn writes_since(
+        &self,
+        earlier: &Self,
+    ) -> Option<impl Iterator<Item = &(Bytes, Option<Bytes>)>> {
+        let since = earlier.read_at;
+        let later = self.recent.iter().filter(move |(at, _)| *at > since);
+        (self.recent_since <= since).then(|| later.flat_map(|(_, writes)| writes.iter()))
     }
 
     /// Like [`Self::read`], but reads only the changes since this copy if it can.
@@ -66,52 +85,4 @@ impl Committed {
             None => Self::read(txn).await,
         }
     }
-}
-
-/// The catalog as a transaction that changes it saw it last.
-#[derive(Debug, Clone, Default)]
-pub struct Uncommitted {
-    committed: Committed,
-    /// The transaction's writes to the catalog, in key order.
-    writes: Arc<Writes>,
-    /// The committed catalog with those writes.
-    catalog: Arc<CatalogSnapshot>,
-}
-
-impl Uncommitted {
-    /// The catalog that a transaction sees now. The read starts from the newest of the given copies
-    /// that is not newer than the snapshot.
-    pub async fn read(
-        &mut self,
-        txn: &Txn,
-        copies: [&Committed; 2],
-    ) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        let usable =
-            copies.into_iter().chain([&self.committed]).filter(|it| it.read_at <= txn.read_ts());
-        let base = usable.max_by_key(|copy| copy.read_at).cloned().unwrap_or_default();
-        let Some(committed) = base.moved_to(txn).await? else {
-            return read(txn).await.map(Arc::new);
-        };
-        let writes = txn.writes_in(&catalog_span());
-        let is_same = Arc::ptr_eq(&committed.catalog, &self.committed.catalog);
-        let catalog = match added(&self.writes, &writes).filter(|_| is_same) {
-            Some(added) => with_writes(&self.catalog, &added)?,
-            None => with_writes(&committed.catalog, &writes)?,
-        };
-        *self = Self { committed, writes: Arc::new(writes), catalog: catalog.clone() };
-        Ok(catalog)
-    }
-}
-
-/// The writes that are new or differ from earlier ones; `None` if an earlier one was rolled back.
-fn added(before: &Writes, now: &Writes) -> Option<Writes> {
-    let (mut before, mut added) = (before.iter().peekable(), Vec::new());
-    let place = |value: &Option<bytes::Bytes>| value.as_ref().map(|it| (it.as_ptr(), it.len()));
-    for write in now {
-        let earlier = before.next_if(|(key, _)| *key == write.0);
-        if earlier.is_none_or(|(_, value)| place(value) != place(&write.1)) {
-            added.push(write.clone());
-        }
-    }
-    before.next().is_none().then_some(added)
 }

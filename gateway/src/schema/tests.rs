@@ -14,7 +14,7 @@ use quorate_kvclient::testing::{Book, FakeNode, FaultKind, TestClock};
 use quorate_kvclient::{History, SqlSide, Txn};
 use quorate_planner::catalog::{DdlOp, KeyDescription, catalog_span};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, ScanProgram, WriteOp};
+use quorate_planner::kv::{KvTxn, ScanProgram, TableMode, WriteOp};
 use quorate_planner::parse::StatementKind;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::range_request::Body;
@@ -25,6 +25,7 @@ use quorate_txn::injected_bugs::Bug;
 
 use super::abandoned::Orphans;
 use super::fencing;
+use super::pins::Pin;
 use super::reading::read;
 use crate::Gateway;
 use crate::config::CATALOG_LEASE;
@@ -114,6 +115,14 @@ impl Cluster {
         let txn = Txn::begin(self.gateway.kv().clone(), true);
         txn.write(WriteOp::put([b"\x03", key.as_bytes()].concat(), "1")).unwrap();
         txn
+    }
+
+    /// The pin of a transaction that writes a table.
+    fn writer_of(&self, table: &str) -> Pin {
+        let store = self.gateway.catalog();
+        let (pin, id) = (store.pin(), store.current().table(table).unwrap().id);
+        assert!(pin.right().add_uses(&store.committed(), &[(id, TableMode::RowExclusive)]));
+        pin
     }
 
     fn building(&self) -> usize {
@@ -311,17 +320,57 @@ async fn a_commit_that_nobody_waits_for_holds_off_a_schema_change() {
 async fn a_newer_catalog_does_not_prolong_the_right_of_an_older_pin() {
     let cluster = cluster(1, &[1]);
     let store = cluster.gateway.catalog();
-    store.refresh().await.unwrap();
-    let pin = store.pin();
-    cluster.change_and_die(&ddl("create table t (a int)")).await;
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let pin = cluster.writer_of("t");
+    cluster.change_and_die(&ddl("alter table t add b int")).await;
     pin.begin_commit().unwrap();
     store.refresh().await.unwrap();
-    assert_eq!(store.current().version(), 1);
+    assert_eq!(store.current().version(), 2);
     cluster.physical.advance(CATALOG_LEASE + Duration::from_secs(1));
     store.refresh().await.unwrap();
     let error = pin.begin_commit().unwrap_err();
     assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE);
     store.pin().begin_commit().unwrap();
+}
+
+/// Whether a writer of `t` may commit after a change that took no lock.
+async fn outlasts(change: &str) -> bool {
+    let cluster = cluster(1, &[1]);
+    let tables = "create table p (a int primary key); create table t (a int primary key) \
+        partition by list (a); create table t1 partition of t default; create table u (a int)";
+    for sql in tables.split(';') {
+        cluster.gateway.schema.change(ddl(sql)).await.unwrap();
+    }
+    let pin = cluster.writer_of("t");
+    cluster.gateway.schema.change(ddl(change)).await.unwrap();
+    pin.begin_commit().is_ok()
+}
+
+/// D4
+#[tokio::test]
+async fn a_barrier_revokes_only_the_pins_that_its_change_disturbs() {
+    for change in ["create table v (a int)", "drop table u", "alter table p add b int"] {
+        assert!(outlasts(change).await, "{change}");
+    }
+    let foreign_key = "alter table u add foreign key (a) references t not valid";
+    for change in ["alter table t add b int", "truncate t1", foreign_key] {
+        assert!(!outlasts(change).await, "{change}");
+    }
+    Bug::PinsCarriedOver.inject();
+    assert!(outlasts("truncate t1").await, "the planted mistake is found");
+}
+
+/// D4: a gateway without a lease may have missed a change that was already acknowledged.
+#[tokio::test]
+async fn a_pin_does_not_move_over_a_gap_in_the_lease() {
+    let cluster = cluster(1, &[1]);
+    cluster.gateway.schema.change(ddl("create table t (a int)")).await.unwrap();
+    let pin = cluster.writer_of("t");
+    cluster.change_and_die(&ddl("create table u (a int)")).await;
+    cluster.physical.advance(CATALOG_LEASE + Duration::from_secs(1));
+    cluster.gateway.catalog().refresh().await.unwrap();
+    assert!(!pin.forget_reads());
+    assert_eq!(pin.begin_commit().unwrap_err().sqlstate, SqlState::SERIALIZATION_FAILURE);
 }
 
 /// An index whose builder is gone would block writers forever unless it is rolled back.

@@ -23,6 +23,7 @@
 //! * [`views`]: views and tables created from queries; `view_options`: the options of views.
 //! * [`options`]: storage parameters of tables.
 //! * [`partitions`]: partitioned tables, with `bounds`, `partition_keys` and [`attach`].
+//! * [`lookups`]: what a plan depends on; [`impact`]: whom a change disturbs, and its locks.
 //! * [`databases`]: databases other than the first.
 //! * [`roles`]: roles and privileges; [`role_ops`], [`grants`]: the statements that change them;
 //!   [`privileges`]: privilege checks; `hba`: authentication rules.
@@ -58,12 +59,14 @@ pub mod foreign_keys;
 pub mod formats;
 pub mod grants;
 pub mod hba;
+pub mod impact;
 mod index_parse;
 pub mod indexes;
 pub mod key_types;
 pub mod kv;
 pub mod like;
 mod loading;
+pub mod lookups;
 pub mod named;
 mod new_type;
 mod objects;

@@ -14,7 +14,7 @@ use crate::defs::{ObjectId, SYSTEM_SCHEMAS, SchemaDef, SequenceDef, TableDef, Vi
 use crate::kv::WriteOp;
 use crate::named::moved_name;
 use crate::routines::RoutineDef;
-use crate::snapshot::CatalogSnapshot;
+use crate::snapshot::{CatalogSnapshot, all, by_id, by_name};
 use crate::{codec, foreign_keys, sequences};
 
 /// The marker of a catalog whose schema `public` was dropped: a hidden schema.
@@ -337,12 +337,12 @@ impl CatalogSnapshot {
 
     /// All stored schemas, including the markers of databases whose schema `public` was dropped.
     pub fn kept_schemas(&self) -> impl Iterator<Item = &Arc<SchemaDef>> {
-        self.schemas.values()
+        all(&self.schemas)
     }
 
     /// A schema that a user made, by name.
     pub fn schema(&self, name: &str) -> Option<&Arc<SchemaDef>> {
-        self.kept_schemas().find(|def| def.name == name)
+        by_id(&self.schemas, *by_name(&self.schema_names, name)?)
     }
 
     /// Whether there is a schema of this name.
@@ -356,6 +356,6 @@ impl CatalogSnapshot {
 
     /// A schema that a user made, by id.
     pub fn schema_by_id(&self, id: ObjectId) -> Option<&Arc<SchemaDef>> {
-        self.schemas.get(&id).filter(|def| local_schema(&def.name) != NO_PUBLIC)
+        by_id(&self.schemas, id).filter(|def| local_schema(&def.name) != NO_PUBLIC)
     }
 }

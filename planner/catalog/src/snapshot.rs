@@ -15,6 +15,7 @@ use crate::defs::{
     DatabaseName, IndexDef, IndexId, IndexState, ObjectId, SchemaDef, SequenceDef, TableDef,
     ViewDef,
 };
+use crate::lookups::{Lookup, depend_on_all, note};
 use crate::objects::{Link, Object};
 use crate::roles::{Access, On};
 use crate::routines::RoutineDef;
@@ -47,6 +48,7 @@ pub struct CatalogSnapshot {
     pub(super) sequences: ById<SequenceDef>,
     pub(super) views: ById<ViewDef>,
     pub(super) schemas: ById<SchemaDef>,
+    pub(super) schema_names: ByName<ObjectId>,
     routines: ById<RoutineDef>,
     /// The ids of the routines of each name, in order.
     overloads: ByName<Vec<ObjectId>>,
@@ -72,6 +74,24 @@ fn parameters_of(table: &TableDef) -> u64 {
 /// The table's storage, and the one that it has until an alteration is complete.
 fn storages_of(table: &TableDef) -> impl Iterator<Item = ObjectId> {
     table.before.iter().map(|before| before.storage_id).chain([table.storage_id])
+}
+
+/// Looks up an object, and records the question.
+pub(super) fn by_id<T>(objects: &ById<T>, id: ObjectId) -> Option<&Arc<T>> {
+    note(|| Lookup::Object(id));
+    objects.get(&id)
+}
+
+/// Looks up a name, and records the question.
+pub(super) fn by_name<'a, T>(names: &'a ByName<T>, name: &str) -> Option<&'a T> {
+    note(|| Lookup::Name(name.to_owned()));
+    names.get(name)
+}
+
+/// All objects of a kind. A computation that lists them depends on the whole catalog.
+pub(super) fn all<T>(objects: &ById<T>) -> impl Iterator<Item = &Arc<T>> {
+    depend_on_all();
+    objects.values()
 }
 
 fn add_name(names: &mut ByName<ObjectId>, name: &str, id: ObjectId) -> SqlResult<()> {
@@ -112,7 +132,10 @@ impl CatalogSnapshot {
                 add_name(&mut self.names, &def.name, id)?;
                 self.views.insert_mut(id, def);
             }
-            Object::Schema(def) => self.schemas.insert_mut(id, def),
+            Object::Schema(def) => {
+                self.schema_names.insert_mut(def.name.clone(), id);
+                self.schemas.insert_mut(id, def);
+            }
             Object::Routine(def) => {
                 let mut ids = self.overloads.get(&def.name).cloned().unwrap_or_default();
                 ids.insert(ids.partition_point(|other| *other < id), id);
@@ -147,7 +170,10 @@ impl CatalogSnapshot {
                 self.names.remove_mut(&def.name);
                 self.views.remove_mut(&id);
             }
-            Object::Schema(_) => _ = self.schemas.remove_mut(&id),
+            Object::Schema(def) => {
+                self.schema_names.remove_mut(&def.name);
+                self.schemas.remove_mut(&id);
+            }
             Object::Routine(def) => {
                 let mut ids = self.overloads.get(&def.name).cloned().unwrap_or_default();
                 ids.retain(|other| *other != id);
@@ -170,14 +196,39 @@ impl CatalogSnapshot {
             .chain(self.routines.values().cloned().map(Object::Routine))
     }
 
+    /// Whether another catalog gives the same answer to a question.
+    pub(super) fn answers_like(&self, other: &Self, lookup: &Lookup) -> bool {
+        match lookup {
+            Lookup::All => self.stamp() == other.stamp(),
+            Lookup::Object(id) => {
+                self.tables.get(id) == other.tables.get(id)
+                    && self.types.get(id) == other.types.get(id)
+                    && self.sequences.get(id) == other.sequences.get(id)
+                    && self.views.get(id) == other.views.get(id)
+                    && self.schemas.get(id) == other.schemas.get(id)
+                    && self.routines.get(id) == other.routines.get(id)
+            }
+            Lookup::Name(name) => {
+                self.names.get(name) == other.names.get(name)
+                    && self.index_names.get(name) == other.index_names.get(name)
+                    && self.type_names.get(name) == other.type_names.get(name)
+                    && self.schema_names.get(name) == other.schema_names.get(name)
+                    && self.overloads.get(name) == other.overloads.get(name)
+            }
+            Lookup::Linked(link) => self.linked(*link).eq(other.linked(*link)),
+            Lookup::AnyRoutine => self.has_routines() == other.has_routines(),
+        }
+    }
+
     /// The objects that have a link, by id.
     pub fn linked(&self, link: Link) -> impl Iterator<Item = ObjectId> + use<'_> {
+        note(|| Lookup::Linked(link));
         self.links.range((link, ObjectId(0))..=(link, ObjectId(u64::MAX))).map(|(_, id)| *id)
     }
 
     /// The tables that have a link, by id.
     pub fn linked_tables(&self, link: Link) -> impl Iterator<Item = &Arc<TableDef>> {
-        self.linked(link).filter_map(|id| self.tables.get(&id))
+        self.linked(link).filter_map(|id| self.table_by_id(id))
     }
 
     /// The tables whose stored expressions may have a name, by id.
@@ -203,11 +254,13 @@ impl CatalogSnapshot {
 
     /// The ids of the tables up to an id, the nearest first.
     pub fn tables_up_to(&self, id: ObjectId) -> impl Iterator<Item = ObjectId> + use<'_> {
+        depend_on_all();
         self.tables.range(..=id).rev().map(|(id, _)| *id)
     }
 
     /// The number of tables, views and sequences.
     pub fn relation_count(&self) -> usize {
+        depend_on_all();
         self.names.size()
     }
 
@@ -224,17 +277,26 @@ impl CatalogSnapshot {
 
     /// All functions and procedures, by id.
     pub fn routines(&self) -> impl Iterator<Item = &Arc<RoutineDef>> {
-        self.routines.values()
+        all(&self.routines)
+    }
+
+    /// Whether there is any function or procedure.
+    pub fn has_routines(&self) -> bool {
+        note(|| Lookup::AnyRoutine);
+        !self.routines.is_empty()
     }
 
     /// A routine by id.
     pub fn routine_by_id(&self, id: ObjectId) -> Option<&Arc<RoutineDef>> {
-        self.routines.get(&id)
+        by_id(&self.routines, id)
     }
 
     /// The routines of a full name.
     pub fn routines_named(&self, name: &str) -> impl Iterator<Item = &Arc<RoutineDef>> + use<'_> {
-        self.overloads.get(name).into_iter().flatten().filter_map(|id| self.routines.get(id))
+        by_name(&self.overloads, name)
+            .into_iter()
+            .flatten()
+            .filter_map(|id| self.routine_by_id(*id))
     }
 
     /// Returns the catalog with these roles and rights.
@@ -245,6 +307,7 @@ impl CatalogSnapshot {
 
     /// Roles, and what they may do.
     pub fn access(&self) -> &Arc<Access> {
+        depend_on_all();
         &self.access
     }
 
@@ -255,22 +318,22 @@ impl CatalogSnapshot {
 
     /// All sequences, by id.
     pub fn sequences(&self) -> impl Iterator<Item = &SequenceDef> {
-        self.sequences.values().map(AsRef::as_ref)
+        all(&self.sequences).map(AsRef::as_ref)
     }
 
     /// A sequence by id.
     pub fn sequence_by_id(&self, id: ObjectId) -> Option<&SequenceDef> {
-        self.sequences.get(&id).map(AsRef::as_ref)
+        by_id(&self.sequences, id).map(AsRef::as_ref)
     }
 
     /// A type that a user made, by id.
     pub fn type_by_id(&self, id: ObjectId) -> Option<&Arc<TypeDef>> {
-        self.types.get(&id)
+        by_id(&self.types, id)
     }
 
     /// A sequence by name.
     pub fn sequence(&self, name: &str) -> Option<&SequenceDef> {
-        self.sequences.get(self.names.get(name)?).map(AsRef::as_ref)
+        self.sequence_by_id(*by_name(&self.names, name)?)
     }
 
     /// Returns the catalog with these indexes hidden from readers.
@@ -294,12 +357,12 @@ impl CatalogSnapshot {
 
     /// All types that users made, by id.
     pub fn types(&self) -> impl Iterator<Item = &Arc<TypeDef>> {
-        self.types.values()
+        all(&self.types)
     }
 
     /// A type that a user made, by name.
     pub fn user_type(&self, name: &str) -> Option<&Arc<TypeDef>> {
-        self.types.get(self.type_names.get(name)?)
+        self.type_by_id(*by_name(&self.type_names, name)?)
     }
 
     /// A composite type by name, or that of the rows of a table or view.
@@ -327,12 +390,12 @@ impl CatalogSnapshot {
 
     /// All tables, by id.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<TableDef>> {
-        self.tables.values()
+        all(&self.tables)
     }
 
     /// A table by name.
     pub fn table(&self, name: &str) -> Option<&Arc<TableDef>> {
-        self.names.get(name).and_then(|id| self.tables.get(id))
+        self.table_by_id(*by_name(&self.names, name)?)
     }
 
     /// A table by name, or `42P01`.
@@ -344,22 +407,22 @@ impl CatalogSnapshot {
 
     /// A table by id.
     pub fn table_by_id(&self, id: ObjectId) -> Option<&Arc<TableDef>> {
-        self.tables.get(&id)
+        by_id(&self.tables, id)
     }
 
     /// The table whose keys carry this id.
     pub fn table_of_storage(&self, storage: ObjectId) -> Option<&Arc<TableDef>> {
-        self.storage.get(&storage).and_then(|id| self.tables.get(id))
+        self.table_by_id(*self.storage.get(&storage)?)
     }
 
     /// An index by name, with its table.
     pub fn index(&self, name: &str) -> Option<(&Arc<TableDef>, &IndexDef)> {
-        let table = self.index_names.get(name).and_then(|id| self.tables.get(id))?;
+        let table = self.table_by_id(*by_name(&self.index_names, name)?)?;
         table.index_named(name).map(|index| (table, index))
     }
 
     /// Whether a table, a view, an index or a sequence has this name.
     pub fn is_taken(&self, name: &str) -> bool {
-        self.names.contains_key(name) || self.index_names.contains_key(name)
+        by_name(&self.names, name).is_some() || self.index_names.contains_key(name)
     }
 }

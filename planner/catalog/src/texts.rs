@@ -101,7 +101,7 @@ impl CatalogSnapshot {
 
     /// The id of a table, view or sequence.
     pub fn id_of_relation(&self, name: &str) -> Option<ObjectId> {
-        self.names.get(name).copied()
+        crate::snapshot::by_name(&self.names, name).copied()
     }
 
     /// The id of a user's type, or of the relation whose rows have that type.

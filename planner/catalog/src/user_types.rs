@@ -59,7 +59,7 @@ impl DomainUse {
 
     /// The oid of the type: that of the domain, or of its arrays.
     pub fn type_oid(&self) -> u32 {
-        self.oid + u32::from(self.is_array)
+        self.oid.saturating_add(u32::from(self.is_array))
     }
 
     /// Whether some value of the base type does not belong to the domain.

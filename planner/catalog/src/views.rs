@@ -21,7 +21,7 @@ use crate::kv::WriteOp;
 use crate::objects::Link;
 use crate::operations::NewColumn;
 use crate::options::OnCommit;
-use crate::snapshot::CatalogSnapshot;
+use crate::snapshot::{CatalogSnapshot, all, by_id, by_name};
 use crate::view_options::ViewOptions;
 
 /// The query of a statement that makes something of it.
@@ -276,16 +276,16 @@ pub fn refuse_write(table: &TableDef) -> SqlResult<()> {
 impl CatalogSnapshot {
     /// All views, by id.
     pub fn views(&self) -> impl Iterator<Item = &Arc<ViewDef>> {
-        self.views.values()
+        all(&self.views)
     }
 
     /// A view by name.
     pub fn view(&self, name: &str) -> Option<&Arc<ViewDef>> {
-        self.views.get(self.names.get(name)?)
+        self.view_by_id(*by_name(&self.names, name)?)
     }
 
     /// A view by id.
     pub fn view_by_id(&self, id: ObjectId) -> Option<&Arc<ViewDef>> {
-        self.views.get(&id)
+        by_id(&self.views, id)
     }
 }

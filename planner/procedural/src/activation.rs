@@ -35,6 +35,8 @@ pub(crate) struct Activation {
     pub caught: Vec<Option<SqlError>>,
     /// `ROW_COUNT`
     pub row_count: u64,
+    /// Whether the last plan was not run, because one of its relations has changed.
+    pub is_outdated: bool,
     /// The memory of the variables, once one of them is large.
     pub charge: Option<Charge>,
     /// The result of a routine that returns one value, or a set.

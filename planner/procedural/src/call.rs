@@ -98,6 +98,7 @@ impl Activation {
             caught: vec![None; program.handlers],
             at: 0,
             row_count: 0,
+            is_outdated: false,
             charge: None,
             result: Value::null(call.result),
             set: RowBuffer::default(),

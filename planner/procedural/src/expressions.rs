@@ -102,7 +102,7 @@ impl Activation {
             kept = Lent::of(&plan)?;
             match &mut kept {
                 Some(lent) => _ = lent.load(&self.values)?,
-                None => return Box::pin(self.only_value(plan)).await,
+                None => return Box::pin(self.only_value(plan, query, wanted)).await,
             }
         }
         let (mut lent, plans) = (kept.ok_or_else(failed_before)?, Arc::as_ptr(&self.plans).addr());
@@ -113,7 +113,7 @@ impl Activation {
 
     fn expression_plan(&self, query: QueryId, wanted: Option<&Declared>) -> SqlResult<Arc<Plan>> {
         let (program, values) = (&self.compiled.program, &self.values);
-        self.plans.of(query, values, || {
+        self.plans.of(query, values, self.host.context().catalog, || {
             let sql = &program.queries[query];
             let (statement, visible) =
                 (parsed(&sql.text)?, Visible { program, scope: sql.scope, values });
@@ -127,8 +127,19 @@ impl Activation {
         })
     }
 
-    async fn only_value(&mut self, plan: Arc<Plan>) -> SqlResult<Typed> {
-        let mut outcome = self.execute(&plan, None, false).await?;
+    async fn only_value(
+        &mut self,
+        mut plan: Arc<Plan>,
+        query: QueryId,
+        wanted: Option<&Declared>,
+    ) -> SqlResult<Typed> {
+        let mut outcome = loop {
+            let done = self.execute(&plan, None, false).await;
+            if !self.has_caught_up().await {
+                break done?;
+            }
+            plan = self.expression_plan(query, wanted)?;
+        };
         let columns = outcome.columns();
         let [column] = &*columns else {
             return Err(SqlError::syntax(format!("query returned {} columns", columns.len())));

@@ -10,6 +10,8 @@ use quorate_bind::tree::{
 use quorate_bind::{
     Binder, BoundValue, Declared, Precedence, Statement, StatementKind, Variables, parse,
 };
+use quorate_catalog::CatalogSnapshot;
+use quorate_catalog::lookups::Dependencies;
 use quorate_rows::plan::{Variants, simplify};
 use quorate_rows::statistics::Basis;
 use quorate_rows::{Demands, Scalar};
@@ -208,7 +210,7 @@ impl Plan {
         let (inputs, columns) =
             (std::mem::take(&mut bound.inputs), bound.results.take().map(Arc::from));
         let (demands, calls, procedure) =
-            (Demands::of(&bound), bound.calls, bound.procedure.take());
+            (Demands::of(&bound, host.context().catalog), bound.calls, bound.procedure.take());
         let plans = Variants::new(host.planning(), bound, &[], false)?;
         Ok(Self { inputs, demands, calls, work: Work::Statement { plans, columns, procedure } })
     }
@@ -250,13 +252,16 @@ impl Plan {
     }
 }
 
-/// A type, and the plan that converts to it.
-type Conversion = (Declared, Arc<Plan>);
+/// A plan, and the parts of the catalog that it was made from.
+type Kept = (Arc<Plan>, Dependencies);
 
-/// The plans of a program under one catalog and one set of settings.
+/// A type, and the plan that converts to it.
+type Conversion = (Declared, Kept);
+
+/// The plans of a program under one set of settings.
 #[derive(Debug)]
 pub(crate) struct Plans {
-    queries: Vec<RwLock<Vec<Arc<Plan>>>>,
+    queries: Vec<RwLock<Vec<Kept>>>,
     conversions: RwLock<HashMap<PgType, Vec<Conversion>>>,
 }
 
@@ -273,25 +278,36 @@ impl Plans {
         &self,
         query: QueryId,
         values: &[Value],
+        catalog: &Arc<CatalogSnapshot>,
         make: impl FnOnce() -> SqlResult<Plan>,
     ) -> SqlResult<Arc<Plan>> {
-        if let Some(plan) = self.queries[query].read().iter().find(|plan| plan.fits(values)) {
+        let fits =
+            |(plan, dependencies): &&Kept| plan.fits(values) && dependencies.hold_in(catalog);
+        if let Some((plan, _)) = self.queries[query].read().iter().find(fits) {
             return Ok(Arc::clone(plan));
         }
-        let (plan, mut kept) = (Arc::new(make()?), self.queries[query].write());
+        let (plan, dependencies) = Dependencies::record(catalog, make);
+        let (plan, mut kept) = (Arc::new(plan?), self.queries[query].write());
         kept.truncate(PLANS_MAX - 1);
-        kept.insert(0, Arc::clone(&plan));
+        kept.insert(0, (Arc::clone(&plan), dependencies));
         Ok(plan)
     }
 
     pub fn conversion(&self, from: PgType, to: &Declared, host: &dyn Host) -> SqlResult<Arc<Plan>> {
-        if let Some((_, plan)) =
-            self.conversions.read().get(&from).into_iter().flatten().find(|(known, _)| known == to)
+        let catalog = host.context().catalog;
+        let fits =
+            |(known, (_, dependencies)): &&Conversion| known == to && dependencies.hold_in(catalog);
+        if let Some((_, (plan, _))) =
+            self.conversions.read().get(&from).into_iter().flatten().find(fits)
         {
             return Ok(Arc::clone(plan));
         }
-        let plan = Arc::new(Plan::expression(binder(host).conversion(from, to)?)?);
-        self.conversions.write().entry(from).or_default().push((to.clone(), Arc::clone(&plan)));
+        let make = || Plan::expression(binder(host).conversion(from, to)?);
+        let (plan, dependencies) = Dependencies::record(catalog, make);
+        let (plan, mut all) = (Arc::new(plan?), self.conversions.write());
+        let kept = all.entry(from).or_default();
+        kept.retain(|(known, _)| known != to);
+        kept.push((to.clone(), (Arc::clone(&plan), dependencies)));
         Ok(plan)
     }
 }

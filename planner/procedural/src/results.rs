@@ -175,9 +175,14 @@ impl Activation {
     /// Runs the last statement of an SQL function.
     pub async fn return_rows(&mut self, query: QueryId) -> SqlResult<()> {
         let returns_set = self.compiled.def.returns_set;
-        let plan = self.plan_of(query, (!returns_set).then_some(1))?;
-        let row = check_columns(&self.compiled, plan.columns())?;
-        let mut outcome = self.execute(&plan, None, false).await?;
+        let (row, mut outcome) = loop {
+            let plan = self.plan_of(query, (!returns_set).then_some(1))?;
+            let row = check_columns(&self.compiled, plan.columns())?;
+            let done = self.execute(&plan, None, false).await;
+            if !self.has_caught_up().await {
+                break (row, done?);
+            }
+        };
         while let Some(values) = outcome.next().await? {
             self.add_row(values, row).await?;
             if !returns_set {

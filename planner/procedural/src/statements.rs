@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_bind::{Statement, StatementKind, parse};
+use quorate_catalog::impact::schema_changed;
 use quorate_catalog::kv::KvTxn;
 use quorate_catalog::routines::Language;
 use quorate_rows::plan::Variants;
@@ -48,7 +49,7 @@ impl Activation {
         let (program, values) = (&self.compiled.program, &self.values);
         let sql = &program.queries[query];
         let visible = Visible { program, scope: sql.scope, values };
-        self.plans.of(query, values, || {
+        self.plans.of(query, values, self.host.context().catalog, || {
             Plan::statement(parsed(&sql.text)?, &visible, limit, &*self.host)
                 .map(|plan| plan.in_scope(sql.scope))
         })
@@ -64,9 +65,14 @@ impl Activation {
     ) -> SqlResult<Outcome> {
         let (text, using) = match source {
             Source::Static(query) => {
-                let done = match self.plan_of(*query, limit) {
-                    Ok(plan) => self.execute(&plan, None, is_for_later).await,
-                    Err(error) => Err(error),
+                let done = loop {
+                    let done = match self.plan_of(*query, limit) {
+                        Ok(plan) => self.execute(&plan, None, is_for_later).await,
+                        Err(error) => Err(error),
+                    };
+                    if !self.has_caught_up().await {
+                        break done;
+                    }
                 };
                 return match self.compiled.def.language {
                     Language::PlPgSql => done.map_err(|error| {
@@ -91,16 +97,14 @@ impl Activation {
         }
         for statement in parse(&text)?.into_iter().filter(|it| it.kind != StatementKind::Empty) {
             outcome.count().await?;
-            let plan = Plan::statement(
-                statement,
-                &Using(&values, &self.compiled.program),
-                limit,
-                &*self.host,
-            )?;
-            outcome = self
-                .execute(&plan, Some(&values), is_for_later)
-                .await
-                .map_err(|error| in_statement(error, &text))?;
+            outcome = loop {
+                let using = Using(&values, &self.compiled.program);
+                let plan = Plan::statement(statement.clone(), &using, limit, &*self.host)?;
+                let done = self.execute(&plan, Some(&values), is_for_later).await;
+                if !self.has_caught_up().await {
+                    break done.map_err(|error| in_statement(error, &text))?;
+                }
+            };
         }
         Ok(outcome)
     }
@@ -208,6 +212,17 @@ impl Activation {
             .map(Some)
     }
 
+    /// Moves to a newer catalog if the last plan was not run because it was outdated. Returns
+    /// whether the statement can be planned again.
+    pub async fn has_caught_up(&mut self) -> bool {
+        if !std::mem::take(&mut self.is_outdated) {
+            return false;
+        }
+        let before = self.host.context().catalog.stamp();
+        Box::pin(self.request(Request::Refresh)).await.is_ok()
+            && self.host.context().catalog.stamp() != before
+    }
+
     /// Has the session run a statement without a plan.
     pub async fn command(&mut self, statement: Box<Statement>) -> SqlResult<Outcome> {
         if self.nesting.is_read_only {
@@ -261,6 +276,13 @@ impl Activation {
         let effect = demands.command.map(String::from).or_else(locks);
         if let Some(command) = effect.as_ref().filter(|_| self.nesting.is_read_only) {
             return Err(not_volatile(command));
+        }
+        if !demands.relations.is_empty() {
+            let outer = self.nesting.is_read_only.then_some(&*self.txn);
+            self.is_outdated = !self.host.enter(demands, outer).await?;
+            if self.is_outdated {
+                return Err(schema_changed());
+            }
         }
         let (txn, catalog) = (self.next_txn(), Arc::clone(self.host.context().catalog));
         self.host.admit(demands, &*txn)?;

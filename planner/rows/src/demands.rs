@@ -2,10 +2,12 @@
 
 use quorate_bind::tree::{Body, Bound};
 use quorate_catalog::foreign_keys::referring_to_rows;
-use quorate_catalog::kv::LockStrength;
+use quorate_catalog::kv::{LockStrength, TableMode};
 use quorate_catalog::privileges::Need;
 use quorate_catalog::{CatalogSnapshot, ObjectId};
 use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use crate::relations::relations_of;
 
 /// The rights that a plan needs. The session checks them before each execution, whether the plan is
 /// a client's statement or runs inside one.
@@ -19,17 +21,20 @@ pub struct Demands {
     pub tables: Vec<ObjectId>,
     /// The strongest locking clause.
     pub locks: Option<LockStrength>,
+    /// The relations that it uses, each with the mode of its table lock.
+    pub relations: Vec<(ObjectId, TableMode)>,
 }
 
 impl Demands {
     /// The demands of running a statement.
-    pub fn of(bound: &Bound) -> Self {
+    pub fn of(bound: &Bound, catalog: &CatalogSnapshot) -> Self {
         let main = if let Body::Modify(modify) = &bound.body { Some(&**modify) } else { None };
         let commands = || bound.writes.iter().map(|(_, modify)| modify).chain(main);
         Self {
             command: commands().last().map(|modify| modify.command.name()),
             tables: commands().flat_map(|modify| &modify.leaves).map(|leaf| leaf.def.id).collect(),
             locks: bound.locks,
+            relations: relations_of(catalog, &bound.needs, commands()),
             ..Self::of_explaining(bound)
         }
     }

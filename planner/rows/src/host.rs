@@ -138,6 +138,15 @@ pub trait Session: Debug + Send + Sync {
     /// mode for it.
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()>;
 
+    /// Waits for the table locks of a plan that runs inside the current statement. Returns `false`
+    /// if one of its relations has changed since the session's catalog. `outer` is given if the plan
+    /// reads the snapshot of the statement around it.
+    fn enter<'a>(
+        &'a self,
+        demands: &'a Demands,
+        outer: Option<&'a dyn KvTxn>,
+    ) -> BoxFuture<'a, SqlResult<bool>>;
+
     /// Sends a notice to the client, unless the statement is retried.
     fn raise(&self, notice: Notice);
 

@@ -22,6 +22,7 @@ pub mod guard;
 mod host;
 pub mod ops;
 pub mod plan;
+pub mod relations;
 pub mod spans;
 pub mod statistics;
 pub mod write;

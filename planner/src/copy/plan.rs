@@ -111,6 +111,14 @@ impl CopyIn {
         Demands { command: Some("COPY FROM"), tables, ..Demands::default() }
     }
 
+    /// The relations that loading rows uses.
+    pub fn relations(
+        &self,
+        catalog: &CatalogSnapshot,
+    ) -> Vec<(ObjectId, quorate_catalog::kv::TableMode)> {
+        quorate_rows::relations::relations_of(catalog, &[], self.insert.planned().writing())
+    }
+
     /// The keys of the table's rows and indexes.
     pub fn span(&self) -> Span {
         let prefix = self.table.prefix();

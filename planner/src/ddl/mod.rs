@@ -3,11 +3,13 @@
 //! This module settles defaults, conditions and index expressions before the change is made, and
 //! `texts` gives them their stored form; `bounds` does so for partitions and `views` for queries.
 //! `renames` keeps stored texts up to date, and `conversion` resolves those of earlier releases.
-//! `validate` and [`backfill`] work on the rows that a table already has.
+//! `validate` and [`backfill`] work on the rows that a table already has. [`locks`] finds
+//! the locks that a change needs.
 
 pub mod backfill;
 mod bounds;
 mod conversion;
+pub mod locks;
 pub mod reindex;
 mod renames;
 pub(crate) mod routines;
@@ -222,8 +224,13 @@ pub(crate) fn settle(op: &DdlOp, build: &Build<'_>) -> SqlResult<DdlOp> {
 fn trial(
     apply: impl FnOnce(&mut dyn FnMut() -> u64) -> SqlResult<CatalogChange>,
 ) -> Option<CatalogChange> {
+    apply(&mut unused_ids()).ok()
+}
+
+/// A source of ids that no object has.
+fn unused_ids() -> impl FnMut() -> u64 {
     let mut unused = u64::from(u32::MAX) + 1..;
-    apply(&mut || unused.next().unwrap_or(u64::MAX)).ok()
+    move || unused.next().unwrap_or(u64::MAX)
 }
 
 /// The last version of a table that a change writes.

@@ -369,6 +369,9 @@ impl SystemTables for System {
             ("pg_catalog", "pg_stat_statements") => live(&views::statements()),
             _ => keys::keyed(schema, name, &about).or_else(|| built(schema, name, &about)),
         };
+        if table.is_some() {
+            quorate_catalog::lookups::depend_on_all();
+        }
         Ok(table.map(Arc::new))
     }
 

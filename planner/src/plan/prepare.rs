@@ -6,7 +6,9 @@ use std::sync::Arc;
 use quorate_batch::DataFusion;
 use quorate_bind::tree::{Bound, BoundTrigger};
 use quorate_bind::{Purpose, Statement, StatementKind, Violation};
+use quorate_catalog::databases::DatabaseName;
 use quorate_catalog::foreign_keys::truncated;
+use quorate_catalog::lookups::Dependencies;
 use quorate_catalog::named::{Path, public_alone};
 use quorate_catalog::{CatalogSnapshot, DdlOp, TableDef};
 use quorate_rows::explain::Options;
@@ -87,22 +89,29 @@ impl Default for PlannerConfig {
     }
 }
 
-/// What a plan depends on.
+/// What a plan depends on, apart from the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct CacheKey {
     statement: Arc<str>,
     /// The text itself, not the fingerprint.
     literal: bool,
-    catalog: (u64, u64),
+    home: DatabaseName,
     settings: Settings,
     params: Vec<Option<PgType>>,
+}
+
+/// A cached plan.
+#[derive(Debug)]
+struct Kept {
+    plan: Arc<Prepared>,
+    dependencies: Dependencies,
 }
 
 /// Plans statements and keeps the plans.
 #[derive(Debug)]
 pub struct Planner {
     engine: Arc<dyn Engine>,
-    cache: PlanCache<CacheKey, Prepared>,
+    cache: PlanCache<CacheKey, Kept>,
     statistics: Arc<Statistics>,
     bodies: Bodies,
 }
@@ -128,20 +137,21 @@ impl Planner {
         Routines::new(self.bodies.clone(), settings, link)
     }
 
-    /// A plan that is kept, unless newer statistics may give a better one.
-    fn kept(&self, key: &CacheKey) -> Option<Arc<Prepared>> {
+    /// A cached plan, unless its objects have changed or newer statistics may give a better one.
+    fn kept(&self, key: &CacheKey, catalog: &Arc<CatalogSnapshot>) -> Option<Arc<Prepared>> {
         let found = self.cache.get(key)?;
-        if found.is_current() {
-            return Some(found);
+        if found.plan.is_current() && found.dependencies.hold_in(catalog) {
+            return Some(Arc::clone(&found.plan));
         }
         self.cache.remove(key);
         None
     }
 
-    /// Keeps a plan for others.
-    fn keep(&self, key: CacheKey, prepared: Prepared) -> Arc<Prepared> {
-        let text = key.statement.len();
-        self.cache.insert(key, Arc::new(prepared), text)
+    /// Keeps a plan for others. One that another session has just kept may be for another catalog.
+    fn keep(&self, key: CacheKey, (plan, dependencies): (Prepared, Dependencies)) -> Arc<Prepared> {
+        let (text, plan) = (key.statement.len(), Arc::new(plan));
+        self.cache.insert(key, Arc::new(Kept { plan: Arc::clone(&plan), dependencies }), text);
+        plan
     }
 
     /// Counters of the cache.
@@ -217,17 +227,17 @@ impl Planner {
         let key = |text: &Arc<str>, literal: bool| CacheKey {
             statement: Arc::clone(text),
             literal,
-            catalog: catalog.stamp(),
+            home: catalog.home().clone(),
             settings: settings.clone(),
             params: params.to_vec(),
         };
         let lifted_key = key(&statement.fingerprint, false);
-        if let Some(found) = self.kept(&lifted_key) {
+        if let Some(found) = self.kept(&lifted_key, catalog) {
             return Ok(found);
         }
         let literal_key = key(&statement.text, true);
         if !statement.lifted.is_empty()
-            && let Some(found) = self.kept(&literal_key)
+            && let Some(found) = self.kept(&literal_key, catalog)
         {
             return Ok(found);
         }
@@ -235,7 +245,9 @@ impl Planner {
         types.resize(statement.params.max(params.len()), None);
         let own = types.len();
         let plan = |tree: ast::Statement, types, lifted| {
-            guarded(|| self.plan(&tree, (catalog, settings), (types, own), lifted)).flatten()
+            let plan = || self.plan(&tree, (catalog, settings), (types, own), lifted);
+            let (plan, dependencies) = Dependencies::record(catalog, || guarded(plan).flatten());
+            plan.map(|plan| (plan, dependencies))
         };
         let all_types = types.iter().copied().chain(statement.lifted_types()).collect();
         match plan(statement.tree()?, all_types, &statement.lifted[..]) {
@@ -324,7 +336,7 @@ impl Prepared {
             tag: bound.procedure.as_ref().map(|procedure| procedure.tag),
             explain,
             demands: match explain.is_none_or(|explain| explain.analyze) {
-                true => Demands::of(&bound),
+                true => Demands::of(&bound, planning.catalog),
                 false => Demands::of_explaining(&bound),
             },
             keyed_by: bound.keyed_by,

@@ -8,6 +8,7 @@ use quorate_batch::DataFusion;
 use quorate_bind::tree::RoutineCall;
 use quorate_bind::{Context, Purpose};
 use quorate_catalog::kv::KvTxn;
+use quorate_catalog::lookups::Dependencies;
 use quorate_catalog::named::{Path, is_temporary, public_alone};
 use quorate_catalog::privileges::check_needs;
 use quorate_catalog::roles::On;
@@ -32,14 +33,13 @@ const BODIES_MAX: usize = 2048;
 
 static ENGINE: LazyLock<Arc<dyn Engine>> = LazyLock::new(|| Arc::new(DataFusion));
 
-/// What a compiled body depends on.
+/// What a compiled body depends on, apart from the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Key {
     routine: ObjectId,
     types: Arc<[PgType]>,
     result: PgType,
     transition_tables: Vec<quorate_bind::tree::TransitionTable>,
-    catalog: (u64, u64),
     path: Path,
     style: FormatSettings,
     past: bool,
@@ -48,7 +48,7 @@ struct Key {
 
 /// The compiled bodies of routines, shared by sessions.
 #[derive(Debug, Clone)]
-pub(crate) struct Bodies(Arc<PlanCache<Key, Compiled>>);
+pub(crate) struct Bodies(Arc<PlanCache<Key, (Arc<Compiled>, Dependencies)>>);
 
 impl Default for Bodies {
     fn default() -> Self {
@@ -229,25 +229,29 @@ impl Host for SessionValues {
             types: Arc::clone(&call.types),
             result: call.result,
             transition_tables: call.transition_tables.clone(),
-            catalog: catalog.stamp(),
             path: Arc::clone(path),
             style: self.style,
             past: *past,
             placement: *placement,
         };
-        if let Some(known) = bodies.0.get(&key) {
-            return Ok(known);
+        match bodies.0.get(&key).as_deref() {
+            Some((known, dependencies)) if dependencies.hold_in(catalog) => {
+                return Ok(Arc::clone(known));
+            }
+            Some(_) => bodies.0.remove(&key),
+            None => {}
         }
-        // A command in the caller's statement may have changed the routine.
-        let def = catalog.routine_by_id(call.def.id).cloned().ok_or_else(|| {
-            SqlError::new(
-                SqlState::UNDEFINED_FUNCTION,
-                format!("function {} does not exist", local(&call.def.name)),
-            )
-        })?;
-        let (size, call) = (def.body.len(), RoutineCall { def, ..call.clone() });
-        let compiled = style::with(self.style, || Compiled::new(&call, self))?;
-        Ok(bodies.0.insert(key, Arc::new(compiled), size))
+        let (compiled, dependencies) = Dependencies::record(catalog, || {
+            // A command in the caller's statement may have changed the routine.
+            let def = catalog.routine_by_id(call.def.id).cloned().ok_or_else(|| {
+                let message = format!("function {} does not exist", local(&call.def.name));
+                SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+            })?;
+            style::with(self.style, || Compiled::new(&RoutineCall { def, ..call.clone() }, self))
+        });
+        let compiled = Arc::new(compiled?);
+        bodies.0.insert(key, Arc::new((Arc::clone(&compiled), dependencies)), call.def.body.len());
+        Ok(compiled)
     }
 
     fn within(self: Arc<Self>, def: &RoutineDef) -> SqlResult<Arc<dyn Host>> {

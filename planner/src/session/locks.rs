@@ -2,6 +2,7 @@
 
 use quorate_bind::tree::SystemTable;
 use quorate_catalog::ObjectId;
+use quorate_catalog::impact::is_object;
 use quorate_functions::advisory::AdvisoryKey;
 use quorate_types::keyenc::Datum;
 
@@ -13,6 +14,8 @@ use super::{Rows, SessionValues, oid, rows, text};
 pub enum Locked {
     /// A table, or some of its rows.
     Relation(ObjectId),
+    /// Another object of the catalog, or a name.
+    Object(ObjectId),
     /// The row of a table that a session waits for.
     Tuple(ObjectId),
     /// An advisory lock.
@@ -47,6 +50,8 @@ pub(super) async fn all(session: &SessionValues, table: &SystemTable) -> Rows {
     let Some(access) = session.activity.clone() else { return Rows::new() };
     rows(&access.locks().await, table, |row, column| match (column, row.on) {
         ("locktype", Locked::Relation(_)) => text("relation"),
+        ("locktype", Locked::Object(_)) => text("object"),
+        ("objid", Locked::Object(id)) => oid(is_object(id).then(|| id.oid())),
         ("locktype", Locked::Tuple(_)) => text("tuple"),
         ("locktype", Locked::Advisory(_)) => text("advisory"),
         ("database", _) => oid_of(session, "", &row.database, column),

@@ -263,6 +263,17 @@ impl Session for SessionValues {
         })
     }
 
+    fn enter<'a>(
+        &'a self,
+        demands: &'a Demands,
+        outer: Option<&'a dyn KvTxn>,
+    ) -> BoxFuture<'a, SqlResult<bool>> {
+        match &self.admission {
+            Some(admission) => admission.enter(demands, outer),
+            None => Box::pin(async { Ok(true) }),
+        }
+    }
+
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()> {
         self.admission.as_ref().map_or(Ok(()), |admission| admission.admit(demands, txn))
     }

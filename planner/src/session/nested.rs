@@ -4,6 +4,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_catalog::ObjectId;
 use quorate_catalog::kv::KvTxn;
 use quorate_rows::Demands;
@@ -17,6 +18,17 @@ pub trait Admit: Debug + Send + Sync {
     /// # Errors
     /// `25006` in a read-only transaction, `55006` for a table that is held, `42501`.
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()>;
+
+    /// Waits for a plan's table locks, and pins its relations. Returns `false` if the plan must be
+    /// made again with a newer catalog. Background work takes no locks.
+    fn enter<'a>(
+        &'a self,
+        demands: &'a Demands,
+        outer: Option<&'a dyn KvTxn>,
+    ) -> BoxFuture<'a, SqlResult<bool>> {
+        let _ = (demands, outer);
+        Box::pin(async { Ok(true) })
+    }
 
     /// An error without the row values that the role may not read.
     fn redact(&self, error: &SqlError) -> SqlError;

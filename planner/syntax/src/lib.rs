@@ -38,6 +38,7 @@ pub mod print;
 pub mod reader;
 pub mod regroup;
 pub mod spelling;
+pub mod table_modes;
 pub mod tokens;
 pub mod tree;
 pub mod walk;

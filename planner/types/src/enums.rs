@@ -268,7 +268,7 @@ pub fn name_domain(oid: u32, name: &str) {
     if KNOWN.read().domains.get(&oid).is_none_or(|known| known != name) {
         let name = full_name::sql(name);
         // The next oid is that of its arrays.
-        KNOWN.write().domains.extend([(oid + 1, format!("{name}[]")), (oid, name)]);
+        KNOWN.write().domains.extend([(oid.saturating_add(1), format!("{name}[]")), (oid, name)]);
     }
 }
 

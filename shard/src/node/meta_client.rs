@@ -298,6 +298,7 @@ impl Node {
             | Ask::KeepLocks(_)
             | Ask::Jobs(_)
             | Ask::Sessions(_)
+            | Ask::TableLocks(_)
             | Ask::ListLocks(_)
             | Ask::WriteFormat(_) => Err(errors::invalid("not a request to the meta range")),
         }

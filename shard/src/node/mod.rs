@@ -202,6 +202,18 @@ pub trait GatewayHook: Send + Sync {
         Vec::new()
     }
 
+    /// Serves a request for the table locks of a session on another node.
+    async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
+        let _ = request;
+        pb::TableLocksResponse::default()
+    }
+
+    /// The table locks that are awaited at this node's gateway, followed by those that are held.
+    fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
+        let _ = waiting_only;
+        Vec::new()
+    }
+
     /// The oldest read timestamp of the running transactions of this node's gateway.
     fn oldest_read(&self) -> Option<Timestamp> {
         None

@@ -183,6 +183,10 @@ impl Node {
                     sessions: sessions.unwrap_or_default(),
                 }))
             }
+            Some(Ask::TableLocks(request)) => Ok(Answer::TableLocks(match self.gateway.get() {
+                Some(gateway) => gateway.lock_tables(&request).await,
+                None => pb::TableLocksResponse::default(),
+            })),
             Some(Ask::KeepLocks(request)) => Ok(self.keep_locks(&request)),
             Some(Ask::ListLocks(request)) => Ok(self.list_locks(request)),
             Some(Ask::WriteFormat(request)) => {
@@ -220,7 +224,10 @@ impl Node {
 
     fn list_locks(&self, request: pb::ListLocksRequest) -> Answer {
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX).min(LISTED_LOCKS_MAX);
-        let (mut locks, mut bytes) = (Vec::new(), 0);
+        let gateway = self.gateway.get().filter(|_| !request.without_tables);
+        let mut locks = gateway.map(|it| it.table_locks(request.waiting_only)).unwrap_or_default();
+        locks.truncate(limit / 2);
+        let mut bytes: usize = locks.iter().map(|lock| lock.encoded_len()).sum();
         for replica in self.led() {
             let left = u32::try_from(limit - locks.len()).unwrap_or(u32::MAX);
             for lock in replica.list_locks(pb::ListLocksRequest { limit: left, ..request }) {

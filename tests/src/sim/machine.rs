@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use quorate_gateway::Gateway;
 use quorate_planner::kv::Span;
 use quorate_planner::program::{ProgramEngine, ProgramRun};
-use quorate_proto::Timestamp;
+use quorate_proto::{Timestamp, pb};
 use quorate_shard::disk::SetSpace;
 use quorate_shard::engine::KeySpan;
 use quorate_shard::node::config::NodeConfig;
@@ -64,6 +64,14 @@ impl GatewayHook for Barrier {
             Ok(version) => version,
             Err(_) => self.0.catalog().current().version(),
         }
+    }
+
+    async fn lock_tables(&self, request: &pb::TableLocksRequest) -> pb::TableLocksResponse {
+        self.0.kv().table_locks.answer(request).await
+    }
+
+    fn table_locks(&self, waiting_only: bool) -> Vec<pb::RowLock> {
+        self.0.kv().table_locks.list(waiting_only)
     }
 
     fn oldest_read(&self) -> Option<Timestamp> {

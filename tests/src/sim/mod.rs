@@ -26,6 +26,7 @@ mod families;
 pub mod faults;
 pub mod lists;
 pub mod machine;
+pub mod migrations;
 pub mod net;
 pub mod options;
 pub mod past;

@@ -53,6 +53,9 @@ pub const PLANTS: &[Plant] = &[
     plant("restart-keeps-writes", "K4", &[Bug::RestartKeepsWrites], 40),
     plant("keys-unclaimed", "W1", &[Bug::KeysUnclaimed], 30),
     plant("locks-left-behind", "W3", &[Bug::LocksLeftBehind], 30),
+    plant("tables-unlocked", "W2", &[Bug::TablesUnlocked], 30),
+    plant("pins-carried-over", "D4", &[Bug::PinsCarriedOver, Bug::TablesUnlocked], 26),
+    plant("changes-unreplayed", "D5", &[Bug::ChangesUnreplayed, Bug::TablesUnlocked], 26),
     plant("drops-unreported", "D6", &[Bug::DropsUnreported], 30),
     plant("log-without-sync", "X2", &[Bug::SyncForgotten], 10),
     plant("replay-uncompared", "sessions", &[Bug::ReplayUncompared], 30),
@@ -61,7 +64,7 @@ pub const PLANTS: &[Plant] = &[
 
 /// Mechanisms that are not rules and whose removal does no harm: their seeds find nothing.
 pub const HARMLESS: &[Plant] =
-    &[plant("row-locks-forgotten", "none", &[Bug::RowLocksForgotten], 6)];
+    &[plant("row-locks-forgotten", "none", &[Bug::RowLocksForgotten, Bug::TablesUnlocked], 6)];
 
 impl Plant {
     /// The plants that must be found, and those that must not.

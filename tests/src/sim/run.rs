@@ -19,6 +19,7 @@ use super::disk::Habits;
 use super::faults::Faults;
 use super::lists::{self, Lists};
 use super::machine::Machine;
+use super::migrations::{self, Migrating};
 use super::net::Net;
 use super::trace::Trace;
 use super::watch::COPIES;
@@ -61,6 +62,11 @@ impl Setup {
     /// Whether the workload of constraints runs: in one of five seeds.
     fn has_constraints(&self) -> bool {
         self.seed.is_multiple_of(5)
+    }
+
+    /// Whether migrations run: in one of five seeds, and in the healthy ones.
+    fn has_migrations(&self) -> bool {
+        self.seed % 5 == 1 || self.is_healthy()
     }
 
     /// Whether only ranges and their leaders change: in one of forty seeds, all with constraints.
@@ -282,6 +288,13 @@ async fn work(
         tasks.extend(
             setup.is_healthy().then(|| runtime::spawn(workload.clone().split(rng.random()))),
         );
+    }
+    if setup.has_migrations() {
+        let up = machines[0].up().ok_or("the first node is gone")?;
+        migrations::open(&up).await.map_err(|why| format!("no tables to migrate: {why}"))?;
+        tasks.extend(migrations::ROLES.map(|role| {
+            runtime::spawn(Migrating::new(bank, trace, rng.random(), setup.is_healthy()).work(role))
+        }));
     }
     if let Some(leaver) = setup.leaver() {
         start(&machines[COPIES]).await?;

@@ -187,7 +187,8 @@ async fn an_action_does_not_write_to_a_table_that_is_held() {
     holder.run("CREATE TABLE child (p int REFERENCES parent ON DELETE CASCADE, v int)").await;
     holder.run("INSERT INTO child VALUES (1, 1)").await;
     holder.run("BEGIN; ALTER TABLE child ALTER v TYPE text").await;
-    assert_eq!(other.answer("DELETE FROM parent").await, "55006");
+    other.run("SET lock_timeout = 100").await;
+    assert_eq!(other.answer("DELETE FROM parent").await, "55P03");
     holder.run("COMMIT").await;
     assert_eq!(holder.answer("SELECT * FROM child JOIN parent ON p = id").await, "1|1|1 (1)");
 }

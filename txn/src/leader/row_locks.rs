@@ -458,6 +458,7 @@ impl RowLocks {
             granted,
             age_ms: u64::try_from(age).unwrap_or(u64::MAX),
             blockers: blockers.iter().enumerate().map(blocker).collect(),
+            ..pb::RowLock::default()
         }
     }
 }

@@ -327,6 +327,9 @@ impl FakeNode {
             node_request::Body::WriteFormat(_) => {
                 node_response::Body::WriteFormat(pb::WriteFormatResponse {})
             }
+            node_request::Body::TableLocks(_) => {
+                node_response::Body::TableLocks(pb::TableLocksResponse::default())
+            }
             node_request::Body::KeepLocks(_) => {
                 node_response::Body::KeepLocks(pb::KeepLocksResponse {})
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_kvclient::deadlocks::id_of;
 use quorate_planner::error::SqlError;
+use quorate_planner::kv::TableMode;
 use quorate_proto::pb;
 
 use super::Admin;
@@ -85,6 +86,8 @@ impl Admin<'_> {
             LOCKS => {
                 self.privileges().check_superuser("see the locks of others")?;
                 let mut locks = self.gateway.kv().list_locks().await;
+                // `pg_locks` shows the table locks that are held.
+                locks.retain(|lock| lock.table_mode == 0 || !lock.granted);
                 locks.sort_by(|a, b| {
                     (&a.key, !a.granted, b.age_ms).cmp(&(&b.key, !b.granted, a.age_ms))
                 });
@@ -117,7 +120,7 @@ impl Admin<'_> {
         vec![
             table,
             key,
-            mode.to_string(),
+            TableMode::of_number(lock.table_mode).map_or(mode, TableMode::name).to_string(),
             if lock.granted { "held" } else { "waits" }.to_string(),
             lock.age_ms.to_string(),
             owner.application.clone(),

@@ -5,6 +5,7 @@ use quorate_planner::full_name::local;
 use quorate_planner::parse::TxnModes;
 use quorate_planner::rows::write::deferred;
 use quorate_planner::rows::{Demands, Run, supervised};
+use quorate_planner::syntax::locking::IsolationLevel;
 
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
@@ -191,6 +192,7 @@ impl Executor {
             other => {
                 if matches!(other, State::Idle) {
                     self.settings.transaction_ended(true);
+                    self.txn.locks.back_to(0);
                 }
                 self.txn.state = other;
                 Ok(())
@@ -207,21 +209,39 @@ impl Executor {
             Box::pin(self.channels.before_commit(&self.client, &notifications, &open.txn)).await?;
         }
         let before = (self.recorder.now(), open.txn.costs());
+        let has_changes = open.schema.has_changes();
+        // Only a serializable transaction checks its plain reads at commit.
+        if (has_changes || open.txn.has_writes())
+            && open.txn.isolation() != IsolationLevel::Serializable
+        {
+            open.forget_reads();
+        }
+        let mut version = None;
+        if has_changes {
+            let writer = (&*open.txn, self.advisory.session());
+            version = Some(
+                Box::pin(self.gateway.schema.write_changes(writer, &open.schema, &open.holds))
+                    .await?,
+            );
+        }
         let done = self.gateway.commit(&open.txn, &open.pin).await;
         self.recorder.commit(before, &open.txn, &done);
         if done.as_ref().map_or_else(is_unknown, |_| true) {
             open.filled.iter_mut().for_each(Filled::keep);
         }
         done?;
-        if open.schema.catalog.is_some() {
+        if let Some(version) = version {
+            // The next schema change need not wait for the announcement of this one.
+            open.txn.end();
+            open.holds.committed();
             // The barrier would wait for our own pin.
             drop(open.pin);
             let attached = std::mem::take(&mut open.schema.attached);
-            let late = Box::pin(self.gateway.schema.publish(open.schema)).await;
+            let late = Box::pin(self.gateway.schema.publish(open.schema, version)).await;
             late.iter().for_each(|late| self.notices.note(late));
+            drop(open.table_locks);
+            self.txn.locks.released().await;
             if !attached.is_empty() {
-                drop(open.held);
-                self.releases.done().await;
                 if let Err(error) = Box::pin(self.index_partitions(&attached)).await {
                     let message = format!("a new partition lacks an index: {}", error.message);
                     self.notices.warn(error.sqlstate, message);

@@ -12,6 +12,7 @@ use quorate_planner::catalog::rules::Timing;
 use quorate_planner::catalog::schemas::SchemaOp;
 use quorate_planner::catalog::{DdlOp, ObjectId, OnCommit};
 use quorate_planner::copy::Copy;
+use quorate_planner::ddl::locks::only_validates;
 use quorate_planner::ddl::reindex;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name;
@@ -29,15 +30,53 @@ use crate::executor::copy::BulkInsert;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::Params;
 use crate::executor::settings::defs::ROLE;
+use crate::executor::statement::prepared::PreparedStatement;
 use crate::executor::transaction::{Open, State};
 use crate::schema::Author;
 use crate::schema::abandoned::drop_schema;
 use crate::schema::in_block::Block;
 use crate::schema::password;
 
+/// Whether a statement with these steps runs as in a block: its steps must be atomic, or it
+/// validates constraints, which needs no separate first step.
+pub(super) fn needs_transaction(op: &DdlOp, steps: &[DdlOp]) -> bool {
+    steps.len() > 1 || op.has_later_work() || only_validates(op)
+}
+
 impl Executor {
-    pub(crate) async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
-        self.restrictions().check_may_write(op.tag())?;
+    /// Runs a client's schema change once it has its locks. It is prepared again if the catalog has
+    /// changed until then.
+    pub(crate) async fn prepared_ddl(
+        &mut self,
+        prepared: &Arc<PreparedStatement>,
+    ) -> Result<Outcome, SqlError> {
+        let mut prepared = prepared.clone();
+        loop {
+            if let Some(settled) = &prepared.settled
+                && settled.catalog.as_ptr() != Arc::as_ptr(&self.txn.catalog())
+            {
+                prepared = Box::pin(self.prepare(settled.written.clone(), &[])).await?;
+            }
+            let (StatementKind::Ddl(op), Some(settled)) = (prepared.kind(), &prepared.settled)
+            else {
+                return Err(SqlError::internal("a schema change that is not prepared"));
+            };
+            if !self.lock_for(op, &settled.objects, &prepared.statement.text).await? {
+                return self.ddl(op).await;
+            }
+        }
+    }
+
+    /// Runs a schema change that has its locks, and releases them unless a transaction is open.
+    async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
+        let done = self.run_steps(op).await;
+        if self.txn.is_idle() {
+            self.txn.locks.back_to(0);
+        }
+        done
+    }
+
+    async fn run_steps(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
         let (notice, mut op) =
             (password::notice(op), self.privileges().issued(&self.settings, op)?);
         if let DdlOp::CreateIndex(new) = &mut op
@@ -61,8 +100,7 @@ impl Executor {
             Some(relation) => self.create_from_query(op, relation).await?,
             None => {
                 let ops = op.steps(&self.txn.catalog())?;
-                if (ops.len() > 1 || op.has_later_work()) && self.txn.is_idle() {
-                    // The steps must be atomic.
+                if needs_transaction(op, &ops) && self.txn.is_idle() {
                     self.begin_implicit();
                 }
                 for step in &ops {
@@ -140,7 +178,10 @@ impl Executor {
                 let role = catalog.access().owner(On::Object(table));
                 let (home, author) =
                     (&self.client.home, Author { role, style: self.settings.style() });
-                if let Err(error) = self.gateway.schema.change_as(op, Some(home), author).await {
+                let locker = self.locker("ATTACH PARTITION");
+                if let Err(error) =
+                    self.gateway.schema.change_for(op, Some(home), author, &locker).await
+                {
                     let message = format!("a new partition lacks an index: {}", error.message);
                     self.notices.warn(error.sqlstate, message);
                 }
@@ -185,8 +226,10 @@ impl Executor {
                 let settle =
                     || self.gateway.planner().settle_ddl(&op, &catalog, &self.planner_settings);
                 let op = self.client.watched(settle)?;
+                while self.lock_for(&op, &[], "REINDEX").await? {}
                 self.ddl(&op).await?;
                 if let Some(op) = reindex::clean_up(&self.txn.catalog(), table.id) {
+                    while self.lock_for(&op, &[], "REINDEX").await? {}
                     self.ddl(&op).await?;
                 }
             }
@@ -249,7 +292,7 @@ impl Executor {
             }
         };
         let query = parse(&sql.unwrap_or_default())?.remove(0);
-        let plan = self.planner().plan(&query, &[]).await?;
+        let plan = self.plan_to_run(&query).await?;
         if matches!(op, DdlOp::Refresh { .. }) {
             self.privileges().check_owner_may(relation, &plan)?;
         }
@@ -259,9 +302,10 @@ impl Executor {
             return Err(SqlError::syntax("a query is expected"));
         };
         self.planner_settings.fills = true;
-        let adding = BulkInsert::begin(self, &Copy::into_table(relation));
+        let copy = Copy::into_table(relation);
+        let insert = BulkInsert::plan(self, &copy, &query.text).await;
         self.planner_settings.fills = false;
-        let mut adding = adding?;
+        let mut adding = BulkInsert::begin(self, &copy, insert?)?;
         while let batch = rows.take(8192, 4 << 20).await?
             && !batch.is_empty()
         {
@@ -292,21 +336,20 @@ impl Executor {
         }
         self.txn.next_statement(&self.settings, &Arc::from("a change of the schema"));
         if let State::Implicit(open) = &self.txn.state {
-            // The next statement must not lock the rows that this one writes: a schema change waits
-            // for no lock, so no transaction should wait for it.
+            // A transaction with a schema change is costly to retry after a conflict.
             open.txn.lock_before_writing();
         }
         let author = Author { role, style: self.settings.style() };
         let (notices, changed) = match &mut self.txn.state {
             State::Block(open) | State::Implicit(open) => {
-                let Open { txn, pin, schema: pending, held, .. } = open;
+                let Open { txn, pin, schema: pending, holds, .. } = open;
                 let releases = &self.releases;
-                let block = Block { txn, pin, pending, held, releases };
+                let block = Block { txn, pin, pending, holds, releases };
                 self.gateway.schema.change_in_block(block, op, author).await?
             }
             State::Idle | State::Failed(_) => {
-                let home = Some(&self.client.home);
-                (self.gateway.schema.change_as(op.clone(), home, author).await?, true)
+                let (home, locker) = (Some(&self.client.home), self.locker(op.tag()));
+                (self.gateway.schema.change_for(op.clone(), home, author, &locker).await?, true)
             }
         };
         notices.iter().for_each(|notice| self.notices.note(notice));
@@ -342,7 +385,7 @@ impl Executor {
                 OnCommit::DeleteRows => {
                     let delete = format!("DELETE FROM {}", full_name::sql_with_schema(&name));
                     let statement = parse(&delete)?.swap_remove(0);
-                    let plan = Box::pin(self.planner().plan(&statement, &[])).await?;
+                    let plan = Box::pin(self.plan_to_run(&statement)).await?;
                     Box::pin(self.execute(&statement, &plan, Params::new(), false)).await?;
                 }
             }

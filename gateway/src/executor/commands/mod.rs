@@ -3,13 +3,14 @@
 mod commit;
 mod ddl;
 mod declare;
+mod locks;
 
 mod set;
 
 use std::sync::Arc;
 
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::parse::{ChannelCommand, LockTable, StatementKind};
+use quorate_planner::parse::{ChannelCommand, StatementKind};
 use quorate_planner::session::notify::NotifyAccess as _;
 
 use super::Executor;
@@ -41,7 +42,7 @@ impl Executor {
             Kind::Empty | Kind::Plan | Kind::Do(_) | Kind::Execute { .. } => Ok(Outcome::Empty),
             // The session stores prepared statements.
             Kind::Prepare { .. } => Ok(tag("PREPARE")),
-            Kind::Ddl(op) => self.ddl(op).await,
+            Kind::Ddl(_) => self.prepared_ddl(prepared).await,
             Kind::Copy(copy) => Box::pin(self.copy(&prepared.statement, copy)).await,
             Kind::Declare(_) => Err(SqlError::internal("it has a query")),
             Kind::Fetch(fetch) => {
@@ -95,7 +96,7 @@ impl Executor {
                 self.notices.note(why);
                 Ok(tag(done.clone()))
             }
-            Kind::LockTable(lock) => self.lock_tables(lock).await,
+            Kind::LockTable(lock) => self.lock_tables(lock, &prepared.statement.text).await,
             Kind::Reindex(asked) => Box::pin(self.reindex(asked)).await,
             Kind::Maintenance(asked) => Box::pin(self.admin().maintenance(asked)).await,
         }
@@ -119,26 +120,6 @@ impl Executor {
             }
         }
         Ok(tag(command.tag()))
-    }
-
-    async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {
-        if !self.txn.in_block() {
-            let message = "LOCK TABLE can only be used in transaction blocks";
-            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
-        }
-        let catalog = self.txn.catalog();
-        for name in &lock.tables {
-            let found = catalog.table(name).ok_or_else(|| {
-                let message = format!("relation \"{name}\" does not exist");
-                SqlError::new(SqlState::UNDEFINED_TABLE, message)
-            })?;
-            self.privileges().check_lock(found, lock.exclusive)?;
-            if lock.exclusive {
-                let info = self.txn.statement_info(&self.settings, &Arc::from("LOCK TABLE"));
-                self.advisory.lock_table(found.id, info, lock.nowait).await?;
-            }
-        }
-        Ok(tag("LOCK TABLE"))
     }
 
     async fn discard_all(&mut self) -> Result<Outcome, SqlError> {

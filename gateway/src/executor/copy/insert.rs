@@ -6,7 +6,8 @@ use std::sync::Arc;
 use quorate_kvclient::buffer::BUFFER_BYTES_MAX;
 use quorate_kvclient::internal::write_all;
 use quorate_kvclient::{KvClient, Txn};
-use quorate_planner::catalog::DdlOp;
+use quorate_planner::catalog::impact::{is_written_alike, schema_changed};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, TableDef};
 use quorate_planner::copy::Copy;
 use quorate_planner::copy::plan::CopyIn;
 use quorate_planner::error::SqlError;
@@ -18,7 +19,6 @@ use quorate_planner::session::nested::Admit as _;
 use crate::executor::Executor;
 use crate::executor::transaction::State;
 use crate::schema::bulk_load::Load;
-use crate::schema::catalog::overtaken;
 
 /// The buffered size at which rows switch to another target.
 const BUFFERED_MAX: usize = 16 << 20;
@@ -60,14 +60,27 @@ fn moved(write: WriteOp, from: usize, to: &[u8]) -> WriteOp {
 }
 
 impl BulkInsert {
+    /// Plans a bulk insert for the open transaction, and takes its relations.
+    pub(crate) async fn plan(
+        executor: &mut Executor,
+        copy: &Copy,
+        text: &Arc<str>,
+    ) -> Result<CopyIn, SqlError> {
+        loop {
+            executor.txn.use_newest_catalog();
+            executor.privileges().check_copy(copy)?;
+            let (catalog, planner) = (executor.txn.catalog(), executor.gateway.planner());
+            let plan = executor
+                .client
+                .watched(|| planner.copy_in(copy, &catalog, &executor.planner_settings))?;
+            if executor.txn.enter(&plan.relations(&catalog), (&executor.settings, text)).await? {
+                return Ok(plan);
+            }
+        }
+    }
+
     /// Starts a bulk insert in the open transaction.
-    pub(crate) fn begin(executor: &Executor, copy: &Copy) -> Result<Self, SqlError> {
-        executor.privileges().check_copy(copy)?;
-        let catalog = executor.txn.catalog();
-        let planner = executor.gateway.planner();
-        let plan = executor
-            .client
-            .watched(|| planner.copy_in(copy, &catalog, &executor.planner_settings))?;
+    pub(crate) fn begin(executor: &Executor, copy: &Copy, plan: CopyIn) -> Result<Self, SqlError> {
         executor.admission().admit(&plan.demands(), &*executor.txn.running()?.txn)?;
         let is_first = match &executor.txn.state {
             State::Implicit(open) | State::Block(open) => open.txn.written_bytes() == 0,
@@ -159,15 +172,16 @@ impl BulkInsert {
         {
             return Ok(());
         }
-        let writes = txn.take_writes(&span);
-        executor.change_schema(&DdlOp::Load(self.plan.table())).await?;
+        let (writes, load) = (txn.take_writes(&span), DdlOp::Load(self.plan.table()));
+        while executor.lock_for(&load, &[], "COPY").await? {}
+        executor.change_schema(&load).await?;
         let planner = executor.gateway.planner();
         self.plan =
             planner.copy_in(&self.copy, &executor.txn.catalog(), &executor.planner_settings)?;
         let new = self.plan.span();
         // Another transaction wrote before the table was held.
         if !txn.take_writes(&new).is_empty() {
-            return Err(overtaken());
+            return Err(schema_changed());
         }
         for write in writes {
             txn.write(moved(write, span.start.len(), &new.start))?;
@@ -195,7 +209,7 @@ impl BulkInsert {
             self.target = Target::Own;
             return Ok(());
         }
-        if !alone || !self.is_first || open.schema.catalog.is_some() {
+        if !alone || !self.is_first || open.schema.has_changes() {
             self.target = Target::Block;
             return Ok(());
         }
@@ -204,7 +218,20 @@ impl BulkInsert {
         if let State::Implicit(open) = std::mem::replace(&mut executor.txn.state, State::Idle) {
             open.txn.end();
         }
+        while executor.lock_for(&DdlOp::Load(table), &[], "COPY").await? {}
         let load = executor.gateway.schema.begin_load(table, &executor.releases).await?;
+        // The rows so far were made for the definition before the wait.
+        let rules = |catalog: &CatalogSnapshot| {
+            let (version, storage_id, storage_since) = Default::default();
+            let def = TableDef::clone(catalog.table_by_id(table)?);
+            Some(Arc::new(TableDef { version, storage_id, storage_since, ..def }))
+        };
+        if !rules(&run.catalog)
+            .zip(rules(&load.done))
+            .is_some_and(|(a, b)| is_written_alike(&a, &b))
+        {
+            return Err(schema_changed());
+        }
         let planner = executor.gateway.planner();
         self.plan = planner.copy_in(&self.copy, &load.done, &executor.planner_settings)?;
         let new = self.plan.span().start;

@@ -119,7 +119,7 @@ impl Executor {
             (Some(query), true) if query.kind == StatementKind::Plan => query,
             _ => return Err(SqlError::unsupported("COPY of another statement than a query")),
         };
-        let plan = self.planner().plan(&query, &[]).await?;
+        let plan = self.plan_to_run(&query).await?;
         if plan.writes_by().is_some() {
             return Err(SqlError::unsupported("COPY of a statement that writes"));
         }
@@ -131,7 +131,7 @@ impl Executor {
 
     async fn copy_in(&mut self, statement: &Statement, copy: &Copy) -> Result<Copying, SqlError> {
         self.restrictions().check_may_write("COPY FROM")?;
-        self.txn.use_newest_catalog();
+        let plan = BulkInsert::plan(self, copy, &statement.text).await?;
         if let State::Implicit(open) | State::Block(open) = &self.txn.state {
             self.recorder.begin_copy(statement, &open.txn);
             // Lock the rows: the client does not resend its data, so the statement cannot be
@@ -142,7 +142,7 @@ impl Executor {
         }
         self.txn.next_statement(&self.settings, &statement.text);
         self.in_use = Some(self.settings_in_use());
-        let adding = BulkInsert::begin(self, copy)?;
+        let adding = BulkInsert::begin(self, copy, plan)?;
         let maker = adding.plan.rows(self.settings.style())?;
         Ok(Copying::In(Box::new(Incoming { adding, maker })))
     }

@@ -4,15 +4,17 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_planner::catalog::lookups::Dependencies;
 use quorate_planner::catalog::named::Names;
-use quorate_planner::catalog::{DdlOp, type_named};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, type_named};
 use quorate_planner::ddl::{OpenDefault, open_defaults, with_values};
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::functions::cast::{Context, allowed};
 use quorate_planner::parse::{Statement, StatementKind, parse};
+use quorate_planner::plan::Prepared;
 use quorate_planner::types::PgType;
 
-use super::prepared::PreparedStatement;
+use super::prepared::{PreparedStatement, Settled};
 use crate::executor::Executor;
 use crate::executor::admin::{backups, cluster, schedules, show};
 use crate::executor::outcome::Outcome;
@@ -43,23 +45,32 @@ impl Executor {
         ) {
             self.gateway.ready().await?;
         }
+        if self.nesting.depth == 0 {
+            self.txn.forget_reads();
+        }
         self.update_plan_settings(&statement);
+        let written = matches!(statement.kind, StatementKind::Ddl(_)).then(|| statement.clone());
+        let (found_in, mut settled) = (Arc::downgrade(&self.txn.catalog()), None);
         statement = self.planner().looked_up(statement).await?;
         let param_types = param_types.to_vec();
         let mut latest = None;
         let (plan, columns) = match &statement.kind {
             StatementKind::Plan | StatementKind::Do(_) => {
-                let (plan, catalog) =
-                    self.planner().plan_and_catalog(&statement, &param_types).await?;
+                let (plan, catalog) = self.described(&statement, &param_types).await?;
                 latest = Some(self.planner().planned(&plan, &catalog));
                 let columns = plan.columns.clone();
                 (Some(plan), columns)
             }
             StatementKind::Ddl(op) => {
-                let planner = self.gateway.planner();
-                let settle = || planner.settle_ddl(op, &self.txn.catalog(), &self.planner_settings);
-                let op = self.client.watched(settle)?;
-                let op = Box::pin(self.with_new_values(op)).await?;
+                let (planner, catalog) = (self.gateway.planner(), self.txn.catalog());
+                let settle = || {
+                    self.client.watched(|| planner.settle_ddl(op, &catalog, &self.planner_settings))
+                };
+                let (op, dependencies) = Dependencies::record(&catalog, settle);
+                let objects = dependencies.objects().collect();
+                settled = written
+                    .map(|written| Box::new(Settled { written, catalog: found_in, objects }));
+                let op = Box::pin(self.with_new_values(op?)).await?;
                 statement.kind = StatementKind::Ddl(op);
                 (None, None)
             }
@@ -85,7 +96,36 @@ impl Executor {
             columns,
             query,
             args: None,
+            settled,
         }))
+    }
+
+    /// Plans a statement, and locks its relations so that it keeps the columns that the client is
+    /// told of.
+    async fn described(
+        &mut self,
+        statement: &Statement,
+        param_types: &[Option<PgType>],
+    ) -> Result<(Arc<Prepared>, Arc<CatalogSnapshot>), SqlError> {
+        loop {
+            let (plan, catalog) = self.planner().plan_and_catalog(statement, param_types).await?;
+            let (relations, locks) = (&plan.demands.relations, &self.txn.locks);
+            if self.planner_settings.past {
+                return Ok((plan, catalog));
+            }
+            let mark = locks.mark();
+            if !locks.try_lock(relations) {
+                let now = self.gateway.kv().clock().physical().to_micros();
+                self.client.activity.set_active(&statement.text, now);
+                let info = self.txn.statement_info(&self.settings, &statement.text);
+                Box::pin(locks.lock(relations, &info)).await?;
+            }
+            let has_new_locks = locks.mark() > mark;
+            self.txn.use_newest_catalog();
+            if !has_new_locks || Arc::ptr_eq(&catalog, &self.txn.catalog()) {
+                return Ok((plan, catalog));
+            }
+        }
     }
 
     /// Like [`Executor::prepare`], with the parameter types as the protocol gives them.
@@ -232,12 +272,10 @@ impl Executor {
     async fn computed(&mut self, expressions: &[String]) -> Result<Params, SqlError> {
         let select = format!("SELECT {}", expressions.join(", "));
         let computed = self.prepare(one(&select)?, &[]).await?;
-        let Some(plan) = computed.plan.clone() else {
-            return Err(SqlError::internal("a SELECT has a plan"));
-        };
         if matches!(self.txn.state, State::Idle) {
             self.begin_implicit();
         }
+        let plan = self.plan_to_run(&computed.statement).await?;
         let outcome = self.execute(&computed.statement, &plan, Params::new(), false).await?;
         let Outcome::Rows(mut rows) = outcome else {
             return Err(SqlError::internal("a SELECT gives rows"));

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use quorate_planner::catalog::CatalogSnapshot;
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::error::SqlError;
 use quorate_planner::parse::{Statement, StatementKind};
 use quorate_planner::plan::{OutColumn, Prepared, Settings};
@@ -20,6 +20,16 @@ pub(crate) struct Planned {
     pub(crate) settings: Settings,
 }
 
+/// What a schema change was prepared from. It is prepared again if the catalog has changed.
+#[derive(Clone)]
+pub(crate) struct Settled {
+    /// The statement as the client wrote it.
+    pub(crate) written: Statement,
+    pub(crate) catalog: Weak<CatalogSnapshot>,
+    /// The objects that were looked up.
+    pub(crate) objects: Vec<ObjectId>,
+}
+
 /// A statement that can be run repeatedly.
 pub struct PreparedStatement {
     pub(crate) statement: Statement,
@@ -32,6 +42,7 @@ pub struct PreparedStatement {
     pub(crate) query: Option<Arc<PreparedStatement>>,
     /// The arguments of an `EXECUTE`, as SQL.
     pub(crate) args: Option<Arc<[String]>>,
+    pub(crate) settled: Option<Box<Settled>>,
 }
 
 impl PreparedStatement {
@@ -61,6 +72,7 @@ impl PreparedStatement {
             columns: self.columns.clone(),
             query: None,
             args: Some(args.into()),
+            settled: self.settled.clone(),
         }))
     }
 

@@ -44,6 +44,9 @@ impl Executor {
             .activity
             .set_active(&statement.text, self.gateway.kv().clock().physical().to_micros());
         self.txn.refuse_when_failed(statement)?;
+        if self.nesting.depth == 0 {
+            self.txn.forget_reads();
+        }
         self.update_plan_settings(statement);
         if let StatementKind::TxnStatus(call) = &statement.kind {
             let rows = self.txn.txn_status(&self.settings, call, &params);
@@ -58,6 +61,7 @@ impl Executor {
             // statement.
             let ended = Box::pin(self.command(prepared)).await;
             self.client.audit_command(&self.settings, statement, ended.as_ref().err());
+            self.txn.locks.released().await;
             return ended;
         };
         self.gateway.check_clock()?;
@@ -69,7 +73,12 @@ impl Executor {
             Some(args) => Box::pin(self.argument_values(prepared, args)).await?,
             None => params,
         };
-        let plan = self.planner().current_plan(prepared).await?;
+        let plan = loop {
+            let plan = self.planner().current_plan(prepared).await?;
+            if self.txn.enter(&plan.demands.relations, (&self.settings, &statement.text)).await? {
+                break plan;
+            }
+        };
         if !same_shape(described, &plan) {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -121,8 +130,21 @@ impl Executor {
         }
     }
 
-    /// Executes a plan in the open transaction. If a row changes before the statement has locked
-    /// it, the statement is rolled back and restarted (rule K4).
+    /// Plans a statement for the open transaction, and takes its relations.
+    pub(crate) async fn plan_to_run(
+        &mut self,
+        statement: &Statement,
+    ) -> Result<Arc<Prepared>, SqlError> {
+        loop {
+            let plan = self.planner().plan(statement, &[]).await?;
+            if self.txn.enter(&plan.demands.relations, (&self.settings, &statement.text)).await? {
+                return Ok(plan);
+            }
+        }
+    }
+
+    /// Executes a plan whose relations the open transaction has taken. If a row changes before the
+    /// statement has locked it, the statement is rolled back and restarted (rule K4).
     pub(crate) async fn execute(
         &mut self,
         statement: &Statement,
@@ -130,9 +152,8 @@ impl Executor {
         params: Params,
         portions: bool,
     ) -> Result<Outcome, SqlError> {
-        let (admission, txn) = (self.admission(), &self.txn.running()?.txn);
-        admission.admit(&plan.demands, &**txn)?;
-        let admission = plan.may_call_routines().then(|| Arc::new(admission) as Arc<dyn Admit>);
+        let txn = &self.txn.running()?.txn;
+        self.admission().admit(&plan.demands, &**txn)?;
         self.recorder.begin_statement(statement, txn);
         self.txn.defer(&self.settings).await?;
         self.txn.next_statement(&self.settings, &statement.text);
@@ -149,8 +170,9 @@ impl Executor {
             }
             self.in_use = Some(self.settings_in_use());
             let mut serving = plan.can_nest().then(Box::<Serving>::default);
-            let context =
-                self.context(params.clone(), portions, admission.clone(), serving.as_deref())?;
+            let admission =
+                plan.may_call_routines().then(|| self.nested_admission() as Arc<dyn Admit>);
+            let context = self.context(params.clone(), portions, admission, serving.as_deref())?;
             let outcome = match &mut serving {
                 Some(serving) => {
                     Box::pin(self.serving(
@@ -256,7 +278,7 @@ impl Executor {
         &self,
         serving: Option<&Serving>,
     ) -> Result<ExecContext, SqlError> {
-        self.context(Params::new(), false, Some(Arc::new(self.admission())), serving)
+        self.context(Params::new(), false, Some(self.nested_admission()), serving)
     }
 }
 

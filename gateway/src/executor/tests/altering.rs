@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_planner::error::SqlState;
+use quorate_txn::injected_bugs::Bug;
 
 use super::implicit::{cluster, rows, together};
 use crate::executor::{Executor, Hello};
@@ -36,8 +37,9 @@ async fn nobody_else_writes_to_a_table_that_a_block_alters() {
         ok(&mut other, "INSERT INTO t VALUES (2, 2)").await;
         ok(&mut own, "CREATE UNIQUE INDEX tv ON t (v)").await;
         assert_eq!(rows(&mut own, "SELECT * FROM t WHERE v = 1").await, 1);
-        let refused = state(&mut other, "INSERT INTO t VALUES (3, 2)").await;
-        assert_eq!(refused, SqlState::OBJECT_IN_USE, "{end}");
+        let refused =
+            state(&mut other, "SET LOCAL lock_timeout = 50; INSERT INTO t VALUES (3, 2)").await;
+        assert_eq!(refused, SqlState::LOCK_NOT_AVAILABLE, "{end}");
         assert_eq!(rows(&mut other, "SELECT * FROM t").await, 2, "others read on");
         ok(&mut own, end).await;
         ok(&mut own, "DELETE FROM t WHERE id = 9").await;
@@ -67,17 +69,133 @@ async fn rows_from_after_the_snapshot_of_a_block_are_looked_at() {
     assert_eq!(rows(&mut other, "SELECT * FROM t").await, 4, "it is let go");
 }
 
-/// Other sessions do not know a block's foreign key until the block commits.
+/// Other sessions do not know a block's foreign key until the block commits. The hold of the parent
+/// protects it also where the table locks are lost.
 #[tokio::test]
-async fn a_parent_that_goes_before_the_commit_is_missed() {
-    let (_, _, mut own) = cluster();
-    let mut other = another(&own);
-    ok(&mut own, "CREATE TABLE p (id bigint PRIMARY KEY); INSERT INTO p VALUES (1), (2)").await;
-    ok(&mut own, "CREATE TABLE c (p bigint); INSERT INTO c VALUES (1)").await;
-    ok(&mut own, "BEGIN; ALTER TABLE c ADD FOREIGN KEY (p) REFERENCES p").await;
-    ok(&mut other, "DELETE FROM p WHERE id = 1").await;
-    assert_eq!(state(&mut own, "COMMIT").await, SqlState::SERIALIZATION_FAILURE);
-    ok(&mut own, "INSERT INTO c VALUES (3)").await;
+async fn the_parent_of_a_new_foreign_key_is_held() {
+    Bug::TablesUnlocked.inject();
+    for change in [
+        "ALTER TABLE c ADD FOREIGN KEY (p) REFERENCES p",
+        "CREATE TABLE d (p bigint REFERENCES p); INSERT INTO d VALUES (1)",
+    ] {
+        let (_, _, mut migrator) = cluster();
+        let (mut early, mut late) = (another(&migrator), another(&migrator));
+        ok(&mut migrator, "CREATE TABLE p (id bigint PRIMARY KEY); INSERT INTO p VALUES (1), (2)")
+            .await;
+        ok(&mut migrator, "CREATE TABLE c (p bigint); INSERT INTO c VALUES (1), (2)").await;
+        ok(&mut early, "BEGIN; DELETE FROM p WHERE id = 2").await;
+        ok(&mut migrator, &format!("BEGIN; {change}")).await;
+        assert_eq!(state(&mut early, "COMMIT").await, SqlState::SERIALIZATION_FAILURE);
+        ok(&mut late, "SET lock_timeout = 50").await;
+        assert_eq!(state(&mut late, "DELETE FROM p").await, SqlState::LOCK_NOT_AVAILABLE);
+        ok(&mut migrator, "COMMIT").await;
+        assert_eq!(state(&mut late, "DELETE FROM p").await, SqlState::FOREIGN_KEY_VIOLATION);
+    }
+}
+
+/// Whether two blocks both commit their changes when no lock makes one of them wait.
+async fn both_commit(first: &str, second: &str) -> bool {
+    Bug::TablesUnlocked.inject();
+    let (_, _, mut a) = cluster();
+    let mut b = another(&a);
+    ok(&mut a, "CREATE TYPE e AS ENUM ('x'); CREATE TABLE t (v int); CREATE TABLE u (v int)").await;
+    ok(&mut a, "CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 1'").await;
+    ok(&mut a, &format!("BEGIN; {first}")).await;
+    ok(&mut b, &format!("BEGIN; {second}; COMMIT")).await;
+    let committed = together(&mut a, false, "COMMIT").await;
+    committed
+        .inspect_err(|error| assert_eq!(error.sqlstate, SqlState::SERIALIZATION_FAILURE))
+        .is_ok()
+}
+
+/// D5
+#[tokio::test]
+async fn blocks_conflict_only_on_what_their_changes_depend_on() {
+    for (first, second) in [
+        ("CREATE TABLE a (v e)", "CREATE TABLE b (v e)"),
+        ("ALTER TABLE t ALTER v SET NOT NULL", "DROP TABLE u"),
+        ("DROP TABLE t", "CREATE VIEW w AS SELECT * FROM u"),
+    ] {
+        assert!(both_commit(first, second).await, "{first} beside {second}");
+    }
+    for (first, second) in [
+        ("CREATE TABLE a (v int)", "CREATE VIEW a AS SELECT 1"),
+        ("CREATE TABLE a (v e)", "DROP TYPE e"),
+        ("DROP TYPE e", "CREATE TABLE a (v e)"),
+        ("CREATE VIEW w AS SELECT v FROM t", "ALTER TABLE t DROP v"),
+        ("CREATE VIEW w AS SELECT f()", "DROP FUNCTION f"),
+        ("DROP TABLE t", "CREATE VIEW w AS SELECT * FROM t"),
+        ("ALTER TABLE t ADD a int", "ALTER TABLE t ADD b int"),
+    ] {
+        assert!(!both_commit(first, second).await, "{first} beside {second}");
+    }
+}
+
+/// W2: the lock has gone with a gateway, so another session writes.
+#[tokio::test]
+async fn the_owner_of_a_lost_table_lock_does_not_commit() {
+    Bug::TablesUnlocked.inject();
+    let (_, _, mut owner) = cluster();
+    let mut other = another(&owner);
+    ok(&mut owner, "CREATE TABLE t (n int)").await;
+    ok(&mut owner, "BEGIN; LOCK TABLE t IN SHARE MODE; INSERT INTO t VALUES (1)").await;
+    ok(&mut other, "INSERT INTO t VALUES (1)").await;
+    assert_eq!(state(&mut owner, "COMMIT").await, SqlState::SERIALIZATION_FAILURE);
+}
+
+/// D4: a snapshot from before a change never shows a table as empty, or an index as complete.
+#[tokio::test]
+async fn an_old_snapshot_is_read_rightly_with_a_newer_catalog() {
+    let (_, _, mut reader) = cluster();
+    let mut other = another(&reader);
+    for table in ["seen", "indexed", "rewritten"] {
+        ok(&mut other, &format!("CREATE TABLE {table} AS SELECT generate_series(1, 500) v")).await;
+    }
+    ok(&mut reader, "BEGIN; SELECT * FROM seen").await;
+    ok(&mut other, "CREATE INDEX ON indexed (v)").await;
+    ok(&mut other, "ALTER TABLE rewritten ALTER v TYPE text").await;
+    ok(&mut other, "CREATE TABLE made AS SELECT 1").await;
+    assert_eq!(rows(&mut reader, "SELECT * FROM indexed WHERE v = 7").await, 1);
+    assert_eq!(rows(&mut reader, "SELECT * FROM made").await, 0);
+    let unreadable = state(&mut reader, "SELECT * FROM rewritten").await;
+    assert_eq!(unreadable, SqlState::SERIALIZATION_FAILURE);
+    // Here nothing that was read has changed, so the snapshot moves.
+    ok(&mut reader, "ROLLBACK; BEGIN; SELECT * FROM seen").await;
+    ok(&mut other, "ALTER TABLE rewritten ALTER v TYPE int USING v::int").await;
+    assert_eq!(rows(&mut reader, "SELECT * FROM rewritten").await, 500);
+}
+
+/// D4
+#[tokio::test]
+async fn a_plan_outlives_the_changes_of_other_objects() {
+    let (_, _, mut session) = cluster();
+    let mut other = another(&session);
+    ok(&mut other, "CREATE SCHEMA s; CREATE TABLE t (id int PRIMARY KEY, v numeric)").await;
+    ok(&mut session, "SET search_path = s, public").await;
+    let texts =
+        ["SELECT lower(v::text) FROM t WHERE id = 1", "UPDATE t SET v = v + 1", "DELETE FROM t"];
+    let mut plans = async || {
+        let mut plans = Vec::new();
+        for text in texts {
+            let statement = session.split(text).unwrap().remove(0);
+            plans.push(session.prepare(statement, &[]).await.unwrap().plan.clone().unwrap());
+        }
+        session.finish_implicit().await.unwrap();
+        plans
+    };
+    let mut before = plans().await;
+    for (change, kept) in [
+        ("CREATE TEMP TABLE t (id int)", [true; 3]),
+        ("CREATE TABLE public.u (id int); CREATE VIEW w AS SELECT * FROM public.t", [true; 3]),
+        ("ALTER TABLE u ADD FOREIGN KEY (id) REFERENCES public.t", [true, false, false]),
+        ("ALTER TABLE public.t ADD x int", [false; 3]),
+        ("CREATE TABLE s.t (id int PRIMARY KEY, v numeric)", [false; 3]),
+    ] {
+        ok(&mut other, change).await;
+        let after = plans().await;
+        assert!(before.iter().zip(&after).map(|(a, b)| Arc::ptr_eq(a, b)).eq(kept), "{change}");
+        before = after;
+    }
 }
 
 /// D1, D2: concurrent writers do not fail while an index is built, and the index matches the table.

@@ -17,6 +17,7 @@ use quorate_proto::Timestamp;
 use quorate_proto::pb::range_request::Body;
 use quorate_txn::clock::{NodeClock, Standing};
 use quorate_txn::config::{MAX_CLOCK_OFFSET, SAFE_POINT_LAG};
+use quorate_txn::injected_bugs::Bug;
 
 use super::{Executor, Hello, Outcome, Situation};
 use crate::Gateway;
@@ -315,9 +316,11 @@ async fn indexed() -> (Arc<TestClock>, Arc<NodeClock>, Arc<FakeNode>, Arc<Gatewa
 }
 
 /// A snapshot uses all schema changes acknowledged before it was taken, whenever the block began:
-/// it sees the current rows through the indexes that are still maintained.
+/// it sees the current rows through the indexes that are still maintained. This does not rest
+/// on table locks, which would make the changes wait.
 #[tokio::test]
 async fn a_block_uses_the_schema_as_of_its_snapshot() {
+    Bug::TablesUnlocked.inject();
     let (_, _, _, gateway) = indexed().await;
     let (mut reader, mut other) = (session(&gateway), session(&gateway));
     let by_index = "SELECT k FROM t WHERE v = 5";
@@ -347,9 +350,11 @@ async fn a_block_uses_the_schema_as_of_its_snapshot() {
     assert_eq!(state_of(&mut reader, write).await, SqlState::SERIALIZATION_FAILURE);
 }
 
-/// At REPEATABLE READ the old rows stay readable, because they are still stored.
+/// At REPEATABLE READ the old rows stay readable after the table's lock is lost, because they are
+/// still stored.
 #[tokio::test]
 async fn a_snapshot_is_read_by_the_schema_it_was_taken_with() {
+    Bug::TablesUnlocked.inject();
     let (_, _, _, gateway) = indexed().await;
     let (mut reader, mut other) = (session(&gateway), session(&gateway));
     run(&mut reader, "BEGIN; SELECT k FROM t").await.unwrap();

@@ -6,14 +6,17 @@ mod modes;
 mod open;
 mod savepoints;
 pub(super) mod tokens;
+pub(super) mod usage;
 
 use std::sync::Arc;
 
 use quorate_kvclient::statement_info::StatementInfo;
+use quorate_kvclient::table_locks::{TableLock, TableLocks};
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::KvTxn as _;
 use quorate_planner::parse::{Statement, StatementKind};
 
 use super::advisory::Advisory;
@@ -24,6 +27,7 @@ use crate::schema::catalog::CatalogStore;
 pub(super) use modes::{Modes, on_or_off, spelled};
 pub(super) use open::Open;
 pub(super) use savepoints::Savepoint;
+use usage::{Entered, NestedUsage};
 
 /// The status in `ReadyForQuery`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +58,8 @@ pub(crate) struct Transaction {
     store: Arc<CatalogStore>,
     home: DatabaseName,
     advisory: Arc<Advisory>,
+    /// The table locks. Those that are taken while a statement is prepared precede its transaction.
+    pub(super) locks: Arc<TableLocks>,
     pub(super) state: State,
     /// Whether the block is an implicit transaction in which a routine runs commands. A timeout
     /// drops the statement, which then cannot restore the state itself.
@@ -72,6 +78,7 @@ impl Transaction {
         Self {
             kv: gateway.kv().clone(),
             store: gateway.catalog().clone(),
+            locks: TableLocks::new(gateway.kv(), advisory.session(), None),
             home,
             advisory,
             state: State::Idle,
@@ -128,7 +135,10 @@ impl Transaction {
             self.failed_modes = self.modes(settings);
         }
         self.state = match std::mem::replace(&mut self.state, State::Idle) {
-            State::Idle => State::Idle,
+            State::Idle => {
+                self.locks.back_to(0);
+                State::Idle
+            }
             State::Implicit(open) => {
                 open.txn.end();
                 State::Idle
@@ -164,10 +174,9 @@ impl Transaction {
     }
 
     pub(crate) fn begin_txn(&self, settings: &SessionSettings, explicit: bool) -> Open {
-        let pin = self.store.pin_of(&self.home);
         let level = settings.cached().isolation;
         let txn = Txn::begin_at(self.kv.clone(), explicit, level);
-        Open::new(txn, pin, &self.advisory)
+        Open::new(txn, (&self.store, &self.home), &self.advisory, &self.locks)
     }
 
     /// Restarts the open block with no work done and the same `now()`. Returns `false` if the block
@@ -188,11 +197,8 @@ impl Transaction {
         token: Option<String>,
         keep_locks: bool,
     ) -> Open {
-        let open = Open::new(
-            before.replacement(keep_locks),
-            self.store.pin_of(&self.home),
-            &self.advisory,
-        );
+        let txn = before.replacement(keep_locks);
+        let open = Open::new(txn, (&self.store, &self.home), &self.advisory, &self.locks);
         Open { token, ..open }
     }
 
@@ -200,6 +206,9 @@ impl Transaction {
     pub(crate) fn next_statement(&mut self, settings: &SessionSettings, text: &Arc<str>) {
         let info = self.statement_info(settings, text);
         if let State::Implicit(open) | State::Block(open) = &mut self.state {
+            if !open.txn.has_begun() {
+                open.usage.first_catalog = open.schema.view.base.catalog.clone();
+            }
             open.txn = Arc::new(open.txn.statement(info));
         }
     }
@@ -283,23 +292,79 @@ impl Transaction {
         }
     }
 
-    /// Switches to the newest catalog if the statement takes a snapshot: the client may know of
-    /// schema changes made since the transaction began.
+    /// Switches to the newest catalog that the transaction may use: the client may know of schema
+    /// changes made since it began.
     pub(crate) fn use_newest_catalog(&mut self) {
-        let may = self.may_change_catalog();
         let (State::Implicit(open) | State::Block(open)) = &mut self.state else { return };
-        let store = &self.store;
-        if may && store.current().version() > open.pin.catalog().version() {
-            open.pin = store.pin_of(&self.home);
-            open.txn.use_catalog(open.pin.right());
+        if !self.store.is_current(&open.schema.view.base) && open.may_change_catalog() {
+            // After a conflict the transaction stays where it is, and its commit reports that.
+            let _ = open.schema.follow(&open.txn, &open.pin, &open.holds);
         }
+    }
+
+    /// Prepares a statement of the client. If it takes a new snapshot, the earlier reads are over.
+    pub(crate) fn forget_reads(&self) {
+        let behind = self.open().filter(|open| !self.store.is_current(&open.schema.view.base));
+        behind.filter(|open| open.txn.takes_snapshot()).inspect(|open| open.forget_reads());
+    }
+
+    /// Takes the relations of a statement that was planned with the transaction's catalog. Returns
+    /// `false` if it must be planned again.
+    ///
+    /// # Errors
+    /// As for a table lock; `40001` if the transaction cannot use a relation any more.
+    pub(crate) async fn enter(
+        &mut self,
+        relations: &[TableLock],
+        (settings, text): (&SessionSettings, &Arc<str>),
+    ) -> Result<bool, SqlError> {
+        let Open { txn, usage, schema, .. } = self.running()?;
+        if relations.is_empty() || txn.as_of().is_some() {
+            return Ok(true);
+        }
+        let (view, must_wait) = (&schema.view, !self.locks.try_lock(relations));
+        let entered =
+            if !usage.take(view, relations, || self.statement_info(settings, text)).await? {
+                Entered::Outdated
+            } else if txn.read_ts() < view.base.changed_at && !txn.takes_snapshot() {
+                Box::pin(usage.check_snapshot(view, relations, (txn, &**txn), true)).await?
+            } else {
+                Entered::Ready
+            };
+        match (entered, &mut self.state) {
+            (Entered::Ready, _) if !must_wait => Ok(true),
+            (Entered::Without(indexes), State::Implicit(open) | State::Block(open)) => {
+                open.schema.view.hide(indexes);
+                Ok(false)
+            }
+            (entered, _) => {
+                let before = self.catalog();
+                self.use_newest_catalog();
+                match (entered, Arc::ptr_eq(&before, &self.catalog())) {
+                    (Entered::Outdated, true) => Err(self.running()?.usage.pin.refusal()),
+                    (_, is_same) => Ok(is_same),
+                }
+            }
+        }
+    }
+
+    /// What the statements inside the current one need to take their relations.
+    pub(crate) fn nested_usage(&self, settings: &SessionSettings) -> Option<Arc<NestedUsage>> {
+        let Open { txn, usage, schema, .. } = self.open()?;
+        let info = self.statement_info(settings, &Arc::from("a statement of a routine"));
+        Some(Arc::new(NestedUsage {
+            usage: usage.clone(),
+            view: schema.view.clone(),
+            txn: txn.clone(),
+            info,
+        }))
     }
 
     /// The node's catalog, if it has changed since the open transaction chose its own.
     pub(crate) fn newer_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
         let (State::Implicit(open) | State::Block(open)) = &self.state else { return None };
         let newest = self.store.current();
-        (newest.version() > open.pin.catalog().version()).then(|| newest.of(&self.home))
+        (newest.version() > open.schema.view.base.catalog.version()).then(|| newest.of(&self.home))
     }
 }
 

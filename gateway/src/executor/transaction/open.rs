@@ -3,24 +3,34 @@
 use std::sync::Arc;
 
 use quorate_kvclient::Txn;
+use quorate_kvclient::table_locks::TableLocks;
+use quorate_planner::catalog::databases::DatabaseName;
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::rows::write::queue::Deferred;
 
 use super::savepoints::Savepoint;
+use super::usage::{LocksOfTransaction, Usage};
 use crate::executor::advisory::{Advisory, OfTransaction};
 use crate::notifications::PendingNotifications;
 use crate::schema::bulk_load::Filled;
-use crate::schema::catalog::Pin;
-use crate::schema::in_block::{Held, PendingSchema};
+use crate::schema::catalog::CatalogStore;
+use crate::schema::holds::Holds;
+use crate::schema::in_block::PendingSchema;
+use crate::schema::pins::Pin;
+use crate::schema::view::CatalogView;
 
 /// A transaction with the catalog it uses.
 pub(crate) struct Open {
     pub(crate) txn: Arc<Txn>,
     pub(crate) pin: Pin,
-    /// The transaction's schema changes.
+    /// The transaction's catalog and schema changes.
     pub(crate) schema: PendingSchema,
     /// Tables that no other transaction may write until this one ends.
-    pub(crate) held: Vec<Held>,
+    pub(crate) holds: Holds,
+    /// The relations that the transaction uses.
+    pub(crate) usage: Usage,
+    /// Releases the table locks when dropped.
+    pub(crate) table_locks: LocksOfTransaction,
     /// Storage that the transaction has created and filled.
     pub(crate) filled: Vec<Filled>,
     /// The savepoints, oldest first.
@@ -37,45 +47,58 @@ pub(crate) struct Open {
 }
 
 impl Open {
-    /// Wraps a transaction that uses the pinned catalog.
-    pub(crate) fn new(txn: Txn, pin: Pin, advisory: &Arc<Advisory>) -> Self {
-        txn.use_catalog(pin.right());
-        let (schema, savepoints) = (PendingSchema::default(), Vec::new());
-        let (txn, held, filled) = (Arc::new(txn), Vec::new(), Vec::new());
-        let advisory = OfTransaction(advisory.clone());
-        let deferred = Arc::default();
-        let (token, notifications) = (None, Arc::default());
+    /// Wraps a transaction that begins with the newest catalog of a database.
+    pub(crate) fn new(
+        txn: Txn,
+        (store, home): (&Arc<CatalogStore>, &DatabaseName),
+        advisory: &Arc<Advisory>,
+        locks: &Arc<TableLocks>,
+    ) -> Self {
+        let pin = store.pin();
+        let (right, view) = (pin.right(), CatalogView::new(store.committed(), home));
+        txn.use_catalog(right.clone());
         Self {
-            txn,
+            txn: Arc::new(txn),
             pin,
-            schema,
-            held,
-            filled,
-            savepoints,
-            deferred,
-            token,
-            notifications,
-            advisory,
+            usage: Usage {
+                locks: locks.clone(),
+                pin: right,
+                first_catalog: view.base.catalog.clone(),
+            },
+            table_locks: LocksOfTransaction(locks.clone()),
+            schema: PendingSchema::new(view),
+            holds: Holds::default(),
+            filled: Vec::new(),
+            savepoints: Vec::new(),
+            deferred: Arc::default(),
+            token: None,
+            notifications: Arc::default(),
+            advisory: OfTransaction(advisory.clone()),
         }
     }
 
-    /// Whether the next statement may use another catalog. Writes and locks are tied to the catalog
-    /// under which they were made, and reads to the catalog of their snapshot.
+    /// Whether the next statement may use another catalog.
     pub(crate) fn may_change_catalog(&self) -> bool {
-        let own = self.schema.catalog.is_some() || self.txn.has_writes() || self.txn.has_locked();
-        !own && self.txn.takes_snapshot()
+        self.txn.as_of().is_none() || !self.txn.has_begun()
+    }
+
+    /// Lets a transaction go on whose only disturbed relations are ones that it has read.
+    pub(crate) fn forget_reads(&self) {
+        if self.pin.forget_reads() {
+            self.txn.use_catalog(self.pin.right());
+        }
     }
 
     /// Whether the transaction has neither schema changes nor savepoints.
     pub(crate) fn is_plain(&self) -> bool {
-        self.schema.catalog.is_none() && self.savepoints.is_empty()
+        !self.schema.has_changes() && self.savepoints.is_empty()
     }
 
-    /// Handles a failed statement. Returns the transaction if it has a savepoint to return to. Row
+    /// Handles a failed statement. Returns the transaction if it has a savepoint to return to. The
     /// locks acquired since the last savepoint are released in either case.
     pub(crate) fn after_failure(self) -> Option<Self> {
         match self.savepoints.last() {
-            Some(last) => last.release_locks_since(&self.txn),
+            Some(last) => last.release_locks_since(&self),
             None => {
                 self.txn.end();
                 return None;
@@ -89,10 +112,10 @@ impl Open {
         let storage = |catalog: &quorate_planner::catalog::CatalogSnapshot| {
             catalog.table_by_id(table).map(|table| table.storage_id)
         };
-        storage(self.catalog()) != storage(self.pin.catalog())
+        storage(self.catalog()) != storage(&self.schema.view.base.catalog)
     }
 
     pub(crate) fn catalog(&self) -> &Arc<CatalogSnapshot> {
-        self.schema.catalog.as_ref().unwrap_or_else(|| self.pin.catalog())
+        &self.schema.view.catalog
     }
 }

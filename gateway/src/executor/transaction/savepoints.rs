@@ -1,7 +1,7 @@
 //! Savepoints of a block: `SAVEPOINT`, `ROLLBACK TO`, `RELEASE`.
 
-use quorate_kvclient::Txn;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::syntax::locking::IsolationLevel;
 
 use super::marks::WorkMark;
 use super::open::Open;
@@ -16,14 +16,24 @@ pub(crate) struct Savepoint {
     number: u64,
     mark: WorkMark,
     row_lock_count: usize,
+    table_lock_count: usize,
+    hold_count: usize,
     settings: Saved,
     schema: PendingSchema,
 }
 
 impl Savepoint {
-    /// Releases the row locks acquired since the savepoint.
-    pub(crate) fn release_locks_since(&self, txn: &Txn) {
-        txn.unlock_since(self.row_lock_count);
+    /// Releases the locks acquired since the savepoint. A table that is held keeps its lock, by
+    /// which others wait for the hold.
+    pub(crate) fn release_locks_since(&self, open: &Open) {
+        open.txn.unlock_since(self.row_lock_count);
+        if open.holds.count() == self.hold_count {
+            let released = open.usage.locks.back_to(self.table_lock_count);
+            // A serializable transaction checks at commit even the reads that it has rolled back.
+            if !released.is_empty() && open.txn.isolation() != IsolationLevel::Serializable {
+                open.pin.forget(&released);
+            }
+        }
     }
 }
 
@@ -69,6 +79,8 @@ impl Transaction {
             number: self.savepoints_set,
             mark: open.mark(true),
             row_lock_count: open.txn.row_lock_count(),
+            table_lock_count: open.usage.locks.mark(),
+            hold_count: open.holds.count(),
             settings: settings.saved(),
             schema: open.schema.clone(),
         })
@@ -83,7 +95,7 @@ impl Transaction {
     ) -> Result<u64, SqlError> {
         if let (State::Block(open) | State::Implicit(open), false) = (&mut self.state, keeps) {
             open.roll_back(savepoint.mark);
-            savepoint.release_locks_since(&open.txn);
+            savepoint.release_locks_since(open);
             open.schema = savepoint.schema.clone();
             settings.back_to(&savepoint.settings);
         }
@@ -112,7 +124,7 @@ impl Transaction {
         open.savepoints.truncate(at + 1);
         let savepoint = &open.savepoints[at];
         open.roll_back(savepoint.mark);
-        savepoint.release_locks_since(&open.txn);
+        savepoint.release_locks_since(open);
         open.schema = savepoint.schema.clone();
         settings.back_to(&savepoint.settings);
         let number = savepoint.number;

@@ -122,7 +122,7 @@ impl Transaction {
                 Some(id) => Ok(Some(id)),
                 None => Err(not_now("the transaction has a commit token: ask txn_status for it")),
             },
-            None if assign || open.txn.has_writes() => {
+            None if assign || open.txn.has_writes() || open.schema.has_changes() => {
                 let id = new_xact();
                 self.set_token(settings, &SetValue::Values(vec![xact_token(id)]), true).await?;
                 Ok(Some(id))

@@ -35,7 +35,7 @@ impl Binder<'_> {
     pub(super) fn names_aggregate(&self, name: &ast::ObjectName) -> bool {
         let (parts, catalog) = (name_parts(name), self.context.catalog);
         let routines = match marked_overload(&parts) {
-            _ if catalog.routines().next().is_none() => return false,
+            _ if !catalog.has_routines() => return false,
             Some(_) => Vec::from_iter(catalog.stored_routine(&parts)),
             None if self.reader.is_resolved => return false,
             None => catalog.visible_routines(&self.names().of_routine(&parts).unwrap_or_default()),

@@ -74,7 +74,7 @@ impl Binder<'_> {
         let is_marked = marked_overload(&parts).is_some();
         let routines = match is_marked {
             true => Vec::from_iter(catalog.stored_routine(&parts)),
-            false if self.reader.is_resolved || catalog.routines().next().is_none() => {
+            false if self.reader.is_resolved || !catalog.has_routines() => {
                 return Ok(None);
             }
             false => catalog.visible_routines(&self.names().of_routine(&parts).unwrap_or_default()),

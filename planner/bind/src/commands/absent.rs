@@ -1,6 +1,7 @@
 //! Kinds of objects that Quorate lacks: operators, rules, policies and so on. Creating one is
 //! refused by name. Dropping one finds nothing, as `DROP … IF EXISTS` expects.
 
+use quorate_syntax::table_modes::TableMode;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
@@ -116,9 +117,8 @@ fn extension(first: &str, r: &mut Reader<'_>) -> SqlResult<StatementKind> {
 pub struct LockTable {
     /// The tables.
     pub tables: Vec<String>,
-    /// Whether the lock conflicts with itself: `SHARE UPDATE EXCLUSIVE`. Weaker locks conflict with
-    /// nothing.
-    pub exclusive: bool,
+    /// The mode.
+    pub mode: TableMode,
     /// `NOWAIT`
     pub nowait: bool,
 }
@@ -135,17 +135,15 @@ pub(super) fn lock_table(r: &mut Reader<'_>) -> SqlResult<StatementKind> {
             break;
         }
     }
-    let weak = [["access", "share"], ["row", "share"], ["row", "exclusive"]];
-    let exclusive = match r.take("in") {
-        true if r.take_all(&["share", "update", "exclusive", "mode"]) => true,
-        true if weak.iter().any(|mode| r.take_all(&[mode[0], mode[1], "mode"])) => false,
-        _ => {
-            return Err(SqlError::unsupported("a lock that keeps others from writing a table")
-                .with_hint("Lock rows by SELECT … FOR UPDATE, or agree on an advisory lock."));
-        }
+    let mode = match r.take("in") {
+        true => TableMode::ALL
+            .into_iter()
+            .find(|mode| r.take_all(&[mode.words(), &["mode"]].concat()))
+            .ok_or_else(|| SqlError::syntax("a lock mode is expected after IN"))?,
+        false => TableMode::AccessExclusive,
     };
     let nowait = r.take("nowait");
-    Ok(StatementKind::LockTable(LockTable { tables, exclusive, nowait }))
+    Ok(StatementKind::LockTable(LockTable { tables, mode, nowait }))
 }
 
 fn built_in() -> Vec<&'static str> {

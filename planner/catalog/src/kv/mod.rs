@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_proto::Timestamp;
 pub use quorate_syntax::locking::{LockStrength, LockWait};
+pub use quorate_syntax::table_modes::{TableMode, TableModes};
 use quorate_types::error::{SqlError, SqlResult};
 
 /// An open transaction, as SQL sees it: reads at one timestamp that also show the transaction's own

@@ -13,6 +13,7 @@ use quorate_bind::tree::SystemTable;
 use quorate_bind::{Binder, Context, Purpose, Referring, SystemTables};
 use quorate_catalog::ObjectId;
 use quorate_catalog::defs::Action;
+use quorate_catalog::lookups::Dependencies;
 use quorate_catalog::named::public_alone;
 use quorate_types::error::SqlResult;
 use quorate_types::watchdog;
@@ -41,6 +42,8 @@ enum Task {
 struct ActionPlan {
     demands: Demands,
     executable: Arc<Executable>,
+    /// The outermost plan outlives changes of the tables that only its actions use.
+    dependencies: Dependencies,
 }
 
 /// The plans for the actions that follow from one outermost statement, at any depth.
@@ -88,7 +91,9 @@ impl ActionPlans {
     fn plan(&self, foreign_key: &ForeignKey, task: Task, run: &Run) -> SqlResult<Arc<ActionPlan>> {
         let ForeignKey { def, child, types, .. } = foreign_key;
         let cache_key = (child.id, def.name.clone(), task);
-        if let Some(known) = self.plans.lock().get(&cache_key) {
+        if let Some(known) = self.plans.lock().get(&cache_key)
+            && known.dependencies.hold_in(&run.catalog)
+        {
             return Ok(Arc::clone(known));
         }
         let is_update = task == Task::OnUpdate;
@@ -97,14 +102,17 @@ impl ActionPlans {
         let (catalog, path) = (&run.catalog, &public_alone());
         let context = Context { catalog, path, database: "", system: &NoSystemTables };
         let binder = Binder::new(context, Purpose::default(), Vec::new());
-        let bound =
-            binder.referring(Referring { table: child, key: def, types, action, is_update })?;
         let engine = self.engine.as_ref();
         let planning = Planning { catalog, statistics: None, engine, placement: Placement::BySize };
-        // A constraint is enforced whatever privileges the client has on the child.
-        let demands = Demands { needs: Vec::new(), ..Demands::of(&bound) };
-        let executable = Executable::new(planning.plan(bound)?)?;
-        let plan = Arc::new(ActionPlan { demands, executable });
+        let (planned, dependencies) = Dependencies::record(catalog, || {
+            let bound =
+                binder.referring(Referring { table: child, key: def, types, action, is_update })?;
+            // A constraint is enforced whatever privileges the client has on the child.
+            let demands = Demands { needs: Vec::new(), ..Demands::of(&bound, catalog) };
+            Executable::new(planning.plan(bound)?).map(|executable| (demands, executable))
+        });
+        let (demands, executable) = planned?;
+        let plan = Arc::new(ActionPlan { demands, executable, dependencies });
         self.plans.lock().insert(cache_key, Arc::clone(&plan));
         Ok(plan)
     }

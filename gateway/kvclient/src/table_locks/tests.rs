@@ -1,0 +1,97 @@
+//! The order in which table locks are granted, and the locks of sessions on other nodes.
+
+use std::time::Duration;
+
+use quorate_catalog::ObjectId;
+use quorate_proto::pb::{self, TableLockWait};
+use quorate_syntax::table_modes::TableMode::{self, *};
+use quorate_syntax::table_modes::TableModes;
+
+use super::LockService;
+use super::queues::{Queues, Request};
+use crate::config::TABLE_LOCK_TTL;
+use crate::testing::TestClock;
+use crate::tests::node_clock;
+
+const TABLE: ObjectId = ObjectId(7);
+
+fn request(session: u64, mode: TableMode) -> Request {
+    Request { session, tag: TABLE, mode, held: TableModes::default() }
+}
+
+fn ask(queues: &mut Queues, request: Request, wait: TableLockWait) -> bool {
+    queues.ask(request, wait, &pb::LockOwner::default(), Duration::ZERO)
+}
+
+#[test]
+fn a_waiter_keeps_newcomers_away_but_not_the_session_that_it_waits_for() {
+    let mut queues = Queues::default();
+    assert!(queues.try_lock(request(1, AccessShare)));
+    assert!(!ask(&mut queues, request(2, AccessExclusive), TableLockWait::Queue));
+    assert!(!ask(&mut queues, request(3, AccessShare), TableLockWait::Queue));
+    let held = TableModes::of(AccessShare);
+    assert!(queues.try_lock(Request { held, ..request(1, AccessExclusive) }));
+    queues.remove(1, (TABLE, AccessExclusive));
+    assert!(queues.remove(1, (TABLE, AccessShare)));
+    assert!(!queues.try_lock(request(3, AccessShare)), "the earlier request is first");
+    assert!(queues.try_lock(request(2, AccessExclusive)));
+    assert!(queues.remove(2, (TABLE, AccessExclusive)));
+    assert!(queues.try_lock(request(3, AccessShare)));
+    queues.remove(3, (TABLE, AccessShare));
+    assert!(queues.list(false, Duration::ZERO).is_empty());
+}
+
+/// Session 1 has its weak lock at another gateway, where session 2 waits for it.
+#[test]
+fn a_grant_that_is_incomplete_does_not_stop_the_session_that_it_waits_for() {
+    let mut queues = Queues::default();
+    assert!(queues.try_lock(request(2, AccessExclusive)));
+    assert!(!ask(&mut queues, request(3, AccessShare), TableLockWait::Queue));
+    assert!(!queues.try_lock(request(1, AccessExclusive)));
+    let held = TableModes::of(RowExclusive);
+    assert!(queues.try_lock(Request { held, ..request(1, AccessExclusive) }));
+}
+
+#[test]
+fn draining_waits_only_for_the_present_holders() {
+    let mut queues = Queues::default();
+    assert!(queues.try_lock(request(1, RowExclusive)));
+    assert!(!ask(&mut queues, request(2, Share), TableLockWait::Drain));
+    assert!(queues.try_lock(request(3, RowExclusive)), "it keeps nobody away");
+    assert!(queues.remove(1, (TABLE, RowExclusive)));
+    assert!(queues.try_lock(request(1, RowExclusive)));
+    assert!(ask(&mut queues, request(2, Share), TableLockWait::Drain));
+    assert!(queues.list(true, Duration::ZERO).is_empty());
+}
+
+fn remote(sequence: u64, is_wanted: bool) -> pb::TableLocksRequest {
+    let lock = pb::TableLock { tag: TABLE.0, mode: Exclusive.number(), held_modes: 0 };
+    pb::TableLocksRequest {
+        owner: Some(pb::LockOwner { session: 9, ..pb::LockOwner::default() }),
+        sequence,
+        wanted: Vec::from_iter(is_wanted.then_some(lock)),
+        is_complete: !is_wanted,
+        ..pb::TableLocksRequest::default()
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_arrives_after_its_release_is_ignored() {
+    let service = LockService::new(node_clock(TestClock::new()));
+    service.answer(&remote(2, false)).await;
+    assert_eq!(service.answer(&remote(1, true)).await.busy, Some(TABLE.0));
+    assert!(service.list(false).is_empty());
+}
+
+#[tokio::test]
+async fn the_locks_of_a_silent_node_end_and_come_back_with_its_next_list() {
+    let physical = TestClock::new();
+    let service = LockService::new(node_clock(physical.clone()));
+    assert_eq!(service.answer(&remote(1, true)).await.busy, None);
+    assert!(!service.try_lock(request(1, RowExclusive)));
+    physical.advance(TABLE_LOCK_TTL + Duration::from_secs(1));
+    assert!(service.list(false).is_empty());
+    let list = pb::TableLocksRequest { held: remote(1, true).wanted, ..remote(1, false) };
+    service.answer(&list).await;
+    assert!(!service.try_lock(request(1, RowExclusive)));
+}

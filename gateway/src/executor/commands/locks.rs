@@ -1,0 +1,172 @@
+//! The strong table locks of a session (rule W2): those of schema changes, and `LOCK TABLE`.
+
+use std::sync::Arc;
+
+use quorate_planner::catalog::impact::{LockSet, is_object, is_of_session};
+use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexDef, IndexId, ObjectId, TableDef};
+use quorate_planner::ddl::locks::Trial;
+use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::kv::{KvTxn as _, Span, TableMode};
+use quorate_planner::parse::LockTable;
+
+use super::ddl::needs_transaction;
+use crate::executor::Executor;
+use crate::executor::outcome::{Outcome, tag};
+use crate::executor::transaction::State;
+use crate::executor::transaction::usage::{is_closed, wait_for_change};
+use crate::schema::step_locks::{Locker, is_online};
+
+fn is_being_changed(table: &TableDef) -> bool {
+    is_closed(table) || table.indexes.iter().any(IndexDef::is_being_built)
+}
+
+impl Executor {
+    /// The session as a schema change waits for it.
+    pub(super) fn locker(&self, text: &str) -> Locker {
+        Locker {
+            locks: self.txn.locks.clone(),
+            info: self.txn.statement_info(&self.settings, &Arc::from(text)),
+        }
+    }
+
+    /// Takes the locks of a schema change, whose preparation has looked up these objects. Returns
+    /// `true` if the catalog has changed meanwhile: the change may then need other locks.
+    pub(crate) async fn lock_for(
+        &mut self,
+        op: &DdlOp,
+        objects: &[ObjectId],
+        text: &str,
+    ) -> Result<bool, SqlError> {
+        self.restrictions().check_may_write(op.tag())?;
+        // Passwords are costly to prepare, and neither statement waits for transactions.
+        if matches!(op, DdlOp::Database(_) | DdlOp::Role(_)) {
+            return Ok(false);
+        }
+        let (catalog, privileges) = (self.txn.catalog(), self.privileges());
+        let op = &privileges.issued(&self.settings, op)?;
+        let mut trial = self.client.watched(|| Ok(Trial::of(op, &catalog, privileges.role)))?;
+        trial.add_dependencies(&catalog, objects.iter().copied());
+        let is_alone = self.txn.is_idle()
+            && !self.situation.in_list
+            && op.steps(&catalog).is_ok_and(|steps| !needs_transaction(op, &steps));
+        if is_alone && is_online(op) {
+            trial.locks.limit(TableMode::ShareUpdateExclusive);
+        }
+        let (Locker { locks, info }, wanted) = (self.locker(text), trial.locks.to_vec());
+        let mark = locks.mark();
+        locks.lock(&wanted, &info).await?;
+        self.txn.use_newest_catalog();
+        if locks.mark() > mark && !Arc::ptr_eq(&catalog, &self.txn.catalog()) {
+            return Ok(true);
+        }
+        let in_use = trial.error.as_ref().filter(|error| error.sqlstate == SqlState::OBJECT_IN_USE);
+        let table = in_use.and_then(|error| catalog.table(error.table.as_deref()?));
+        if let Some(table) = table.filter(|table| is_being_changed(table)) {
+            wait_for_change((self.gateway.catalog(), &locks), table, is_being_changed, &info)
+                .await?;
+            self.txn.use_newest_catalog();
+            return Ok(!Arc::ptr_eq(&catalog, &self.txn.catalog()));
+        }
+        if is_alone && trial.has_work {
+            // Queries read the old rows while a table is rewritten.
+            locks.admit_queries(&info).await?;
+        }
+        if (self.situation.in_list || op.fills().is_some()) && self.txn.is_idle() {
+            self.begin_implicit();
+        }
+        if let State::Implicit(open) | State::Block(open) = &mut self.txn.state {
+            let used = wanted.iter().filter(|(id, mode)| is_object(*id) && mode.is_weak());
+            open.schema.depend_on(used.map(|(id, _)| *id));
+        }
+        Ok(false)
+    }
+
+    /// `LOCK TABLE`
+    pub(super) async fn lock_tables(
+        &mut self,
+        lock: &LockTable,
+        text: &str,
+    ) -> Result<Outcome, SqlError> {
+        if self.situation.in_list && self.txn.is_idle() {
+            self.begin_implicit();
+        } else if !self.txn.in_block() && !self.situation.in_list {
+            let message = "LOCK TABLE can only be used in transaction blocks";
+            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+        }
+        let Locker { locks, info } = self.locker(text);
+        locks.has_met_old_node();
+        for name in &lock.tables {
+            let mut wanted = LockSet::default();
+            // After a wait, the name may stand for another table.
+            while let now = self.locks_of(name, lock.mode)?
+                && now != wanted
+            {
+                wanted = now;
+                match lock.nowait {
+                    true => locks.lock_without_waiting(&wanted.to_vec(), &info).await?,
+                    false => locks.lock(&wanted.to_vec(), &info).await?,
+                }
+                self.txn.use_newest_catalog();
+            }
+            let catalog = self.txn.catalog();
+            if lock.mode >= TableMode::Share {
+                self.check_unwritten_at_commit(&catalog, &wanted)?;
+            } else if let Some(table) = catalog.table(name).filter(|_| !lock.mode.is_weak()) {
+                // No write shows that this mode was lost, and earlier releases know only this lock.
+                self.advisory.lock_table(table.id, info.clone(), lock.nowait).await?;
+            }
+        }
+        if lock.mode >= TableMode::Share && locks.has_met_old_node() {
+            let message = "a node of the cluster does not know this mode of LOCK TABLE";
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Bring all nodes to the newer release first."));
+        }
+        Ok(tag("LOCK TABLE"))
+    }
+
+    /// The locks for a relation of `LOCK TABLE`. A view stands for the relations that it reads.
+    fn locks_of(&self, name: &str, mode: TableMode) -> Result<LockSet, SqlError> {
+        let (catalog, privileges) = (self.txn.catalog(), self.privileges());
+        let id = catalog.id_of_relation(name).ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+        })?;
+        if catalog.sequence_by_id(id).is_some() {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot lock relation \"{name}\""),
+            ));
+        }
+        let (mut locks, mut left, mut seen) = (LockSet::default(), vec![(id, None)], Vec::new());
+        while let Some((id, through)) = left.pop() {
+            privileges.check_lock(id, through, !mode.is_weak())?;
+            locks.add_table(&catalog, id, mode);
+            let partitions = catalog.table_by_id(id).map(|table| catalog.with_partitions(table));
+            partitions.iter().flatten().for_each(|table| locks.add(&catalog, table.id, mode));
+            if let Some(view) = catalog.view_by_id(id).filter(|_| !seen.contains(&id)) {
+                let through = Some(id).filter(|_| !view.security_invoker);
+                let is_locked = |id: &ObjectId| catalog.sequence_by_id(*id).is_none();
+                left.extend(
+                    view.reads.iter().map(|(id, _)| *id).filter(is_locked).map(|id| (id, through)),
+                );
+                seen.push(id);
+            }
+        }
+        Ok(locks)
+    }
+
+    /// A lock may be lost with a gateway. So the transaction commits only if no other one has
+    /// written the tables since now.
+    fn check_unwritten_at_commit(
+        &self,
+        catalog: &CatalogSnapshot,
+        locks: &LockSet,
+    ) -> Result<(), SqlError> {
+        let now = self.txn.running()?.txn.seeing_now();
+        let tables = locks.0.keys().filter(|id| !is_of_session(catalog, **id));
+        for table in tables.filter_map(|id| catalog.table_by_id(*id)) {
+            let rows = table.index_prefix(IndexId::PRIMARY);
+            now.keep(Span::new(rows.clone(), quorate_txn::keys::prefix_end(&rows)))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,194 @@
+//! What a statement does before it uses its relations: it waits for their table locks (rule W2),
+//! adds them to the transaction's pin, and checks that its snapshot can be read by their
+//! definitions (rule D4).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kvclient::statement_info::StatementInfo;
+use quorate_kvclient::table_locks::{TableLock, TableLocks};
+use quorate_kvclient::{Txn, runtime};
+use quorate_planner::catalog::impact::{AtOldSnapshot, at_old_snapshot, schema_changed};
+use quorate_planner::catalog::{
+    CatalogSnapshot, IndexId, IndexState, Link, ObjectId, TableDef, alter_table,
+};
+use quorate_planner::error::SqlError;
+use quorate_planner::kv::{KvTxn, ScanRequest, Span, TableMode};
+
+use crate::config::{UNLOCKED_CHANGE_POLL_MAX, UNLOCKED_CHANGE_TIMEOUT};
+use crate::schema::catalog::CatalogStore;
+use crate::schema::pins::PinRight;
+use crate::schema::view::CatalogView;
+
+/// Whether a schema change keeps writers away from a table.
+pub(crate) fn is_closed(table: &TableDef) -> bool {
+    table.before.is_some()
+        || table.held
+        || table.indexes.iter().any(|it| it.state == IndexState::Building)
+}
+
+/// Waits for a change of a table that no lock stands for: its gateway has died or runs an older
+/// release, or the change is being rolled back.
+///
+/// # Errors
+/// As for a table lock; `55006` if the change goes on for too long.
+pub(crate) async fn wait_for_change(
+    (store, locks): (&CatalogStore, &TableLocks),
+    table: &TableDef,
+    goes_on: fn(&TableDef) -> bool,
+    info: &StatementInfo,
+) -> Result<(), SqlError> {
+    let poll = async {
+        let mut pause = Duration::from_millis(2);
+        while store.refresh().await?.table_by_id(table.id).is_some_and(|table| goes_on(table)) {
+            runtime::pause(pause).await;
+            pause = (pause * 2).min(UNLOCKED_CHANGE_POLL_MAX);
+        }
+        Ok(())
+    };
+    let ended = locks.limited(info, runtime::within(UNLOCKED_CHANGE_TIMEOUT, poll)).await?;
+    ended.unwrap_or_else(|| Err(alter_table::under_way(&table.name)))
+}
+
+/// Whether a statement can run as it was planned.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Entered {
+    /// It can.
+    Ready,
+    /// It must be planned again with a newer catalog.
+    Outdated,
+    /// It must be planned again without these indexes, which are newer than its snapshot.
+    Without(Vec<(ObjectId, IndexId)>),
+}
+
+/// The locks and the pin of a transaction.
+#[derive(Debug, Clone)]
+pub(crate) struct Usage {
+    pub locks: Arc<TableLocks>,
+    pub pin: PinRight,
+    /// The committed catalog when the transaction took its first snapshot.
+    pub first_catalog: Arc<CatalogSnapshot>,
+}
+
+async fn is_empty(txn: &dyn KvTxn, table: &TableDef) -> Result<bool, SqlError> {
+    let prefix = table.prefix();
+    let mut left = Some(Span::new(prefix.clone(), quorate_txn::keys::prefix_end(&prefix)));
+    while let Some(span) = left {
+        let page = txn.scan(ScanRequest { rows_max: Some(1), ..ScanRequest::all(span) }).await?;
+        if !page.rows.is_empty() {
+            return Ok(false);
+        }
+        left = page.resume;
+    }
+    Ok(true)
+}
+
+impl Usage {
+    /// Locks and pins the relations of a statement that was planned in a view. Returns `false` if
+    /// one of them has changed since.
+    pub async fn take(
+        &self,
+        view: &CatalogView,
+        relations: &[TableLock],
+        info: impl Fn() -> StatementInfo,
+    ) -> Result<bool, SqlError> {
+        if !self.locks.try_lock(relations) {
+            Box::pin(self.locks.lock(relations, &info())).await?;
+        }
+        let catalog = &view.catalog;
+        let is_written = |table: &&Arc<TableDef>| {
+            let mut names = catalog.ancestors(table).chain([*table]);
+            names.any(|it| relations.contains(&(it.id, TableMode::RowExclusive)))
+        };
+        if let Some(table) =
+            catalog.linked_tables(Link::Unfinished).filter(|it| is_closed(it)).find(is_written)
+        {
+            Box::pin(wait_for_change((self.pin.store(), &self.locks), table, is_closed, &info()))
+                .await?;
+            return Ok(false);
+        }
+        Ok(self.pin.add_uses(&view.base, relations))
+    }
+
+    /// Checks that a snapshot which is older than the view can be read with its definitions. If it
+    /// cannot, the snapshot of `txn` moves to the present; another one cannot.
+    ///
+    /// # Errors
+    /// `40001` if the snapshot cannot move.
+    pub async fn check_snapshot(
+        &self,
+        view: &CatalogView,
+        relations: &[TableLock],
+        (txn, snapshot): (&Txn, &dyn KvTxn),
+        may_hide: bool,
+    ) -> Result<Entered, SqlError> {
+        let base = &view.base;
+        let tables = relations.iter().filter_map(|(id, _)| base.catalog.table_by_id(*id));
+        let tables: Vec<_> = tables.flat_map(|table| base.catalog.with_partitions(table)).collect();
+        let mut hidden = Vec::new();
+        for table in tables {
+            let is_readable = match at_old_snapshot(&self.first_catalog, &table) {
+                AtOldSnapshot::Without(indexes) => {
+                    let new = indexes.into_iter().map(|index| (table.id, index));
+                    hidden.extend(new.filter(|index| !view.unread.contains(index)));
+                    may_hide || hidden.is_empty()
+                }
+                AtOldSnapshot::Absent => is_empty(snapshot, &table).await?,
+                AtOldSnapshot::Unreadable => false,
+            };
+            if !is_readable && snapshot.read_ts() < base.changed_at && !txn.takes_snapshot() {
+                txn.move_to_now().await?;
+            }
+            if snapshot.read_ts() >= base.changed_at {
+                return Ok(Entered::Ready);
+            }
+            if !is_readable {
+                let name = quorate_planner::full_name::without_database(&table.name);
+                return Err(schema_changed().with_detail(format!("Table \"{name}\" was changed.")));
+            }
+        }
+        Ok(if hidden.is_empty() { Entered::Ready } else { Entered::Without(hidden) })
+    }
+}
+
+/// What the statements inside a statement need to use their relations.
+#[derive(Debug, Clone)]
+pub(crate) struct NestedUsage {
+    pub usage: Usage,
+    pub view: CatalogView,
+    pub txn: Arc<Txn>,
+    pub info: StatementInfo,
+}
+
+impl NestedUsage {
+    /// Returns `false` if the statement must be planned again. `outer` is given if it reads the
+    /// snapshot of the statement around it.
+    pub async fn enter(
+        &self,
+        relations: &[TableLock],
+        outer: Option<&dyn KvTxn>,
+    ) -> Result<bool, SqlError> {
+        let Self { usage, view, txn, info } = self;
+        // A cursor or a large load may outlast its transaction.
+        if txn.as_of().is_some() || !usage.pin.is_open() {
+            return Ok(true);
+        }
+        if !usage.take(view, relations, || info.clone()).await? {
+            return Ok(false);
+        }
+        let snapshot = outer.or_else(|| (!txn.takes_snapshot()).then_some(&**txn as &dyn KvTxn));
+        if let Some(snapshot) = snapshot.filter(|it| it.read_ts() < view.base.changed_at) {
+            usage.check_snapshot(view, relations, (txn, snapshot), false).await?;
+        }
+        Ok(true)
+    }
+}
+
+/// Releases the session's table locks when it is dropped.
+pub(crate) struct LocksOfTransaction(pub Arc<TableLocks>);
+
+impl Drop for LocksOfTransaction {
+    fn drop(&mut self) {
+        self.0.back_to(0);
+    }
+}

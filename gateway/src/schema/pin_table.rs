@@ -1,0 +1,147 @@
+//! The pins of a gateway's transactions, as a pure data structure (rule D4).
+//!
+//! A pin lists the relations that its transaction uses. It moves along with the gateway's catalog
+//! as long as no change disturbs one of those uses. Otherwise it is *stuck* at the last version
+//! before that change, and the barrier of a later version waits for it or revokes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_kvclient::table_locks::TableLock;
+use quorate_planner::catalog::impact::{disturbs_readers, disturbs_writers};
+use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
+use quorate_planner::kv::TableMode;
+use quorate_txn::injected_bugs::Bug;
+
+use super::reading::Committed;
+
+/// The state of one pin.
+#[derive(Debug, Default)]
+pub struct PinState {
+    /// The relations, each with the mode of the lock that tells how it is used.
+    pub uses: BTreeSet<TableLock>,
+    /// The tables that the transaction itself holds.
+    pub holds: Vec<ObjectId>,
+    /// The catalog that the pin is stuck at.
+    pub stuck: Option<Committed>,
+    /// The transaction may have run without a change that was already acknowledged.
+    pub has_lapsed: bool,
+    pub is_revoked: bool,
+    pub is_committing: bool,
+    /// Raised when the snapshots so far lose their right to move.
+    pub epoch: u32,
+}
+
+impl PinState {
+    /// Whether the change from one catalog to another disturbs one of these uses.
+    pub fn is_disturbed<'a>(
+        &self,
+        (old, new): (&Arc<CatalogSnapshot>, &Arc<CatalogSnapshot>),
+        uses: impl IntoIterator<Item = &'a TableLock>,
+    ) -> bool {
+        let disturbs = |&(id, mode): &TableLock| {
+            disturbs_readers(old, new, id)
+                || mode == TableMode::RowExclusive && disturbs_writers((old, new), id, &self.holds)
+        };
+        old.version() != new.version()
+            && !Bug::PinsCarriedOver.is_injected()
+            && uses.into_iter().any(disturbs)
+    }
+}
+
+/// The open pins, and the leases of the versions that they are at.
+#[derive(Debug, Default)]
+pub struct PinTable {
+    pub current: Committed,
+    pub open: BTreeMap<u64, PinState>,
+    next: u64,
+    /// The end of each version's lease.
+    good_until: BTreeMap<u64, Duration>,
+}
+
+impl PinTable {
+    /// Opens a pin without uses.
+    pub fn pin(&mut self) -> u64 {
+        self.next += 1;
+        self.open.insert(self.next, PinState::default());
+        self.next
+    }
+
+    /// The catalog that a pin is at.
+    pub fn catalog_of<'a>(&'a self, pin: &'a PinState) -> &'a Committed {
+        pin.stuck.as_ref().unwrap_or(&self.current)
+    }
+
+    /// Whether the catalog has been read at least once.
+    pub fn is_loaded(&self) -> bool {
+        !self.good_until.is_empty()
+    }
+
+    /// Whether the lease of a copy's version is valid.
+    pub fn is_good(&self, copy: &Committed, now: Duration) -> bool {
+        self.good_until.get(&copy.catalog.version()).is_some_and(|until| now <= *until)
+    }
+
+    /// Whether the lease of the newest version is valid.
+    pub fn is_fresh(&self, now: Duration) -> bool {
+        self.is_good(&self.current, now)
+    }
+
+    /// Takes a copy that was just read as the newest, and extends its lease. Returns `false` if a
+    /// newer one is known.
+    pub fn adopt(&mut self, copy: &Committed, now: Duration, good_until: Duration) -> bool {
+        let (version, is_fresh) = (copy.catalog.version(), self.is_fresh(now));
+        if version < self.current.catalog.version() {
+            return false;
+        }
+        let old = std::mem::replace(&mut self.current, copy.clone());
+        for pin in self.open.values_mut().filter(|_| version > old.catalog.version()) {
+            if !is_fresh && pin.uses.is_empty() {
+                pin.epoch += 1;
+            } else if !is_fresh
+                || pin.stuck.is_none() && pin.is_disturbed((&old.catalog, &copy.catalog), &pin.uses)
+            {
+                pin.has_lapsed |= !is_fresh;
+                pin.stuck.get_or_insert_with(|| old.clone());
+            }
+        }
+        let known = self.good_until.entry(version).or_default();
+        *known = good_until.max(*known);
+        let stuck =
+            self.open.values().filter_map(|pin| Some(pin.stuck.as_ref()?.catalog.version()));
+        let needed: BTreeSet<u64> = stuck.chain([version]).collect();
+        self.good_until.retain(|version, _| needed.contains(version));
+        true
+    }
+
+    /// Moves a stuck pin to the newest catalog if only its plain reads stand in the way, and
+    /// forgets those. Returns whether it has moved.
+    pub fn forget_reads(&mut self, id: u64) -> bool {
+        let Some(pin) = self.open.get_mut(&id) else { return false };
+        let Some(stuck) = &pin.stuck else { return false };
+        let kept = pin.uses.iter().filter(|(_, mode)| *mode != TableMode::AccessShare);
+        let kept: BTreeSet<TableLock> = kept.copied().collect();
+        if pin.has_lapsed && !kept.is_empty()
+            || pin.is_disturbed((&stuck.catalog, &self.current.catalog), &kept)
+        {
+            return false;
+        }
+        let (holds, epoch) = (std::mem::take(&mut pin.holds), pin.epoch + 1);
+        *pin = PinState { uses: kept, holds, epoch, ..PinState::default() };
+        true
+    }
+
+    /// Whether a pin below this version may still commit. With `revoke`, revokes those that have
+    /// not begun to.
+    pub fn older_may_commit(&mut self, version: u64, revoke: bool) -> bool {
+        let mut may = false;
+        for pin in self.open.values_mut() {
+            if pin.stuck.as_ref().unwrap_or(&self.current).catalog.version() < version {
+                pin.is_revoked |= revoke && !pin.is_committing;
+                may |= !pin.is_revoked;
+            }
+        }
+        may
+    }
+}

@@ -1,0 +1,131 @@
+//! The locks that a schema change needs (rule W2), found by a trial run.
+
+use quorate_catalog::after::{after, finished};
+use quorate_catalog::impact::LockSet;
+use quorate_catalog::kv::TableMode;
+use quorate_catalog::lookups::Dependencies;
+use quorate_catalog::operations::Alteration;
+use quorate_catalog::{CatalogChange, CatalogSnapshot, DdlOp, ObjectId};
+use quorate_proto::Timestamp;
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+use std::sync::Arc;
+
+use super::{apply, unused_ids};
+
+/// The result of a trial run.
+#[derive(Debug, Default)]
+pub struct Trial {
+    /// The locks of the steps that succeeded.
+    pub locks: LockSet,
+    /// Whether a step reads or copies the rows of a table.
+    pub has_work: bool,
+    /// The error of the step that failed. Another transaction may be about to remove its cause.
+    pub error: Option<SqlError>,
+}
+
+/// Whether a change only validates constraints, which writers already obey.
+pub fn only_validates(op: &DdlOp) -> bool {
+    let validates = |it: &Alteration| matches!(it, Alteration::Validate(_) | Alteration::Only);
+    matches!(op, DdlOp::AlterTable { alterations, .. } if alterations.iter().all(validates))
+}
+
+/// The tables that a statement names as its subject.
+fn subjects(op: &DdlOp, catalog: &CatalogSnapshot) -> Vec<ObjectId> {
+    let names = match op {
+        DdlOp::AlterTable { table: name, .. }
+        | DdlOp::SetOptions { table: name, .. }
+        | DdlOp::AlterRelation { name, .. }
+        | DdlOp::Rebuild { index: name, .. }
+        | DdlOp::Refresh { name, .. } => std::slice::from_ref(name),
+        DdlOp::CreateIndex(new) => std::slice::from_ref(&new.table),
+        DdlOp::Trigger(op) => std::slice::from_ref(&op.table),
+        DdlOp::DropTable { names, .. }
+        | DdlOp::DropIndex { names, .. }
+        | DdlOp::Truncate { names, .. } => names,
+        DdlOp::Load(table) => return vec![*table],
+        _ => &[],
+    };
+    let table = |name: &String| catalog.table(name).or_else(|| Some(catalog.index(name)?.0));
+    names.iter().filter_map(table).map(|table| table.id).collect()
+}
+
+impl Trial {
+    /// Tries a statement as a role.
+    pub fn of(op: &DdlOp, catalog: &Arc<CatalogSnapshot>, role: ObjectId) -> Self {
+        let mut trial = Self::default();
+        let (tried, dependencies) = Dependencies::record(catalog, || trial.run(op, catalog, role));
+        trial.add_dependencies(catalog, dependencies.objects());
+        // Queries go on while a table is filled anew.
+        if matches!(op, DdlOp::Refresh { .. } | DdlOp::Load(_)) {
+            trial.locks.limit(TableMode::Exclusive);
+        }
+        trial.error = tried.err();
+        if trial.error.as_ref().is_some_and(|it| it.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
+            for table in subjects(op, catalog) {
+                trial.locks.add(catalog, table, TableMode::ShareUpdateExclusive);
+            }
+        }
+        trial
+    }
+
+    /// Keeps the types, routines and schemas among these objects from being dropped.
+    pub fn add_dependencies(
+        &mut self,
+        catalog: &CatalogSnapshot,
+        objects: impl Iterator<Item = ObjectId>,
+    ) {
+        let is_relation =
+            |id| catalog.table_by_id(id).is_some() || catalog.view_by_id(id).is_some();
+        for id in objects.filter(|id| !is_relation(*id)) {
+            self.locks.add(catalog, id, TableMode::AccessShare);
+        }
+    }
+
+    fn run(&mut self, op: &DdlOp, catalog: &CatalogSnapshot, role: ObjectId) -> SqlResult<()> {
+        op.check_rights(catalog, role)?;
+        let (mut ids, mut before) = (unused_ids(), catalog.clone());
+        for step in op.steps(catalog)? {
+            step.check_rights(&before, role)?;
+            let change = apply(&step, &before, &mut ids, Timestamp::ZERO)?;
+            let mut next = after(&before, &change)?;
+            if let Some(work) = change.work {
+                next = finished(&next, work, Timestamp::ZERO)?;
+                self.add_work(&step, &before, work.table());
+            }
+            self.locks.add_change((&before, &next), &change);
+            before = next;
+        }
+        // Objects that an earlier step has made need no lock.
+        self.locks.0.retain(|id, _| !is_made_up(*id));
+        Ok(())
+    }
+
+    fn add_work(&mut self, step: &DdlOp, catalog: &CatalogSnapshot, table: ObjectId) {
+        self.has_work = true;
+        if !only_validates(step) {
+            self.locks.add_table(catalog, table, TableMode::ShareRowExclusive);
+        }
+        for key in catalog.table_by_id(table).iter().flat_map(|table| &table.foreign_keys) {
+            if !key.valid {
+                self.locks.add(catalog, key.parent, TableMode::RowShare);
+            }
+        }
+    }
+}
+
+fn is_made_up(tag: ObjectId) -> bool {
+    quorate_catalog::impact::is_object(tag) && tag.0 >= unused_ids()()
+}
+
+/// The locks on tables for one step of an index build, without the work that follows it. There are
+/// none if the step will fail.
+pub fn of_index_step(step: &DdlOp, catalog: &CatalogSnapshot) -> LockSet {
+    let mut locks = LockSet::default();
+    let change = apply(step, catalog, &mut unused_ids(), Timestamp::ZERO);
+    let with_result = |change: CatalogChange| Ok((after(catalog, &change)?, change));
+    if let Ok((next, change)) = change.and_then(with_result) {
+        locks.add_change((catalog, &next), &change);
+    }
+    locks.0.retain(|_, mode| *mode >= TableMode::Share);
+    locks
+}
