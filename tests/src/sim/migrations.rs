@@ -17,7 +17,6 @@ use super::trace::Trace;
 
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 const PARENTS: i64 = 6;
-const CHILDREN: i64 = 12;
 /// The longest pause before a writer's commit: longer than a barrier waits by itself.
 const SLOW_MS: u64 = 1_500;
 /// How long a client waits for an answer before it leaves. Faults can hold up schema changes.
@@ -39,7 +38,9 @@ pub enum Role {
 }
 
 /// The clients of a run.
-pub const ROLES: [Role; 7] = [
+pub const ROLES: [Role; 9] = [
+    Role::Writer,
+    Role::Writer,
     Role::Writer,
     Role::Writer,
     Role::Rules,
@@ -177,14 +178,14 @@ impl Migrating {
     }
 
     async fn write(&mut self) {
-        let (id, parent) = (self.rng.random_range(0..CHILDREN), self.rng.random_range(0..PARENTS));
-        let n = self.rng.random_range(-3..6);
+        let parent = self.rng.random_range(0..PARENTS);
+        let n = self.rng.random_range(-6..6);
         let sql = match self.rng.random_range(0..4) {
             0 => format!("DELETE FROM moved_parents WHERE id = {parent}"),
             _ => format!(
                 "WITH p AS (INSERT INTO moved_parents VALUES ({parent}) ON CONFLICT DO NOTHING) \
-                 INSERT INTO moved_children VALUES ({id}, {parent}, {n}) \
-                 ON CONFLICT (id) DO UPDATE SET parent = {parent}, n = {n}"
+                 INSERT INTO moved_children VALUES ({}, {parent}, {n})",
+                self.rng.random::<u32>()
             ),
         };
         self.send(&[BEGIN, &sql, "COMMIT"], SLOW_MS).await;

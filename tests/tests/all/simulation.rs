@@ -82,6 +82,7 @@ fn shows_harm(plant: &Plant, violation: &str) -> bool {
 
 /// Tried first, to save time. If one no longer finds its plant, the others are tried.
 const LIKELY_SEEDS: &[(&str, u64)] = &[
+    ("changes-unreplayed", 6),
     ("clock-bound-forgotten", 4),
     ("drops-unreported", 30),
     ("family-not-flushed", 6),
@@ -96,6 +97,7 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("reads-unchecked", 4),
     ("restart-keeps-writes", 10),
     ("safe-point-unheeded", 8),
+    ("tables-unlocked", 30),
     ("thawed-unasked", 6),
 ];
 
@@ -137,7 +139,7 @@ async fn planted_mistakes_are_found() {
 
 /// Row locks only reduce conflicts: without them transactions abort more often, and stay correct.
 #[tokio::test]
-async fn safety_does_not_lean_on_row_locks() {
+async fn safety_does_not_lean_on_locks() {
     let run = async |(name, seed): (&str, u64)| {
         let _permit = permit::busy().await;
         let seed = seed.to_string();

@@ -10,14 +10,13 @@ use crate::{Allowed, Finding, Source};
 pub const RULES_PATH: &str = "docs/protocol.md";
 
 /// Letters of the rules that are built, with the first and the last number of each.
-const RULES: [(char, usize, usize); 14] = [
+const RULES: [(char, usize, usize); 13] = [
     ('T', 1, 4),
     ('L', 1, 7),
     ('P', 1, 14),
-    ('W', 1, 1),
-    ('W', 3, 3),
+    ('W', 1, 3),
     ('D', 1, 2),
-    ('D', 6, 6),
+    ('D', 4, 6),
     ('K', 1, 4),
     ('R', 1, 6),
     ('S', 1, 6),

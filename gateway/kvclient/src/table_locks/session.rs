@@ -247,6 +247,7 @@ impl TableLocks {
     ) -> Result<(), SqlError> {
         let (id, session) = (self.waiter.id().to_bytes(), self.session);
         let who = pb::LockOwner { id, session, ..self.kv.who(self.kv.clock().physical(), info) };
+        let since = self.kv.clock().monotonic();
         loop {
             let (attempt, pending) = (self.begin(wanted, wait, &who), Pending(self));
             match self.waiter.watched(self.ask_all(&attempt)).await {
@@ -268,7 +269,10 @@ impl TableLocks {
                 Err(cycle) if can_yield(&cycle, 0) => drop(pending),
                 Err(cycle) => return Err(errors::deadlock(&self.kv, &cycle)),
             }
-            runtime::pause(TABLE_LOCK_YIELD).await;
+            // Of several requests that step back together, the earliest returns first.
+            let waited = self.kv.clock().monotonic().saturating_sub(since);
+            let delay = TABLE_LOCK_YIELD.div_f64(1.0 + waited.as_secs_f64());
+            runtime::pause(TABLE_LOCK_YIELD + delay).await;
         }
     }
 
