@@ -88,6 +88,8 @@ pub struct Situation {
     pub in_portions: bool,
     /// The statement is the only one in its text, so outside a block it ends its transaction.
     pub is_last: bool,
+    /// The client learns the columns with the rows, as in the simple protocol.
+    pub is_text: bool,
 }
 
 /// Runs the statements of a session. Each part of the session's state has a type of its own; the

@@ -70,9 +70,12 @@ fn replay(
         return Err(changed(then.name_by_id(*id).unwrap_or("a schema")));
     }
     for step in &pending.steps {
-        let Step { op, is_of_all, inputs, rows } = &**step;
+        let Step { op, is_of_all, inputs: inputs @ Inputs { has_role, .. }, rows } = &**step;
         let catalog =
             if *is_of_all { whole.clone() } else { whole.of(pending.view.catalog.home()) };
+        if *has_role && catalog.access().role(inputs.role).is_none() {
+            return Err(conflict(format!("The role of {} was dropped.", op.tag())));
+        }
         match inputs.apply(op, &catalog) {
             Ok(change) if rows_of(&change) == *rows => whole = with_rows(&whole, rows)?,
             Ok(_) => return Err(conflict(format!("{} would now have another result.", op.tag()))),

@@ -15,7 +15,7 @@ use quorate_kvclient::errors::check_own_clock;
 use quorate_kvclient::runtime;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::{CatalogSnapshot, Link, catalog_span, decode_version, version_key};
-use quorate_planner::error::SqlError;
+use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::kv::{KvTxn, Span, WriteOp};
 use quorate_proto::{Locality, NodeId};
 use quorate_txn::injected_bugs::Bug;
@@ -26,6 +26,7 @@ use super::pin_table::PinTable;
 use super::reading::Committed;
 use crate::config::{
     BARRIER_GRACE, BARRIER_POLL_INTERVAL, CATALOG_LEASE, CATALOG_REFRESH_INTERVAL,
+    CONFLICT_ATTEMPTS_MAX,
 };
 
 /// The replica placement that a table requests.
@@ -109,7 +110,14 @@ impl CatalogStore {
         let mut last = self.refreshing.lock().await;
         if last.began <= asked {
             let began = self.kv.clock().monotonic();
-            let failed = self.reload(began).await.err();
+            let mut failed = None;
+            // A schema change that commits between the reads makes them conflict.
+            for _ in 0..CONFLICT_ATTEMPTS_MAX {
+                failed = self.reload(began).await.err();
+                if failed.as_ref().is_none_or(|it| it.sqlstate != SqlState::SERIALIZATION_FAILURE) {
+                    break;
+                }
+            }
             *last = Refreshed { began, failed };
         }
         last.failed.clone().map_or_else(|| Ok(self.current()), Err)
@@ -237,7 +245,6 @@ mod tests {
     use quorate_kvclient::internal::write_all;
     use quorate_kvclient::statement_info::StatementInfo;
     use quorate_kvclient::testing::{TestClock, cluster_of, node_clock};
-    use quorate_planner::error::SqlState;
 
     use super::*;
 

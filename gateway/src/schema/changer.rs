@@ -76,7 +76,9 @@ fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
 /// What a change depends on besides its statement and the catalog.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Inputs {
-    role: ObjectId,
+    pub role: ObjectId,
+    /// Whether that role is in the catalog. An open cluster has sessions without one.
+    pub has_role: bool,
     /// The first id for new objects.
     first_id: u64,
     now: Timestamp,
@@ -366,7 +368,8 @@ impl SchemaChanger {
         let mut count = if is_step { 0 } else { IDS_PER_CHANGE };
         let (change, inputs) = loop {
             let first_id = if count > 0 { self.cluster.allocate_ids(count).await? } else { 0 };
-            let inputs = Inputs { role, first_id, now: self.kv.clock().now() };
+            let has_role = catalog.access().role(role).is_some();
+            let inputs = Inputs { role, has_role, first_id, now: self.kv.clock().now() };
             let (change, used) = inputs.compute(op, catalog)?;
             if used <= count {
                 break (change, inputs);

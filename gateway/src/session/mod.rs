@@ -411,6 +411,7 @@ impl Session {
             keeps_block: self.block.is_some(),
             in_portions,
             is_last: self.is_text && !self.in_list,
+            is_text: self.is_text,
         };
         if !std::mem::take(&mut self.keeps_deadline) {
             self.restart_deadline();

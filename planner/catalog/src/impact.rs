@@ -230,8 +230,14 @@ impl LockSet {
         };
         self.add_table(old, id, mode);
         let above = |table: Option<&Arc<TableDef>>| Some(table?.partition_of.as_ref()?.parent);
-        let joined = above(after).filter(|_| above(before) != above(after));
-        for parent in joined.iter().filter_map(|id| old.table_by_id(*id)) {
+        let parents =
+            [above(before), above(after)].map(|it| it.filter(|_| above(before) != above(after)));
+        for parent in parents.iter().flatten().filter_map(|id| old.table_by_id(*id)) {
+            let is_default =
+                |it: &&Arc<TableDef>| it.partition_of.iter().any(|of| of.bound == Bound::Default);
+            if let Some(default) = old.partitions(parent.id).find(is_default) {
+                self.add_table(old, default.id, TableMode::ShareRowExclusive);
+            }
             for table in old.ancestors(parent).chain([parent]) {
                 self.add(old, table.id, TableMode::ShareRowExclusive);
             }
@@ -250,7 +256,7 @@ impl LockSet {
     }
 
     /// Adds a lock for each name that an object takes, so that another statement that wants the
-    /// name waits for the outcome.
+    /// name waits for the outcome, and one that keeps the name's schema from being dropped.
     fn add_names(&mut self, (old, new): (&CatalogSnapshot, &CatalogSnapshot), id: ObjectId) {
         fn names(catalog: &CatalogSnapshot, id: ObjectId) -> impl Iterator<Item = &str> {
             let indexes = catalog.table_by_id(id).into_iter().flat_map(|table| &table.indexes);
@@ -258,6 +264,9 @@ impl LockSet {
         }
         for name in names(new, id).filter(|name| names(old, id).all(|known| known != *name)) {
             self.add(old, tag_of((old.home(), name)), TableMode::ShareUpdateExclusive);
+            if let Some(schema) = old.schema(parts(name).0) {
+                self.add(old, schema.id, TableMode::AccessShare);
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use quorate_types::full_name::{beside, local};
 use serde::{Deserialize, Serialize};
 
 use crate::ddl::{short_name, taken};
-use crate::defs::{IndexState, TableDef};
+use crate::defs::TableDef;
 use crate::snapshot::CatalogSnapshot;
 
 /// The constraint that an index becomes.
@@ -49,7 +49,7 @@ impl UseIndex {
         if index.columns.iter().any(|part| computed(part.column)) {
             return unfit(format!("index \"{}\" contains expressions", self.index));
         }
-        if index.state != IndexState::Public {
+        if index.is_being_built() {
             return not_ready("is not valid");
         }
         if self.primary && table.indexes.iter().any(|index| table.is_primary_key(index)) {

@@ -22,6 +22,8 @@ pub enum Request {
     Command(Box<Statement>),
     /// Applies what `set_config` has changed.
     Refresh,
+    /// Moves the transaction to the newest catalog, which a statement needs.
+    CatchUp,
     /// Sets a savepoint for a block with handlers.
     Savepoint,
     /// Ends the last such savepoint, after rolling back to it unless its work is kept.

@@ -68,7 +68,7 @@ impl Activation {
                 let done = loop {
                     let done = match self.plan_of(*query, limit) {
                         Ok(plan) => self.execute(&plan, None, is_for_later).await,
-                        Err(error) => Err(error),
+                        Err(error) => Err(self.planning_failed(error)),
                     };
                     if !self.has_caught_up().await {
                         break done;
@@ -99,10 +99,15 @@ impl Activation {
             outcome.count().await?;
             outcome = loop {
                 let using = Using(&values, &self.compiled.program);
-                let plan = Plan::statement(statement.clone(), &using, limit, &*self.host)?;
-                let done = self.execute(&plan, Some(&values), is_for_later).await;
+                let done = match Plan::statement(statement.clone(), &using, limit, &*self.host) {
+                    Ok(plan) => {
+                        let done = self.execute(&plan, Some(&values), is_for_later).await;
+                        done.map_err(|error| in_statement(error, &text))
+                    }
+                    Err(error) => Err(self.planning_failed(error)),
+                };
                 if !self.has_caught_up().await {
-                    break done.map_err(|error| in_statement(error, &text))?;
+                    break done?;
                 }
             };
         }
@@ -142,10 +147,12 @@ impl Activation {
         destination: Option<&Destination>,
     ) -> SqlResult<()> {
         let limit = destination.map(|it| if it.is_strict { 2 } else { 1 });
-        let plan = if let Source::Static(query) = source {
-            Some(self.plan_of(*query, limit)?)
-        } else {
-            None
+        let plan = loop {
+            let Source::Static(query) = source else { break None };
+            let plan = self.plan_of(*query, limit).map_err(|error| self.planning_failed(error));
+            if !self.has_caught_up().await {
+                break Some(plan?);
+            }
         };
         let outputs = plan.as_ref().map(|plan| self.outputs_of_call(plan)).transpose()?.flatten();
         let mut outcome = self.outcome(source, limit, false).await?;
@@ -212,6 +219,12 @@ impl Activation {
             .map(Some)
     }
 
+    /// Notes that a table which planning has not found may be newer than the catalog.
+    fn planning_failed(&mut self, error: SqlError) -> SqlError {
+        self.is_outdated = error.sqlstate == SqlState::UNDEFINED_TABLE;
+        error
+    }
+
     /// Moves to a newer catalog if the last plan was not run because it was outdated. Returns
     /// whether the statement can be planned again.
     pub async fn has_caught_up(&mut self) -> bool {
@@ -219,7 +232,7 @@ impl Activation {
             return false;
         }
         let before = self.host.context().catalog.stamp();
-        Box::pin(self.request(Request::Refresh)).await.is_ok()
+        Box::pin(self.request(Request::CatchUp)).await.is_ok()
             && self.host.context().catalog.stamp() != before
     }
 

@@ -60,7 +60,12 @@ impl Trial {
             trial.locks.limit(TableMode::Exclusive);
         }
         trial.error = tried.err();
-        if trial.error.as_ref().is_some_and(|it| it.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
+        // A statement that fails or changes nothing may do otherwise after another one has ended.
+        if trial.error.as_ref().is_none_or(|it| it.sqlstate != SqlState::INSUFFICIENT_PRIVILEGE) {
+            let likes = if let DdlOp::CreateTable { likes, .. } = op { &likes[..] } else { &[] };
+            for source in likes.iter().filter_map(|like| catalog.id_of_relation(&like.source)) {
+                trial.locks.add(catalog, source, TableMode::RowShare);
+            }
             for table in subjects(op, catalog) {
                 trial.locks.add(catalog, table, TableMode::ShareUpdateExclusive);
             }

@@ -541,7 +541,7 @@ fn pg_index(about: &About<'_>) -> Relation {
                 count(index.columns.len() + index.include.len()),
                 boolean(index.is_declared_unique() || primary),
                 boolean(primary),
-                boolean(index.state == quorate_catalog::IndexState::Public && !index.stale),
+                boolean(!index.is_being_built() && !index.stale),
                 vector(places, Int2),
                 count(index.columns.len()),
                 boolean(false),

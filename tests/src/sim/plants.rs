@@ -54,7 +54,7 @@ pub const PLANTS: &[Plant] = &[
     plant("keys-unclaimed", "W1", &[Bug::KeysUnclaimed], 30),
     plant("locks-left-behind", "W3", &[Bug::LocksLeftBehind], 30),
     plant("tables-unlocked", "W2", &[Bug::TablesUnlocked], 30),
-    plant("pins-carried-over", "D4", &[Bug::PinsCarriedOver, Bug::TablesUnlocked], 26),
+    plant("pins-carried-over", "D4", &[Bug::PinsCarriedOver, Bug::TablesUnlocked], 60),
     plant("changes-unreplayed", "D5", &[Bug::ChangesUnreplayed, Bug::TablesUnlocked], 26),
     plant("drops-unreported", "D6", &[Bug::DropsUnreported], 30),
     plant("log-without-sync", "X2", &[Bug::SyncForgotten], 10),

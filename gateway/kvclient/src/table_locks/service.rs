@@ -24,8 +24,8 @@ use crate::runtime;
 struct Remote {
     sequence: u64,
     heard_at: Duration,
-    /// The locks that it may hold or wait for here.
-    locks: BTreeSet<TableLock>,
+    /// The locks that it may hold or wait for here, each with the sequence number of its request.
+    locks: BTreeMap<TableLock, u64>,
 }
 
 #[derive(Debug, Default)]
@@ -42,9 +42,9 @@ impl State {
     fn expire(&mut self, now: Duration) -> bool {
         let is_silent = |_: &u64, it: &mut Remote| now.saturating_sub(it.heard_at) > TABLE_LOCK_TTL;
         let silent: Vec<_> = self.remote.extract_if(.., is_silent).collect();
-        silent
-            .into_iter()
-            .fold(false, |is_news, (session, it)| self.remove_all(session, it.locks) | is_news)
+        silent.into_iter().fold(false, |is_news, (session, it)| {
+            self.remove_all(session, it.locks.into_keys()) | is_news
+        })
     }
 }
 
@@ -138,15 +138,23 @@ impl LockService {
             return;
         }
         (remote.sequence, remote.heard_at) = (request.sequence, self.clock.monotonic());
-        let all = request.wanted.iter().chain(&request.held).chain(&request.pending);
-        let named: BTreeSet<TableLock> = all.filter_map(lock_of).collect();
-        let gone: Vec<TableLock> = match request.is_complete {
-            true => remote.locks.extract_if(.., |lock| !named.contains(lock)).collect(),
-            false => Vec::new(),
+        let set =
+            |locks: &[pb::TableLock]| -> BTreeSet<_> { locks.iter().filter_map(lock_of).collect() };
+        let (wanted, held, pending) =
+            (set(&request.wanted), set(&request.held), set(&request.pending));
+        // A new request may overtake the withdrawal of an earlier one for the same lock.
+        let is_gone = |lock: &TableLock, sequence: &mut u64| match wanted.contains(lock)
+            || pending.contains(lock)
+        {
+            true => *sequence != request.sequence,
+            false => request.is_complete && !held.contains(lock),
         };
-        remote.locks.extend(named);
-        request.held.iter().filter_map(lock_of).for_each(|lock| state.queues.force(session, lock));
-        if state.remove_all(session, gone) {
+        let gone: Vec<TableLock> =
+            remote.locks.extract_if(.., is_gone).map(|(lock, _)| lock).collect();
+        remote.locks.extend(wanted.iter().chain(&held).map(|lock| (*lock, request.sequence)));
+        let is_news = state.remove_all(session, gone);
+        held.into_iter().for_each(|lock| state.queues.force(session, lock));
+        if is_news {
             self.changed.notify_waiters();
         }
     }

@@ -95,3 +95,17 @@ async fn the_locks_of_a_silent_node_end_and_come_back_with_its_next_list() {
     service.answer(&list).await;
     assert!(!service.try_lock(request(1, RowExclusive)));
 }
+
+/// The place in the queue had stayed for ever, and kept all later statements waiting.
+#[tokio::test]
+async fn a_request_replaces_an_earlier_one_whose_withdrawal_it_has_overtaken() {
+    let service = LockService::new(node_clock(TestClock::new()));
+    assert!(service.try_lock(request(1, RowExclusive)));
+    assert_eq!(service.answer(&remote(1, true)).await.busy, Some(TABLE.0));
+    let drain = pb::TableLocksRequest { wait: TableLockWait::Drain.into(), ..remote(3, true) };
+    assert_eq!(service.answer(&drain).await.busy, Some(TABLE.0));
+    service.answer(&remote(2, false)).await;
+    assert!(service.try_lock(request(2, RowExclusive)));
+    service.remove(1, [(TABLE, RowExclusive)]);
+    assert_eq!(service.answer(&drain).await.busy, None);
+}

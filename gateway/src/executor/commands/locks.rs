@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use quorate_planner::catalog::impact::{LockSet, is_object, is_of_session};
-use quorate_planner::catalog::{CatalogSnapshot, DdlOp, IndexDef, IndexId, ObjectId, TableDef};
+use quorate_planner::catalog::{
+    CatalogSnapshot, DdlOp, IndexDef, IndexId, Link, ObjectId, TableDef,
+};
 use quorate_planner::ddl::locks::Trial;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::full_name::local;
 use quorate_planner::kv::{KvTxn as _, Span, TableMode};
 use quorate_planner::parse::LockTable;
 
@@ -55,16 +58,20 @@ impl Executor {
         let (Locker { locks, info }, wanted) = (self.locker(text), trial.locks.to_vec());
         let mark = locks.mark();
         locks.lock(&wanted, &info).await?;
-        self.txn.use_newest_catalog();
+        self.txn.catch_up();
         if locks.mark() > mark && !Arc::ptr_eq(&catalog, &self.txn.catalog()) {
             return Ok(true);
         }
         let in_use = trial.error.as_ref().filter(|error| error.sqlstate == SqlState::OBJECT_IN_USE);
-        let table = in_use.and_then(|error| catalog.table(error.table.as_deref()?));
-        if let Some(table) = table.filter(|table| is_being_changed(table)) {
+        let is_meant = |table: &&Arc<TableDef>| {
+            in_use.is_some_and(|error| error.table.as_deref() == Some(local(&table.name)))
+        };
+        if let Some(table) =
+            catalog.linked_tables(Link::Unfinished).filter(|it| is_being_changed(it)).find(is_meant)
+        {
             wait_for_change((self.gateway.catalog(), &locks), table, is_being_changed, &info)
                 .await?;
-            self.txn.use_newest_catalog();
+            self.txn.catch_up();
             return Ok(!Arc::ptr_eq(&catalog, &self.txn.catalog()));
         }
         if is_alone && trial.has_work {
@@ -96,6 +103,9 @@ impl Executor {
         let Locker { locks, info } = self.locker(text);
         locks.has_met_old_node();
         for name in &lock.tables {
+            if self.txn.catalog().id_of_relation(name).is_none() {
+                self.txn.catch_up();
+            }
             let mut wanted = LockSet::default();
             // After a wait, the name may stand for another table.
             while let now = self.locks_of(name, lock.mode)?
@@ -106,7 +116,10 @@ impl Executor {
                     true => locks.lock_without_waiting(&wanted.to_vec(), &info).await?,
                     false => locks.lock(&wanted.to_vec(), &info).await?,
                 }
-                self.txn.use_newest_catalog();
+                match lock.mode.is_weak() {
+                    true => self.txn.use_newest_catalog(),
+                    false => self.txn.catch_up(),
+                }
             }
             let catalog = self.txn.catalog();
             if lock.mode >= TableMode::Share {

@@ -67,7 +67,7 @@ impl BulkInsert {
         text: &Arc<str>,
     ) -> Result<CopyIn, SqlError> {
         loop {
-            executor.txn.use_newest_catalog();
+            executor.txn.catch_up();
             executor.privileges().check_copy(copy)?;
             let (catalog, planner) = (executor.txn.catalog(), executor.gateway.planner());
             let plan = executor

@@ -113,7 +113,10 @@ impl Executor {
     }
 
     async fn copy_out(&mut self, copy: &Copy) -> Result<Copying, SqlError> {
-        let sql = query_of(copy, &self.txn.catalog())?;
+        let sql = query_of(copy, &self.txn.catalog()).or_else(|_| {
+            self.txn.catch_up();
+            query_of(copy, &self.txn.catalog())
+        })?;
         let mut statements = parse(&sql)?;
         let query = match (statements.pop(), statements.is_empty()) {
             (Some(query), true) if query.kind == StatementKind::Plan => query,

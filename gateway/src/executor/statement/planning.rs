@@ -62,6 +62,7 @@ impl StatementPlanner<'_> {
                     && self.txn.may_change_catalog() =>
             {
                 self.gateway.catalog().refresh().await?;
+                self.txn.catch_up();
                 self.update_path();
                 statement.looked_up(&self.txn.catalog(), &self.options.path)
             }
@@ -102,6 +103,7 @@ impl StatementPlanner<'_> {
                 if newer.version() == catalog.version() {
                     return Err(e);
                 }
+                self.txn.catch_up();
                 self.update_path();
                 let catalog = self.txn.catalog();
                 let plan = self.plan_against(&catalog, statement, param_types)?;

@@ -48,8 +48,11 @@ impl Executor {
         if self.nesting.depth == 0 {
             self.txn.forget_reads();
         }
-        self.update_plan_settings(&statement);
         let written = matches!(statement.kind, StatementKind::Ddl(_)).then(|| statement.clone());
+        if written.is_some() {
+            self.txn.catch_up();
+        }
+        self.update_plan_settings(&statement);
         let (found_in, mut settled) = (Arc::downgrade(&self.txn.catalog()), None);
         statement = self.planner().looked_up(statement).await?;
         let param_types = param_types.to_vec();
@@ -119,8 +122,9 @@ impl Executor {
                 self.client.activity.set_active(&statement.text, now);
                 let info = self.txn.statement_info(&self.settings, &statement.text);
                 Box::pin(locks.lock(relations, &info)).await?;
+                self.txn.catch_up();
             }
-            let has_new_locks = locks.mark() > mark;
+            let has_new_locks = self.txn.locks.mark() > mark;
             self.txn.use_newest_catalog();
             if !has_new_locks || Arc::ptr_eq(&catalog, &self.txn.catalog()) {
                 return Ok((plan, catalog));

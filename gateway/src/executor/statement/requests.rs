@@ -135,6 +135,7 @@ impl Executor {
     ) -> Result<Response, SqlError> {
         match request {
             Request::Refresh => {}
+            Request::CatchUp => self.txn.catch_up(),
             Request::Savepoint => {
                 serving.savepoints.push(self.txn.new_savepoint(&self.settings, "")?)
             }
@@ -249,7 +250,7 @@ impl Executor {
 
     async fn run_to_end(&mut self, statement: Statement) -> Result<Response, SqlError> {
         let prepared = self.prepare(statement, &[]).await?;
-        let situation = Situation { in_list: true, ..Situation::default() };
+        let situation = Situation { in_list: true, is_text: true, ..Situation::default() };
         let (tag, rows) = match self.run(&prepared, Vec::new(), situation).await? {
             Outcome::Rows(rows) => (String::new(), Some(rows)),
             Outcome::Command { tag, rows } => (tag, rows),

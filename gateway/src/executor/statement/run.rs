@@ -79,7 +79,8 @@ impl Executor {
                 break plan;
             }
         };
-        if !same_shape(described, &plan) {
+        let is_described = !situation.is_text || prepared.args.is_some();
+        if is_described && !same_shape(described, &plan) {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "cached plan must not change result type",

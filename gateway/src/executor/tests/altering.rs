@@ -8,7 +8,7 @@ use quorate_planner::error::SqlState;
 use quorate_txn::injected_bugs::Bug;
 
 use super::implicit::{cluster, rows, together};
-use crate::executor::{Executor, Hello};
+use crate::executor::{Executor, Hello, Situation};
 
 /// Another session of the same gateway.
 fn another(session: &Executor) -> Executor {
@@ -99,7 +99,7 @@ async fn both_commit(first: &str, second: &str) -> bool {
     let (_, _, mut a) = cluster();
     let mut b = another(&a);
     ok(&mut a, "CREATE TYPE e AS ENUM ('x'); CREATE TABLE t (v int); CREATE TABLE u (v int)").await;
-    ok(&mut a, "CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 1'").await;
+    ok(&mut a, "CREATE SCHEMA s; CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 1'").await;
     ok(&mut a, &format!("BEGIN; {first}")).await;
     ok(&mut b, &format!("BEGIN; {second}; COMMIT")).await;
     let committed = together(&mut a, false, "COMMIT").await;
@@ -121,6 +121,8 @@ async fn blocks_conflict_only_on_what_their_changes_depend_on() {
     for (first, second) in [
         ("CREATE TABLE a (v int)", "CREATE VIEW a AS SELECT 1"),
         ("CREATE TABLE a (v e)", "DROP TYPE e"),
+        ("CREATE TABLE s.a (v int)", "DROP SCHEMA s"),
+        ("DROP SCHEMA s", "CREATE TABLE s.a (v int)"),
         ("DROP TYPE e", "CREATE TABLE a (v e)"),
         ("CREATE VIEW w AS SELECT v FROM t", "ALTER TABLE t DROP v"),
         ("CREATE VIEW w AS SELECT f()", "DROP FUNCTION f"),
@@ -155,14 +157,47 @@ async fn an_old_snapshot_is_read_rightly_with_a_newer_catalog() {
     ok(&mut other, "CREATE INDEX ON indexed (v)").await;
     ok(&mut other, "ALTER TABLE rewritten ALTER v TYPE text").await;
     ok(&mut other, "CREATE TABLE made AS SELECT 1").await;
-    assert_eq!(rows(&mut reader, "SELECT * FROM indexed WHERE v = 7").await, 1);
+    assert_eq!(rows(&mut reader, "SELECT * FROM pg_class WHERE relname = 'made'").await, 0);
     assert_eq!(rows(&mut reader, "SELECT * FROM made").await, 0);
+    assert_eq!(rows(&mut reader, "SELECT * FROM indexed WHERE v = 7").await, 1);
     let unreadable = state(&mut reader, "SELECT * FROM rewritten").await;
     assert_eq!(unreadable, SqlState::SERIALIZATION_FAILURE);
     // Here nothing that was read has changed, so the snapshot moves.
     ok(&mut reader, "ROLLBACK; BEGIN; SELECT * FROM seen").await;
     ok(&mut other, "ALTER TABLE rewritten ALTER v TYPE int USING v::int").await;
     assert_eq!(rows(&mut reader, "SELECT * FROM rewritten").await, 500);
+}
+
+/// The checks had looked for the key at the old snapshot, or found no index for `ON CONFLICT`.
+#[tokio::test]
+async fn constraints_are_checked_rightly_through_an_index_that_is_newer_than_the_snapshot() {
+    let (_, _, mut writer) = cluster();
+    let mut other = another(&writer);
+    ok(&mut other, "CREATE TABLE p (k int UNIQUE, v int); INSERT INTO p VALUES (1, 1)").await;
+    ok(&mut other, "CREATE TABLE c (k int REFERENCES p (k)); CREATE TABLE seen ()").await;
+    for write in ["INSERT INTO c VALUES (1)", "INSERT INTO p VALUES (1) ON CONFLICT (k) DO NOTHING"]
+    {
+        ok(&mut writer, "BEGIN; SELECT FROM seen").await;
+        ok(&mut other, "REINDEX TABLE p").await;
+        ok(&mut writer, &format!("SELECT FROM p; {write}; COMMIT")).await;
+    }
+    let upsert = "INSERT INTO p VALUES (2, 1) ON CONFLICT (v) DO UPDATE SET v = 2";
+    ok(&mut writer, &format!("BEGIN; CREATE UNIQUE INDEX ON p (v); {upsert}; COMMIT")).await;
+    assert_eq!(rows(&mut other, "SELECT FROM p WHERE v = 2").await, 1);
+}
+
+/// A statement loses its locks when its block is replayed after a deadlock.
+#[tokio::test]
+async fn only_a_described_statement_must_keep_its_columns() {
+    let (_, _, mut session) = cluster();
+    ok(&mut session, "CREATE TABLE t (v int)").await;
+    let statement = session.split("SELECT * FROM t").unwrap().remove(0);
+    let prepared = session.prepare(statement, &[]).await.unwrap();
+    ok(&mut session, "ALTER TABLE t ADD w int").await;
+    for is_text in [false, true] {
+        let situation = Situation { is_text, ..Situation::default() };
+        assert_eq!(session.run(&prepared, Vec::new(), situation).await.is_ok(), is_text);
+    }
 }
 
 /// D4

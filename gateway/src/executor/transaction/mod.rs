@@ -292,9 +292,18 @@ impl Transaction {
         }
     }
 
-    /// Switches to the newest catalog that the transaction may use: the client may know of schema
-    /// changes made since it began.
+    /// Switches to the newest catalog if the next statement takes a snapshot: the client may know of
+    /// schema changes made since the transaction began. Otherwise the system tables stay those of
+    /// the snapshot, which `pg_dump` relies on.
     pub(crate) fn use_newest_catalog(&mut self) {
+        let behind = self.open().filter(|open| !self.store.is_current(&open.schema.view.base));
+        if behind.is_some_and(|open| open.txn.takes_snapshot()) {
+            self.catch_up();
+        }
+    }
+
+    /// Switches to the newest catalog that the transaction may use, because a statement needs it.
+    pub(crate) fn catch_up(&mut self) {
         let (State::Implicit(open) | State::Block(open)) = &mut self.state else { return };
         if !self.store.is_current(&open.schema.view.base) && open.may_change_catalog() {
             // After a conflict the transaction stays where it is, and its commit reports that.
@@ -339,7 +348,7 @@ impl Transaction {
             }
             (entered, _) => {
                 let before = self.catalog();
-                self.use_newest_catalog();
+                self.catch_up();
                 match (entered, Arc::ptr_eq(&before, &self.catalog())) {
                     (Entered::Outdated, true) => Err(self.running()?.usage.pin.refusal()),
                     (_, is_same) => Ok(is_same),

@@ -123,20 +123,34 @@ impl Usage {
         may_hide: bool,
     ) -> Result<Entered, SqlError> {
         let base = &view.base;
-        let tables = relations.iter().filter_map(|(id, _)| base.catalog.table_by_id(*id));
-        let tables: Vec<_> = tables.flat_map(|table| base.catalog.with_partitions(table)).collect();
+        let of = |(id, mode): &TableLock| {
+            Some((base.catalog.with_partitions(base.catalog.table_by_id(*id)?), *mode))
+        };
+        let tables = relations
+            .iter()
+            .filter_map(of)
+            .flat_map(|(all, mode)| all.into_iter().map(move |it| (it, mode)));
         let mut hidden = Vec::new();
-        for table in tables {
-            let is_readable = match at_old_snapshot(&self.first_catalog, &table) {
+        for (table, mode) in tables.collect::<Vec<_>>() {
+            let (is_readable, should_move) = match at_old_snapshot(&self.first_catalog, &table) {
                 AtOldSnapshot::Without(indexes) => {
+                    // Constraints are checked through indexes whether or not queries avoid them.
+                    let checks = mode != TableMode::AccessShare && !indexes.is_empty();
+                    let has_key = indexes
+                        .iter()
+                        .filter_map(|id| table.index(*id))
+                        .any(|it| it.is_declared_unique());
                     let new = indexes.into_iter().map(|index| (table.id, index));
                     hidden.extend(new.filter(|index| !view.unread.contains(index)));
-                    may_hide || hidden.is_empty()
+                    ((may_hide || hidden.is_empty()) && !(checks && has_key), checks)
                 }
-                AtOldSnapshot::Absent => is_empty(snapshot, &table).await?,
-                AtOldSnapshot::Unreadable => false,
+                AtOldSnapshot::Absent => (is_empty(snapshot, &table).await?, false),
+                AtOldSnapshot::Unreadable => (false, true),
             };
-            if !is_readable && snapshot.read_ts() < base.changed_at && !txn.takes_snapshot() {
+            if (should_move || !is_readable)
+                && snapshot.read_ts() < base.changed_at
+                && !txn.takes_snapshot()
+            {
                 txn.move_to_now().await?;
             }
             if snapshot.read_ts() >= base.changed_at {

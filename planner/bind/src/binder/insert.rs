@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_catalog::roles::Rights;
-use quorate_catalog::{ColumnDef, IndexDef, IndexId, IndexState, TableDef};
+use quorate_catalog::{ColumnDef, IndexDef, IndexId, TableDef};
 use quorate_syntax::inference::Inference;
 use quorate_syntax::spelling::Overriding;
 use quorate_syntax::tree::expression;
@@ -443,9 +443,9 @@ fn parts_of(
 fn unique_indexes(def: &TableDef) -> impl Iterator<Item = &IndexDef> {
     let is_hidden = |index: &IndexDef| index.id == IndexId::PRIMARY && def.has_hidden_key();
     let is_unique = |index: &IndexDef| index.is_declared_unique() || index.id == IndexId::PRIMARY;
-    def.indexes.iter().filter(move |index| {
-        is_unique(index) && index.state == IndexState::Public && !is_hidden(index)
-    })
+    def.indexes
+        .iter()
+        .filter(move |index| is_unique(index) && !index.is_being_built() && !is_hidden(index))
 }
 
 /// The columns of a unique constraint. Each partition has an index of its own on them.

@@ -134,15 +134,22 @@ impl Writer {
                 None if !is_claimed => self.insert(proposed, frame, pending).await?,
                 _ if strength.is_none() => {}
                 Some(key) if !is_claimed && !pending.changed.contains(key) => {
-                    let value = values
-                        .get(key)
-                        .ok_or_else(|| SqlError::corrupt("an index entry without its row"))?;
+                    let value = values.get(key).ok_or_else(|| self.missing_row(&proposed))?;
                     self.update_obstacle(&proposed, (key, value), frame, pending).await?;
                 }
                 _ => return Err(second_time()),
             }
         }
         Ok(())
+    }
+
+    /// An index that the transaction has built may have entries for rows after its snapshot.
+    fn missing_row(&self, proposed: &Proposed) -> SqlError {
+        let indexes = &self.leaves[proposed.leaf].target.def.indexes;
+        match indexes.iter().any(|index| index.state == quorate_catalog::IndexState::Unread) {
+            true => quorate_catalog::impact::schema_changed(),
+            false => SqlError::corrupt("an index entry without its row"),
+        }
     }
 
     async fn update_obstacle(
