@@ -247,19 +247,23 @@ impl Txn {
     /// acquired locks are kept, so each attempt makes progress.
     pub fn again(&self) -> Option<Self> {
         let overtaken = self.current.overtaken.load(Ordering::Relaxed);
-        overtaken.then(|| {
-            self.counters.begun_again.fetch_add(1, Ordering::Relaxed);
-            let mut again = self.statement(self.current.info.clone());
-            if let Some(current) = Arc::get_mut(&mut again.current) {
-                current.row_locks_before = self.current.row_locks_before;
-            }
-            // The window of uncertainty keeps its end, so that restarts for it come to an end.
-            let first_end = self.snapshot.times.lock().uncertain_upto;
-            let mut times = again.snapshot.times.lock();
-            times.uncertain_upto = times.uncertain_upto.min(first_end.max(times.read_ts));
-            drop(times);
-            again
-        })
+        overtaken.then(|| self.next_attempt())
+    }
+
+    /// The handle for another attempt at the statement.
+    #[must_use]
+    pub fn next_attempt(&self) -> Self {
+        self.counters.begun_again.fetch_add(1, Ordering::Relaxed);
+        let mut again = self.statement(self.current.info.clone());
+        if let Some(current) = Arc::get_mut(&mut again.current) {
+            current.row_locks_before = self.current.row_locks_before;
+        }
+        // The window of uncertainty keeps its end, so that restarts for it come to an end.
+        let first_end = self.snapshot.times.lock().uncertain_upto;
+        let mut times = again.snapshot.times.lock();
+        times.uncertain_upto = times.uncertain_upto.min(first_end.max(times.read_ts));
+        drop(times);
+        again
     }
 
     /// Marks the statement as having returned results, so it cannot be restarted. Releases the

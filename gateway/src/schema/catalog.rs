@@ -4,8 +4,8 @@
 //! Some schema changes must not overlap with older transactions: an old writer would not maintain a
 //! new index. Such a change asks every gateway for a *barrier*: adopt the newer version, and answer
 //! when no transaction that is [pinned](super::pins) to an older one can commit writes or take
-//! another snapshot. An unreachable gateway loses those rights on its own, because a version is only
-//! valid for [`CATALOG_LEASE`] after it was last read as the newest.
+//! another snapshot. An unreachable gateway loses those rights on its own, because a version is
+//! only valid for [`CATALOG_LEASE`] after it was last read as the newest.
 
 use std::sync::Arc;
 use std::time::Duration;

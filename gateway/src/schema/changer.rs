@@ -32,6 +32,7 @@ use quorate_planner::catalog::indexes::NewIndex;
 use quorate_planner::catalog::roles::FIRST;
 use quorate_planner::catalog::text_formats::format_of_text;
 use quorate_planner::catalog::{CatalogChange, CatalogSnapshot, DdlOp, IndexState, ObjectId, Work};
+use quorate_planner::ddl::FIRST_UNUSED_ID;
 use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, Span};
@@ -71,6 +72,26 @@ fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
         }
         _ => format!("ALTER TABLE {}", name(&table.name)),
     }
+}
+
+/// Whether a statement of this kind usually takes ids.
+fn makes_object(op: &DdlOp) -> bool {
+    use DdlOp::{
+        CreateOf, CreateSequence, CreateTable, CreateType, Database, Role, Routine, Schema,
+        Truncate,
+    };
+    matches!(
+        op,
+        CreateTable { .. }
+            | CreateOf(_)
+            | CreateType { .. }
+            | CreateSequence { .. }
+            | Truncate { .. }
+            | Schema(_)
+            | Routine(_)
+            | Role(_)
+            | Database(_)
+    )
 }
 
 /// What a change depends on besides its statement and the catalog.
@@ -179,7 +200,7 @@ impl SchemaChanger {
         home: Option<&DatabaseName>,
         author: impl Into<Author>,
     ) -> Result<Vec<SqlError>, SqlError> {
-        self.change_for(op, home, author.into(), &Locker::in_background(&self.kv)).await
+        Box::pin(self.change_for(op, home, author.into(), &Locker::in_background(&self.kv))).await
     }
 
     /// Like [`Self::change_as`], for a session. The session has the locks of the whole statement,
@@ -219,7 +240,9 @@ impl SchemaChanger {
             );
             return Ok(notices);
         };
-        notices.extend(self.complete((change.version, step), work, Some(author), locker).await?);
+        notices.extend(
+            Box::pin(self.complete((change.version, step), work, Some(author), locker)).await?,
+        );
         Ok(notices)
     }
 
@@ -258,7 +281,7 @@ impl SchemaChanger {
         };
         let ended = job.await;
         if ended.is_err() {
-            self.roll_back_for(work, locker).await;
+            Box::pin(self.roll_back_for(work, locker)).await;
         }
         unfinished.0 = None;
         ended
@@ -309,7 +332,7 @@ impl SchemaChanger {
 
     /// Commits a change as a transaction on the catalog's rows, with retries on conflicts.
     pub(crate) async fn commit_change(&self, op: &DdlOp) -> Result<CatalogChange, SqlError> {
-        self.commit_change_of(op, None, FIRST).await.map(|(change, _)| change)
+        Box::pin(self.commit_change_of(op, None, FIRST)).await.map(|(change, _)| change)
     }
 
     /// Also returns whether the change concerns only temporary objects.
@@ -360,21 +383,21 @@ impl SchemaChanger {
     ) -> Result<(CatalogChange, Inputs), SqlError> {
         // Since planning, a name may have come to refer to another object.
         op.check_rights(catalog, role)?;
-        // The later steps of a change, and holds, make no object.
-        let is_step = matches!(
-            op,
-            DdlOp::Advance(_) | DdlOp::Finish(_) | DdlOp::TakeBack(_) | DdlOp::Hold(_)
-        );
-        let mut count = if is_step { 0 } else { IDS_PER_CHANGE };
+        // An allocation is a commit of its own, so a change that rarely needs ids first tries
+        // without them.
+        let mut count = if makes_object(op) { IDS_PER_CHANGE } else { 0 };
         let (change, inputs) = loop {
-            let first_id = if count > 0 { self.cluster.allocate_ids(count).await? } else { 0 };
+            let first_id = match count {
+                0 => FIRST_UNUSED_ID,
+                _ => self.cluster.allocate_ids(count).await?,
+            };
             let has_role = catalog.access().role(role).is_some();
             let inputs = Inputs { role, has_role, first_id, now: self.kv.clock().now() };
             let (change, used) = inputs.compute(op, catalog)?;
             if used <= count {
                 break (change, inputs);
             }
-            count = used;
+            count = used.max(IDS_PER_CHANGE);
         };
         if let Some(format) = change.format_of_keys() {
             self.cluster.check_format(format).await?;

@@ -4,8 +4,8 @@
 //! 1. A separate change marks the table as held. A gateway that knows this starts no write to it.
 //! 2. Barrier: every gateway knows the hold, and transactions that did not can no longer commit.
 //! 3. The block reads the current rows, regardless of its snapshot.
-//! 4. Its commit writes the definition without the hold, if the hold is still there. If the block is
-//!    rolled back or its gateway dies, the table is released like an abandoned index
+//! 4. Its commit writes the definition without the hold, if the hold is still there. If the block
+//!    is rolled back or its gateway dies, the table is released like an abandoned index
 //!    ([`crate::schema::abandoned`]).
 
 use std::sync::{Arc, Weak};

@@ -42,7 +42,7 @@ impl Drop for StepLock {
 impl StepLock {
     /// Keeps the locks while the step is announced, unless a silent gateway delays that.
     pub async fn during<T>(self, announcement: impl Future<Output = T>) -> T {
-        let mut announcement = std::pin::pin!(announcement);
+        let mut announcement = Box::pin(announcement);
         if let Some(done) = runtime::within(STEP_LOCK_MAX, &mut announcement).await {
             return done;
         }
@@ -75,6 +75,6 @@ impl Locker {
         catalog: &CatalogSnapshot,
     ) -> Result<StepLock, SqlError> {
         let (guard, wanted) = (self.guard(), of_index_step(step, catalog).to_vec());
-        self.locks.lock_politely(&wanted, &self.info).await.map(|()| guard)
+        Box::pin(self.locks.lock_politely(&wanted, &self.info)).await.map(|()| guard)
     }
 }

@@ -64,7 +64,7 @@ impl CatalogView {
     fn derive_catalog(&mut self) {
         self.catalog = self.of_home();
         if !Arc::ptr_eq(&self.whole, &self.base.catalog) || !self.unread.is_empty() {
-            // Some caches go by the version, and other sessions must not find their entries.
+            // Plans on system tables are valid for one version, which others must not share.
             let version =
                 PRIVATE_VERSION | u64::try_from(runtime::random_u128() >> 66).unwrap_or_default();
             self.catalog =

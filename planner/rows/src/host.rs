@@ -139,8 +139,8 @@ pub trait Session: Debug + Send + Sync {
     fn admit(&self, demands: &Demands, txn: &dyn KvTxn) -> SqlResult<()>;
 
     /// Waits for the table locks of a plan that runs inside the current statement. Returns `false`
-    /// if one of its relations has changed since the session's catalog. `outer` is given if the plan
-    /// reads the snapshot of the statement around it.
+    /// if one of its relations has changed since the session's catalog. `outer` is given if the
+    /// plan reads the snapshot of the statement around it.
     fn enter<'a>(
         &'a self,
         demands: &'a Demands,

@@ -10,7 +10,7 @@ use quorate_proto::Timestamp;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 use std::sync::Arc;
 
-use super::{apply, unused_ids};
+use super::{FIRST_UNUSED_ID, apply, unused_ids};
 
 /// The result of a trial run.
 #[derive(Debug, Default)]
@@ -119,7 +119,7 @@ impl Trial {
 }
 
 fn is_made_up(tag: ObjectId) -> bool {
-    quorate_catalog::impact::is_object(tag) && tag.0 >= unused_ids()()
+    quorate_catalog::impact::is_object(tag) && tag.0 >= FIRST_UNUSED_ID
 }
 
 /// The locks on tables for one step of an index build, without the work that follows it. There are

@@ -227,9 +227,12 @@ fn trial(
     apply(&mut unused_ids()).ok()
 }
 
+/// No object has an id from this one on.
+pub const FIRST_UNUSED_ID: u64 = 1 << 32;
+
 /// A source of ids that no object has.
 fn unused_ids() -> impl FnMut() -> u64 {
-    let mut unused = u64::from(u32::MAX) + 1..;
+    let mut unused = FIRST_UNUSED_ID..;
     move || unused.next().unwrap_or(u64::MAX)
 }
 

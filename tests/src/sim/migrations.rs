@@ -141,8 +141,8 @@ impl Migrating {
         }
     }
 
-    /// Sends statements in one session, with a pause before a `COMMIT`. Returns the rows of the last
-    /// one if all succeeded.
+    /// Sends statements in one session, with a pause before a `COMMIT`. Returns the rows of the
+    /// last one if all succeeded.
     async fn send(&mut self, statements: &[&str], pause_max_ms: u64) -> Option<Rows> {
         let mut client = Client::connect(&self.bank.up_from(self.rng.random())?).ok()?;
         let mut rows = Rows::new();

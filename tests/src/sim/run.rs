@@ -259,6 +259,20 @@ async fn come_up(machines: &[Arc<Machine>], load: &Load, trace: &Arc<Trace>) -> 
     Ok(())
 }
 
+async fn start_migrations(
+    setup: &Setup,
+    rng: &mut StdRng,
+    machine: &Machine,
+    (bank, trace): (&Arc<Bank>, &Arc<Trace>),
+) -> Result<Vec<tokio::task::JoinHandle<()>>, String> {
+    let up = machine.up().ok_or("the first node is gone")?;
+    migrations::open(&up).await.map_err(|why| format!("no tables to migrate: {why}"))?;
+    let start = |role| {
+        runtime::spawn(Migrating::new(bank, trace, rng.random(), setup.is_healthy()).work(role))
+    };
+    Ok(migrations::ROLES.map(start).into())
+}
+
 async fn work(
     setup: &Setup,
     rng: &mut StdRng,
@@ -268,11 +282,9 @@ async fn work(
     trace: &Arc<Trace>,
 ) -> Result<(), String> {
     let Load { bank, lists, constraints } = load;
-    let mut relatives = 0..0;
     if setup.has_families() {
         let up = machines[0].up().ok_or("the first node is gone")?;
         families::open(&up).await.map_err(|why| format!("no parents and children: {why}"))?;
-        relatives = 0..FAMILY_CLIENTS;
     }
     let clients = rng.random_range(2..=6);
     let mut tasks: Vec<_> =
@@ -281,20 +293,15 @@ async fn work(
     tasks.extend((0..2).map(|_| runtime::spawn(bank.clone().look_back_on(rng.random()))));
     tasks.extend((0..LIST_CLIENTS).map(|_| runtime::spawn(lists.clone().work())));
     let relative = |_| runtime::spawn(families::work(bank.clone(), trace.clone(), rng.random()));
-    tasks.extend(relatives.map(relative));
+    tasks.extend((0..FAMILY_CLIENTS).filter(|_| setup.has_families()).map(relative));
     if let Some(workload) = constraints {
         let client = |_| runtime::spawn(workload.clone().work(rng.random()));
         tasks.extend((0..constraints::CLIENTS).map(client));
-        tasks.extend(
-            setup.is_healthy().then(|| runtime::spawn(workload.clone().split(rng.random()))),
-        );
+        let splits = setup.is_healthy().then(|| workload.clone().split(rng.random()));
+        tasks.extend(splits.map(runtime::spawn));
     }
     if setup.has_migrations() {
-        let up = machines[0].up().ok_or("the first node is gone")?;
-        migrations::open(&up).await.map_err(|why| format!("no tables to migrate: {why}"))?;
-        tasks.extend(migrations::ROLES.map(|role| {
-            runtime::spawn(Migrating::new(bank, trace, rng.random(), setup.is_healthy()).work(role))
-        }));
+        tasks.extend(start_migrations(setup, rng, &machines[0], (bank, trace)).await?);
     }
     if let Some(leaver) = setup.leaver() {
         start(&machines[COPIES]).await?;

@@ -125,9 +125,12 @@ async fn more_than_a_transaction_can_have_is_copied_whole_or_not_at_all() {
     client.batch_execute("BEGIN; TRUNCATE t").await.expect("emptied");
     copy(&client, "COPY t FROM STDIN", wide(1, MANY)).await.expect("copied");
     assert_eq!(count(&client, "t").await, MANY);
-    assert_eq!(count(&other, "t").await, MANY + 2);
+    let waiting = other.batch_execute("SET LOCAL lock_timeout = 100; SELECT count(*) FROM t").await;
+    assert_eq!(sqlstate(&waiting.expect_err("the table is locked")), "55P03");
     client.batch_execute("ROLLBACK").await.expect("undone");
-    assert_eq!(count(&client, "t").await, MANY + 2);
+    for client in [&client, &other] {
+        assert_eq!(count(client, "t").await, MANY + 2);
+    }
     client.batch_execute("CREATE TABLE u AS SELECT * FROM t").await.expect("made");
     assert_eq!(count(&other, "u").await, MANY + 2);
 

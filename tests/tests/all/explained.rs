@@ -121,8 +121,12 @@ async fn who_lost_is_told_the_row_and_against_whom() {
 
     // A change of the schema.
     one.batch_execute("BEGIN; UPDATE t SET v = 41 WHERE id = 3").await.expect("written");
-    other.batch_execute("TRUNCATE t; CREATE TABLE u (a int)").await.expect("changed");
-    let error = refused(&one, "COMMIT").await;
+    let error = refused(&other, "SET LOCAL lock_timeout = 100; TRUNCATE t").await;
+    assert_told(&error, "55P03", &["Relation \"t\""]);
+    one.batch_execute("ROLLBACK; CREATE TABLE u (a int)").await.expect("made");
+    one.batch_execute("BEGIN; SELECT * FROM u").await.expect("read");
+    other.batch_execute("TRUNCATE t; INSERT INTO u VALUES (1)").await.expect("changed");
+    let error = refused(&one, "SELECT * FROM t").await;
     assert_told(&error, "40001", &["Table \"t\" was changed"]);
 }
 

@@ -66,9 +66,10 @@ async fn waits_are_seen_and_ended_from_another_node() {
     let (watcher, watching) = connect(2).await;
     assert!(holding != waiting && waiting != watching && watching != holding);
     holder.batch_execute("CREATE TABLE t (id int PRIMARY KEY)").await.expect("made");
-    let locks = "SELECT concat_ws(' ', locktype, relation::regclass, classid, objid, objsubid, \
-        mode, granted, waitstart IS NULL) FROM pg_locks WHERE pid = $1 AND database = \
-        (SELECT oid FROM pg_database WHERE datname = current_database())";
+    let locks = "SELECT string_agg(concat_ws(' ', locktype, relation::regclass, classid, objid, \
+        objsubid, mode, granted, waitstart IS NULL), ', ' ORDER BY locktype) FROM pg_locks \
+        WHERE pid = $1 AND database = \
+        (SELECT oid FROM pg_database WHERE datname = current_database()) GROUP BY pid";
     let event = "SELECT concat_ws(' ', wait_event_type, wait_event) FROM pg_stat_activity \
         WHERE pid = $1";
     let text = async |sql: &str, pid: i32| -> String {
@@ -85,11 +86,20 @@ async fn waits_are_seen_and_ended_from_another_node() {
             ],
         ),
         (
+            "TRUNCATE t",
+            ("pg_cancel_backend", "57014"),
+            [
+                "relation t AccessExclusiveLock t t",
+                "relation t AccessExclusiveLock f f",
+                "Lock relation",
+            ],
+        ),
+        (
             "INSERT INTO t VALUES (1), (2)",
             ("pg_terminate_backend", "57P01"),
             [
                 "relation t RowExclusiveLock t t",
-                "tuple t AccessExclusiveLock f f",
+                "relation t RowExclusiveLock t t, tuple t AccessExclusiveLock f f",
                 "Lock transactionid",
             ],
         ),

@@ -227,7 +227,8 @@ impl TableLocks {
             done = &mut wait => return Ok(done),
             error = interrupted => error,
             () = until(info.lock_timeout, Duration::ZERO) => {
-                SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout")
+                let message = "canceling statement due to lock timeout";
+                SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
             }
         };
         let names = self.state.lock().pending.first().map(|(tag, _)| row_of_table(*tag));
@@ -250,7 +251,7 @@ impl TableLocks {
         let since = self.kv.clock().monotonic();
         loop {
             let (attempt, pending) = (self.begin(wanted, wait, &who), Pending(self));
-            match self.waiter.watched(self.ask_all(&attempt)).await {
+            match self.waiter.watched(Box::pin(self.ask_all(&attempt))).await {
                 Ok(Ok(())) => {
                     let mut state = self.state.lock();
                     let granted = std::mem::take(&mut state.pending);
@@ -330,7 +331,7 @@ impl TableLocks {
                 None => {
                     self.kv.table_locks.serve(requests, (*wait, who), TABLE_LOCK_POLL, None).await
                 }
-                Some(node) => match self.ask_node(node, attempt).await {
+                Some(node) => match Box::pin(self.ask_node(node, attempt)).await {
                     Some(answer) => answer.busy.map(ObjectId),
                     None => return Ok(false),
                 },

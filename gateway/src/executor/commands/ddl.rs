@@ -69,7 +69,7 @@ impl Executor {
 
     /// Runs a schema change that has its locks, and releases them unless a transaction is open.
     async fn ddl(&mut self, op: &DdlOp) -> Result<Outcome, SqlError> {
-        let done = self.run_steps(op).await;
+        let done = Box::pin(self.run_steps(op)).await;
         if self.txn.is_idle() {
             self.txn.locks.back_to(0);
         }
@@ -97,7 +97,7 @@ impl Executor {
         let is_new = op.temporary().is_some_and(|(name, _)| !self.txn.catalog().is_taken(name));
         let before = self.txn.catalog();
         let done = match op.fills() {
-            Some(relation) => self.create_from_query(op, relation).await?,
+            Some(relation) => Box::pin(self.create_from_query(op, relation)).await?,
             None => {
                 let ops = op.steps(&self.txn.catalog())?;
                 if needs_transaction(op, &ops) && self.txn.is_idle() {
@@ -345,11 +345,15 @@ impl Executor {
                 let Open { txn, pin, schema: pending, holds, .. } = open;
                 let releases = &self.releases;
                 let block = Block { txn, pin, pending, holds, releases };
-                self.gateway.schema.change_in_block(block, op, author).await?
+                Box::pin(self.gateway.schema.change_in_block(block, op, author)).await?
             }
             State::Idle | State::Failed(_) => {
                 let (home, locker) = (Some(&self.client.home), self.locker(op.tag()));
-                (self.gateway.schema.change_for(op.clone(), home, author, &locker).await?, true)
+                (
+                    Box::pin(self.gateway.schema.change_for(op.clone(), home, author, &locker))
+                        .await?,
+                    true,
+                )
             }
         };
         notices.iter().for_each(|notice| self.notices.note(notice));

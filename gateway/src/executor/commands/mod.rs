@@ -42,7 +42,7 @@ impl Executor {
             Kind::Empty | Kind::Plan | Kind::Do(_) | Kind::Execute { .. } => Ok(Outcome::Empty),
             // The session stores prepared statements.
             Kind::Prepare { .. } => Ok(tag("PREPARE")),
-            Kind::Ddl(_) => self.prepared_ddl(prepared).await,
+            Kind::Ddl(_) => Box::pin(self.prepared_ddl(prepared)).await,
             Kind::Copy(copy) => Box::pin(self.copy(&prepared.statement, copy)).await,
             Kind::Declare(_) => Err(SqlError::internal("it has a query")),
             Kind::Fetch(fetch) => {
@@ -96,7 +96,9 @@ impl Executor {
                 self.notices.note(why);
                 Ok(tag(done.clone()))
             }
-            Kind::LockTable(lock) => self.lock_tables(lock, &prepared.statement.text).await,
+            Kind::LockTable(lock) => {
+                Box::pin(self.lock_tables(lock, &prepared.statement.text)).await
+            }
             Kind::Reindex(asked) => Box::pin(self.reindex(asked)).await,
             Kind::Maintenance(asked) => Box::pin(self.admin().maintenance(asked)).await,
         }

@@ -125,7 +125,7 @@ impl Executor {
                 self.txn.catch_up();
             }
             let has_new_locks = self.txn.locks.mark() > mark;
-            self.txn.use_newest_catalog();
+            self.txn.use_catalog_for(relations);
             if !has_new_locks || Arc::ptr_eq(&catalog, &self.txn.catalog()) {
                 return Ok((plan, catalog));
             }

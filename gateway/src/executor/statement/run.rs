@@ -73,19 +73,7 @@ impl Executor {
             Some(args) => Box::pin(self.argument_values(prepared, args)).await?,
             None => params,
         };
-        let plan = loop {
-            let plan = self.planner().current_plan(prepared).await?;
-            if self.txn.enter(&plan.demands.relations, (&self.settings, &statement.text)).await? {
-                break plan;
-            }
-        };
-        let is_described = !situation.is_text || prepared.args.is_some();
-        if is_described && !same_shape(described, &plan) {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cached plan must not change result type",
-            ));
-        }
+        let plan = self.current_plan_to_run(prepared, described).await?;
         if let Some((cursor, table)) = &plan.current_of {
             params.push(self.cursors.current(cursor, table)?);
         }
@@ -131,6 +119,30 @@ impl Executor {
         }
     }
 
+    /// The plan of a prepared statement for the open transaction, which takes its relations.
+    async fn current_plan_to_run(
+        &mut self,
+        prepared: &PreparedStatement,
+        described: &Prepared,
+    ) -> Result<Arc<Prepared>, SqlError> {
+        let plan = loop {
+            let plan = self.planner().current_plan(prepared).await?;
+            if self
+                .txn
+                .enter(&plan.demands.relations, (&self.settings, &prepared.statement.text))
+                .await?
+            {
+                break plan;
+            }
+        };
+        let is_described = !self.situation.is_text || prepared.args.is_some();
+        if is_described && !same_shape(described, &plan) {
+            let message = "cached plan must not change result type";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(plan)
+    }
+
     /// Plans a statement for the open transaction, and takes its relations.
     pub(crate) async fn plan_to_run(
         &mut self,
@@ -158,10 +170,16 @@ impl Executor {
         self.recorder.begin_statement(statement, txn);
         self.txn.defer(&self.settings).await?;
         self.txn.next_statement(&self.settings, &statement.text);
-        // A statement that cannot nest acquires its last lock before it buffers its first write,
-        // and one without locks is never restarted.
+        // A statement that calls no routine acquires its last lock before it buffers its first
+        // write, and one without relations is never restarted.
         let locks = plan.writes_by().is_some() || plan.locks_rows().is_some();
-        let with_writes = plan.can_nest() && locks && !Bug::RestartKeepsWrites.is_injected();
+        let has_relations = !plan.demands.relations.is_empty();
+        let with_writes = (plan.can_nest() && has_relations || plan.may_call_routines() && locks)
+            && !Bug::RestartKeepsWrites.is_injected();
+        let is_read_committed = self.txn.running()?.txn.takes_snapshot();
+        let may_follow =
+            is_read_committed && self.nesting.depth == 0 && (with_writes || !plan.can_nest());
+        let looks_ahead = is_read_committed && !portions;
         let (mark, notice_count) = (self.txn.running()?.mark(with_writes), self.notices.count());
         let mut restarts = 0;
         let outcome = loop {
@@ -179,18 +197,24 @@ impl Executor {
                     Box::pin(self.serving(
                         serving,
                         &plan.demands,
-                        attempt(plan, context, statement),
+                        attempt(plan, context, statement, looks_ahead),
                     ))
                     .await
                 }
-                None => attempt(plan, context, statement).await,
+                None => attempt(plan, context, statement, looks_ahead).await,
             };
             if outcome.is_ok() {
                 break outcome;
             }
             self.txn.running()?.roll_back(mark);
             let has_run_commands = serving.is_some_and(|it| it.requests.link.commands_run() > 0);
-            if restarts == RESTARTS_MAX || has_run_commands || !self.txn.was_overtaken() {
+            let is_conflict =
+                outcome.as_ref().is_err_and(|it| it.sqlstate == SqlState::SERIALIZATION_FAILURE);
+            if restarts == RESTARTS_MAX
+                || has_run_commands
+                || !(self.txn.was_overtaken()
+                    || may_follow && is_conflict && self.txn.restart_with_newer_catalog())
+            {
                 break outcome;
             }
             self.notices.truncate(notice_count);
@@ -284,11 +308,13 @@ impl Executor {
 }
 
 /// Makes one attempt at a statement. A statement that takes any locks acquires them all before it
-/// returns a row, because it may have to be restarted.
+/// returns a row, because it may have to be restarted. With `looks_ahead`, any other
+/// statement can be restarted until it has its first row.
 async fn attempt(
     plan: &Prepared,
     context: ExecContext,
     statement: &Statement,
+    looks_ahead: bool,
 ) -> Result<Outcome, SqlError> {
     let columns = plan.columns.clone().unwrap_or_default();
     Ok(match plan.execute(context, &statement.lifted).await? {
@@ -297,7 +323,13 @@ async fn attempt(
         {
             Outcome::Rows(RowSource::taken(columns, stream).await?)
         }
-        Execution::Rows(stream) => Outcome::Rows(RowSource::new(columns, stream)),
+        Execution::Rows(stream) => {
+            let mut rows = RowSource::new(columns, stream);
+            if looks_ahead {
+                rows.is_exhausted().await?;
+            }
+            Outcome::Rows(rows)
+        }
         Execution::Explained(report) => {
             let mut rows = RowSource::new(columns, report.rows());
             rows.report = Some(report);

@@ -260,6 +260,20 @@ impl Transaction {
         }
     }
 
+    /// Prepares the restart of a statement whose routines may have met a schema change. Returns
+    /// `false` if there is no newer catalog to move to. The statement's own relations are pinned,
+    /// so its plan holds there too.
+    pub(crate) fn restart_with_newer_catalog(&mut self) -> bool {
+        let before = self.catalog();
+        self.catch_up();
+        let (State::Implicit(open) | State::Block(open)) = &mut self.state else { return false };
+        let has_moved = !Arc::ptr_eq(&before, open.catalog());
+        if has_moved {
+            open.txn = Arc::new(open.txn.next_attempt());
+        }
+        has_moved
+    }
+
     /// Rolls back the open transaction when the connection ends.
     pub(crate) fn leave(&mut self) {
         let before = std::mem::replace(&mut self.state, State::Idle);
@@ -292,12 +306,18 @@ impl Transaction {
         }
     }
 
-    /// Switches to the newest catalog if the next statement takes a snapshot: the client may know of
-    /// schema changes made since the transaction began. Otherwise the system tables stay those of
-    /// the snapshot, which `pg_dump` relies on.
+    /// Switches to the newest catalog if the next statement takes a snapshot: the client may know
+    /// of schema changes made since the transaction began. Otherwise the system tables stay those
+    /// of the snapshot, which `pg_dump` relies on.
     pub(crate) fn use_newest_catalog(&mut self) {
+        self.use_catalog_for(&[]);
+    }
+
+    /// Like [`Self::use_newest_catalog`], but also switches if one of these relations has changed.
+    pub(crate) fn use_catalog_for(&mut self, relations: &[TableLock]) {
         let behind = self.open().filter(|open| !self.store.is_current(&open.schema.view.base));
-        if behind.is_some_and(|open| open.txn.takes_snapshot()) {
+        let is_outdated = |open: &Open| !open.usage.pin.add_uses(&open.schema.view.base, relations);
+        if behind.is_some_and(|open| open.txn.takes_snapshot() || is_outdated(open)) {
             self.catch_up();
         }
     }

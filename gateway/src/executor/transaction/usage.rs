@@ -53,11 +53,11 @@ pub(crate) async fn wait_for_change(
 /// Whether a statement can run as it was planned.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Entered {
-    /// It can.
+    /// The plan is good.
     Ready,
-    /// It must be planned again with a newer catalog.
+    /// The statement must be planned again with a newer catalog.
     Outdated,
-    /// It must be planned again without these indexes, which are newer than its snapshot.
+    /// The same without these indexes, which are newer than its snapshot.
     Without(Vec<(ObjectId, IndexId)>),
 }
 
