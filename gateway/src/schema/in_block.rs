@@ -1,5 +1,5 @@
 //! Schema changes inside a transaction block. Their rows stay at the gateway until the commit
-//! ([`super::block_commit`]), and only the block's own statements see them.
+//! (`block_commit`), and only the block's own statements see them.
 //!
 //! Before the block reads the rows of an existing table, or relies on the parent of a new foreign
 //! key, it [holds](super::holds) that table.

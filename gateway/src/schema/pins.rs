@@ -1,5 +1,5 @@
 //! A transaction's pin: its right to take snapshots and to commit with the definitions of the
-//! relations that it uses (rule D4). [`super::pin_table`] has the rules.
+//! relations that it uses (rule D4). The module `pin_table` has the rules.
 //!
 //! An existing snapshot stays readable with its catalog, because the data it sees is still stored.
 

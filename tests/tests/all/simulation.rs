@@ -93,6 +93,7 @@ const LIKELY_SEEDS: &[(&str, u64)] = &[
     ("log-cut-too-far", 59),
     ("older-copy-let-in", 7),
     ("parent-unchecked", 9),
+    ("pins-carried-over", 31),
     ("quiet-lease-unheard", 4),
     ("reads-unchecked", 4),
     ("restart-keeps-writes", 10),

@@ -241,11 +241,9 @@ impl Executor {
             late.iter().for_each(|late| self.notices.note(late));
             drop(open.table_locks);
             self.txn.locks.released().await;
-            if !attached.is_empty() {
-                if let Err(error) = Box::pin(self.index_partitions(&attached)).await {
-                    let message = format!("a new partition lacks an index: {}", error.message);
-                    self.notices.warn(error.sqlstate, message);
-                }
+            if let Err(error) = Box::pin(self.index_partitions(&attached)).await {
+                let message = format!("a new partition lacks an index: {}", error.message);
+                self.notices.warn(error.sqlstate, message);
             }
         }
         self.channels.after_commit(&notifications).await;
