@@ -142,7 +142,8 @@ impl Node {
         let from = NodeId(call.from_node);
         if self.membership.is_removed(from) {
             // A removed node's gateway uses a catalog that no barrier invalidates any more.
-            return Some(errors::invalid(format!("{from} has left the cluster")));
+            let kind = Kind::WrongCluster(pb::WrongCluster { cluster_id: self.cluster_id() });
+            return Some(pb::RangeError::new(kind, format!("{from} has left the cluster")));
         }
         let observed = self.ranges.clock.observe(Timestamp(call.clock));
         observed.err().map(quorate_txn::clock::ClockError::to_range_error)

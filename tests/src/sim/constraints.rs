@@ -69,6 +69,11 @@ impl Constraints {
             let Ok(mut client) = Client::connect(&up) else { continue };
             let Some(outcome) = self.send(&mut client, &mut block).await else { continue };
             self.trace.event(format_args!("{}: {outcome:?}", block.last_statement()));
+            if let Some(error) =
+                client.last_error.as_ref().filter(|it| it.sqlstate.code().starts_with("XX"))
+            {
+                self.trace.violation(format_args!("{}: {error:?}", block.last_statement()));
+            }
             self.workload.note(&block, &outcome);
             if let Some(error) = client.last_error
                 && error.sqlstate == SqlState::SERIALIZATION_FAILURE

@@ -436,7 +436,10 @@ impl Coordinator {
                 self.abort(AbortReason::Error(Box::new(error)), out);
             }
             // The verdict may have been dropped below the floor (P6).
-            (Some(Work::Verdict(_)), Some(Kind::TooOld(_) | Kind::Invalid(_))) => {
+            (
+                Some(Work::Verdict(_)),
+                Some(Kind::TooOld(_) | Kind::Invalid(_) | Kind::WrongCluster(_)),
+            ) => {
                 self.give_up(out);
             }
             (Some(Work::Verdict(_)), _) => out.extend(self.calls.pause(call, now)),
