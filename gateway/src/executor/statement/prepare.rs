@@ -103,8 +103,8 @@ impl Executor {
         }))
     }
 
-    /// Plans a statement, and locks its relations so that it keeps the columns that the client is
-    /// told of.
+    /// Plans a statement, and locks its relations so that it keeps the result columns whose
+    /// description the client receives.
     async fn described(
         &mut self,
         statement: &Statement,

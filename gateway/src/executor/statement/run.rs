@@ -173,15 +173,16 @@ impl Executor {
         // A statement that calls no routine acquires its last lock before it buffers its first
         // write, and one without relations is never restarted.
         let locks = plan.writes_by().is_some() || plan.locks_rows().is_some();
-        let has_relations = !plan.demands.relations.is_empty();
-        let with_writes = (plan.can_nest() && has_relations || plan.may_call_routines() && locks)
+        let with_writes = (plan.can_nest() && !plan.demands.relations.is_empty()
+            || plan.may_call_routines() && locks)
             && !Bug::RestartKeepsWrites.is_injected();
         let is_read_committed = self.txn.running()?.txn.takes_snapshot();
-        let may_follow =
-            is_read_committed && self.nesting.depth == 0 && (with_writes || !plan.can_nest());
+        // Only a routine meets a schema change this late, and no write may outlast the attempt.
+        let is_undone = plan.may_call_routines() && (with_writes || !plan.can_nest());
+        let may_follow = is_read_committed && self.nesting.depth == 0 && is_undone;
         let looks_ahead = is_read_committed && !portions;
-        let (mark, notice_count) = (self.txn.running()?.mark(with_writes), self.notices.count());
-        let mut restarts = 0;
+        let mark = self.txn.running()?.mark(with_writes);
+        let (notice_count, mut restarts) = (self.notices.count(), 0);
         let outcome = loop {
             if plan.asks_for_advisory_locks() || plan.may_call_routines() {
                 let info = self.txn.statement_info(&self.settings, &statement.text);
@@ -220,10 +221,9 @@ impl Executor {
             self.notices.truncate(notice_count);
             restarts += 1;
         };
-        let open = self.txn.running()?;
-        open.release(mark);
+        self.txn.running()?.release(mark);
         match &outcome {
-            Ok(_) => open.txn.mark_returned(),
+            Ok(_) => self.txn.running()?.txn.mark_returned(),
             Err(error) => self.statement_failed(error),
         }
         outcome

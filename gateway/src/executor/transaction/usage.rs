@@ -96,13 +96,12 @@ impl Usage {
             Box::pin(self.locks.lock(relations, &info())).await?;
         }
         let catalog = &view.catalog;
-        let is_written = |table: &&Arc<TableDef>| {
-            let mut names = catalog.ancestors(table).chain([*table]);
-            names.any(|it| relations.contains(&(it.id, TableMode::RowExclusive)))
-        };
-        if let Some(table) =
-            catalog.linked_tables(Link::Unfinished).filter(|it| is_closed(it)).find(is_written)
-        {
+        let has_changes = catalog.linked(Link::Unfinished).next().is_some();
+        let written =
+            relations.iter().filter(|(_, mode)| has_changes && *mode == TableMode::RowExclusive);
+        let written = written.filter_map(|(id, _)| catalog.table_by_id(*id));
+        let closed = written.flat_map(|it| catalog.with_partitions(it)).find(|it| is_closed(it));
+        if let Some(table) = &closed {
             Box::pin(wait_for_change((self.pin.store(), &self.locks), table, is_closed, &info()))
                 .await?;
             return Ok(false);
