@@ -53,24 +53,37 @@ async fn somebody_waits(client: &Client) -> bool {
     shown(client, "SHOW LOCKS").await.iter().any(|row| row.get("state") == Some("waits"))
 }
 
+/// Whether `EXPLAIN ANALYZE` of a statement prints exactly this line.
+async fn has_line(client: &Client, text: &str, expected: &str) -> bool {
+    let rows = shown(client, &format!("EXPLAIN ANALYZE {text}")).await;
+    let lines: Vec<&str> = rows.iter().filter_map(|row| row.get(0)).collect();
+    let is_there = lines.contains(&expected);
+    if !is_there {
+        println!("expected {expected:?} among {lines:?}");
+    }
+    is_there
+}
+
+/// Repeats a statement until it has the expected counts. The cluster moves leaders at any time,
+/// and the call that finds a former leader counts as a round too.
+async fn wait_for_line(client: &Client, text: &str, expected: &str) {
+    wait_until_async(expected, PATIENCE, async || has_line(client, text, expected).await).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
     let database = Database::create().await;
     let urls = database.urls();
     three_rows(&urls).await;
     let client = session(&urls, 0, "").await;
-    let line = async |name: &str, text: &str| {
-        let rows = shown(&client, &format!("EXPLAIN ANALYZE {text}")).await;
-        rows.iter()
-            .filter_map(|row| row.get(0))
-            .find(|own| own.starts_with(name))
-            .expect("a line")
-            .to_owned()
+    let read = "Actual: rows=3, ranges=1, rpc_rounds=1, consensus_rounds=0, rows_read=3";
+    wait_for_line(&client, "SELECT * FROM t", read).await;
+    let insert = "INSERT INTO t VALUES (5, 0), (6, 0)";
+    let inserts_once = async || {
+        client.batch_execute("DELETE FROM t WHERE id > 4").await.expect("deleted");
+        has_line(&client, insert, "Commit: ranges=1, rpc_rounds=1, consensus_rounds=1").await
     };
-    let read = line("Actual", "SELECT * FROM t").await;
-    assert_eq!(read, "Actual: rows=3, ranges=1, rpc_rounds=1, consensus_rounds=0, rows_read=3");
-    let commit = line("Commit", "INSERT INTO t VALUES (5, 0), (6, 0)").await;
-    assert_eq!(commit, "Commit: ranges=1, rpc_rounds=1, consensus_rounds=1");
+    wait_until_async("an insert takes one round", PATIENCE, inserts_once).await;
 
     // The look-ups for all outer rows share one round, whichever ranges they go to.
     let fill = "CREATE TABLE c (t int, n int, PRIMARY KEY (t, n));
@@ -79,10 +92,8 @@ async fn explain_analyze_tells_the_ranges_and_rounds_of_reads_and_commits() {
         client.batch_execute(text).await.expect(text);
     }
     let latest = "SELECT (SELECT n FROM c WHERE c.t = t.id ORDER BY n DESC LIMIT 1) FROM t";
-    assert_eq!(
-        line("Actual", latest).await,
-        "Actual: rows=5, ranges=6, rpc_rounds=2, consensus_rounds=0, rows_read=10"
-    );
+    let joined = "Actual: rows=5, ranges=6, rpc_rounds=2, consensus_rounds=0, rows_read=10";
+    wait_for_line(&client, latest, joined).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
