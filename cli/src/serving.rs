@@ -85,7 +85,7 @@ pub struct Listeners {
     pub http: Option<TcpListener>,
 }
 
-/// Where in the data folder sorts and groups put what does not fit into memory.
+/// Where in the data folder queries and transactions put what does not fit into memory.
 const SPILL: &str = "spill";
 
 /// A serving node.
@@ -186,6 +186,12 @@ impl Serving {
         // The folder is this process's now: another node cannot be using its files.
         if let Some(Err(error)) = spill.map(quorate_planner::memory::spill_into) {
             tracing::warn!(%error, "queries spill into the system's temporary folder");
+        }
+        if let Some(disk) = node.disk() {
+            let id = node.id();
+            quorate_gateway::large::guard_disk(move |bytes| {
+                disk.state_before_writing(bytes).shortage(id)
+            });
         }
         let gateway = Gateway::new(node.connector(), node.clock(), node.cluster_id(), gc_window);
         node.set_gateway(Arc::new(Barrier(gateway.clone())));

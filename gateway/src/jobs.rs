@@ -10,6 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_kvclient::KvClient;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_planner::session::activity::IndexProgress;
 use quorate_proto::pb::job::State;
 use quorate_proto::pb::{self, node_request, node_response};
 use tokio::sync::watch;
@@ -60,8 +61,29 @@ pub(crate) async fn step(rows: usize) -> Result<(), SqlError> {
     let state = changes.wait_for(|job| job.state() != State::Paused).await.map(|job| job.state());
     match state {
         Ok(State::Running) => Ok(()),
-        _ => Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to CANCEL JOB")),
+        _ => Err(canceled()),
     }
+}
+
+/// Runs work that makes no steps, and drops it when the current task's job is canceled.
+pub(crate) async fn unless_canceled<T>(
+    work: impl Future<Output = Result<T, SqlError>>,
+) -> Result<T, SqlError> {
+    let Ok(mut changes) = CURRENT.try_with(|job| job.subscribe()) else { return work.await };
+    tokio::select! {
+        biased;
+        done = work => done,
+        _ = changes.wait_for(|job| !is_live(job)) => Err(canceled()),
+    }
+}
+
+fn canceled() -> SqlError {
+    SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to CANCEL JOB")
+}
+
+/// Names what the current task's job does from now on, if there is one.
+pub(crate) fn phase(name: &str) {
+    let _ = CURRENT.try_with(|job| job.send_modify(|job| name.clone_into(&mut job.phase)));
 }
 
 /// The jobs of this gateway, and access to those of other nodes.
@@ -70,11 +92,18 @@ pub struct Jobs {
     cluster: Arc<Cluster>,
     /// Running and recent jobs, in the order of their start.
     known: Mutex<BTreeMap<u64, Job>>,
+    /// The running jobs that build an index.
+    index_builds: Mutex<Vec<(Job, IndexProgress)>>,
 }
 
 impl Jobs {
     pub(crate) fn new(kv: &Arc<KvClient>, cluster: &Arc<Cluster>) -> Arc<Self> {
-        Arc::new(Self { kv: kv.clone(), cluster: cluster.clone(), known: Mutex::default() })
+        Arc::new(Self {
+            kv: kv.clone(),
+            cluster: cluster.clone(),
+            known: Mutex::default(),
+            index_builds: Mutex::default(),
+        })
     }
 
     /// Applies the requested state change, if any, and returns all jobs of this gateway.
@@ -96,6 +125,26 @@ impl Jobs {
         Running(job)
     }
 
+    /// Lists the current task's job in `pg_stat_progress_create_index`.
+    pub(crate) fn builds_index(&self, build: IndexProgress) {
+        let mut builds = self.index_builds.lock();
+        builds.retain(|(job, _)| is_live(&job.borrow()));
+        builds.extend(CURRENT.try_with(|job| (job.clone(), build)));
+    }
+
+    /// The index builds that are under way here.
+    pub(crate) fn index_builds(&self) -> Vec<IndexProgress> {
+        let progress = |(job, build): &(Job, IndexProgress)| {
+            let job = job.borrow();
+            is_live(&job).then(|| IndexProgress {
+                phase: job.phase.clone(),
+                rows: job.rows,
+                ..*build
+            })
+        };
+        self.index_builds.lock().iter().filter_map(progress).collect()
+    }
+
     /// Runs `work` as a job.
     pub(crate) async fn run<T>(
         &self,
@@ -107,7 +156,10 @@ impl Jobs {
         let running = self.begin(pb::Job { node_id, description, began, ..pb::Job::default() });
         let ended = CURRENT.scope(running.0.clone(), Box::pin(work)).await;
         running.0.send_modify(|job| match &ended {
-            Ok(_) => job.set_state(State::Done),
+            Ok(_) => {
+                job.set_state(State::Done);
+                job.phase.clear();
+            }
             Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => {}
             Err(error) => {
                 job.set_state(State::Failed);

@@ -47,6 +47,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kvclient::commit::Committed;
+pub use quorate_kvclient::large;
 use quorate_kvclient::sender::Sender;
 use quorate_kvclient::{KvClient, Txn, runtime};
 use quorate_planner::error::SqlError;
@@ -148,7 +149,7 @@ impl Gateway {
             ),
             contended: Arc::default(),
             began: kv.clock().physical(),
-            sessions: ClusterSessions::new(&kv, &catalog, &cancels),
+            sessions: ClusterSessions::new(&kv, &catalog, &cancels, &jobs),
             cancels,
             attempts: pg::login::Attempts::default(),
             stop: Stop::default(),
@@ -256,6 +257,10 @@ impl Gateway {
         // Nothing has been sent yet, so a failure here is a definite abort.
         self.check_clock()?;
         txn.check_clock()?;
+        if self.kv.large.is_large(&intent) {
+            Box::pin(self.cluster.learn_parts_format(intent.bytes)).await?;
+            intent.right = Some(Arc::new(pin.right()));
+        }
         if !self.catalog.is_fresh() {
             // The copy has not been refreshed for a while, perhaps only because this node is busy.
             self.catalog.refresh().await?;

@@ -117,6 +117,12 @@ pub enum Bug {
     ChangesUnreplayed,
     /// The changes of the catalog omit what was deleted (D6).
     DropsUnreported,
+    /// B2: writers meet the lock of a part only at its first key.
+    PartsOverlooked,
+    /// B4: readers can push a transaction that is sealed.
+    SealUnheeded,
+    /// I2: an index keeps the entries of rows that changed while it was loaded.
+    StaleEntriesKept,
     /// A range does not know what was read of one that it took over (L5).
     MergedReadsForgotten,
     /// A range takes over what another one was when it was asked before (L5).

@@ -24,6 +24,7 @@ pub mod coordinator;
 pub mod injected_bugs;
 pub mod keys;
 pub mod leader;
+pub mod part;
 pub mod recovery;
 pub mod state;
 pub mod step;

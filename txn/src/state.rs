@@ -287,6 +287,9 @@ pub struct Lock {
     pub value: Option<Bytes>,
     /// The leader saw neither a version nor an ended interval (rule R5).
     pub known_absent: bool,
+    /// The writes that this lock stands for, if it is a part's (rule B2). `value` then only says
+    /// whether the first key is deleted.
+    pub part: Option<pb::Part>,
 }
 
 impl Lock {
@@ -299,6 +302,7 @@ impl Lock {
             delete: self.value.is_none(),
             value: self.value.clone().unwrap_or_default(),
             known_absent: self.known_absent,
+            part: self.part.clone(),
         }
         .encode_to_vec()
     }
@@ -320,6 +324,7 @@ impl Lock {
             local_ts: unpack_local(m.local_ts, m.min_commit_ts),
             value: (!m.delete).then_some(m.value),
             known_absent: m.known_absent,
+            part: m.part,
         })
     }
 }
@@ -327,6 +332,9 @@ impl Lock {
 impl fmt::Display for Lock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} min={}", self.txn, self.min_commit_ts)?;
+        if let Some(part) = &self.part {
+            return write!(f, " part upto={}", Pretty(&part.last_key));
+        }
         match &self.value {
             Some(value) => write!(f, " put={}", value.escape_ascii()),
             None => f.write_str(" delete"),
@@ -355,7 +363,7 @@ pub enum RecordState {
     },
     /// Committed only by an explicit verdict (rule P9).
     Preparing {
-        /// Every key of the transaction.
+        /// Every key that has a lock; none while the record is [open](Record::is_open).
         keys: Vec<Bytes>,
     },
     /// Decided.
@@ -384,6 +392,11 @@ impl Record {
                 None
             }
         }
+    }
+
+    /// Whether the transaction still prepares parts, so that readers may push it (rule B4).
+    pub fn is_open(&self) -> bool {
+        matches!(&self.state, RecordState::Preparing { keys } if keys.is_empty())
     }
 
     /// Whether it goes when the transaction floor has passed it (rule P6).

@@ -54,7 +54,9 @@ proptest! {
     #[test]
     fn lock_comes_back(txn in meta(), min in reading(), local in reading(),
                        value in proptest::option::of(bytes()), known_absent in any::<bool>()) {
-        let lock = Lock { txn, min_commit_ts: min, local_ts: local, value, known_absent };
+        let lock = Lock {
+            part: None,
+            txn, min_commit_ts: min, local_ts: local, value, known_absent };
         prop_assert_eq!(Lock::decode(&lock.encode()), Ok(lock));
     }
 

@@ -154,6 +154,7 @@ fn request(body: &pb::range_request::Body) -> String {
                 false => format!("verdict {what} resolve={}", list(&m.resolve)),
             }
         }
+        Body::Seal(m) => format!("seal {}", list(&m.keys)),
         Body::Close(m) if m.record => String::from("close record"),
         Body::Close(m) => format!("close {}", Pretty(&m.key)),
         Body::Resolve(m) => {

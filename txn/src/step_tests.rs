@@ -60,7 +60,9 @@ fn error(args: &Args) -> Result<pb::RangeError, Box<dyn Error>> {
     let kind = match what.as_str() {
         "conflict" => Kind::Conflict(pb::Conflict { key, ..Default::default() }),
         "exists" => Kind::AlreadyExists(pb::AlreadyExists { key }),
-        "locked" => Kind::Locked(pb::Locked { key, txn: Some(txn()?), min_commit_ts: 0 }),
+        "locked" => {
+            Kind::Locked(pb::Locked { is_part: false, key, txn: Some(txn()?), min_commit_ts: 0 })
+        }
         "stale" => Kind::StaleRoute(pb::StaleRoute::default()),
         "unavailable" => Kind::Unavailable(pb::Unavailable::default()),
         "old" => Kind::TooOld(pb::TooOld::default()),
@@ -130,7 +132,7 @@ impl StepRunner {
             "checked" => reply(args, Body::Check(pb::CheckResponse {})),
             "looked" => {
                 let (status, expired) = (Some(status(args)?), args.has("expired"));
-                reply(args, Body::Lookup(pb::LookupResponse { status, expired }))
+                reply(args, Body::Lookup(pb::LookupResponse { is_pushed: false, status, expired }))
             }
             "closed" => {
                 use pb::close_response::Outcome;

@@ -29,10 +29,11 @@ use quorate_txn::state::{TxnMeta, Verdict};
 use quorate_txn::step::{Action, CallId, Group, Input, TimerId};
 use quorate_types::error::{SqlError, SqlState};
 
+use super::buffer::SpilledWrites;
 use super::costs::add_micros;
-use super::intent::{Hold, Intent};
+use super::intent::{Hold, Intent, since_first_read};
 use super::sender::{Failure, Outgoing};
-use super::{KvClient, errors};
+use super::{KvClient, errors, large};
 use crate::config::{DECIDING_GRACE, DECIDING_POLL_INTERVAL, READ_TIMEOUT};
 use crate::runtime;
 
@@ -348,6 +349,7 @@ fn replicates(body: &pb::range_request::Body) -> bool {
         body,
         Body::Prepare(_)
             | Body::Commit(_)
+            | Body::Seal(_)
             | Body::Verdict(_)
             | Body::Close(_)
             | Body::Resolve(_)
@@ -362,7 +364,18 @@ impl KvClient {
     /// `40001`, `23505`, `53100`, … when nothing was committed; `40003` when that is not known.
     pub async fn commit(self: Arc<Self>, intent: Intent) -> Result<Committed, SqlError> {
         let _waited_for = self.commits_waited_for.token();
-        let Intent { id, anchor, mut writes, checks, start, lock_owner, who, .. } = intent;
+        if self.large.has_format() && self.large.is_large(&intent) {
+            let counters = intent.counters.clone();
+            let outcome = Box::pin(self.commit_in_parts(intent)).await?;
+            add_micros(&counters.clock_wait_us, self.report(outcome).await?);
+            return Ok(Committed::InRanges);
+        }
+        large::check_whole(intent.bytes)?;
+        let Intent { id, anchor, mut writes, mut checks, start, lock_owner, who, .. } = intent;
+        if intent.spilled.is_some() {
+            writes = SpilledWrites::merged(intent.spilled, writes).collect::<Result<_, _>>()?;
+        }
+        since_first_read(&mut writes, &mut checks);
         let (counters, hold, rows) =
             (intent.counters, intent.hold, super::written::rows_in(&writes));
         if let Some(at) = writes.iter().position(|w| w.key == anchor) {
@@ -520,7 +533,11 @@ impl KvClient {
     /// Clears a lock for a committer. A committer that may not wait (rule P13) still polls briefly,
     /// because most such locks belong to an acknowledged transaction whose verdict is in flight.
     /// The wait is bounded, so a cycle still ends in a refusal.
-    async fn clear_for_commit(self: &Arc<Self>, lock: &pb::Locked, wait: bool) -> Option<Verdict> {
+    pub(super) async fn clear_for_commit(
+        self: &Arc<Self>,
+        lock: &pb::Locked,
+        wait: bool,
+    ) -> Option<Verdict> {
         let started = self.clock().monotonic();
         loop {
             let verdict = self.verdict_of(lock, wait).await;
@@ -540,6 +557,10 @@ impl KvClient {
             errors::check_own_clock(self.clock())?;
             runtime::pause(DECIDING_POLL_INTERVAL).await;
             if self.clock().monotonic() - started > READ_TIMEOUT {
+                if lock.is_part {
+                    // A large commit has no deadline. The caller tries again, within its limits.
+                    return Ok(());
+                }
                 return Err(errors::conflict(self, &lock.key)
                     .with_detail("A transaction on this row stays undecided."));
             }

@@ -271,18 +271,7 @@ pub fn of_range(kv: &KvClient, error: &pb::RangeError) -> SqlError {
                 "Versions of more than {ago} seconds ago are not kept here any more."
             ))
         }
-        Some(Kind::DiskFull(full)) => SqlError::new(SqlState::DISK_FULL, "the disk is full")
-            .with_detail(format!(
-                "{} bytes are free and {} are kept in reserve{}.",
-                full.free,
-                full.reserve,
-                if full.node_id == 0 {
-                    String::new()
-                } else {
-                    format!(" on node {}", full.node_id)
-                }
-            ))
-            .with_hint("Delete or truncate data, or add space; reads go on."),
+        Some(Kind::DiskFull(full)) => disk_full(full),
         Some(Kind::ClockSkew(_)) => {
             SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the clocks of the cluster disagree")
                 .with_detail(format!("{text}."))
@@ -322,4 +311,16 @@ pub fn of_read(kv: &KvClient, failure: &Failure) -> SqlError {
                 .with_detail(why.clone())
         }
     }
+}
+
+/// `53100` for a disk that has reached its reserve (rule S5).
+pub(crate) fn disk_full(full: &pb::DiskFull) -> SqlError {
+    SqlError::new(SqlState::DISK_FULL, "the disk is full")
+        .with_detail(format!(
+            "{} bytes are free and {} are kept in reserve{}.",
+            full.free,
+            full.reserve,
+            if full.node_id == 0 { String::new() } else { format!(" on node {}", full.node_id) }
+        ))
+        .with_hint("Delete or truncate data, or add space; reads go on.")
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb};
 
+use super::buffer::SpilledWrites;
 use super::costs::Counters;
+use super::snapshot::ReadRight;
 
 /// A guard that is kept for as long as a copy of a commit may be admitted.
 pub type Hold = Arc<dyn Send + Sync>;
@@ -17,8 +19,12 @@ pub struct Intent {
     pub id: TxnId,
     /// The first written key.
     pub anchor: Bytes,
-    /// Every buffered write, in key order.
+    /// The writes in memory, in key order.
     pub writes: Vec<pb::Write>,
+    /// The earlier writes, if the buffer has spilled.
+    pub spilled: Option<SpilledWrites>,
+    /// The approximate size of all writes and checks.
+    pub bytes: usize,
     /// Keys locked but not written (rule P9).
     pub checks: Vec<pb::ReadCheck>,
     /// The start of the commit (rule P6), if it was read earlier. It is not above the node's clock.
@@ -34,6 +40,8 @@ pub struct Intent {
     pub counters: Arc<Counters>,
     /// Dropped when no copy of the commit can be admitted any more.
     pub hold: Option<Hold>,
+    /// The right that a commit in parts must still have when it has chosen its timestamp.
+    pub right: Option<Arc<dyn ReadRight>>,
 }
 
 /// A written key needs no separate check, because its write is tested for conflicts. The test
@@ -47,15 +55,20 @@ pub fn since_first_read(writes: &mut [pb::Write], checks: &mut Vec<pb::ReadCheck
         let Some(write) = of.get_mut(&check.start).filter(|_| check.end.is_empty()) else {
             return true;
         };
-        // 0 means that the write itself did not read the key.
-        write.read_at = match write.read_at {
-            0 => check.read_at,
-            // The write decides whether the key exists.
-            at if check.present => at,
-            at => at.min(check.read_at),
-        };
+        absorb(write, check);
         false
     });
+}
+
+/// Makes a write do the work of a check of its key.
+pub(crate) fn absorb(write: &mut pb::Write, check: &pb::ReadCheck) {
+    write.read_at = match write.read_at {
+        // The write itself did not read the key.
+        0 => check.read_at,
+        // The write decides whether the key exists.
+        at if check.present => at,
+        at => at.min(check.read_at),
+    };
 }
 
 #[cfg(test)]

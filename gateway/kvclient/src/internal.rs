@@ -10,9 +10,6 @@ use super::{KvClient, Txn};
 /// The most keys that one clean-up transaction deletes.
 const GARBAGE_KEYS: u64 = 2_000;
 
-/// The most writes in one transaction of [`write_all`].
-const WRITES: usize = 8_192;
-
 impl Txn {
     /// Commits the buffered writes, if there are any, without a pin on the catalog.
     ///
@@ -26,20 +23,14 @@ impl Txn {
     }
 }
 
-/// Commits writes, in several transactions, to keys that no other transaction knows.
+/// Commits writes to keys that no other transaction writes.
 ///
 /// # Errors
-/// Any error of a commit, such as `23505`.
+/// Any error of a commit.
 pub async fn write_all(kv: &Arc<KvClient>, writes: Vec<WriteOp>) -> Result<(), SqlError> {
-    let mut left = writes.into_iter().peekable();
-    while left.peek().is_some() {
-        let txn = Txn::begin(kv.clone(), true);
-        for write in left.by_ref().take(WRITES) {
-            txn.write(write)?;
-        }
-        txn.commit_writes().await?;
-    }
-    Ok(())
+    let txn = Txn::begin(kv.clone(), true);
+    writes.into_iter().try_for_each(|write| txn.write(write))?;
+    txn.commit_writes().await
 }
 
 /// Deletes the keys of a span, in small transactions.

@@ -8,6 +8,7 @@
 //! * [`buffer`], [`reads`]: its writes and its reads.
 //! * [`intent`]: the input of its commit.
 //! * [`commit`]: drives commits and recoveries; `record_gc`: deletes their records.
+//! * [`large`]: the commit in parts of a large transaction, and how readers get past it.
 //! * [`locks`], [`deadlocks`]: row locks and deadlock detection; `releases`: releases in flight.
 //! * [`table_locks`]: the locks by which statements and schema changes wait for each other.
 //! * [`observed`]: the clock readings that a transaction has received from nodes.
@@ -39,6 +40,7 @@ pub mod followers;
 mod health;
 pub mod intent;
 pub mod internal;
+pub mod large;
 pub mod listing;
 pub mod locks;
 pub mod observed;
@@ -130,6 +132,8 @@ pub struct KvClient {
     sql: Arc<dyn SqlSide>,
     /// Counters of commits.
     pub commits: commit::CommitMetrics,
+    /// The limits of large transactions.
+    pub large: large::Large,
     /// The owners of row locks.
     pub lock_owners: deadlocks::LockOwners,
     /// The table locks at this gateway.
@@ -166,6 +170,7 @@ impl KvClient {
             sender,
             sql,
             commits: commit::CommitMetrics::default(),
+            large: large::Large::default(),
             lock_owners: deadlocks::LockOwners::default(),
             tokens_swept: parking_lot::Mutex::default(),
             drops: record_gc::Drops::default(),

@@ -104,7 +104,7 @@ struct State {
     /// The first and the last escalated key in each index. They stay locked until the end.
     spans: BTreeMap<(u64, u32), (Bytes, Bytes)>,
     /// The storages that the transaction has created. No other one knows them, so their keys need
-    /// no locks, and a bulk load writes them in transactions of its own.
+    /// no locks, and they have no stored rows.
     unshared: BTreeSet<u64>,
     /// The sequence number of the last request.
     sequence: u64,
@@ -278,6 +278,11 @@ impl Locks {
     /// Takes no more locks in a storage.
     pub fn skip_storage(&self, storage: u64) {
         self.owner.state.lock().unshared.insert(storage);
+    }
+
+    /// Whether a key belongs to a storage that the transaction has created.
+    pub fn is_unshared(&self, key: &[u8]) -> bool {
+        table_and_index(key).is_some_and(|(id, _)| self.owner.state.lock().unshared.contains(&id))
     }
 
     /// Releases all locks at the end of the transaction.

@@ -86,11 +86,11 @@ impl Txn {
         let bytes_max = (ROUND_BYTES / scans.len().max(1) as u64).min(PAGE_BYTES);
         let (mut requests, mut asked) = (Vec::new(), Vec::new());
         for scan in &scans {
-            if scan.span.is_empty() || self.for_private(&scan.span.start).is_some() {
+            if scan.span.is_empty() {
                 asked.push(None);
                 continue;
             }
-            let program = self.travelling_program(scan);
+            let program = self.travelling_program(scan)?;
             let (request, clipped, read_ts) =
                 self.page_request(scan, program, Past::default(), bytes_max).await?;
             requests.push(request);
@@ -166,6 +166,7 @@ impl Txn {
             program,
             changed_after: past.changes_after.0,
             history_after: past.history_after.0,
+            pushed: self.pushed_beyond(read_ts),
             ..pb::ScanRequest::default()
         };
         let key = if req.reverse { range.start.clone() } else { clipped.start.clone() };

@@ -143,6 +143,7 @@ impl Txn {
                     txn_id: self.id.to_bytes(),
                     upto: upto.0,
                     checks: checks.clone(),
+                    pushed: self.pushed_beyond(upto),
                 }),
             };
             self.counters.rpc_rounds.fetch_add(1, Ordering::Relaxed);
@@ -160,7 +161,7 @@ impl Txn {
                         kind: Some(Kind::Locked(locked)),
                         ..
                     })) => {
-                        self.kv.clear_lock(&locked).await?;
+                        self.get_past(&locked, upto).await?;
                         left.extend(checks);
                     }
                     Err(e) if e.curable() => left.extend(checks),

@@ -1,7 +1,7 @@
 //! The snapshot of a transaction, or under READ COMMITTED of one statement: its read timestamp, its
 //! uncertainty window, and the reads so far.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -73,6 +73,8 @@ pub struct Times {
     pub statements: u64,
     /// Keys found to have been changed after `read_ts`: they cannot be written any more.
     pub changed: BTreeSet<Bytes>,
+    /// Large transactions by id, each with a timestamp that it will commit after (rule B4).
+    pub pushed: BTreeMap<Bytes, Timestamp>,
 }
 
 impl Times {
@@ -111,6 +113,7 @@ impl Snapshot {
                 earlier: ReadSet::default(),
                 reads: ReadSet::default(),
                 changed: BTreeSet::new(),
+                pushed: BTreeMap::new(),
             }),
             observed: Observed::default(),
             past: Some(Past { timestamp, begun: clock.last() }),
@@ -172,6 +175,7 @@ impl Snapshot {
                 earlier: ReadSet::default(),
                 reads: ReadSet::default(),
                 changed: BTreeSet::new(),
+                pushed: BTreeMap::new(),
             }),
             observed: Observed::since(own, read_ts),
             past: None,

@@ -14,17 +14,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_catalog::kv::{KvTxn, LockStrength, RowLock, Span};
+use quorate_catalog::kv::{KvTxn, LockStrength, RowLock};
 use quorate_proto::{Timestamp, TxnId, pb};
 use quorate_syntax::locking::IsolationLevel;
 use quorate_types::error::{SqlError, SqlState};
 use quorate_types::memory::{Charge, Ledger};
 
 use super::active_readers::Reader;
-use super::buffer::{View, WriteBuffer, check_size};
+use super::buffer::{SpilledWrites, View, WriteBuffer};
 use super::costs::{Costs, Counters};
-use super::intent::{Intent, since_first_read};
-use super::locks::{Locks, Wanted};
+use super::intent::Intent;
+use super::locks::{Locks, ROWS_LOCKED_MAX, Wanted};
 use super::reads::LockedRows;
 use super::snapshot::{ReadRight, Snapshot};
 use super::statement_info::StatementInfo;
@@ -72,8 +72,8 @@ pub(super) struct Current {
     pub(super) moves: AtomicU64,
     /// The number of earlier statements that have used the snapshot.
     number: u64,
-    /// Other statements have run inside this one, and their locks must stay.
-    has_nested: AtomicBool,
+    /// All locks must stay: other statements have run inside this one, or it has very many.
+    keeps_all_locks: AtomicBool,
 }
 
 /// The state of the transaction that does not depend on its snapshot.
@@ -100,19 +100,28 @@ pub(super) struct Own {
     pub(super) right: Option<Arc<dyn ReadRight>>,
     /// Holds back garbage collection from the first statement's timestamp on.
     reader: Option<Reader>,
-    /// Spans that only this transaction knows and whose rows are already committed. They are read
-    /// at the current time.
-    pub(super) private: Vec<Span>,
+    /// The memory at which the buffer spills.
+    buffer_bytes_max: usize,
+    /// The commit looks for duplicates of new keys, even of those that later statements add.
+    defers_duplicates: bool,
     charge: Charge,
 }
 
 impl Own {
-    /// Checks the size limits for the current state plus `more` bytes, which may replace part of
-    /// it.
-    fn check_size(&mut self, more: usize) -> Result<(), SqlError> {
-        let bytes = self.buffer.bytes() + self.locked.bytes();
-        check_size(bytes.max(more))?;
-        self.charge.set(bytes + more)
+    /// Charges the memory of the current state plus `more` bytes.
+    fn charge(&mut self, more: usize) -> Result<(), SqlError> {
+        self.charge.set(self.buffer.bytes() + self.locked.bytes() + more)
+    }
+}
+
+impl Current {
+    /// Notes rows that this attempt has locked. Beyond a limit, all locks are kept instead.
+    fn note_locked(&self, keys: impl Iterator<Item = Bytes>) {
+        let mut rows = self.locked_rows.lock();
+        match rows.len() < ROWS_LOCKED_MAX {
+            true => rows.extend(keys),
+            false => self.keeps_all_locks.store(true, Ordering::Relaxed),
+        }
     }
 }
 
@@ -147,7 +156,8 @@ impl Txn {
             locked: LockedRows::default(),
             right: None,
             reader: None,
-            private: Vec::new(),
+            buffer_bytes_max: kv.large.limits().buffer_bytes,
+            defers_duplicates: false,
             charge: Ledger::shared().charge(),
         };
         Self {
@@ -271,14 +281,14 @@ impl Txn {
     pub fn mark_returned(&self) {
         self.current.given.store(true, Ordering::Relaxed);
         let kept = std::mem::take(&mut *self.current.locked_rows.lock());
-        if !self.current.has_nested.load(Ordering::Relaxed) {
+        if !self.current.keeps_all_locks.load(Ordering::Relaxed) {
             self.locks.keep_since(self.current.row_locks_before, &kept);
         }
     }
 
     /// Makes the statement keep the locks that statements inside it acquire.
     pub fn keep_all_locks(&self) {
-        self.current.has_nested.store(true, Ordering::Relaxed);
+        self.current.keeps_all_locks.store(true, Ordering::Relaxed);
     }
 
     /// Ends the transaction and releases its row locks.
@@ -292,17 +302,29 @@ impl Txn {
     /// # Errors
     /// As for any lock; `40001` if a row was changed since it was read.
     pub async fn lock_written(&self) -> Result<(), SqlError> {
-        let keys = self.own.lock().buffer.changed_keys();
+        let mut writes = {
+            let state = self.own.lock();
+            SpilledWrites::merged(state.buffer.spilled_writes(), state.buffer.to_writes())
+        };
         self.lock_before_writing();
-        if keys.is_empty() {
-            return Ok(());
+        let wanted = self.wanted(RowLock::of_write(LockStrength::Update), self.read_ts());
+        loop {
+            let some: Vec<_> = writes.by_ref().take(ROWS_LOCKED_MAX).collect::<Result<_, _>>()?;
+            if some.is_empty() {
+                return Ok(());
+            }
+            let changed = some.into_iter().filter(|write| !write.must_be_absent);
+            let keys: Vec<Bytes> = changed.map(|write| write.key).collect();
+            if let Some(row) = self.locks.lock(&keys, &wanted).await?.changed {
+                return Err(errors::conflict(&self.kv, &row.key));
+            }
         }
-        let how = RowLock::of_write(LockStrength::Update);
-        let locked = self.locks.lock(&keys, &self.wanted(how, self.read_ts())).await?;
-        match locked.changed {
-            Some(row) => Err(errors::conflict(&self.kv, &row.key)),
-            None => Ok(()),
-        }
+    }
+
+    /// Leaves the search for stored duplicates of new keys to the commit, unless the transaction
+    /// is a block. Its one statement then saves a read for each row.
+    pub fn defer_duplicates(&self) {
+        self.own.lock().defers_duplicates = true;
     }
 
     /// Locks a key that was not read.
@@ -448,12 +470,13 @@ impl Txn {
             let times = self.snapshot.times.lock();
             checks.extend(times.checks());
         }
-        let mut writes = own.buffer.to_writes();
-        since_first_read(&mut writes, &mut checks);
+        let spilled_bytes = usize::try_from(own.buffer.spilled_bytes()).unwrap_or(usize::MAX);
         Some(Intent {
             id: self.id,
             anchor,
-            writes,
+            writes: own.buffer.to_writes(),
+            spilled: own.buffer.spilled_writes(),
+            bytes: spilled_bytes.saturating_add(own.buffer.bytes() + own.locked.bytes()),
             checks,
             start: None,
             lock_owner: self.locks.owner(),
@@ -464,6 +487,7 @@ impl Txn {
             times_off: self.times_off,
             counters: self.counters.clone(),
             hold: None,
+            right: None,
         })
     }
 

@@ -1,11 +1,13 @@
-//! Reads and writes outside a transaction's snapshot, in keys that no other transaction can write.
+//! Reads of schema changes, which need other snapshots than statements do.
 
 use std::sync::Arc;
 
 use quorate_catalog::ObjectId;
-use quorate_catalog::kv::{Span, WriteOp};
+use quorate_proto::Timestamp;
 
+use super::KvClient;
 use super::snapshot::Snapshot;
+use super::statement_info::StatementInfo;
 use super::txn::Txn;
 
 impl Txn {
@@ -24,32 +26,11 @@ impl Txn {
         self.locks.skip_storage(storage.0);
     }
 
-    /// Declares a private span, whose rows are committed ahead of the transaction from now on.
-    pub fn reads_now(&self, span: Span) {
-        self.own.lock().private.push(span);
-    }
-
-    /// The handle for reading these keys, if they are in a private span.
-    pub(super) fn for_private(&self, start: &[u8]) -> Option<Self> {
-        if self.sees_now {
-            return None;
-        }
-        let is_private = self.own.lock().private.iter().any(|span| span.contains(start));
-        is_private.then(|| self.seeing_now())
-    }
-
-    /// The size of the buffered writes.
-    pub fn written_bytes(&self) -> usize {
-        self.own.lock().buffer.bytes()
-    }
-
-    /// Whether the transaction has done anything in a span except insert.
-    pub fn has_changed(&self, span: &Span) -> bool {
-        self.own.lock().buffer.has_changed(span)
-    }
-
-    /// Removes the buffered writes in a span, so that the caller can write them separately.
-    pub fn take_writes(&self, span: &Span) -> Vec<WriteOp> {
-        self.own.lock().buffer.take(span)
+    /// Begins a transaction that reads one snapshot however long it runs. The snapshot may lack
+    /// commits that other nodes have just acknowledged, so no concurrent writer can make it fail.
+    pub fn begin_fixed(kv: Arc<KvClient>) -> Self {
+        let txn = Self::begin(kv, true).statement(StatementInfo::default());
+        txn.snapshot.has_seen(Timestamp::ZERO);
+        txn
     }
 }

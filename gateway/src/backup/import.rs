@@ -29,9 +29,11 @@ use crate::schema::catalog::CatalogStore;
 use crate::schema::changer::SchemaChanger;
 use crate::statistics;
 
-/// The most bytes that one transaction writes, unless a single row is larger.
+/// The rows and index entries at which a commit in parts (rule B2) gets no more.
+const COMMIT_WRITES: usize = 100_000;
+/// The most bytes of a batch of rows, unless a single row is larger.
 const TXN_BYTES: usize = 1 << 20;
-/// The most rows that one transaction writes.
+/// The most rows of a batch.
 const TXN_ROWS: usize = 2_000;
 /// How often a transaction is attempted when it conflicts with others.
 const ATTEMPTS_MAX: usize = 20;
@@ -306,19 +308,22 @@ impl Import {
         let (catalog, _) = self.catalog.beside(&table.name);
         let backfill = self.restores.planner.backfill(table, &catalog)?;
         let txn: Arc<dyn KvTxn> = Arc::new(Txn::begin(self.restores.kv.clone(), true));
-        let mut left = rows;
+        // Nodes of older releases need small transactions.
+        let is_one_commit = self.restores.kv.large.has_format();
+        let (mut left, mut writes) = (rows, Vec::new());
         while !left.is_empty() {
             let (now, later) = left.split_at(batch(left));
             left = later;
             let rows: Vec<(Bytes, Bytes)> =
                 now.iter().map(|(key, value)| (with_prefix(&prefix, key), value.clone())).collect();
-            let mut writes = Vec::with_capacity(rows.len() * table.indexes.len());
             // The upgrade builds a stale index after the restore.
             for index in table.indexes[1..].iter().filter(|index| !index.stale) {
                 writes.extend(backfill.entries(None, index, &rows, &txn).await?);
             }
             writes.extend(rows.into_iter().map(|(key, value)| WriteOp::put(key, value)));
-            self.commit(writes).await?;
+            if !is_one_commit || left.is_empty() || writes.len() >= COMMIT_WRITES {
+                self.commit(std::mem::take(&mut writes)).await?;
+            }
             self.written.fetch_add(now.len() as u64, Ordering::Relaxed);
             crate::jobs::step(now.len()).await?;
         }
@@ -385,7 +390,7 @@ impl Import {
     }
 }
 
-/// How many of these rows one transaction writes: at least one.
+/// How many of these rows form a batch: at least one.
 fn batch(rows: &[(Bytes, Bytes)]) -> usize {
     let mut bytes = 0;
     let fits = rows.iter().take(TXN_ROWS).take_while(|(key, value)| {

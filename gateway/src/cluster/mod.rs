@@ -10,6 +10,7 @@ use std::sync::Arc;
 use quorate_kvclient::KvClient;
 use quorate_kvclient::runtime;
 use quorate_planner::error::{SqlError, SqlState};
+use quorate_proto::PARTS_FORMAT;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, node_request, node_response};
 use quorate_proto::{Connector, NodeId};
@@ -71,7 +72,10 @@ impl Cluster {
     pub(crate) async fn report(&self) -> Result<pb::ReportResponse, SqlError> {
         let body = node_request::Body::Report(pb::ReportRequest::default());
         match self.ask_any_node(body).await? {
-            node_response::Body::Report(report) => Ok(report),
+            node_response::Body::Report(report) => {
+                self.kv.large.note_format(report.format);
+                Ok(report)
+            }
             _ => Err(SqlError::internal("a report was answered with something else")),
         }
     }
@@ -92,6 +96,19 @@ impl Cluster {
     /// Whether all nodes support a format (rule N3).
     pub(crate) async fn has_format(&self, format: u32) -> Result<bool, SqlError> {
         Ok(self.report().await?.format >= format)
+    }
+
+    /// Finds out whether transactions can commit in parts. For one of `bytes` that cannot commit
+    /// otherwise, it waits briefly: a new cluster adopts the format within its first seconds.
+    pub(crate) async fn learn_parts_format(&self, bytes: usize) -> Result<bool, SqlError> {
+        if !self.kv.large.has_format()
+            && !self.has_format(PARTS_FORMAT).await?
+            && bytes > quorate_kvclient::large::ENTRY_BYTES_MAX
+        {
+            // The commit reports its own limit.
+            let _ = self.check_format(PARTS_FORMAT).await;
+        }
+        Ok(self.kv.large.has_format())
     }
 
     /// Whether every node answers that its release knows a format.

@@ -11,7 +11,9 @@ use quorate_kvclient::advisory_keys::{Subject, subject_of};
 use quorate_kvclient::{KvClient, runtime};
 use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::kv::TableMode;
-use quorate_planner::session::activity::{ActivityAccess, ActivityRow, StatementRow};
+use quorate_planner::session::activity::{
+    ActivityAccess, ActivityRow, IndexProgress, StatementRow,
+};
 use quorate_planner::session::locks::{LockRow, Locked};
 use quorate_proto::NodeId;
 use quorate_proto::pb::sessions_request::Signal;
@@ -20,6 +22,7 @@ use quorate_txn::keys::{advisory_lock, table_and_index};
 
 use super::cancel::{CancelRegistry, is_pid_of};
 use crate::config::SESSION_LIST_TIMEOUT;
+use crate::jobs::Jobs;
 use crate::schema::catalog::CatalogStore;
 
 /// The most bytes of a statement that are sent to another node.
@@ -99,6 +102,7 @@ pub struct ClusterSessions {
     kv: Arc<KvClient>,
     catalog: Arc<CatalogStore>,
     registry: Arc<CancelRegistry>,
+    jobs: Arc<Jobs>,
 }
 
 impl fmt::Debug for ClusterSessions {
@@ -112,8 +116,14 @@ impl ClusterSessions {
         kv: &Arc<KvClient>,
         catalog: &Arc<CatalogStore>,
         registry: &Arc<CancelRegistry>,
+        jobs: &Arc<Jobs>,
     ) -> Arc<Self> {
-        Arc::new(Self { kv: kv.clone(), catalog: catalog.clone(), registry: registry.clone() })
+        Arc::new(Self {
+            kv: kv.clone(),
+            catalog: catalog.clone(),
+            registry: registry.clone(),
+            jobs: jobs.clone(),
+        })
     }
 
     /// Answers another node's request.
@@ -221,6 +231,10 @@ impl ActivityAccess for ClusterSessions {
         let mut rows = self.ask_here(&pb::SessionsRequest::default());
         rows.sort_by_key(|row| row.pid);
         rows
+    }
+
+    fn index_builds(&self) -> Vec<IndexProgress> {
+        self.jobs.index_builds()
     }
 
     fn all(&self) -> BoxFuture<'_, Vec<ActivityRow>> {

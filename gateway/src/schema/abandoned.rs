@@ -52,7 +52,7 @@ impl SchemaChanger {
         for work in under_way {
             let since = orphans.entry(work).or_insert(now);
             let state = self.index_state(work);
-            if matches!(state, Some(IndexState::DeleteOnly | IndexState::WriteOnly)) {
+            if state.is_some_and(|state| state == IndexState::WriteOnly || !state.gets_entries()) {
                 let is_due = now.saturating_sub(*since) >= ABANDONED_AFTER;
                 if is_due && self.builds.is_built(work.table()).await != Some(true) {
                     self.resume(work);

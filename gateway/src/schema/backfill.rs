@@ -1,44 +1,33 @@
 //! The work of a schema change on existing rows: filling indexes, validating constraints, and
-//! rewriting tables under a new definition. The table has no concurrent writers, except during an
-//! online index build.
+//! rewriting tables under a new definition. The table has no concurrent writers; `online_fill` has
+//! the work beside writers.
 
 use std::sync::Arc;
 
-use quorate_kvclient::statement_info::StatementInfo;
 use quorate_kvclient::{KvClient, Txn};
 use quorate_planner::catalog::after::finished;
 use quorate_planner::catalog::roles::On;
 use quorate_planner::catalog::{
     CatalogSnapshot, IndexDef, IndexId, IndexState, ObjectId, TableDef, Work,
 };
-use quorate_planner::ddl::backfill::{Backfill, Copying, violation};
+use quorate_planner::ddl::backfill::{Backfill, Copying, Page, violation};
 use quorate_planner::error::{SqlError, SqlState};
-use quorate_planner::kv::{KvTxn, LockStrength, LockWait, RowLock, ScanRequest, Span, WriteOp};
+use quorate_planner::kv::{KvTxn, ScanRequest, Span, WriteOp};
 use quorate_planner::plan::Planner;
-use quorate_planner::rows::ops::reads::GETS_PER_REQUEST;
 use quorate_planner::session::SessionValues;
 use quorate_planner::types::FormatSettings;
 
 use super::catalog::CatalogStore;
-use crate::config::CONFLICT_ATTEMPTS_MAX;
+use super::online_fill::OnlineFill;
+use crate::cluster::Cluster;
 use crate::jobs;
 use crate::sequences::{self, Sequences};
 
-/// The number of rows per backfill transaction.
+/// The number of rows that are read at a time.
 const ROWS: u64 = 2_000;
 
-/// The number during an online build, where writers wait for each transaction.
-const ROWS_BESIDE_WRITERS: u64 = 500;
-
-/// Whether a retry may succeed. `could not create` reports duplicates among existing rows, which
-/// are permanent.
-fn is_retryable(error: &SqlError) -> bool {
-    error.sqlstate == SqlState::SERIALIZATION_FAILURE
-        || error.sqlstate == SqlState::UNIQUE_VIOLATION && !error.message.starts_with("could not")
-}
-
 /// The rows of a table.
-fn rows_of(table: &TableDef) -> Span {
+pub(super) fn rows_of(table: &TableDef) -> Span {
     let prefix = table.index_prefix(IndexId::PRIMARY);
     let end = quorate_txn::keys::prefix_end(&prefix);
     Span::new(prefix, end)
@@ -54,7 +43,7 @@ fn building(table: &TableDef, work: Work) -> impl Iterator<Item = &IndexDef> {
 }
 
 /// Rewords a duplicate key error as `ALTER TABLE` reports it.
-fn cannot_be_unique(mut error: SqlError) -> SqlError {
+pub(super) fn cannot_be_unique(mut error: SqlError) -> SqlError {
     let (Some(index), SqlState::UNIQUE_VIOLATION) = (&error.constraint, error.sqlstate) else {
         return error;
     };
@@ -64,7 +53,7 @@ fn cannot_be_unique(mut error: SqlError) -> SqlError {
     error
 }
 
-fn gone() -> SqlError {
+pub(super) fn gone() -> SqlError {
     SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
 }
 
@@ -83,11 +72,31 @@ impl From<ObjectId> for Author {
     }
 }
 
+/// What is written for existing rows.
+enum Source<'a> {
+    /// The rows under a new definition.
+    Table(&'a Copying, &'a Arc<SessionValues>),
+    /// The entries of an index.
+    Index(&'a Backfill, &'a CatalogSnapshot, &'a IndexDef),
+}
+
+impl Source<'_> {
+    async fn entries(&self, rows: &Page, txn: Arc<dyn KvTxn>) -> Result<Vec<WriteOp>, SqlError> {
+        match *self {
+            Self::Table(copying, session) => copying.entries(rows, &txn, session).await,
+            Self::Index(backfill, catalog, index) => {
+                backfill.entries(Some(catalog), index, rows, &txn).await
+            }
+        }
+    }
+}
+
 /// Does the part of a schema change that reads or rewrites existing rows.
 pub(crate) struct Backfiller {
     kv: Arc<KvClient>,
     catalog: Arc<CatalogStore>,
-    planner: Arc<Planner>,
+    pub(super) planner: Arc<Planner>,
+    cluster: Arc<Cluster>,
     sequences: Arc<Sequences>,
 }
 
@@ -96,12 +105,14 @@ impl Backfiller {
         kv: &Arc<KvClient>,
         catalog: &Arc<CatalogStore>,
         planner: &Arc<Planner>,
+        cluster: &Arc<Cluster>,
         sequences: &Arc<Sequences>,
     ) -> Arc<Self> {
         Arc::new(Self {
             kv: kv.clone(),
             catalog: catalog.clone(),
             planner: planner.clone(),
+            cluster: cluster.clone(),
             sequences: sequences.clone(),
         })
     }
@@ -146,86 +157,52 @@ impl Backfiller {
         self.planner.look_at_rows(&table, &catalog, txn(), author.style).await?;
         for index in building(&table, work) {
             match index.state {
-                IndexState::WriteOnly => self.fill_beside_writers(&catalog, &table, index).await?,
+                IndexState::WriteOnly => {
+                    OnlineFill::new(&self.kv, &self.planner, &catalog, (&table, index))?
+                        .fill_all()
+                        .await?;
+                }
                 // Another builder was faster.
                 IndexState::Public | IndexState::Withdrawn => {}
-                _ => self.build_index(&catalog, &table, index).await?,
+                _ => {
+                    let reader = || Arc::new(Txn::begin(self.kv.clone(), true));
+                    self.write_index(&catalog, (&table, index), reader).await?;
+                }
             }
         }
         Ok(())
     }
 
-    /// Writes the missing index entries while other transactions write to the table and maintain
-    /// the index.
-    async fn fill_beside_writers(
+    /// Writes what `source` makes of each page of rows. `reader` gives the transaction that reads
+    /// a page. All pages share one commit, unless the cluster has nodes of older releases.
+    async fn write_pages(
         &self,
-        catalog: &Arc<CatalogSnapshot>,
-        table: &Arc<TableDef>,
-        index: &IndexDef,
+        (rows, reader): (Span, impl Fn() -> Arc<Txn>),
+        source: &Source<'_>,
     ) -> Result<(), SqlError> {
-        let backfill = self.planner.backfill(table, catalog)?;
-        let (mut left, mut rows, mut failed) = (Some(rows_of(table)), ROWS_BESIDE_WRITERS, 0);
+        jobs::phase("reading rows");
+        // A fixed snapshot holds back the safe point, which the commit must not be below (S1).
+        let (mut left, mut writer) = (Some(rows), Txn::begin_fixed(self.kv.clone()));
+        let mut is_one_commit = None;
         while let Some(span) = left {
-            let page = (span.clone(), rows);
-            match self.fill_page(catalog, &backfill, index, page).await {
-                Ok(resume) => {
-                    left = resume;
-                    (rows, failed) = ((rows * 2).min(ROWS_BESIDE_WRITERS), 0);
-                }
-                // After a conflict, lock fewer rows for less time. A key that was taken in the
-                // meantime is visible to the next attempt.
-                Err(error) if is_retryable(&error) && failed < CONFLICT_ATTEMPTS_MAX => {
-                    left = Some(span);
-                    (rows, failed) = ((rows / 2).max(1), failed + 1);
-                }
-                Err(error) => return Err(error),
+            let txn = reader();
+            let page =
+                txn.scan(ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) }).await?;
+            left = page.resume;
+            jobs::step(page.rows.len()).await?;
+            for entry in source.entries(&page.rows, txn).await? {
+                writer.write(entry).map_err(cannot_be_unique)?;
+            }
+            if left.is_some() && is_one_commit.is_none() {
+                is_one_commit = Some(self.cluster.learn_parts_format(0).await?);
+            }
+            if is_one_commit == Some(false) {
+                writer.commit_writes().await.map_err(cannot_be_unique)?;
+                writer = Txn::begin_fixed(self.kv.clone());
             }
         }
-        Ok(())
-    }
-
-    /// Fills the index for the first rows of a span, which stay locked until their entries are
-    /// written. Returns the rest of the span.
-    async fn fill_page(
-        &self,
-        catalog: &Arc<CatalogSnapshot>,
-        backfill: &Backfill,
-        index: &IndexDef,
-        (span, rows): (Span, u64),
-    ) -> Result<Option<Span>, SqlError> {
-        let begun = Txn::begin(self.kv.clone(), true);
-        let mut txn = Arc::new(begun.statement(StatementInfo::default()));
-        let page = loop {
-            let request = ScanRequest { rows_max: Some(rows), ..ScanRequest::all(span.clone()) };
-            let page = txn.scan(request).await?;
-            let keys = page.rows.iter().map(|(key, _)| key.clone()).collect();
-            let how = RowLock::of_query(LockStrength::Share, LockWait::Block);
-            match txn.lock(keys, how).await {
-                Ok(_) => break page,
-                Err(error) => txn = Arc::new(txn.again().ok_or(error)?),
-            }
-        };
-        let reads: Arc<dyn KvTxn> = txn.clone();
-        let entries = backfill.entries(Some(catalog), index, &page.rows, &reads).await?;
-        for some in entries.chunks(GETS_PER_REQUEST) {
-            let there = txn.get(some.iter().map(|entry| entry.key.clone()).collect()).await?;
-            for (entry, there) in some.iter().zip(there) {
-                match there {
-                    // The row's writer has already added the entry.
-                    Some(value) if entry.value.as_ref() == Some(&value) => {}
-                    Some(_) if entry.must_be_absent => {
-                        return Err(violation(Some(catalog), index, &entry.key));
-                    }
-                    _ => txn.write(entry.clone())?,
-                }
-            }
-        }
-        if let Some(intent) = txn.intent() {
-            self.kv.clone().commit(intent).await?;
-        }
-        txn.end();
-        jobs::step(page.rows.len()).await?;
-        Ok(page.resume)
+        jobs::phase("writing");
+        jobs::unless_canceled(writer.commit_writes()).await.map_err(cannot_be_unique)
     }
 
     async fn copy_rows(
@@ -234,56 +211,19 @@ impl Backfiller {
         copying: &Copying,
         rows: Span,
     ) -> Result<(), SqlError> {
-        let mut left = Some(rows);
-        while let Some(span) = left {
-            let txn = Arc::new(Txn::begin(self.kv.clone(), true));
-            let request = ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) };
-            let page = txn.scan(request).await?;
-            left = page.resume;
-            jobs::step(page.rows.len()).await?;
-            let reads: Arc<dyn KvTxn> = txn.clone();
-            for entry in copying.entries(&page.rows, &reads, session).await? {
-                txn.write(entry).map_err(cannot_be_unique)?;
-            }
-            if let Some(intent) = txn.intent() {
-                self.kv.clone().commit(intent).await.map_err(cannot_be_unique)?;
-            }
-        }
-        Ok(())
+        let reader = || Arc::new(Txn::begin(self.kv.clone(), true));
+        self.write_pages((rows, reader), &Source::Table(copying, session)).await
     }
 
-    /// Writes the index entries of all existing rows.
-    async fn build_index(
+    /// Writes the index entries of all rows that `reader` sees.
+    pub(super) async fn write_index(
         &self,
         catalog: &Arc<CatalogSnapshot>,
-        table: &Arc<TableDef>,
-        index: &IndexDef,
+        (table, index): (&Arc<TableDef>, &IndexDef),
+        reader: impl Fn() -> Arc<Txn>,
     ) -> Result<(), SqlError> {
-        let backfill = self.planner.backfill(table, catalog)?;
-        let mut left = Some(rows_of(table));
-        while let Some(span) = left {
-            let txn = Arc::new(Txn::begin(self.kv.clone(), true));
-            let request = ScanRequest { rows_max: Some(ROWS), ..ScanRequest::all(span) };
-            let page = txn.scan(request).await?;
-            left = page.resume;
-            jobs::step(page.rows.len()).await?;
-            let reads: Arc<dyn KvTxn> = txn.clone();
-            for entry in backfill.entries(Some(catalog), index, &page.rows, &reads).await? {
-                txn.write(entry)?;
-            }
-            let Some(intent) = txn.intent() else { continue };
-            let keys: Vec<_> = intent.writes.iter().map(|w| w.key.clone()).collect();
-            match self.kv.clone().commit(intent).await {
-                Err(e) if e.sqlstate == SqlState::UNIQUE_VIOLATION => {
-                    let mut error = violation(Some(catalog), index, &keys[0]);
-                    error.detail =
-                        e.detail.clone().map(|d| d.replace("already exists", "is duplicated"));
-                    return Err(error);
-                }
-                other => drop(other?),
-            }
-        }
-        Ok(())
+        let source = Source::Index(&self.planner.backfill(table, catalog)?, catalog, index);
+        self.write_pages((rows_of(table), reader), &source).await
     }
 
     /// Like [`Self::run`] within a transaction, for a table without other writers.
@@ -313,15 +253,15 @@ impl Backfiller {
         let backfill = self.planner.backfill(table, catalog)?;
         for index in building(table, work) {
             let mut left = Some(rows_of(table));
-            let mut seen = std::collections::BTreeSet::new();
             while let Some(span) = left {
                 let page = txn.scan(ScanRequest::all(span)).await?;
                 left = page.resume;
                 for entry in backfill.entries(Some(catalog), index, &page.rows, &reads).await? {
-                    if entry.must_be_absent && !seen.insert(entry.key.clone()) {
-                        return Err(violation(Some(catalog), index, &entry.key));
-                    }
-                    txn.write(WriteOp { must_be_absent: false, ..entry })?;
+                    let key = entry.key.clone();
+                    txn.write(entry).map_err(|error| match error.sqlstate {
+                        SqlState::UNIQUE_VIOLATION => violation(Some(catalog), index, &key),
+                        _ => error,
+                    })?;
                 }
             }
         }

@@ -12,6 +12,8 @@
 //! 4. Rows are read page by page and locked against changes, and their missing entries are written.
 //! 5. The index becomes *public*: readers use it.
 //!
+//! The index of a large table is first loaded from a snapshot (`index_load`).
+//!
 //! While a node runs an older release, the table's writers are blocked instead (*building*), as
 //! they are by alterations that read rows.
 //!
@@ -37,6 +39,7 @@ use quorate_planner::error::{SqlError, SqlState};
 use quorate_planner::full_name::parts;
 use quorate_planner::kv::{KvTxn, Span};
 use quorate_planner::plan::Planner;
+use quorate_planner::session::activity::IndexProgress;
 use quorate_proto::Timestamp;
 
 use super::backfill::{Author, Backfiller};
@@ -48,7 +51,7 @@ use super::step_locks::{Locker, StepLock, is_online};
 use super::upgrade::Upgrade;
 use crate::cluster::Cluster;
 use crate::config::{ANNOUNCE_RETRY_PAUSE, ANNOUNCE_TIMEOUT, CONFLICT_ATTEMPTS_MAX, STEP_LOCK_MAX};
-use crate::jobs::Jobs;
+use crate::jobs::{self, Jobs};
 use crate::sequences::Sequences;
 
 /// Rolls a change back if its statement is dropped; otherwise another gateway would complete it.
@@ -72,6 +75,20 @@ fn describe(catalog: &CatalogSnapshot, work: Work) -> String {
         }
         _ => format!("ALTER TABLE {}", name(&table.name)),
     }
+}
+
+/// The row of a change in `pg_stat_progress_create_index`, if it builds an index.
+fn index_build(catalog: &CatalogSnapshot, work: Work, locker: &Locker) -> Option<IndexProgress> {
+    let Work::Index(table, id) = work else { return None };
+    let table = catalog.table_by_id(table)?;
+    let index = table.index(id)?;
+    Some(IndexProgress {
+        session: locker.locks.session(),
+        command: if index.replaces.is_some() { "REINDEX" } else { "CREATE INDEX" },
+        table: table.id.oid(),
+        index: table.index_oid(index),
+        ..IndexProgress::default()
+    })
 }
 
 /// Whether a statement of this kind usually takes ids.
@@ -171,7 +188,7 @@ impl SchemaChanger {
             builds: builds.clone(),
             jobs: jobs.clone(),
             sequences: sequences.clone(),
-            backfiller: Backfiller::new(kv, catalog, planner, sequences),
+            backfiller: Backfiller::new(kv, catalog, planner, cluster, sequences),
             upgrade: Upgrade::default(),
         })
     }
@@ -276,12 +293,14 @@ impl SchemaChanger {
         let _building = self.builds.begin(work.table());
         let mut unfinished = Unfinished(Some((self.clone(), work)));
         let job = async {
+            let work = self.with_load(work).await?;
+            unfinished.0 = Some((self.clone(), work));
             let description = describe(&*self.catalog.refresh().await?, work);
             self.jobs.run(description, self.make_public(begun, work, author, locker)).await
         };
         let ended = job.await;
-        if ended.is_err() {
-            Box::pin(self.roll_back_for(work, locker)).await;
+        if let Some((_, work)) = unfinished.0.as_ref().filter(|_| ended.is_err()) {
+            Box::pin(self.roll_back_for(*work, locker)).await;
         }
         unfinished.0 = None;
         ended
@@ -295,17 +314,32 @@ impl SchemaChanger {
         author: Option<Author>,
         locker: &Locker,
     ) -> Result<Option<SqlError>, SqlError> {
+        if let Some(build) = index_build(&self.catalog.current(), work, locker) {
+            self.jobs.builds_index(build);
+        }
+        jobs::phase("waiting for writers");
         // Read before the barrier: another builder may take the step in the meantime.
         let state = self.index_state(work);
         lock.during(self.barrier.wait_for_all(version.max(self.catalog.current().version())))
             .await?;
-        if state == Some(IndexState::DeleteOnly) {
-            let (step, lock) = self.commit_step(&DdlOp::Advance(work), work, locker).await?;
-            lock.during(self.announce_once(Some(step.version))).await?;
+        if state == Some(IndexState::Loading) {
+            Box::pin(self.load_index(work, locker)).await?;
+        } else {
+            if state == Some(IndexState::DeleteOnly) {
+                self.advance(work, locker).await?;
+            }
+            self.backfiller.run(work, author).await?;
         }
-        self.backfiller.run(work, author).await?;
+        jobs::phase("publishing");
         let (done, lock) = self.commit_step(&DdlOp::Finish(work), work, locker).await?;
         Ok(lock.during(self.announce(Some(done.version), done.garbage, ANNOUNCE_TIMEOUT)).await)
+    }
+
+    /// Takes an index to its next state, and waits until no writer has an earlier one.
+    pub(super) async fn advance(&self, work: Work, locker: &Locker) -> Result<(), SqlError> {
+        jobs::phase("waiting for writers");
+        let (step, lock) = self.commit_step(&DdlOp::Advance(work), work, locker).await?;
+        lock.during(self.announce_once(Some(step.version))).await
     }
 
     /// Commits a later step of a change. Other work than on an index keeps its locks throughout.
@@ -353,7 +387,9 @@ impl SchemaChanger {
             };
             let (mut change, _) = self.apply(op, &catalog, role).await?;
             if let DdlOp::Database(DatabaseOp::Create { name, template: Some(from), .. }) = op {
-                change.writes.extend(self.copied_database(&txn, &whole, (from, name)).await?);
+                let description = format!("CREATE DATABASE {name} TEMPLATE {from}");
+                let copy = self.copied_database(&txn, &whole, (from, name));
+                change.writes.extend(self.jobs.run(description, copy).await?);
             }
             if change.writes.is_empty() {
                 return Ok((change, false));
@@ -362,6 +398,9 @@ impl SchemaChanger {
                 txn.write(write.clone())?;
             }
             let intent = txn.intent().ok_or_else(|| SqlError::internal("no catalog write"))?;
+            if self.kv.large.is_large(&intent) {
+                self.cluster.learn_parts_format(intent.bytes).await?;
+            }
             match self.kv.clone().commit(intent).await {
                 Ok(_) => {
                     let is_temporary = change.is_temporary(op, &catalog);
@@ -492,7 +531,7 @@ impl SchemaChanger {
     }
 
     /// Deletes unreferenced keys in the background. A failure only leaves garbage.
-    fn collect(self: &Arc<Self>, garbage: Vec<Span>) {
+    pub(super) fn collect(self: &Arc<Self>, garbage: Vec<Span>) {
         let changer = self.clone();
         if garbage.is_empty() {
             return;

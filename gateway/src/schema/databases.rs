@@ -14,13 +14,13 @@ use quorate_txn::keys::prefix_end;
 
 use super::changer::SchemaChanger;
 use super::definitions::read_definitions;
+use crate::jobs;
 
 impl SchemaChanger {
-    /// The writes that fill a new database from its template.
+    /// Writes the rows of a new database from its template, and returns its definitions.
     ///
     /// # Errors
-    /// `3D000` if the template does not exist; `54000` if it is larger than a transaction can
-    /// write.
+    /// `3D000` if the template does not exist.
     pub(crate) async fn copied_database(
         &self,
         txn: &Txn,
@@ -54,16 +54,17 @@ impl SchemaChanger {
         for table in &tables {
             definitions.push(codec::put_table(table)?);
         }
-        let mut writes = kept_in(&Some(Arc::from(to)), definitions)?;
+        let writes = kept_in(&Some(Arc::from(to)), definitions)?;
         for (old, new) in before.iter().zip(&tables) {
             let (from, to) = (old.prefix(), new.prefix());
             let mut left = Some(Span::new(from.clone(), prefix_end(&from)));
             while let Some(span) = left {
                 let page = txn.scan(ScanRequest::all(span)).await?;
                 left = page.resume;
-                writes.extend(page.rows.into_iter().map(|(key, value)| {
-                    WriteOp::put([&to[..], &key[from.len()..]].concat(), value)
-                }));
+                jobs::step(page.rows.len()).await?;
+                for (key, value) in page.rows {
+                    txn.write(WriteOp::put([&to[..], &key[from.len()..]].concat(), value))?;
+                }
             }
         }
         Ok(writes)

@@ -8,8 +8,8 @@
 //!   writers from; `block_commit`: checks and writes its changes.
 //! * [`barrier`]: waits until no gateway commits with an older catalog; `fencing`: marks gateways
 //!   that do not answer.
-//! * `backfill`: builds indexes and rewrites tables; [`bulk_load`]: loads more rows than a
-//!   transaction can hold.
+//! * `backfill`: builds indexes and rewrites tables; `index_load`: builds the index of a large
+//!   table from a snapshot; `online_fill`: completes an index beside writers.
 //! * [`builds`]: the work in progress on this gateway; [`abandoned`]: resumes or rolls back the
 //!   work of dead gateways.
 //! * [`definitions`]: copies the objects other than tables, for backups and new databases.
@@ -20,7 +20,6 @@ mod backfill;
 pub mod barrier;
 mod block_commit;
 pub mod builds;
-pub mod bulk_load;
 pub mod catalog;
 pub mod changer;
 mod databases;
@@ -28,7 +27,9 @@ pub mod definitions;
 mod fencing;
 pub mod holds;
 pub mod in_block;
+mod index_load;
 pub(crate) mod key_names;
+mod online_fill;
 pub(crate) mod password;
 mod pin_table;
 pub mod pins;

@@ -292,10 +292,11 @@ impl KvTxn for MemTxn {
         Arc::new(Self { store, snapshot, state: Arc::clone(&self.state), frozen: None, ..*self })
     }
 
-    fn is_written_since(&self, key: &[u8]) -> bool {
-        self.frozen
+    fn is_written_since(&self, key: &[u8]) -> Result<bool, SqlError> {
+        Ok(self
+            .frozen
             .as_ref()
-            .is_some_and(|frozen| frozen.get(key) != self.state.writes.lock().get(key))
+            .is_some_and(|frozen| frozen.get(key) != self.state.writes.lock().get(key)))
     }
 
     fn view(&self) -> Arc<dyn KvTxn> {

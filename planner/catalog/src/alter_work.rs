@@ -7,7 +7,7 @@ use quorate_types::error::{SqlError, SqlResult, SqlState};
 use crate::alter_table::{gone_indexes, under_way};
 use crate::change::{CatalogChange, Work};
 use crate::ddl::{changed, table_of};
-use crate::defs::{CheckDef, IndexDef, IndexState, ObjectId, TableDef};
+use crate::defs::{CheckDef, IndexDef, IndexId, IndexState, ObjectId, TableDef};
 use crate::indexes;
 use crate::kv::Span;
 use crate::snapshot::CatalogSnapshot;
@@ -31,26 +31,30 @@ pub(super) fn hold(
     changed(table, change)
 }
 
-/// The table gets new storage, into which its rows are copied and others are added.
+/// Gives an index that no writer adds to yet new storage, to be loaded from the start (rule I2).
+/// An earlier builder loses its index, and whatever it still writes is garbage.
 pub(super) fn load(
     catalog: &CatalogSnapshot,
-    id: ObjectId,
-    storage: ObjectId,
+    work: Work,
     change: &mut CatalogChange,
 ) -> SqlResult<()> {
-    let before = table_of(catalog, id)?;
-    let building = before.indexes.iter().any(IndexDef::is_being_built);
-    if building || before.before.is_some() || before.held {
-        return Err(under_way(&before.name));
-    }
-    let mut table = TableDef { storage_id: storage, ..before.clone() };
-    table.before = Some(Box::new(before));
-    change.work = Some(Work::Table(id));
+    let mut table = table_of(catalog, work.table())?;
+    let Work::Index(_, old) = work else {
+        return Err(SqlError::internal("only an index is loaded"));
+    };
+    let (prefix, id) = (table.index_prefix(old), IndexId(table.next_index_id));
+    let found =
+        table.indexes.iter_mut().find(|index| index.id == old && !index.state.gets_entries());
+    let index = found.ok_or_else(taken_back)?;
+    (index.oid_number, index.id, index.state) = (Some(index.number()), id, IndexState::Loading);
+    table.next_index_id += 1;
+    change.garbage.push(Span::new(prefix.clone(), prefix_end(&prefix)));
+    change.work = Some(Work::Index(table.id, id));
     changed(table, change)
 }
 
-/// Makes writers add entries to a new index. A writer still on the previous step deletes the
-/// entries that they add.
+/// Takes a new index one step towards being maintained. A writer that is a step behind deletes the
+/// entries that the others add.
 pub(super) fn advance(
     catalog: &CatalogSnapshot,
     work: Work,
@@ -62,11 +66,12 @@ pub(super) fn advance(
     };
     let found = table.indexes.iter_mut().find(|index| index.id == id);
     let found = found.ok_or_else(taken_back)?;
-    if found.state != IndexState::DeleteOnly {
+    found.state = match found.state {
+        IndexState::Loading => IndexState::Loaded,
+        IndexState::Loaded | IndexState::DeleteOnly => IndexState::WriteOnly,
         // Another builder has taken the step.
-        return Ok(());
-    }
-    found.state = IndexState::WriteOnly;
+        _ => return Ok(()),
+    };
     changed(table, change)
 }
 

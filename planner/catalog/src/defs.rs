@@ -56,6 +56,10 @@ impl fmt::Display for ObjectId {
 pub enum IndexState {
     /// The index is being backfilled, and writers are blocked.
     Building,
+    /// Writers ignore the index while one transaction writes the entries of a snapshot (rule I2).
+    Loading,
+    /// Like `DeleteOnly`, for an index that has been loaded and may have stale entries.
+    Loaded,
     /// Writers delete the index's entries and add none (rule D1).
     DeleteOnly,
     /// Writers maintain the index, but readers do not use it: it is being backfilled concurrently.
@@ -66,6 +70,13 @@ pub enum IndexState {
     Unread,
     /// Writers still maintain the index, but readers no longer use it: it is being dropped.
     Withdrawn,
+}
+
+impl IndexState {
+    /// Whether writers add entries to the index, unless they are blocked.
+    pub fn gets_entries(self) -> bool {
+        !matches!(self, Self::Loading | Self::Loaded | Self::DeleteOnly)
+    }
 }
 
 /// A column's DEFAULT, as SQL text: it is parsed when an INSERT is planned.

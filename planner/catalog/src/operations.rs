@@ -282,7 +282,7 @@ pub enum DdlOp {
         /// Unless `WITH NO DATA`.
         with_data: bool,
     },
-    /// Advances a new index from delete-only to write-only (rule D1).
+    /// Advances a new index towards write-only (rules D1 and I2).
     Advance(Work),
     /// The first step of `DROP INDEX`: readers stop using these indexes.
     Withdraw(Vec<String>),
@@ -293,9 +293,8 @@ pub enum DdlOp {
     /// Reserves the table for a transaction block that alters it: other writers are blocked until
     /// the block ends.
     Hold(ObjectId),
-    /// Begins a load too large for one transaction. The table gets new storage, which readers see
-    /// once all rows are written.
-    Load(ObjectId),
+    /// Begins the bulk load of a new index, or begins it again (rule I2).
+    Load(Work),
     /// `DROP INDEX`
     DropIndex {
         /// Names of the indexes.
@@ -457,12 +456,14 @@ impl DdlOp {
             DdlOp::DropView { .. } => "DROP VIEW",
 
             DdlOp::Refresh { .. } => "REFRESH MATERIALIZED VIEW",
-            DdlOp::CreateIndex(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => "CREATE INDEX",
+            DdlOp::CreateIndex(_) | DdlOp::Load(_) | DdlOp::Advance(_) | DdlOp::Finish(_) => {
+                "CREATE INDEX"
+            }
             DdlOp::DropIndex { .. } | DdlOp::Withdraw(_) | DdlOp::TakeBack(_) => "DROP INDEX",
             DdlOp::Rebuild { .. } | DdlOp::Convert => "REINDEX",
             DdlOp::Truncate { .. } => "TRUNCATE TABLE",
             DdlOp::SetOptions { .. } | DdlOp::AlterTable { .. } => "ALTER TABLE",
-            DdlOp::Hold(_) | DdlOp::Load(_) => "ALTER TABLE",
+            DdlOp::Hold(_) => "ALTER TABLE",
             DdlOp::AlterRelation { tag, .. } => tag,
             DdlOp::AlterType { domain: true, .. } => "ALTER DOMAIN",
             DdlOp::CreateType { kind: NewKind::Domain { .. }, .. } => "CREATE DOMAIN",

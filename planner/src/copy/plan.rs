@@ -6,7 +6,6 @@ use quorate_bind::copy::options::CopyOptions;
 use quorate_bind::copy::{Copy, Of};
 use quorate_bind::tree::OutColumn;
 use quorate_catalog::expressions::quoted;
-use quorate_catalog::kv::Span;
 use quorate_catalog::{CatalogSnapshot, ObjectId, TableDef};
 use quorate_functions::cast::keeps_value;
 use quorate_rows::Demands;
@@ -117,28 +116,6 @@ impl CopyIn {
         catalog: &CatalogSnapshot,
     ) -> Vec<(ObjectId, quorate_catalog::kv::TableMode)> {
         quorate_rows::relations::relations_of(catalog, &[], self.insert.planned().writing())
-    }
-
-    /// The keys of the table's rows and indexes.
-    pub fn span(&self) -> Span {
-        let prefix = self.table.prefix();
-        let end = quorate_txn::keys::prefix_end(&prefix);
-        Span::new(prefix, end)
-    }
-
-    /// Whether the rows cannot be hidden from readers until all are written: referenced rows might
-    /// be deleted, and partitions would become visible one by one.
-    pub fn refers(&self) -> bool {
-        self.calls_routines()
-            || !self.table.foreign_keys.is_empty()
-            || self.table.partitioning.is_some()
-            || self.table.indexes.iter().any(|index| index.deferred.is_some())
-    }
-
-    /// The keys of the table's rows, without those of its other indexes.
-    pub fn rows_span(&self) -> Span {
-        let start = self.table.index_prefix(quorate_catalog::IndexId::PRIMARY);
-        Span::new(start.clone(), quorate_txn::keys::prefix_end(&start))
     }
 
     /// How many columns the file has.

@@ -1,4 +1,4 @@
-//! `pg_stat_activity`, `pg_stat_progress_copy`, `pg_stat_statements`, and the functions that cancel
+//! `pg_stat_activity`, the progress views, `pg_stat_statements`, and the functions that cancel
 //! and end sessions.
 
 use std::fmt;
@@ -68,6 +68,23 @@ pub struct CopyProgress {
     pub excluded: usize,
 }
 
+/// How far the build of an index has come.
+#[derive(Debug, Clone, Default)]
+pub struct IndexProgress {
+    /// The [`ActivityRow::lock_session`] of the session that waits for it.
+    pub session: u64,
+    /// `CREATE INDEX` or `REINDEX`
+    pub command: &'static str,
+    /// The oid of the table.
+    pub table: u32,
+    /// The oid of the index.
+    pub index: u32,
+    /// What the build does now.
+    pub phase: String,
+    /// The rows that it has read.
+    pub rows: u64,
+}
+
 /// Statistics of statements that differ only in their values.
 #[derive(Debug, Clone, Default)]
 pub struct StatementRow {
@@ -99,6 +116,9 @@ pub struct StatementRow {
 pub trait ActivityAccess: fmt::Debug + Send + Sync {
     /// The sessions of this node.
     fn local(&self) -> Vec<ActivityRow>;
+
+    /// The index builds of this node.
+    fn index_builds(&self) -> Vec<IndexProgress>;
 
     /// All sessions, with their waits.
     fn all(&self) -> BoxFuture<'_, Vec<ActivityRow>>;
@@ -225,6 +245,29 @@ pub(super) fn copies(session: &SessionValues, table: &SystemTable) -> Rows {
         "tuples_excluded" => count(copy.excluded),
         // A client does not report the size of its file.
         _ => count(0),
+    })
+}
+
+/// The rows of `pg_stat_progress_create_index`.
+pub(super) fn index_builds(session: &SessionValues, table: &SystemTable) -> Rows {
+    let mut all = Vec::new();
+    if let Some(access) = &session.activity {
+        let sessions = access.local();
+        for build in access.index_builds() {
+            let row = sessions.iter().find(|row| row.lock_session == build.session);
+            all.extend(row.cloned().map(|row| (build, row)));
+        }
+    }
+    rows(&all, table, |(build, row), column| match column {
+        "pid" | "datname" => value(row, column),
+        "datid" => oid_of(session, &row.user, &row.database, column),
+        _ if !is_shown(session, &row.user) => Datum::Null,
+        "relid" => oid(Some(build.table)),
+        "index_relid" => oid(Some(build.index)),
+        "command" => text(build.command),
+        "phase" => text(&build.phase),
+        "tuples_done" => Datum::Int(i64::try_from(build.rows).unwrap_or(i64::MAX)),
+        _ => Datum::Int(0),
     })
 }
 

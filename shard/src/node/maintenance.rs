@@ -286,7 +286,7 @@ impl Node {
     /// would wait for them to expire one after the other (P11 counts from the first lookup).
     pub(super) fn ask_about_locks(self: &Arc<Self>, age: Duration) {
         let before = self.ranges.clock.now().bound_before(age);
-        self.finish_leftovers(&self.asking, |replica| replica.old_locks(before));
+        self.finish_leftovers(&self.asking, |replica| Ok(replica.old_locks(before)));
     }
 
     /// One round of a kind at a time. The two kinds do not wait for each other: locks whose anchor

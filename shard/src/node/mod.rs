@@ -381,6 +381,11 @@ impl Node {
         }
     }
 
+    /// The guard of the reserve on the node's disk (rule S5); `None` without a disk.
+    pub fn disk(&self) -> Option<Arc<DiskGuard>> {
+        self.disk.clone()
+    }
+
     /// Whether the node must get no more leadership: it is stopping, is drained, or its disk is
     /// full.
     pub(crate) fn leaves(&self) -> bool {

@@ -346,6 +346,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
     for (key, record) in [(&a, pb::RecordKind::Staging), (&z, pb::RecordKind::NoRecord)] {
         let anchor = record == pb::RecordKind::Staging;
         let request = pb::PrepareRequest {
+            is_part: false,
             txn: Some(txn.clone()),
             writes: vec![cluster.put(key, b"1")],
             record: record as i32,
@@ -366,7 +367,7 @@ async fn two_ranges_commit_by_prepare_verdict_and_resolve() {
     let verdict = Some(pb::Verdict { committed_ts: commit_ts });
     let request = pb::VerdictRequest { txn: Some(txn.clone()), verdict, resolve: Vec::new() };
     cluster.send(&a, Ask::Verdict(request)).await.expect("decided");
-    let lookup = pb::LookupRequest { txn: Some(txn.clone()), wait_ms: 0 };
+    let lookup = pb::LookupRequest { push_to: 0, txn: Some(txn.clone()), wait_ms: 0 };
     let Ok(Answer::Lookup(found)) = cluster.send(&a, Ask::Lookup(lookup)).await else {
         panic!("a look-up answers")
     };
@@ -391,6 +392,7 @@ async fn silent_coordinator_expires_and_its_anchor_is_closed() {
     let anchor = key("a");
     let txn = cluster.txn(&anchor);
     let prepare = pb::PrepareRequest {
+        is_part: false,
         txn: Some(txn.clone()),
         writes: vec![cluster.put(&anchor, b"1")],
         record: pb::RecordKind::Preparing as i32,
@@ -399,7 +401,7 @@ async fn silent_coordinator_expires_and_its_anchor_is_closed() {
         who: None,
     };
     cluster.send(&anchor, Ask::Prepare(prepare.clone())).await.expect("prepared");
-    let lookup = pb::LookupRequest { txn: Some(txn.clone()), wait_ms: 4000 };
+    let lookup = pb::LookupRequest { push_to: 0, txn: Some(txn.clone()), wait_ms: 4000 };
     let Ok(Answer::Lookup(found)) = cluster.send(&anchor, Ask::Lookup(lookup)).await else {
         panic!("a look-up answers")
     };
@@ -732,6 +734,7 @@ async fn leftovers_go_to_the_gateway_and_the_meta_range_knows_every_node() {
     let cluster = Cluster::start(3).await;
     let anchor = key("a");
     let prepare = pb::PrepareRequest {
+        is_part: false,
         txn: Some(cluster.txn(&anchor)),
         writes: vec![cluster.put(&anchor, b"1")],
         record: pb::RecordKind::Preparing as i32,

@@ -39,6 +39,10 @@ impl Replica {
             found.extend(AbandonedTxn::of_record(&anchor, id, &record, before));
             Ok(found.len() < SWEEP_FOUND_MAX)
         })?;
+        // Parts are too large to read again and again; `old_locks` finds them.
+        if self.core.lock().leader.as_ref().is_some_and(|leader| leader.has_parts()) {
+            return Ok(found);
+        }
         cursor.locks = walk(&*snapshot, Cf::Locks, &span, &cursor.locks, &mut |key, value| {
             let lock = Lock::decode(value).map_err(damaged("locks"))?;
             let key = Bytes::copy_from_slice(key);
@@ -47,24 +51,15 @@ impl Replica {
         })?;
         Ok(found)
     }
-}
 
-impl Replica {
-    /// The first locks of transactions that began to commit before `before`, in one bounded step
-    /// from the beginning of the range: few locks exist at any time.
-    ///
-    /// # Errors
-    /// [`ViewError`]: the node must stop.
-    pub fn old_locks(&self, before: Timestamp) -> Result<Vec<AbandonedTxn>, ViewError> {
-        let span = span_of(&self.descriptor());
-        let snapshot = self.node.engine.snapshot();
-        let mut found = Vec::new();
-        walk(&*snapshot, Cf::Locks, &span, &Bytes::new(), &mut |key, value| {
-            let lock = Lock::decode(value).map_err(damaged("locks"))?;
-            found.extend(AbandonedTxn::of_lock(&Bytes::copy_from_slice(key), &lock, before));
-            Ok(found.len() < SWEEP_FOUND_MAX)
-        })?;
-        Ok(found)
+    /// The first locks of transactions that began to commit before `before`, from the leader's
+    /// memory.
+    pub fn old_locks(&self, before: Timestamp) -> Vec<AbandonedTxn> {
+        let core = self.core.lock();
+        let locks = core.leader.iter().flat_map(|leader| leader.old_locks(before));
+        let found =
+            locks.map(|(key, txn)| AbandonedTxn::Undecided { txn: txn.clone(), met: key.clone() });
+        found.take(SWEEP_FOUND_MAX).collect()
     }
 }
 

@@ -86,6 +86,11 @@ impl Replica {
                 let why = format!("{} is being split or merged", self.range);
                 return Err(errors::unavailable(why));
             }
+            // Only a leader that serves knows all parts (rule B2).
+            let leader = self.leader(&mut core, term)?;
+            if !leader.serves() || leader.is_inside_part(&request.key) {
+                return Err(errors::unavailable("a large transaction may be committing there"));
+            }
             // From here on no lease read of these keys is served (rule L5).
             core.splitting = Some(request.key.clone());
             let body = Command::Split(pb::SplitCommand {

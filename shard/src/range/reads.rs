@@ -56,8 +56,10 @@ pub(super) struct Begun {
 }
 
 /// The reading transaction, and a closed timestamp if the read needs no lease.
-struct By {
+struct By<'a> {
     own: Option<TxnId>,
+    /// Rule B4.
+    pushed: &'a [Bytes],
     closed: Option<pb::Closed>,
 }
 
@@ -105,7 +107,13 @@ impl Replica {
     }
 
     /// Steps 1 and 2.
-    fn begin(&self, epoch: Option<pb::Epoch>, what: ReadSet<'_>, asked: Window, by: &By) -> Begins {
+    fn begin(
+        &self,
+        epoch: Option<pb::Epoch>,
+        what: ReadSet<'_>,
+        asked: Window,
+        by: &By<'_>,
+    ) -> Begins {
         self.check_read_ts(asked.read_ts)?;
         if let Some(closed) = by.closed {
             return self.begin_closed(epoch, what, asked, closed);
@@ -116,7 +124,7 @@ impl Replica {
             return Ok(Err(wait));
         }
         let leader = self.leader(&mut core, term)?;
-        let decided = match leader.begin_read(what, asked, by.own) {
+        let decided = match leader.begin_read_past(what, asked, by.own, by.pushed) {
             ReadStart::Clear(decided) => decided,
             ReadStart::Wait(waiting) => return Ok(Err(Attempt::Wait(waiting))),
             ReadStart::Refuse(error) => return Err(error),
@@ -218,6 +226,7 @@ impl Replica {
                     key: key.clone(),
                     txn: Some(lock.txn.to_pb()),
                     min_commit_ts: lock.min_commit_ts.0,
+                    is_part: lock.part.is_some(),
                 }),
                 format!("key {} is locked by transaction {}", Pretty(key), lock.txn.id),
             ),
@@ -232,7 +241,8 @@ impl Replica {
 
     pub(crate) fn read(&self, epoch: Option<pb::Epoch>, request: &pb::ReadRequest) -> Tried {
         let what = ReadSet::Keys(&request.keys);
-        let by = By { own: owner(&request.txn_id)?, closed: request.closed };
+        let by =
+            By { own: owner(&request.txn_id)?, pushed: &request.pushed, closed: request.closed };
         let observed = self.observed_here(request.observed, request.observed_node);
         let asked = Window::asked(request.read_ts, request.uncertain_upto, observed);
         let begun = match self.begin(epoch, what, asked, &by)? {
@@ -270,7 +280,8 @@ impl Replica {
         };
         let span = KeySpan { start: request.start.clone(), end };
         let what = ReadSet::Span(&span);
-        let by = By { own: owner(&request.txn_id)?, closed: request.closed };
+        let by =
+            By { own: owner(&request.txn_id)?, pushed: &request.pushed, closed: request.closed };
         let observed = self.observed_here(request.observed, request.observed_node);
         let asked = Window::asked(request.read_ts, request.uncertain_upto, observed);
         let begun = match self.begin(epoch, what, asked, &by)? {
@@ -528,17 +539,18 @@ impl Replica {
         };
         let wait = Duration::from_millis(u64::from(request.wait_ms));
         let until = deadline.min(now() + wait);
-        let mut known = None;
+        let (push_to, mut known) = (Timestamp(request.push_to), None);
+        self.check_read_ts(push_to)?;
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            let (answer, expires_in) = self.look(epoch, &txn, &mut known)?;
+            let (answer, expires_in) = self.look(epoch, (&txn, push_to), &mut known)?;
             let decided = matches!(
                 answer.status.as_ref().and_then(|status| status.state.as_ref()),
                 Some(pb::txn_status::State::Verdict(_))
             );
-            if decided || answer.expired || now() >= until {
+            if decided || answer.expired || answer.is_pushed || now() >= until {
                 return Ok(Answer::Lookup(answer));
             }
             let wake = until.min(now() + expires_in);
@@ -550,7 +562,7 @@ impl Replica {
     fn look(
         &self,
         epoch: Option<pb::Epoch>,
-        txn: &TxnMeta,
+        (txn, push_to): (&TxnMeta, Timestamp),
         known: &mut Option<(Bytes, Record)>,
     ) -> Result<(pb::LookupResponse, Duration), pb::RangeError> {
         let term = self.lead()?;
@@ -569,7 +581,8 @@ impl Replica {
             let record =
                 view.record_again(&txn.anchor, txn.id, known).map_err(|e| self.broken(&e))?;
             let now = clock.monotonic();
-            let answer = leader.lookup(txn, record, now)?;
+            let mut answer = leader.lookup(txn, record, now)?;
+            leader.push(record, push_to, &mut answer);
             (answer, leader.expires_at(txn.id).saturating_sub(now))
         };
         self.still_leads(term)?;

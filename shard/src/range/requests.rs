@@ -101,6 +101,7 @@ fn first_key(body: &Ask) -> Option<bytes::Bytes> {
         Ask::Scan(r) => Some(r.start.clone()),
         Ask::Prepare(r) => r.writes.first().map(|w| w.key.clone()),
         Ask::Commit(r) => r.writes.first().map(|w| w.key.clone()),
+        Ask::Seal(r) => anchor(&r.txn),
         Ask::Verdict(r) => anchor(&r.txn),
         Ask::Close(r) => Some(r.key.clone()),
         Ask::Resolve(r) => r.keys.first().cloned(),
@@ -149,6 +150,7 @@ impl Replica {
                 RangeMetrics::inc(&metrics.commits);
                 self.commit(epoch, r, deadline).await
             }
+            Ask::Seal(r) => Box::pin(self.seal(epoch, r, deadline)).await,
             Ask::Verdict(r) => {
                 RangeMetrics::inc(&metrics.verdicts);
                 Box::pin(self.verdict(epoch, r, deadline)).await
@@ -212,8 +214,10 @@ impl Replica {
                 Attempt::Wait(waiting) => {
                     let until = match waiting.on {
                         WaitOn::InFlight(_) => deadline,
-                        WaitOn::Lock(..) | WaitOn::Resolve(..) => *lock_wait_ends
-                            .get_or_insert_with(|| deadline.min(now() + LOCK_WAIT_MAX)),
+                        WaitOn::Lock(..) | WaitOn::Part(..) | WaitOn::Resolve(..) => {
+                            *lock_wait_ends
+                                .get_or_insert_with(|| deadline.min(now() + LOCK_WAIT_MAX))
+                        }
                     };
                     (until, waiting.give_up())
                 }

@@ -452,6 +452,7 @@ async fn a_sweep_finds_what_is_left_over_in_bounded_steps() {
     for n in 0..count {
         let name = format!("k{n:03}");
         let request = pb::PrepareRequest {
+            is_part: false,
             txn: Some(meta(100 + n as u128, &name, start)),
             writes: vec![put(&name, start)],
             record: pb::RecordKind::Preparing as i32,
@@ -482,8 +483,8 @@ async fn a_sweep_finds_what_is_left_over_in_bounded_steps() {
     }
     assert_eq!(met.len(), count, "each record and lock was found, the one-range commit was not");
     assert!(met.values().all(|times| *times >= 2), "{met:?}");
-    assert_eq!(bench.replica.old_locks(start).expect("it reads"), Vec::new());
-    let locks = bench.replica.old_locks(bench.now()).expect("it reads");
+    assert_eq!(bench.replica.old_locks(start), Vec::new());
+    let locks = bench.replica.old_locks(bench.now());
     assert_eq!(locks.len(), SWEEP_FOUND_MAX, "a bounded step finds the first locks");
 }
 

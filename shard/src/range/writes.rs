@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use quorate_proto::pb::command::Body as Command;
 use quorate_proto::pb::range_response::Body as Answer;
-use quorate_proto::{Timestamp, pb};
+use quorate_proto::{PARTS_FORMAT, Timestamp, pb};
 use quorate_txn::apply::{Floors, StateView, ViewError};
 use quorate_txn::keys;
 use quorate_txn::leader::{Admission, LeaderState};
@@ -55,6 +55,13 @@ impl Replica {
     ) -> Outcome {
         self.check_disk(&request.writes)?;
         let mut keys: Vec<&Bytes> = request.writes.iter().map(|w| &w.key).collect();
+        if request.is_part {
+            if format_of(&self.core.lock().state) < PARTS_FORMAT {
+                return Err(errors::unavailable("the range has not adopted the format of parts"));
+            }
+            // Admission checks that the other keys lie between these two.
+            keys = keys.first().into_iter().chain(keys.last()).copied().collect();
+        }
         if request.record() != pb::RecordKind::NoRecord {
             // The record is kept where the anchor is.
             keys.extend(request.txn.as_ref().map(|txn| &txn.anchor));
@@ -243,6 +250,28 @@ impl Replica {
         }
     }
 
+    /// Rule B4. Every push that found the record open has raised `max_read_ts`, here or at an
+    /// earlier leader (L2, L3).
+    pub(crate) async fn seal(
+        &self,
+        epoch: Option<pb::Epoch>,
+        request: pb::SealRequest,
+        deadline: Instant,
+    ) -> Outcome {
+        let anchor = request.txn.as_ref().map(|txn| txn.anchor.clone()).unwrap_or_default();
+        let sealed_at = self.node.clock.now().0;
+        let seal = pb::SealCommand { txn: request.txn, keys: request.keys, sealed_at };
+        self.replicate(epoch, &[&anchor], Command::Seal(seal), deadline).await?;
+        let term = self.lead()?;
+        let mut core = self.core.lock();
+        match self.leader(&mut core, term)? {
+            leader if leader.serves() => {
+                Ok(Answer::Seal(pb::SealResponse { max_read_ts: leader.max_read_ts().0 }))
+            }
+            _ => Err(errors::no_lease(self.range)),
+        }
+    }
+
     pub(crate) async fn verdict(
         &self,
         epoch: Option<pb::Epoch>,
@@ -283,14 +312,23 @@ impl Replica {
         request: pb::ResolveRequest,
         deadline: Instant,
     ) -> Outcome {
-        let asked = request.keys.clone();
-        let keys: Vec<&Bytes> = asked.iter().collect();
-        let body = Command::Resolve(pb::ResolveCommand {
-            txn_id: request.txn_id,
-            keys: request.keys,
-            verdict: request.verdict,
-        });
-        self.replicate(epoch, &keys, body, deadline).await
+        let pb::ResolveRequest { txn_id, keys, verdict } = request;
+        let resolve = async |keys: Vec<Bytes>| {
+            let command =
+                pb::ResolveCommand { txn_id: txn_id.clone(), keys: keys.clone(), verdict };
+            self.replicate(epoch, &Vec::from_iter(&keys), Command::Resolve(command), deadline).await
+        };
+        // Each part gets a command of its own, or one entry would occupy the range for long.
+        let (parts, others): (Vec<_>, Vec<_>) = match &self.core.lock().leader {
+            Some(leader) if keys.len() > 1 && leader.has_parts() => {
+                keys.into_iter().partition(|key| leader.has_part_at(key))
+            }
+            _ => (Vec::new(), keys),
+        };
+        for first_key in parts {
+            resolve(vec![first_key]).await?;
+        }
+        resolve(others).await
     }
 
     pub(crate) async fn drop_record(

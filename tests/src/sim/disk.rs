@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_gateway::large::Limits;
 use quorate_proto::{RangeId, Timestamp};
 use quorate_shard::engine::{
     Batch, Cf, Engine, EngineError, EngineMetrics, EngineSnapshot, ExportedFile, KeySpan,
@@ -42,6 +43,8 @@ pub struct Habits {
     pub follower_read_age: Duration,
     /// The disk runs full now and then.
     pub fills_up: bool,
+    /// The sizes at which transactions spill and commit in parts.
+    pub limits: Limits,
 }
 
 /// One incarnation of a node, from its start to its crash.
@@ -393,6 +396,7 @@ mod tests {
     fn life(dir: &tempfile::TempDir, forgets: u32) -> Arc<Life> {
         let dir = dir.path().join("m1");
         let habits = Habits {
+            limits: Limits::default(),
             fills_up: false,
             flush_per_mille: 0,
             compact_per_mille: 0,

@@ -268,6 +268,7 @@ impl Machine {
         // versions (rule R4).
         let (connector, clock, cluster) = (node.connector(), node.clock(), node.cluster_id());
         let gateway = Gateway::new(connector, clock, cluster, SAFE_POINT_LAG);
+        gateway.kv().large.set_limits(self.habits.limits);
         gateway.kv().followers.ask_for(self.habits.follower_read_age);
         node.set_gateway(Arc::new(Barrier(gateway.clone())));
         let fresh: JoinHandle<()> = runtime::spawn(gateway.catalog().clone().keep_fresh());

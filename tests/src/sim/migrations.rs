@@ -82,7 +82,11 @@ const RULES: [Rule; 3] = [
     Rule {
         add: &["CREATE INDEX moved_by_n ON moved_children (n)"],
         drop: "DROP INDEX IF EXISTS moved_by_n",
-        broken: "SELECT count(*) FROM moved_children c WHERE NOT EXISTS \
+        // The rows without an entry, and the entries without a row.
+        broken: "SELECT count(*) + (SELECT abs(count(*) - (SELECT count(*) FROM moved_children)) \
+                 FROM generate_series(-6, 6) g, \
+                 LATERAL (SELECT id FROM moved_children WHERE n = g LIMIT 1000) i) \
+                 FROM moved_children c WHERE NOT EXISTS \
                  (SELECT FROM (SELECT id FROM moved_children WHERE n = c.n LIMIT 100) i \
                  WHERE i.id = c.id)",
     },
@@ -182,6 +186,10 @@ impl Migrating {
         let n = self.rng.random_range(-6..6);
         let sql = match self.rng.random_range(0..4) {
             0 => format!("DELETE FROM moved_parents WHERE id = {parent}"),
+            1 => format!(
+                "UPDATE moved_children SET n = {n} \
+                 WHERE id = (SELECT min(id) FROM moved_children WHERE parent = {parent})"
+            ),
             _ => format!(
                 "WITH p AS (INSERT INTO moved_parents VALUES ({parent}) ON CONFLICT DO NOTHING) \
                  INSERT INTO moved_children VALUES ({}, {parent}, {n})",

@@ -128,6 +128,7 @@ fn name_of(call: &pb::Call) -> String {
         Some(B::Scan(_)) => "scan",
         Some(B::Prepare(_)) => "prepare",
         Some(B::Commit(_)) => "commit",
+        Some(B::Seal(_)) => "seal",
         Some(B::Verdict(_)) => "verdict",
         Some(B::Close(_)) => "close",
         Some(B::Resolve(_)) => "resolve",

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_gateway::large::Limits;
 use quorate_proto::pb;
 use quorate_shard::node::Start;
 use quorate_txn::injected_bugs::Bug;
@@ -62,6 +63,19 @@ impl Setup {
     /// Whether the workload of constraints runs: in one of five seeds.
     fn has_constraints(&self) -> bool {
         self.seed.is_multiple_of(5)
+    }
+
+    /// In one of three seeds, nearly every transaction spills and commits in parts, and every index
+    /// is loaded in bulk.
+    fn limits(&self) -> Limits {
+        let tiny = Limits {
+            buffer_bytes: 200,
+            whole_keys: 1,
+            part_keys: 3,
+            part_bytes: 1 << 10,
+            split_bytes: 1 << 10,
+        };
+        if self.seed % 3 == 2 { tiny } else { Limits::default() }
     }
 
     /// Whether migrations run: in one of five seeds, and in the healthy ones.
@@ -192,6 +206,7 @@ fn machines(
             gc_window,
             follower_read_age,
             fills_up: setup.fills_disks(),
+            limits: setup.limits(),
             forgets_sync_per_mille: if Bug::SyncForgotten.is_injected() { 500 } else { 0 },
         };
         Machine::new(number, rng.random(), habits, clock, dir, net, trace)

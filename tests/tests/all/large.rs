@@ -1,49 +1,175 @@
-//! Transactions of many rows: committed whole over several ranges, or refused whole.
+//! Transactions and schema changes of many rows, which spill and commit in parts.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use quorate_tests::bank::{self, sqlstate};
 use quorate_tests::cluster::Cluster;
 use quorate_tests::permit;
+use quorate_tests::process::wait_until_async;
+use quorate_tests::shared::Database;
+use tokio_postgres::Client;
 
-/// How often a commit may abort by timeout, as happens on a busy machine.
-const TRIES_MAX: usize = 10;
 /// Enough that work which grows with the square of it takes minutes in a debug build.
 const ROWS: i64 = 40_000;
+const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Runs the statements, and retries them if the commit was aborted by a timeout.
-async fn in_time(client: &tokio_postgres::Client, text: &str) {
-    for _ in 0..TRIES_MAX {
-        match client.batch_execute(text).await {
-            Ok(()) => return,
-            Err(e) if e.as_db_error().is_some_and(|e| e.message().contains("in time")) => {}
-            Err(e) => panic!("{e:?}"),
-        }
-        let _ended = client.batch_execute("ROLLBACK").await;
-    }
-    panic!("not once in time: {text}");
+async fn connect(url: &str) -> Client {
+    bank::connect(url).await.expect("it answers")
+}
+
+async fn run(client: &Client, text: &str) {
+    client.batch_execute(text).await.unwrap_or_else(|error| panic!("{text}: {error:?}"));
+}
+
+async fn refusal(client: &Client, text: &str) -> String {
+    sqlstate(&client.batch_execute(text).await.expect_err(text))
+}
+
+async fn count(client: &Client, rows: &str) -> i64 {
+    let row = client.query_one(&format!("SELECT count(*) FROM {rows}"), &[]).await;
+    row.unwrap_or_else(|error| panic!("{rows}: {error:?}")).get(0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tens_of_thousands_of_rows_commit_in_two_ranges_and_too_many_bytes_are_refused() {
+async fn many_rows_and_many_bytes_commit_whole_or_not_at_all() {
     let _permit = permit::exclusive().await;
-    let cluster = Cluster::three().await;
-    let client = bank::connect(&cluster.url(0)).await.expect("it answers");
-    let create = "CREATE TABLE big (id int PRIMARY KEY, v text)";
-    client.batch_execute(create).await.expect("made");
-    let half = format!("ALTER TABLE big SPLIT AT VALUES ({})", ROWS / 2);
-    client.batch_execute(&half).await.expect("cut");
-    let count = async || {
-        let row = client.query_one("SELECT count(*) FROM big", &[]).await.expect("it counts");
-        row.get::<_, i64>(0)
+    let mut cluster = Cluster::three().await;
+    let client = connect(&cluster.url(0)).await;
+    run(&client, "CREATE TABLE big (id int PRIMARY KEY, v text)").await;
+    run(&client, &format!("ALTER TABLE big SPLIT AT VALUES ({})", ROWS / 2)).await;
+    run(
+        &client,
+        &format!("INSERT INTO big SELECT g, 'row ' || g FROM generate_series(1, {ROWS}) g"),
+    )
+    .await;
+    run(&client, "BEGIN; UPDATE big SET v = v || '!'; COMMIT").await;
+    assert_eq!(count(&client, "big WHERE v LIKE '%!'").await, ROWS);
+    run(&client, "INSERT INTO big SELECT -g, repeat('x', 60000) FROM generate_series(1, 1000) g")
+        .await;
+    assert_eq!(count(&client, "big").await, ROWS + 1000);
+    assert_eq!(
+        refusal(&client, "INSERT INTO big VALUES (0, repeat('x', 49 << 20))").await,
+        "54000"
+    );
+
+    // The coordinator dies when it has begun to send its parts.
+    let prepares = async |cluster: &Cluster| {
+        let mut all = 0.0;
+        for node in 0..3 {
+            let metrics = cluster.status(node).await.expect("it answers").metrics;
+            all += metrics
+                .iter()
+                .filter(|(name, _)| name.contains("prepares"))
+                .map(|it| it.1)
+                .sum::<f64>();
+        }
+        all
     };
-    let insert = format!("INSERT INTO big SELECT g, 'row ' || g FROM generate_series(1, {ROWS}) g");
-    in_time(&client, &insert).await;
-    assert_eq!(count().await, ROWS);
-    in_time(&client, "BEGIN; UPDATE big SET v = v || '!'; COMMIT").await;
-    let changed = "SELECT count(*) FROM big WHERE v LIKE '%!'";
-    let row = client.query_one(changed, &[]).await.expect("it counts");
-    assert_eq!(row.get::<_, i64>(0), ROWS);
-    let huge = "INSERT INTO big SELECT -g, repeat('x', 60000) FROM generate_series(1, 1000) g";
-    let refused = client.batch_execute(huge).await.expect_err("57 MiB are too many");
-    assert_eq!(sqlstate(&refused), "54000");
-    assert_eq!(count().await, ROWS);
+    run(&client, "BEGIN; UPDATE big SET v = v || '?'").await;
+    let before = prepares(&cluster).await;
+    let commit = tokio::spawn(async move { client.batch_execute("COMMIT").await });
+    wait_until_async("parts are sent", PATIENCE, async || prepares(&cluster).await > before + 8.0)
+        .await;
+    cluster.kill(0);
+    let is_acknowledged = commit.await.expect("the task ends").is_ok();
+    let other = connect(&cluster.url(1)).await;
+    let changed = count(&other, "big WHERE v LIKE '%?'").await;
+    assert!(changed == ROWS + 1000 || changed == 0 && !is_acknowledged, "{changed} rows");
+    run(&other, "UPDATE big SET v = 'free' WHERE id IN (-1000, -1, 1)").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_that_spills_keeps_its_constraints_and_savepoints() {
+    let database = Database::create().await;
+    let client = connect(&database.url(0)).await;
+    run(&client, "CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (0), (1)").await;
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, p int REFERENCES p, v text)").await;
+    // 20 MB, whose last row has the given key and parent.
+    let insert = |id: i32, parent: i32| {
+        format!(
+            "INSERT INTO t SELECT g, g % 2, repeat('x', 20000) FROM generate_series(1, 999) g \
+             UNION ALL SELECT {id}, {parent}, ''"
+        )
+    };
+    assert_eq!(refusal(&client, &insert(1, 0)).await, "23505");
+    assert_eq!(refusal(&client, &insert(1000, 2)).await, "23503");
+    let twice = format!("{} ON CONFLICT (id) DO UPDATE SET p = 0", insert(1, 0));
+    assert_eq!(refusal(&client, &twice).await, "21000");
+    run(&client, &format!("BEGIN; {}; SAVEPOINT filled", insert(1000, 0))).await;
+    // Each row takes the key that the next one gives up, and the join returns it twice.
+    let shift = "UPDATE t SET id = t.id + 1 FROM generate_series(1, 2)";
+    assert_eq!(client.execute(shift, &[]).await.expect(shift), 1000);
+    assert_eq!((count(&client, "t").await, count(&client, "t WHERE id = 1").await), (1000, 0));
+    assert_eq!(refusal(&client, &insert(1000, 0)).await, "23505");
+    run(&client, "ROLLBACK TO filled; DELETE FROM t WHERE id > 990; COMMIT").await;
+    let other = connect(&database.url(1)).await;
+    assert_eq!(count(&other, "t").await, 990);
+    assert_eq!(count(&other, "t WHERE length(v) = 20000 AND id <= 990 AND p = id % 2").await, 990);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexes_rewrites_and_templates_are_written_in_parts() {
+    let database = Database::create().await;
+    let client = connect(&database.url(0)).await;
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY, v int, tags int[])").await;
+    run(
+        &client,
+        "INSERT INTO t SELECT g, g % 5000, ARRAY[g % 10, 10] FROM generate_series(1, 5001) g",
+    )
+    .await;
+    // The duplicates are the first and the last row.
+    let error = client.batch_execute("CREATE UNIQUE INDEX ON t (v)").await.expect_err("1 is twice");
+    let error = error.as_db_error().expect("the server's");
+    assert_eq!(error.message(), "could not create unique index \"t_v_idx\"");
+    assert_eq!(error.detail(), Some("Key (v)=(1) is duplicated."));
+    run(&client, "CREATE INDEX ON t USING gin (tags)").await;
+    run(&client, "ALTER TABLE t ALTER v TYPE bigint USING id").await;
+    run(&client, "BEGIN; CREATE UNIQUE INDEX ON t (v); COMMIT").await;
+    run(&client, "REINDEX TABLE t").await;
+    let name: String =
+        client.query_one("SELECT current_database()::text", &[]).await.expect("named").get(0);
+    run(&client, &format!("CREATE DATABASE {name}_copy TEMPLATE {name}")).await;
+    let copy = connect(&format!("{}_copy", database.url(1))).await;
+    for client in [&client, &copy] {
+        assert_eq!(count(client, "t WHERE tags @> '{3}'").await, 500);
+        assert_eq!(count(client, "t WHERE v BETWEEN 4990 AND 6000").await, 12);
+        assert_eq!(refusal(client, "INSERT INTO t VALUES (0, 5001)").await, "23505");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_is_loaded_beside_writers() {
+    const STORED: i64 = 20_000;
+    let database = Database::create().await;
+    let (builder, writer) = (connect(&database.url(0)).await, connect(&database.url(1)).await);
+    let watcher = connect(&database.url(0)).await;
+    run(&builder, "CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    run(&builder, &format!("INSERT INTO t SELECT g, g FROM generate_series(1, {STORED}) g")).await;
+    run(&writer, "SET default_transaction_isolation = 'read committed'").await;
+    let is_built = AtomicBool::new(false);
+    let build = async {
+        run(&builder, "CREATE UNIQUE INDEX by_v ON t (v)").await;
+        is_built.store(true, Ordering::Relaxed);
+    };
+    // A stale entry would keep the key of a changed or deleted row from being taken again.
+    let write = async {
+        let (mut id, mut is_listed) = (1, false);
+        while !is_built.load(Ordering::Relaxed) && id < STORED {
+            run(&writer, &format!("UPDATE t SET v = -id WHERE id = {id}")).await;
+            run(&writer, &format!("DELETE FROM t WHERE id = {id} + 1")).await;
+            run(&writer, &format!("INSERT INTO t VALUES (-{id}, {id})")).await;
+            is_listed |=
+                count(&watcher, "pg_stat_progress_create_index WHERE relid = 't'::regclass").await
+                    == 1;
+            id += 2;
+        }
+        (id, is_listed)
+    };
+    let ((), (next, is_listed)) = tokio::join!(build, write);
+    assert!(is_listed, "the build was shown");
+    let through_index = format!("(SELECT v FROM t ORDER BY v LIMIT {}) s", 2 * STORED);
+    assert_eq!((count(&writer, "t").await, count(&writer, &through_index).await), (STORED, STORED));
+    run(&writer, &format!("INSERT INTO t SELECT -g, g FROM generate_series(2, {next}, 2) g")).await;
+    assert_eq!(refusal(&writer, "INSERT INTO t VALUES (0, -1)").await, "23505");
 }

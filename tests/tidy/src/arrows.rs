@@ -30,6 +30,11 @@ const ARROWS: &[Arrow] = &[
     },
     Arrow { crate_folder: "planner/types", may_use: &[], knows_nothing_of: WITHOUT_DATAFUSION },
     Arrow {
+        crate_folder: "planner/spill",
+        may_use: &["types"],
+        knows_nothing_of: WITHOUT_DATAFUSION,
+    },
+    Arrow {
         crate_folder: "planner/functions",
         may_use: &["types"],
         knows_nothing_of: WITHOUT_DATAFUSION,
@@ -51,7 +56,7 @@ const ARROWS: &[Arrow] = &[
     },
     Arrow {
         crate_folder: "planner/rows",
-        may_use: &["bind", "catalog", "syntax", "functions", "types", "txn", "proto"],
+        may_use: &["bind", "catalog", "syntax", "functions", "spill", "types", "txn", "proto"],
         knows_nothing_of: WITHOUT_DATAFUSION,
     },
     Arrow {
@@ -92,7 +97,7 @@ const ARROWS: &[Arrow] = &[
     },
     Arrow {
         crate_folder: "gateway/kvclient",
-        may_use: &["catalog", "syntax", "functions", "types", "txn", "proto"],
+        may_use: &["catalog", "syntax", "functions", "spill", "types", "txn", "proto"],
         knows_nothing_of: &["rocksdb", "raft", "raft-engine", "datafusion", "pgwire"],
     },
     Arrow {

@@ -103,6 +103,7 @@ pub fn locked(key: &Bytes, lock: &Lock) -> Refusal {
             key: key.clone(),
             txn: Some(lock.txn.to_pb()),
             min_commit_ts: lock.min_commit_ts.0,
+            is_part: lock.part.is_some(),
         }),
         format!("key {} is locked by transaction {}", Pretty(key), lock.txn.id),
     )
@@ -186,13 +187,29 @@ pub fn test_reads(
                 None => continue,
             }
         }
-        let span = KeySpan::of_check(check);
-        let read_at = Timestamp(check.read_at);
-        if let Some(event) = view.first_event_after(&span, read_at, upto)? {
-            return Ok(Err(conflict(&event.key, event.ts, read_at)));
+        if let Err(conflict) = test_events(std::slice::from_ref(check), upto, view)? {
+            return Ok(Err(conflict));
         }
-        if let Some((key, lock)) = view.first_foreign_lock(&span, own)? {
+        if let Some((key, lock)) = view.first_foreign_lock(&KeySpan::of_check(check), own)? {
             return Ok(Err(locked(&key, &lock)));
+        }
+    }
+    Ok(Ok(()))
+}
+
+/// Tests that what was read has no event since then, up to a timestamp.
+///
+/// # Errors
+/// The outer error is a [`ViewError`]; the inner one is returned to the reader.
+pub fn test_events(
+    checks: &[pb::ReadCheck],
+    upto: Timestamp,
+    view: &dyn StateView,
+) -> Result<Result<(), Refusal>, ViewError> {
+    for check in checks {
+        let read_at = Timestamp(check.read_at);
+        if let Some(event) = view.first_event_after(&KeySpan::of_check(check), read_at, upto)? {
+            return Ok(Err(conflict(&event.key, event.ts, read_at)));
         }
     }
     Ok(Ok(()))

@@ -1,7 +1,7 @@
 //! The deterministic state machine of the transaction commands: what a range does with each of
 //! them, as a pure function of the state before it.
 //!
-//! One file a command: [`prepare`], [`commit`], [`verdict`], [`close`], [`resolve`],
+//! One file a command: [`prepare`], [`commit`], [`seal`], [`verdict`], [`close`], [`resolve`],
 //! [`drop_record`], [`raise_floors`]; [`checks`] holds what prepare and one-range commit share.
 //! Every answer, errors included, depends on the command and the replicated state alone, so all
 //! replicas agree. Term and epoch were checked before (rule L4).
@@ -36,6 +36,7 @@ pub mod drop_record;
 pub mod prepare;
 pub mod raise_floors;
 pub mod resolve;
+pub mod seal;
 pub mod verdict;
 
 use std::fmt;
@@ -306,6 +307,7 @@ pub fn apply(
     let applied = match body {
         Body::Prepare(command) => prepare::apply(command, floors, view)?,
         Body::Commit(command) => commit::apply(command, floors, view)?,
+        Body::Seal(command) => seal::apply(command, view)?,
         Body::Verdict(command) => verdict::apply(command, floors, view)?,
         Body::Close(command) => close::apply(command, floors, view)?,
         Body::Resolve(command) => resolve::apply(command, view)?,

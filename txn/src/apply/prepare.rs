@@ -33,6 +33,11 @@ fn check_shape(command: &pb::PrepareCommand, txn: &TxnMeta) -> Result<(), &'stat
     if record && pb::RecordKind::try_from(command.record).is_err() {
         return Err("the kind of the record is unknown");
     }
+    if command.part.is_some() {
+        let is_open = command.keys.is_empty() && command.record() != pb::RecordKind::Staging;
+        let is_valid = is_open && command.writes.len() == 1;
+        return if is_valid { Ok(()) } else { Err("a part has one lock and an open record") };
+    }
     let named: BTreeSet<&Bytes> = match record {
         true => command.keys.iter().collect(),
         false => BTreeSet::new(),
@@ -41,6 +46,11 @@ fn check_shape(command: &pb::PrepareCommand, txn: &TxnMeta) -> Result<(), &'stat
         return Err("the record names every key");
     }
     Ok(())
+}
+
+/// B2: only the part with the record has to come in time. A late part counts for nothing.
+fn has_deadline(command: &pb::PrepareCommand) -> bool {
+    command.part.is_none() || command.record() != pb::RecordKind::NoRecord
 }
 
 fn new_record(command: &pb::PrepareCommand, txn: &TxnMeta) -> Option<Record> {
@@ -93,6 +103,7 @@ pub fn apply(
         return Ok(min_commit_ts(stored));
     }
     if let Some(error) = checks::below_txn_floor(&txn, floors)
+        .filter(|_| has_deadline(command))
         .or_else(|| checks::below_safe_point(missing.iter().map(|(w, _)| *w), &[], floors))
     {
         return Ok(Applied::error(error));
@@ -115,6 +126,7 @@ pub fn apply(
                 local_ts: Timestamp(command.local_ts),
                 value: (!write.delete).then(|| write.value.clone()),
                 known_absent: write.known_absent,
+                part: command.part.clone(),
             },
         });
     }

@@ -7,7 +7,8 @@ use quorate_proto::{TxnId, pb};
 use super::checks::{self, Found};
 use super::commit::replace;
 use super::{Applied, ApplyError, Mutation, StateView, id_of};
-use crate::state::{Lock, Verdict};
+use crate::part;
+use crate::state::{Lock, Verdict, Version};
 
 fn resolve(
     key: &Bytes,
@@ -25,12 +26,21 @@ fn resolve(
     if ts < lock.min_commit_ts {
         return Ok(());
     }
-    let latest = view.latest(key)?;
-    let found = Found { newest: latest.as_ref().map(|v| v.commit_ts).unwrap_or_default(), latest };
-    checks::assert_above(ts, &found, key)?;
-    let value = lock.value.as_ref();
-    replace(key, value, found.latest.as_ref(), ts, lock.local_ts, mutations);
-    Ok(())
+    let mut write = |key: &Bytes, value: Option<&Bytes>, latest: Option<Version>| {
+        let newest = latest.as_ref().map(|version| version.commit_ts).unwrap_or_default();
+        let found = Found { newest, latest };
+        checks::assert_above(ts, &found, key)?;
+        replace(key, value, found.latest.as_ref(), ts, lock.local_ts, mutations);
+        Ok(())
+    };
+    let Some(part) = &lock.part else {
+        return write(key, lock.value.as_ref(), view.latest(key)?);
+    };
+    part::unpack(part)?.iter().try_for_each(|next| {
+        // The leader has kept other writers away since it looked at the key.
+        let latest = if next.known_absent { None } else { view.latest(&next.key)? };
+        write(&next.key, (!next.delete).then_some(&next.value), latest)
+    })
 }
 
 /// Resolves the locks of a transaction at these keys; shared with the verdict.

@@ -183,6 +183,7 @@ impl ApplyRunner {
         });
         Ok(match name {
             "prepare" => Body::Prepare(pb::PrepareCommand {
+                part: None,
                 txn,
                 writes: logged.collect(),
                 record: args.record(),

@@ -98,6 +98,11 @@ fn decide(
     let Some(record) = view.record(&txn.anchor, txn.id)? else {
         return Ok(without_record(&txn, asked, floors));
     };
+    if record.is_open() && asked != Verdict::Aborted {
+        return Ok(Applied::invalid("an open transaction is sealed before it commits"));
+    }
+    // A seal has renewed the time from which the floor counts (B2).
+    let txn = TxnMeta { commit_start: txn.commit_start.max(record.commit_start), ..txn };
     match (record.state, asked) {
         (RecordState::Committed { ts, .. }, _) => Ok(answer(Verdict::Committed(ts))),
         (RecordState::Aborted, _) => Ok(answer(Verdict::Aborted)),

@@ -87,6 +87,7 @@ impl Coordinator {
                     txn_id: txn.id.to_bytes(),
                     upto: self.max_min_commit_ts.0,
                     checks: checks.clone(),
+                    pushed: Vec::new(),
                 };
                 (checks.first()?.start.clone(), Body::Check(request))
             }
@@ -133,6 +134,7 @@ impl Coordinator {
             writes: writes.collect(),
             record: i32::from(record),
             keys: if at_anchor { self.all_keys() } else { Vec::new() },
+            is_part: false,
             lock_owner: self.lock_owner(),
             who: self.plan.who.as_deref().cloned(),
         }

@@ -44,9 +44,9 @@ pub enum Admission {
 }
 
 /// Both kinds of request, as admission sees them.
-struct Candidate<'a> {
-    txn: TxnMeta,
-    writes: &'a [pb::Write],
+pub(super) struct Candidate<'a> {
+    pub txn: TxnMeta,
+    pub writes: &'a [pb::Write],
     checks: &'a [pb::ReadCheck],
     lock_owner: Option<TxnId>,
     who: Option<&'a pb::LockOwner>,
@@ -60,7 +60,7 @@ struct Passed {
     newest: Timestamp,
 }
 
-fn error(error: pb::RangeError) -> Admission {
+pub(super) fn error(error: pb::RangeError) -> Admission {
     Admission::Answer(pb::range_response::Body::Error(error))
 }
 
@@ -106,6 +106,9 @@ impl LeaderState {
         if request.record != i32::from(pb::RecordKind::NoRecord) && self.serves() {
             self.liveness.touch(candidate.txn.id, now);
         }
+        if request.is_part {
+            return self.admit_part((&candidate, request.record()), floors, view, clock);
+        }
         self.admit(
             &candidate,
             floors,
@@ -124,6 +127,7 @@ impl LeaderState {
                     keys: request.keys.clone(),
                     min_commit_ts: ts.0,
                     local_ts: ts.0,
+                    part: None,
                 })
             },
         )
@@ -187,7 +191,7 @@ impl LeaderState {
             Standing::Refused(key) => return Ok(error(checks::refused(&key))),
             Standing::None | Standing::Undecided(_) => {}
         }
-        if let Some(waiting) = self.in_the_way(candidate) {
+        if let Some(waiting) = self.in_the_way(candidate, view)? {
             return Ok(wait_or_refuse(candidate, waiting));
         }
         if let Some(busy) = self.row_in_the_way(candidate) {
@@ -206,20 +210,20 @@ impl LeaderState {
         admission
     }
 
-    fn in_the_way(&self, candidate: &Candidate<'_>) -> Option<Waiting> {
-        let own = candidate.txn.id;
-        candidate
-            .writes
-            .iter()
-            .find_map(|write| self.table.in_writers_way(&write.key, own))
-            .or_else(|| {
-                candidate.checks.iter().find_map(|check| self.table.in_checkers_way(check, own))
-            })
+    fn in_the_way(
+        &self,
+        candidate: &Candidate<'_>,
+        view: &dyn StateView,
+    ) -> Result<Option<Waiting>, ViewError> {
+        let id = candidate.txn.id;
+        let writes = candidate.writes.iter().map(|write| self.in_writers_way(&write.key, id, view));
+        let checks = candidate.checks.iter().map(|check| self.in_checkers_way(check, &[id], view));
+        writes.chain(checks).find_map(Result::transpose).transpose()
     }
 
     /// The row lock that blocks a write, unless the write was prepared before: a prepare is not
     /// taken back. A new row yields only to an owner that adds the key or may delete it (W1).
-    fn row_in_the_way(&self, candidate: &Candidate<'_>) -> Option<pb::RangeError> {
+    pub(super) fn row_in_the_way(&self, candidate: &Candidate<'_>) -> Option<pb::RangeError> {
         candidate.writes.iter().find_map(|write| {
             let mode = if write.must_be_absent { Mode::KeyShare } else { Mode::of_write(write) };
             let other = self.rows.against_write(&write.key, candidate.lock_owner, mode)?;
@@ -307,18 +311,20 @@ impl LeaderState {
 
 /// P13: only the older of two waits for the lock of the other. A write in flight and the lock of a
 /// decided transaction end by themselves and every transaction waits for them.
-fn wait_or_refuse(candidate: &Candidate<'_>, waiting: Waiting) -> Admission {
+pub(super) fn wait_or_refuse(candidate: &Candidate<'_>, waiting: Waiting) -> Admission {
     match &waiting.on {
-        WaitOn::Lock(holder, _)
+        WaitOn::Lock(holder, _) | WaitOn::Part(holder, _)
             if holder.age() < candidate.txn.age() && !Bug::CommittersWait.is_injected() =>
         {
             error(waiting.give_up())
         }
-        WaitOn::Lock(..) | WaitOn::Resolve(..) | WaitOn::InFlight(_) => Admission::Wait(waiting),
+        WaitOn::Lock(..) | WaitOn::Part(..) | WaitOn::Resolve(..) | WaitOn::InFlight(_) => {
+            Admission::Wait(waiting)
+        }
     }
 }
 
-fn logged(write: &pb::Write) -> pb::LoggedWrite {
+pub(super) fn logged(write: &pb::Write) -> pb::LoggedWrite {
     pb::LoggedWrite {
         key: write.key.clone(),
         delete: write.delete,

@@ -195,6 +195,16 @@ impl LockTable {
         }
     }
 
+    /// The replicated locks, each with its transaction.
+    pub fn locks(&self) -> impl Iterator<Item = (&Bytes, &TxnMeta)> {
+        self.entries.iter().filter_map(|(key, entry)| Some((key, &entry.held.as_ref()?.txn)))
+    }
+
+    /// The keys of a span that have a flight or a lock.
+    pub fn keys_in<'a>(&'a self, span: &KeySpan) -> impl Iterator<Item = &'a Bytes> + use<'a> {
+        self.span(span).map(|(key, _)| key)
+    }
+
     fn span<'a>(
         &'a self,
         span: &KeySpan,

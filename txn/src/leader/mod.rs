@@ -3,6 +3,7 @@
 //!
 //! * [`intent_table`]: writes in flight and replicated locks, by key (P1).
 //! * [`admission`]: prepare and one-range commit, from request to command (P1, P9, P13).
+//! * `part_locks`, `part_admission`: the same two for the parts of large transactions (B2).
 //! * [`reading`]: reads and checks against the table (P1, P9, R2).
 //! * [`commit_hints`]: locks known to be committed before their verdict is replicated (P10).
 //! * [`liveness`]: which coordinators are considered dead (P11).
@@ -31,11 +32,15 @@ pub mod commit_hints;
 pub mod intent_table;
 pub mod liveness;
 mod lock_modes;
+mod part_admission;
+mod part_locks;
 pub mod reading;
 pub mod recent;
 pub mod row_lock_requests;
 pub mod row_locks;
 mod span_locks;
+mod waiting;
+mod window;
 
 use std::fmt;
 use std::time::Duration;
@@ -43,78 +48,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_proto::{Timestamp, TxnId, pb, pb::range_error::Kind};
 
-use crate::apply::Mutation;
+use crate::apply::{Mutation, StateView, ViewError};
 use crate::config::LOCK_TTL;
 use crate::injected_bugs::Bug;
+use crate::keys::KeySpan;
 use crate::state::{Lock, Record, TxnMeta};
 pub use admission::Admission;
 use catalog_events::CatalogEvents;
 pub use commit_hints::DecidedLock;
 use intent_table::LockTable;
 use liveness::CoordinatorLiveness;
-pub use reading::{ReadSet, ReadStart, Window};
+use part_locks::PartLocks;
+pub use reading::{ReadSet, ReadStart};
 use recent::RecentWriters;
 use row_locks::RowLocks;
-
-/// The keys of one request in the lock table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub u64);
-
-impl fmt::Display for Ticket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{}", self.0)
-    }
-}
-
-/// What a request must wait for before it is tried again.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WaitOn {
-    /// A proposal that will be applied, or lost with the leader.
-    InFlight(TxnId),
-    /// A replicated lock of a younger transaction. After a while ask for its verdict (P11).
-    Lock(Box<TxnMeta>, Timestamp),
-    /// A replicated lock of a transaction that is known to be committed (P10); its resolve is on
-    /// its way.
-    Resolve(Box<TxnMeta>, Timestamp),
-}
-
-/// Where and for what a request waits; it holds nothing meanwhile.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waiting {
-    /// The key in the way.
-    pub key: Bytes,
-    /// What holds the key.
-    pub on: WaitOn,
-}
-
-impl Waiting {
-    /// What to answer when waiting took too long: the holder to ask about, or "try again".
-    pub fn give_up(&self) -> pb::RangeError {
-        match &self.on {
-            WaitOn::Lock(txn, min_commit_ts) | WaitOn::Resolve(txn, min_commit_ts) => {
-                locked(&self.key, txn, *min_commit_ts)
-            }
-            WaitOn::InFlight(id) => unavailable(format!("a write of {id} is being replicated")),
-        }
-    }
-
-    /// Whether the wait ends regardless of any waiter. Even a request that may not wait for other
-    /// transactions waits for this.
-    pub fn ends_by_itself(&self) -> bool {
-        !matches!(self.on, WaitOn::Lock(..))
-    }
-}
-
-impl fmt::Display for Waiting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let key = crate::keys::Pretty(&self.key);
-        match &self.on {
-            WaitOn::InFlight(id) => write!(f, "wait at {key} for {id} in flight"),
-            WaitOn::Lock(txn, min) => write!(f, "wait at {key} for lock of {} min={min}", txn.id),
-            WaitOn::Resolve(txn, _) => write!(f, "wait at {key} for the resolve of {}", txn.id),
-        }
-    }
-}
+pub use waiting::{Ticket, WaitOn, Waiting};
+pub(crate) use waiting::{locked, unavailable};
+pub use window::Window;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -137,6 +87,7 @@ pub struct LeaderState {
     /// No event timestamped by an earlier leader's clock has a later local time.
     others_upto: Timestamp,
     table: LockTable,
+    parts: PartLocks,
     /// Row locks. They only decide which request waits; correctness does not depend on them.
     pub rows: RowLocks,
     /// Until this time, advisory locks go only to owners that held them under the previous leader.
@@ -146,17 +97,6 @@ pub struct LeaderState {
     pub catalog: CatalogEvents,
     liveness: CoordinatorLiveness,
     next_ticket: u64,
-}
-
-pub(crate) fn locked(key: &Bytes, txn: &TxnMeta, min_commit_ts: Timestamp) -> pb::RangeError {
-    pb::RangeError::new(
-        Kind::Locked(pb::Locked {
-            key: key.clone(),
-            txn: Some(txn.to_pb()),
-            min_commit_ts: min_commit_ts.0,
-        }),
-        format!("key {} is locked by transaction {}", crate::keys::Pretty(key), txn.id),
-    )
 }
 
 /// The error for a commit that may have preceded the reader (rule R2), naming the writer if known.
@@ -182,11 +122,6 @@ pub fn busy(key: &Bytes, blockers: Vec<pb::LockOwner>) -> pb::RangeError {
     )
 }
 
-pub(crate) fn unavailable(why: impl Into<String>) -> pb::RangeError {
-    let retry_after_ms = u32::try_from(crate::config::RETRY_PAUSE_MIN.as_millis()).unwrap_or(1);
-    pb::RangeError::new(Kind::Unavailable(pb::Unavailable { retry_after_ms }), why)
-}
-
 impl LeaderState {
     /// A leader that won `term` at monotonic time `began`. It serves nothing until it is
     /// [`LeaderState::ready`] (L2).
@@ -197,6 +132,7 @@ impl LeaderState {
             max_read_ts: Timestamp::ZERO,
             others_upto: Timestamp::MAX,
             table: LockTable::default(),
+            parts: PartLocks::default(),
             rows: RowLocks::default(),
             advisory_from: Duration::ZERO,
             recent: RecentWriters::default(),
@@ -210,10 +146,67 @@ impl LeaderState {
     /// was applied (L2). Replaces what was there.
     pub fn rebuild(&mut self, locks: impl IntoIterator<Item = (Bytes, Lock)>) {
         assert!(self.phase == Phase::Waiting, "the table is rebuilt before the leader is ready");
-        self.table = LockTable::default();
+        (self.table, self.parts) = Default::default();
         for (key, lock) in locks {
-            self.table.hold(key, &lock);
+            self.hold(&key, &lock);
         }
+    }
+
+    /// Mirrors a replicated lock.
+    fn hold(&mut self, key: &Bytes, lock: &Lock) {
+        match &lock.part {
+            Some(part) => self.parts.hold(key, lock, part),
+            None => self.table.hold(key.clone(), lock),
+        }
+    }
+
+    /// What a writer meets at a key: any flight, or a lock or part of another transaction.
+    fn in_writers_way(
+        &self,
+        key: &Bytes,
+        writer: TxnId,
+        view: &dyn StateView,
+    ) -> Result<Option<Waiting>, ViewError> {
+        match self.table.in_writers_way(key, writer) {
+            Some(waiting) => Ok(Some(waiting)),
+            None => self.parts.in_writers_way(key, writer, view),
+        }
+    }
+
+    /// What a check meets. `ignored` has the checker, and then the transactions that it has pushed.
+    fn in_checkers_way(
+        &self,
+        check: &pb::ReadCheck,
+        ignored: &[TxnId],
+        view: &dyn StateView,
+    ) -> Result<Option<Waiting>, ViewError> {
+        let waiting = self.table.in_checkers_way(check, ignored[0]);
+        if waiting.is_some() || self.parts.is_empty() {
+            return Ok(waiting);
+        }
+        let counts = |write: &pb::LoggedWrite| !check.present || write.delete;
+        self.parts.with_write_in(&KeySpan::of_check(check), ignored, view, &counts)
+    }
+
+    /// Locks of transactions that began to commit before a timestamp.
+    pub fn old_locks(&self, before: Timestamp) -> impl Iterator<Item = (&Bytes, &TxnMeta)> {
+        let locks = self.parts.first_locks().chain(self.table.locks());
+        locks.filter(move |(_, txn)| txn.commit_start < before)
+    }
+
+    /// Whether a large transaction has parts in the range.
+    pub fn has_parts(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    /// Whether the lock of a part stands at a key.
+    pub fn has_part_at(&self, key: &[u8]) -> bool {
+        self.parts.starts_at(key)
+    }
+
+    /// Whether a split before this key would cut a part in two (B2).
+    pub fn is_inside_part(&self, key: &Bytes) -> bool {
+        self.parts.is_inside(key)
     }
 
     /// The wait is over and the table is rebuilt: serves from now on. `max_read_ts` is the
@@ -333,11 +326,10 @@ impl LeaderState {
         for mutation in mutations {
             self.catalog.note(mutation);
             match mutation {
-                Mutation::PutLock { key, lock } => {
-                    self.table.hold(key.clone(), lock);
-                }
+                Mutation::PutLock { key, lock } => self.hold(key, lock),
                 Mutation::RemoveLock { key } => {
                     self.table.let_go(key);
+                    self.parts.let_go(key);
                 }
                 Mutation::PutRecord { id, record, .. } => {
                     if record.verdict().is_some() {
@@ -364,12 +356,14 @@ impl LeaderState {
     /// The proposal was not made, or is known to be lost: its keys are free again. Never call it
     /// for a proposal that may still be applied. Returns whether the ticket held anything.
     pub fn release(&mut self, ticket: Ticket) -> bool {
+        self.parts.release(ticket);
         self.table.release(ticket)
     }
 
     /// Forgets the keys at or above `key`, which left by a split. Returns their row locks.
     pub fn split_off(&mut self, key: &[u8]) -> RowLocks {
         self.table.truncate(key);
+        self.parts.truncate(key);
         self.rows.split_off(key)
     }
 
@@ -383,7 +377,7 @@ impl LeaderState {
         clock: Timestamp,
     ) {
         for (key, lock) in locks {
-            self.table.hold(key, &lock);
+            self.hold(&key, &lock);
         }
         self.catalog = CatalogEvents::default();
         if !Bug::MergedReadsForgotten.is_injected() {
@@ -417,7 +411,24 @@ impl LeaderState {
         let decided = record.is_some_and(|r| r.verdict().is_some());
         let expired = !decided && self.liveness.expired(txn.id, now);
         let status = if expired { Record::status } else { Record::status_alone };
-        Ok(pb::LookupResponse { status: Some(record.map_or_else(missing, status)), expired })
+        let status = Some(record.map_or_else(missing, status));
+        Ok(pb::LookupResponse { status, expired, is_pushed: false })
+    }
+
+    /// Makes a live, open transaction commit after `read_ts` (B4), and notes that in the answer to
+    /// a look-up. `record` was read under the same lock as this is called with.
+    pub fn push(
+        &mut self,
+        record: Option<&Record>,
+        read_ts: Timestamp,
+        answer: &mut pb::LookupResponse,
+    ) {
+        let is_undecided = |record: &Record| record.verdict().is_none();
+        let is_open = if Bug::SealUnheeded.is_injected() { is_undecided } else { Record::is_open };
+        answer.is_pushed = !read_ts.is_zero() && !answer.expired && record.is_some_and(is_open);
+        if answer.is_pushed {
+            self.max_read_ts = self.max_read_ts.max(read_ts);
+        }
     }
 
     /// When the look-up of `id` has to be answered again because it expires.

@@ -6,7 +6,8 @@ use quorate_proto::{Timestamp, TxnId, pb};
 
 use super::commit_hints::DecidedLock;
 use super::intent_table::InTheWay;
-use super::{LeaderState, Waiting, locked, uncertain};
+use super::part_locks::Met;
+use super::{LeaderState, Waiting, Window, locked, uncertain};
 use crate::apply::{Floors, StateView, ViewError, checks, id_of};
 use crate::injected_bugs::Bug;
 use crate::keys::KeySpan;
@@ -18,41 +19,6 @@ pub enum ReadSet<'a> {
     Keys(&'a [Bytes]),
     /// A span.
     Span(&'a KeySpan),
-}
-
-/// When a reader reads, and which events after that may have been before it in real time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Window {
-    /// Events up to and including it are seen.
-    pub read_ts: Timestamp,
-    /// Events above `read_ts` up to and including it are uncertain (rule R2). Not below `read_ts`.
-    pub upto: Timestamp,
-    /// A reading of the leader's clock from after the reader began: what happened here at a later
-    /// reading was not before it (rule R3).
-    pub observed: Timestamp,
-}
-
-impl Window {
-    /// The window of a reader for which nothing is uncertain.
-    pub fn exactly(read_ts: Timestamp) -> Self {
-        Self { read_ts, upto: read_ts, observed: Timestamp::MAX }
-    }
-
-    /// The window that a request specifies; an `observed` of 0 means no observation.
-    pub fn asked(read_ts: u64, upto: u64, observed: u64) -> Self {
-        let (read_ts, upto) = (Timestamp(read_ts), Timestamp(upto));
-        Self { read_ts, upto, observed: Timestamp(observed) }
-    }
-
-    /// Whether an event may have been before the reader; `local` is what its leader's clock was.
-    pub fn is_uncertain(&self, event: Timestamp, local: Timestamp) -> bool {
-        self.read_ts < event && event <= self.upto && local <= self.observed
-    }
-
-    /// Whether a commit at `ts` or later may have to be seen.
-    pub fn concerns(&self, ts: Timestamp, local: Timestamp) -> bool {
-        ts <= self.read_ts || self.is_uncertain(ts, local)
-    }
 }
 
 /// Whether a read may take its snapshot.
@@ -77,18 +43,51 @@ impl LeaderState {
         Window { upto, observed, ..asked }
     }
 
-    /// Begins a read in its [`LeaderState::window`]. Its own locks (`own`) are not in the way.
+    /// Begins a read that has pushed no transaction.
     pub fn begin_read(
         &mut self,
         what: ReadSet<'_>,
         asked: Window,
+        reader: Option<TxnId>,
+    ) -> ReadStart {
+        self.begin_read_past(what, asked, reader, &[])
+    }
+
+    /// The part that a reader has to wait for, or to push.
+    fn part_in_readers_way(
+        &self,
+        what: ReadSet<'_>,
+        window: &Window,
+        pushed: &[Bytes],
+    ) -> Option<Met> {
+        match what {
+            _ if self.parts.is_empty() => None,
+            ReadSet::Keys(keys) => keys
+                .iter()
+                .find_map(|key| self.parts.in_readers_way(&KeySpan::key(key), window, pushed)),
+            ReadSet::Span(span) => self.parts.in_readers_way(span, window, pushed),
+        }
+    }
+
+    /// Begins a read in its [`LeaderState::window`]. The reader's locks are not in the way, nor are
+    /// the parts of the transactions that it has `pushed` (B4).
+    pub fn begin_read_past(
+        &mut self,
+        what: ReadSet<'_>,
+        asked: Window,
         own: Option<TxnId>,
+        pushed: &[Bytes],
     ) -> ReadStart {
         if let Err(error) = self.check_serves() {
             return ReadStart::Refuse(error);
         }
         let window = self.window(asked);
         self.max_read_ts = self.max_read_ts.max(window.read_ts);
+        match self.part_in_readers_way(what, &window, pushed) {
+            Some(Met::Flight(waiting)) => return ReadStart::Wait(waiting),
+            Some(Met::Part(error)) => return ReadStart::Refuse(error),
+            None => {}
+        }
         // No transaction has id 0.
         let own = own.unwrap_or_default();
         let (mut through, table) = (Vec::new(), &self.table);
@@ -114,11 +113,15 @@ impl LeaderState {
     /// and nothing that is proposed later has such a timestamp.
     ///
     /// # Errors
-    /// The leader is not serving.
+    /// The leader is not serving, or a part may be committed at or below the timestamp: a follower
+    /// would know only its first key.
     pub fn close_at(&mut self, ts: Timestamp) -> Result<bool, pb::RangeError> {
         self.check_serves()?;
         if Bug::ClosedTooEarly.is_injected() {
             return Ok(true);
+        }
+        if self.parts.least_commit_ts().is_some_and(|least| least <= ts) {
+            return Err(super::unavailable("a large transaction commits in the range"));
         }
         self.max_read_ts = self.max_read_ts.max(ts);
         Ok(self.table.least_in_flight().is_none_or(|least| least > ts))
@@ -142,8 +145,10 @@ impl LeaderState {
         };
         let upto = Timestamp(request.upto);
         self.max_read_ts = self.max_read_ts.max(upto);
+        let pushed = request.pushed.iter().filter_map(|id| TxnId::from_bytes(id));
+        let ignored: Vec<TxnId> = std::iter::once(own).chain(pushed).collect();
         for check in &request.checks {
-            match self.table.in_checkers_way(check, own) {
+            match self.in_checkers_way(check, &ignored, view)? {
                 Some(waiting) if waiting.ends_by_itself() => {
                     return Ok(ReadStart::Wait(waiting));
                 }
@@ -154,7 +159,12 @@ impl LeaderState {
         if let Some(error) = checks::below_safe_point(std::iter::empty(), &request.checks, floors) {
             return Ok(ReadStart::Refuse(error));
         }
-        match checks::test_reads(own, &request.checks, upto, view)? {
+        let tested = match request.pushed.is_empty() {
+            true => checks::test_reads(own, &request.checks, upto, view)?,
+            // The table has shown that all stored locks in the way are those of pushed parts.
+            false => checks::test_events(&request.checks, upto, view)?,
+        };
+        match tested {
             Ok(()) => Ok(ReadStart::Clear(Vec::new())),
             Err(error) => Ok(ReadStart::Refuse(self.named(error))),
         }

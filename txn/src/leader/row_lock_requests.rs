@@ -79,23 +79,22 @@ impl LeaderState {
             let purpose = request.purpose();
             if purpose != pb::LockPurpose::Rows
                 && request.wait() == pb::LockWait::Block
-                && let Some(wait) = self.wait_for_writer(key)
+                && let Some(wait) = self.wait_for_writer(key, view)?
             {
                 return Ok(wait);
             }
             let seen = (purpose != pb::LockPurpose::Rows).then(|| newest_event(key, view));
             let (is_present, event) = seen.transpose()?.unwrap_or_default();
-            let (is_needed, is_awaited) = match purpose {
-                pb::LockPurpose::Rows => (true, true),
-                pb::LockPurpose::Referencing => (is_present, is_present),
-                pb::LockPurpose::Adding if Bug::KeysUnclaimed.is_injected() => (!is_present, false),
-                // The row may be about to be deleted.
-                pb::LockPurpose::Adding => {
-                    let deleter = self.rows.against_write(key, Some(id), Mode::KeyShare);
-                    (!is_present, !is_present || deleter.is_some())
-                }
-            };
-            let blockers = is_awaited.then(|| self.ask_for(key, (id, who), request, now, woken));
+            let (is_needed, is_awaited) = self.need_of(key, (id, purpose), is_present);
+            // Another transaction may be committing the row right now; only a blocking request
+            // waits for that.
+            let is_busy = is_awaited
+                && request.wait() != pb::LockWait::Block
+                && self.in_writers_way(key, TxnId::default(), view)?.is_some();
+            let blockers = is_awaited.then(|| match is_busy {
+                true => Some(Vec::new()),
+                false => self.ask_for(key, (id, who), request, now, woken),
+            });
             match (blockers.flatten(), request.wait()) {
                 (None, _) => {
                     if !is_needed {
@@ -121,6 +120,25 @@ impl LeaderState {
         Ok(done)
     }
 
+    /// Whether a request keeps the lock of a key, and whether it waits for that lock.
+    fn need_of(
+        &self,
+        key: &Bytes,
+        (id, purpose): (TxnId, pb::LockPurpose),
+        is_present: bool,
+    ) -> (bool, bool) {
+        match purpose {
+            pb::LockPurpose::Rows => (true, true),
+            pb::LockPurpose::Referencing => (is_present, is_present),
+            pb::LockPurpose::Adding if Bug::KeysUnclaimed.is_injected() => (!is_present, false),
+            // The row may be about to be deleted.
+            pb::LockPurpose::Adding => {
+                let deleter = self.rows.against_write(key, Some(id), Mode::KeyShare);
+                (!is_present, !is_present || deleter.is_some())
+            }
+        }
+    }
+
     /// Asks for one key of a request. Returns some of the owners in the way, unless it is locked.
     fn ask_for(
         &mut self,
@@ -131,11 +149,6 @@ impl LeaderState {
         woken: &mut Vec<TxnId>,
     ) -> Option<Vec<pb::LockOwner>> {
         let (mode, block) = (Mode::from_pb(request.mode()), request.wait() == pb::LockWait::Block);
-        // Another transaction may be committing the row right now; only a blocking request waits
-        // for that.
-        if !block && self.table.in_writers_way(key, TxnId::default()).is_some() {
-            return Some(Vec::new());
-        }
         let owner = (id, who, request.sequence);
         let Asked::Busy(ids) = self.rows.ask(key, owner, mode, block, now, woken) else {
             return None;
@@ -145,11 +158,17 @@ impl LeaderState {
     }
 
     /// What a request must do about a write of the key that is under way.
-    fn wait_for_writer(&self, key: &Bytes) -> Option<Locking> {
-        Some(match self.table.in_writers_way(key, TxnId::default())? {
-            waiting if waiting.ends_by_itself() => Locking::Wait(waiting),
-            waiting => Locking::Refuse(waiting.give_up()),
-        })
+    fn wait_for_writer(
+        &self,
+        key: &Bytes,
+        view: &dyn StateView,
+    ) -> Result<Option<Locking>, ViewError> {
+        Ok(self.in_writers_way(key, TxnId::default(), view)?.map(|waiting| {
+            match waiting.ends_by_itself() {
+                true => Locking::Wait(waiting),
+                false => Locking::Refuse(waiting.give_up()),
+            }
+        }))
     }
 
     /// Adds a key to the changed ones if its newest event came after it was read.
@@ -178,7 +197,7 @@ impl LeaderState {
         let mut done = std::mem::take(&mut progress.found);
         let unseen = request.keys.iter().filter(|_| request.purpose() == pb::LockPurpose::Rows);
         for key in unseen.filter(|key| !progress.skipped.contains(*key)) {
-            if let Some(wait) = self.wait_for_writer(key) {
+            if let Some(wait) = self.wait_for_writer(key, view)? {
                 return Ok(wait);
             }
             self.note_change(request, key, newest_event(key, view)?.1, &mut done);

@@ -61,6 +61,7 @@ impl LeaderRunner {
         let (view, floors) = (&self.view, &self.view.floors);
         let admission = if name == "prepare" {
             let request = pb::PrepareRequest {
+                is_part: false,
                 txn,
                 writes: args.writes()?,
                 record: args.record(),
@@ -180,6 +181,7 @@ impl LeaderRunner {
         Ok(match name {
             "check" => {
                 let request = pb::CheckRequest {
+                    pushed: Vec::new(),
                     txn_id: self.txn(args)?.id.to_bytes(),
                     upto: args.ts("upto")?.0,
                     checks: args.checks()?,

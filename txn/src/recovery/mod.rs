@@ -350,7 +350,7 @@ impl Recovery {
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         Some(match work {
             Work::Lookup => {
-                let request = pb::LookupRequest { txn: txn.clone(), wait_ms };
+                let request = pb::LookupRequest { txn: txn.clone(), wait_ms, push_to: 0 };
                 (anchor, Body::Lookup(request))
             }
             Work::CloseRecord => close(&anchor, true),

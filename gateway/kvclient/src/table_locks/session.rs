@@ -131,6 +131,11 @@ impl TableLocks {
         })
     }
 
+    /// The id by which the owners of locks name the session.
+    pub fn session(&self) -> u64 {
+        self.session
+    }
+
     /// Creates an empty set for work that has no session.
     pub fn in_background(kv: &Arc<KvClient>) -> Arc<Self> {
         Self::new(kv, u64::try_from(runtime::random_u128() >> 64).unwrap_or_default().max(1), None)

@@ -217,6 +217,7 @@ fn name(body: &range_request::Body) -> &'static str {
         B::Scan(_) => "scan",
         B::Prepare(_) => "prepare",
         B::Commit(_) => "commit",
+        B::Seal(_) => "seal",
         B::Verdict(_) => "verdict",
         B::Close(_) => "close",
         B::Resolve(_) => "resolve",

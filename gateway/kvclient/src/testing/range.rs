@@ -45,6 +45,7 @@ impl Range {
                 verdict: v.verdict,
                 resolve: v.resolve.clone(),
             })),
+            B::Seal(seal) => self.seal(seal, clock),
             B::Close(c) => self.apply(&C::Close(pb::CloseCommand {
                 txn: c.txn.clone(),
                 key: c.key.clone(),
@@ -95,6 +96,17 @@ impl Range {
             | B::ChangeReplicas(_)
             | B::CloseTimestamp(_) => Err(invalid("not here")),
         }
+    }
+
+    fn seal(&mut self, seal: &pb::SealRequest, clock: &NodeClock) -> Result<Body, pb::RangeError> {
+        let (txn, keys, sealed_at) = (seal.txn.clone(), seal.keys.clone(), clock.now().0);
+        let max_read_ts = self.leader.max_read_ts().0;
+        Ok(
+            match self.apply(&pb::command::Body::Seal(pb::SealCommand { txn, keys, sealed_at }))? {
+                Body::Seal(_) => Body::Seal(pb::SealResponse { max_read_ts }),
+                refusal => refusal,
+            },
+        )
     }
 
     fn prepare(
@@ -161,7 +173,8 @@ impl Range {
         let meta = meta.ok_or_else(|| invalid("no transaction"))?;
         let record =
             self.view.record(&meta.anchor, meta.id).map_err(|e| invalid(&e.to_string()))?;
-        let answer = self.leader.lookup(&meta, record.as_ref(), clock.monotonic())?;
+        let mut answer = self.leader.lookup(&meta, record.as_ref(), clock.monotonic())?;
+        self.leader.push(record.as_ref(), Timestamp(lookup.push_to), &mut answer);
         Ok(Body::Lookup(answer))
     }
 
@@ -169,14 +182,14 @@ impl Range {
         &mut self,
         what: ReadSet<'_>,
         asked: Window,
-        own: &[u8],
+        (reader, pushed): (&[u8], &[Bytes]),
     ) -> Result<Vec<DecidedLock>, pb::RangeError> {
         let floor = self.view.floors.safe_point;
         if asked.read_ts < floor {
             let kind = range_error::Kind::TooOld(pb::TooOld { floor: floor.0 });
             return Err(pb::RangeError::new(kind, "below the safe point"));
         }
-        clear(self.leader.begin_read(what, asked, TxnId::from_bytes(own)))
+        clear(self.leader.begin_read_past(what, asked, TxnId::from_bytes(reader), pushed))
     }
 
     /// Checks for uncertain events. A row's local time here equals its commit timestamp.
@@ -204,7 +217,7 @@ impl Range {
             read.uncertain_upto,
             if read.observed_node == 1 { read.observed } else { 0 },
         );
-        let decided = self.begin(what, asked, &read.txn_id)?;
+        let decided = self.begin(what, asked, (&read.txn_id, &read.pushed))?;
         let mut values = Vec::new();
         for key in &read.keys {
             self.certain(&KeySpan::key(key), asked)?;
@@ -255,7 +268,7 @@ impl Range {
     fn page(&mut self, scan: &pb::ScanRequest, sql: &dyn SqlSide) -> Result<Body, pb::RangeError> {
         let span = KeySpan { start: scan.start.clone(), end: scan.end.clone() };
         let asked = Window::asked(scan.read_ts, scan.uncertain_upto, scan.observed);
-        let decided = self.begin(ReadSet::Span(&span), asked, &scan.txn_id)?;
+        let decided = self.begin(ReadSet::Span(&span), asked, (&scan.txn_id, &scan.pushed))?;
         self.certain(&span, asked)?;
         let old = self.view.history.keys().map(|(key, _)| key.clone());
         let locked = decided.iter().map(|lock| lock.key.clone());

@@ -14,6 +14,7 @@ use quorate_catalog::kv::{
 use quorate_proto::Timestamp;
 use quorate_proto::pb::range_error::Kind;
 use quorate_proto::pb::{self, range_request, range_response};
+use quorate_txn::keys::next_key;
 use quorate_types::error::{SqlError, SqlResult, SqlState};
 
 use super::Txn;
@@ -22,9 +23,9 @@ use crate::costs::Costs;
 use crate::errors::{self, Change};
 use crate::pages::{Past, progress};
 use crate::reads::{LockedRows, ReadSet};
-use crate::runtime;
 use crate::sender::{Failure, Outgoing};
 use crate::statement_info::StatementInfo;
+use crate::{large, runtime};
 
 impl Txn {
     /// Resolves the cause of a failed read, so that the read can be retried.
@@ -35,7 +36,7 @@ impl Txn {
                 self.refresh_to(Timestamp(event.event_ts), &change).await
             }
             Failure::Range(pb::RangeError { kind: Some(Kind::Locked(locked)), .. }) => {
-                self.kv.clear_lock(&locked).await
+                self.get_past(&locked, self.read_ts()).await
             }
             failure if failure.curable() => {
                 tracing::debug!(why = %failure, "a read is tried again");
@@ -82,14 +83,16 @@ impl Txn {
         current
     }
 
-    fn has_own_rows(&self, req: &ScanRequest) -> bool {
+    fn has_buffered_rows(&self, req: &ScanRequest) -> SqlResult<bool> {
         self.written(|written| written.touches(&req.span))
     }
 
     /// The program to send with a scan. One that must see buffered writes runs here instead.
-    pub(crate) fn travelling_program(&self, req: &ScanRequest) -> Bytes {
-        let program = req.program.as_ref().filter(|_| !self.has_own_rows(req));
-        program.map(|own| own.bytes().clone()).unwrap_or_default()
+    pub(crate) fn travelling_program(&self, req: &ScanRequest) -> SqlResult<Bytes> {
+        Ok(match &req.program {
+            Some(program) if !self.has_buffered_rows(req)? => program.bytes().clone(),
+            Some(_) | None => Bytes::new(),
+        })
     }
 
     /// Records a page that was read from storage, and lays the buffered writes over it. Returns
@@ -99,18 +102,26 @@ impl Txn {
         req: &ScanRequest,
         (page, clipped, read_ts): (pb::ScanResponse, Span, Timestamp),
     ) -> Result<Option<ScanPage>, SqlError> {
-        let (covered, resume) = progress(req, &clipped, &page);
+        let (covered, mut resume) = progress(req, &clipped, &page);
         if !self.remember(read_ts, |reads| reads.add_span(covered.clone())) {
             return Ok(None);
         }
         let rows_read = page.rows_read;
         self.counters.rows_read.fetch_add(rows_read, Ordering::Relaxed);
         let rows = page.rows.into_iter().map(|row| (row.key, row.value)).collect();
-        if !self.has_own_rows(req) {
+        if !self.has_buffered_rows(req)? {
             let output = req.program.is_some().then_some(page.output);
             return Ok(Some(ScanPage { rows, output, resume, rows_read }));
         }
-        let rows = self.written(|written| written.overlay(rows, &covered, req.reverse));
+        let rows_max = req.rows_max.and_then(|rows| usize::try_from(rows).ok());
+        let order_and_limit = (req.reverse, rows_max.unwrap_or(usize::MAX).max(1));
+        let (rows, is_cut) = self.written(|it| it.overlay(rows, &covered, order_and_limit))?;
+        if let Some((last, _)) = rows.last().filter(|_| is_cut) {
+            resume = Some(match req.reverse {
+                true => Span::new(req.span.start.clone(), last.clone()),
+                false => Span::new(next_key(last), req.span.end.clone()),
+            });
+        }
         let Some(program) = &req.program else {
             return Ok(Some(ScanPage { rows, output: None, resume, rows_read }));
         };
@@ -159,6 +170,7 @@ impl Txn {
                     read_ts: read_ts.0,
                     uncertain_upto: uncertain_upto.0,
                     keys: members.iter().map(|i| keys[*i].clone()).collect(),
+                    pushed: self.pushed_beyond(read_ts),
                     ..pb::ReadRequest::default()
                 }),
             };
@@ -185,12 +197,13 @@ impl Txn {
 #[async_trait]
 impl KvTxn for Txn {
     async fn get(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, SqlError> {
-        // All keys of one call belong to one table.
-        if let Some(now) = keys.first().and_then(|key| self.for_private(key)) {
-            return now.get(keys).await;
-        }
         let mut own: Vec<Option<Option<Bytes>>> =
-            self.written(|written| keys.iter().map(|key| written.get(key)).collect());
+            self.written(|it| keys.iter().map(|key| it.get(key)).collect::<SqlResult<_>>())?;
+        for (key, value) in keys.iter().zip(&mut own) {
+            if value.is_none() && self.locks.is_unshared(key) {
+                *value = Some(None);
+            }
+        }
         let stored: Vec<Bytes> = keys
             .iter()
             .zip(&own)
@@ -211,10 +224,7 @@ impl KvTxn for Txn {
         if req.span.is_empty() {
             return Ok(ScanPage::default());
         }
-        if let Some(now) = self.for_private(&req.span.start) {
-            return now.scan(req).await;
-        }
-        let (program, started) = (self.travelling_program(&req), self.kv.clock().monotonic());
+        let (program, started) = (self.travelling_program(&req)?, self.kv.clock().monotonic());
         loop {
             if let Some(stored) = self.stored_page(&req, program.clone(), Past::default()).await?
                 && let Some(page) = self.accept_page(&req, stored)?
@@ -237,6 +247,7 @@ impl KvTxn for Txn {
     }
 
     fn write(&self, op: WriteOp) -> Result<(), SqlError> {
+        large::check_row(op.key.len() + op.value.as_ref().map_or(0, Bytes::len))?;
         let mut own = self.own.lock();
         let read_at = {
             let times = self.snapshot.times.lock();
@@ -248,14 +259,18 @@ impl KvTxn for Txn {
             let unread = op.must_be_absent && !times.may_hold(&op.key);
             if unread { Timestamp::ZERO } else { times.read_ts }
         };
-        if op.must_be_absent && own.buffer.written().get(&op.key).flatten().is_some() {
+        if op.must_be_absent && own.buffer.written().get(&op.key)?.flatten().is_some() {
             return Err(errors::already_exists(&self.kv, &op.key));
         }
         own.buffer.add(op, read_at);
         if own.writer.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &self.current)) {
             own.writer = Some(self.current.clone());
         }
-        own.check_size(0)
+        if own.buffer.bytes() > own.buffer_bytes_max {
+            own.buffer.spill()?;
+            large::check_spilled(own.buffer.spilled_bytes())?;
+        }
+        own.charge(0)
     }
 
     fn mark(&self) -> Mark {
@@ -291,12 +306,13 @@ impl KvTxn for Txn {
         Some(Arc::new(self.again()?))
     }
 
-    fn is_written_since(&self, key: &[u8]) -> bool {
-        self.frozen.as_ref().is_some_and(|view| self.own.lock().buffer.is_written_since(key, view))
+    fn is_written_since(&self, key: &[u8]) -> SqlResult<bool> {
+        let is_written = |view| self.own.lock().buffer.is_written_since(key, view);
+        self.frozen.as_ref().map_or(Ok(false), is_written)
     }
 
     fn will_write(&self, bytes: usize) -> Result<(), SqlError> {
-        self.own.lock().check_size(bytes)
+        self.own.lock().charge(bytes)
     }
 
     async fn lock(&self, keys: Vec<Bytes>, how: RowLock) -> Result<BTreeSet<Bytes>, SqlError> {
@@ -304,7 +320,8 @@ impl KvTxn for Txn {
         let keys: Vec<Bytes> = {
             let own = self.own.lock();
             // No other transaction can lock a row that this one has inserted.
-            keys.into_iter().filter(|key| !own.buffer.is_new(key)).collect()
+            let stored = keys.into_iter().map(|key| Ok((!own.buffer.is_new(&key)?).then_some(key)));
+            stored.filter_map(SqlResult::transpose).collect::<SqlResult<_>>()?
         };
         let is_reference = how.strength == LockStrength::KeyShare;
         // READ COMMITTED reads a changed row again, because it may no longer match.
@@ -313,7 +330,7 @@ impl KvTxn for Txn {
             false => pb::LockPurpose::Rows,
         };
         let (locked, waited) = self.lock_for(&keys, how, (purpose, read_at)).await?;
-        self.current.locked_rows.lock().extend(keys.iter().cloned());
+        self.current.note_locked(keys.iter().cloned());
         if let Some(row) = &locked.changed {
             self.overtaken(locked.newest, row, waited).await?;
         }
@@ -322,13 +339,13 @@ impl KvTxn for Txn {
             let kept = keys.into_iter().filter(|key| !locked.skipped.contains(key));
             let add = if is_reference { LockedRows::add_present } else { LockedRows::add };
             kept.for_each(|key| add(&mut own.locked, key, read_at));
-            own.check_size(0)?;
+            own.charge(0)?;
         }
         Ok(locked.skipped)
     }
 
     async fn claim(&self, keys: Vec<Bytes>, addition: Addition) -> SqlResult<Vec<Option<Bytes>>> {
-        match self.locks_before_writing() && !self.is_private(&keys) {
+        match self.locks_before_writing() && !keys.is_empty() {
             true => self.claim_keys(keys, addition).await,
             false => self.get(keys).await,
         }
@@ -350,14 +367,14 @@ impl KvTxn for Txn {
         let read_at = self.read_ts();
         let mut own = self.own.lock();
         own.locked.add_span(span.start, span.end, read_at);
-        own.check_size(0)
+        own.charge(0)
     }
 
     fn keep_present(&self, key: Bytes) -> Result<(), SqlError> {
         let read_at = self.read_ts();
         let mut own = self.own.lock();
         own.locked.add_present(key, read_at);
-        own.check_size(0)
+        own.charge(0)
     }
 
     fn locks_before_writing(&self) -> bool {
@@ -374,7 +391,7 @@ impl KvTxn for Txn {
 
     fn checks_at_commit(&self) -> bool {
         let own = self.own.lock();
-        !own.in_block && own.buffer.is_empty()
+        !own.in_block && (own.buffer.is_empty() || own.defers_duplicates)
     }
 
     fn stats(&self) -> KvStats {

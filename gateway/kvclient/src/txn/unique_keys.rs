@@ -33,16 +33,11 @@ impl Txn {
         Ok((locked, waited))
     }
 
-    /// Whether no other transaction knows the table of some keys.
-    pub(super) fn is_private(&self, keys: &[Bytes]) -> bool {
-        keys.first().is_none_or(|key| self.for_private(key).is_some())
-    }
-
     /// The keys that the transaction has not written.
-    fn unwritten(&self, keys: &[Bytes]) -> Vec<Bytes> {
-        self.written(|written| {
-            keys.iter().filter(|key| written.get(key).is_none()).cloned().collect()
-        })
+    fn unwritten(&self, keys: &[Bytes]) -> SqlResult<Vec<Bytes>> {
+        let is_unwritten = |key: &Bytes| self.written(|it| it.get(key)).map(|it| it.is_none());
+        let kept = keys.iter().map(|key| Ok(is_unwritten(key)?.then(|| key.clone())));
+        kept.filter_map(Result::transpose).collect()
     }
 
     /// A result for each key: the one that is `known`, or else what `of_value` makes of its value.
@@ -64,12 +59,12 @@ impl Txn {
         addition: Addition,
     ) -> SqlResult<Vec<Option<Bytes>>> {
         self.snapshot.may_be_read().await?;
-        let (stored, read_at) = (self.unwritten(&keys), self.read_ts());
+        let (stored, read_at) = (self.unwritten(&keys)?, self.read_ts());
         let how = RowLock::of_write(LockStrength::Update);
         let (locked, waited) =
             self.lock_for(&stored, how, (pb::LockPurpose::Adding, read_at)).await?;
         let is_taken = |key: &Bytes| locked.seen.get(key).is_some_and(|seen| seen.is_present);
-        self.current.locked_rows.lock().extend(stored.into_iter().filter(|key| !is_taken(key)));
+        self.current.note_locked(stored.into_iter().filter(|key| !is_taken(key)));
         if let Some(change) = &locked.changed {
             let is_read_committed = self.isolation() == IsolationLevel::ReadCommitted;
             // A transaction that has read the key may have seen it without a row.
@@ -96,16 +91,16 @@ impl Txn {
     async fn lock_referenced(&self, keys: &[Bytes]) -> SqlResult<Locked> {
         let (how, purpose) =
             (RowLock::of_write(LockStrength::KeyShare), pb::LockPurpose::Referencing);
-        Ok(self.lock_for(&self.unwritten(keys), how, (purpose, self.read_ts())).await?.0)
+        Ok(self.lock_for(&self.unwritten(keys)?, how, (purpose, self.read_ts())).await?.0)
     }
 
     pub(super) async fn reference_keys(&self, keys: Vec<Bytes>) -> SqlResult<Vec<bool>> {
-        if self.is_private(&keys) {
-            return self.completed(&keys, |_| None, |value| value.is_some()).await;
+        if keys.is_empty() {
+            return Ok(Vec::new());
         }
         self.snapshot.may_be_read().await?;
         let locked = self.lock_referenced(&keys).await?;
-        self.current.locked_rows.lock().extend(keys.iter().cloned());
+        self.current.note_locked(keys.iter().cloned());
         // At the higher levels, a row that has changed must also be in the snapshot.
         let takes_latest = self.isolation() == IsolationLevel::ReadCommitted;
         let known = |key: &Bytes| {

@@ -12,7 +12,7 @@ use crate::executor::outcome::{Outcome, tag};
 use crate::executor::rows::{int8, timestamptz};
 
 /// The columns of `SHOW JOBS`.
-pub(crate) const JOBS: [(&str, PgType); 7] = [
+pub(crate) const JOBS: [(&str, PgType); 8] = [
     ("job", PgType::Int8),
     ("node", PgType::Int8),
     ("description", PgType::Text),
@@ -20,6 +20,7 @@ pub(crate) const JOBS: [(&str, PgType); 7] = [
     ("rows", PgType::Int8),
     ("began", PgType::TimestampTz),
     ("error", PgType::Text),
+    ("phase", PgType::Text),
 ];
 
 /// The id of the cluster-wide job that moves replicas, listed while it has work or is paused.
@@ -51,6 +52,7 @@ fn row(job: pb::Job) -> Vec<Datum<'static>> {
         of_node(job.rows),
         timestamptz(Some(Timestamp(job.began)).filter(|began| !began.is_zero())),
         job.error.clone().into(),
+        job.phase.clone().into(),
     ]
 }
 

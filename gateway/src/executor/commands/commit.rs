@@ -10,7 +10,6 @@ use quorate_planner::syntax::locking::IsolationLevel;
 use crate::executor::Executor;
 use crate::executor::outcome::{Outcome, tag};
 use crate::executor::transaction::{Modes, Open, State};
-use crate::schema::bulk_load::{Filled, is_unknown};
 
 impl Executor {
     /// Runs `BEGIN` or `START TRANSACTION`. The command tag follows the spelling in the text.
@@ -226,9 +225,6 @@ impl Executor {
         }
         let done = self.gateway.commit(&open.txn, &open.pin).await;
         self.recorder.commit(before, &open.txn, &done);
-        if done.as_ref().map_or_else(is_unknown, |_| true) {
-            open.filled.iter_mut().for_each(Filled::keep);
-        }
         done?;
         if let Some(version) = version {
             // The next schema change need not wait for the announcement of this one.

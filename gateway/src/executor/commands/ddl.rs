@@ -305,7 +305,7 @@ impl Executor {
         let copy = Copy::into_table(relation);
         let insert = BulkInsert::plan(self, &copy, &query.text).await;
         self.planner_settings.fills = false;
-        let mut adding = BulkInsert::begin(self, &copy, insert?)?;
+        let mut adding = BulkInsert::begin(self, insert?)?;
         while let batch = rows.take(8192, 4 << 20).await?
             && !batch.is_empty()
         {

@@ -145,7 +145,7 @@ impl Executor {
         }
         self.txn.next_statement(&self.settings, &statement.text);
         self.in_use = Some(self.settings_in_use());
-        let adding = BulkInsert::begin(self, copy, plan)?;
+        let adding = BulkInsert::begin(self, plan)?;
         let maker = adding.plan.rows(self.settings.style())?;
         Ok(Copying::In(Box::new(Incoming { adding, maker })))
     }

@@ -294,11 +294,7 @@ impl Executor {
     }
 
     /// The surroundings for work of the current statement that has no plan of its own.
-    pub(crate) fn surroundings(&self) -> Result<ExecContext, SqlError> {
-        self.surroundings_for(None)
-    }
-
-    /// The same for work whose routines may post requests.
+    /// Its routines may post requests.
     pub(crate) fn surroundings_for(
         &self,
         serving: Option<&Serving>,

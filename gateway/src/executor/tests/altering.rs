@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_planner::error::SqlState;
+use quorate_proto::pb::range_request::Body;
 use quorate_txn::injected_bugs::Bug;
+use quorate_txn::keys::table_and_index;
 
 use super::implicit::{cluster, rows, together};
 use crate::executor::{Executor, Hello, Situation};
@@ -292,4 +294,31 @@ async fn writers_go_on_while_an_index_is_built() {
     assert_eq!(twice.sqlstate, SqlState::UNIQUE_VIOLATION);
     assert!(twice.message.starts_with("could not create unique index"), "{twice}");
     ok(&mut own, "INSERT INTO t VALUES (9003, 1, 1)").await;
+}
+
+#[tokio::test]
+async fn a_deleted_duplicate_leaves_the_other_row_in_the_index() {
+    let (_, node, mut builder) = cluster();
+    let mut writer = another(&builder);
+    ok(&mut builder, "CREATE TABLE t (id bigint PRIMARY KEY, v int)").await;
+    ok(&mut builder, "INSERT INTO t SELECT n, n % 29 FROM generate_series(1, 30) n").await;
+    // The builder stops after its first rows, among which is the first of the two with v = 1.
+    let has_begun = Arc::new(AtomicBool::new(false));
+    let begun = has_begun.clone();
+    node.hold_answers(Box::new(move |body| {
+        let Body::Commit(commit) = body else { return false };
+        table_and_index(&commit.writes[0].key).is_some() && !begun.swap(true, Ordering::Relaxed)
+    }));
+    let delete = async {
+        while !has_begun.load(Ordering::Relaxed) {
+            tokio::task::yield_now().await;
+        }
+        ok(&mut writer, "DELETE FROM t WHERE id = 30").await;
+        node.release();
+    };
+    tokio::join!(ok(&mut builder, "CREATE UNIQUE INDEX ON t (v)"), delete);
+    assert_eq!(
+        state(&mut writer, "INSERT INTO t VALUES (31, 1)").await,
+        SqlState::UNIQUE_VIOLATION
+    );
 }

@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use quorate_kvclient::Txn;
 use quorate_kvclient::table_locks::TableLocks;
+use quorate_planner::catalog::CatalogSnapshot;
 use quorate_planner::catalog::databases::DatabaseName;
-use quorate_planner::catalog::{CatalogSnapshot, ObjectId};
 use quorate_planner::rows::write::queue::Deferred;
 
 use super::savepoints::Savepoint;
 use super::usage::{LocksOfTransaction, Usage};
 use crate::executor::advisory::{Advisory, OfTransaction};
 use crate::notifications::PendingNotifications;
-use crate::schema::bulk_load::Filled;
 use crate::schema::catalog::CatalogStore;
 use crate::schema::holds::Holds;
 use crate::schema::in_block::PendingSchema;
@@ -31,8 +30,6 @@ pub(crate) struct Open {
     pub(crate) usage: Usage,
     /// Releases the table locks when dropped.
     pub(crate) table_locks: LocksOfTransaction,
-    /// Storage that the transaction has created and filled.
-    pub(crate) filled: Vec<Filled>,
     /// The savepoints, oldest first.
     pub(crate) savepoints: Vec<Savepoint>,
     /// The constraints to check at commit.
@@ -68,7 +65,6 @@ impl Open {
             table_locks: LocksOfTransaction(locks.clone()),
             schema: PendingSchema::new(view),
             holds: Holds::default(),
-            filled: Vec::new(),
             savepoints: Vec::new(),
             deferred: Arc::default(),
             token: None,
@@ -105,14 +101,6 @@ impl Open {
             }
         }
         Some(self)
-    }
-
-    /// Whether this transaction created the table's storage, so that no other one knows it.
-    pub(crate) fn has_made_storage(&self, table: ObjectId) -> bool {
-        let storage = |catalog: &quorate_planner::catalog::CatalogSnapshot| {
-            catalog.table_by_id(table).map(|table| table.storage_id)
-        };
-        storage(self.catalog()) != storage(&self.schema.view.base.catalog)
     }
 
     pub(crate) fn catalog(&self) -> &Arc<CatalogSnapshot> {

@@ -73,7 +73,10 @@ pub trait KvTxn: Send + Sync + Debug {
     }
 
     /// Whether this handle is a view, and a key has been written since it was made.
-    fn is_written_since(&self, key: &[u8]) -> bool;
+    ///
+    /// # Errors
+    /// The transaction's temporary files cannot be read.
+    fn is_written_since(&self, key: &[u8]) -> Result<bool, SqlError>;
 
     /// Locks rows that the statement has read, for the rest of the transaction. Returns the keys
     /// that were skipped because other transactions hold them. An error may mean that a row has
@@ -118,10 +121,10 @@ pub trait KvTxn: Send + Sync + Debug {
         self.keep(Span::new(key, Bytes::new()))
     }
 
-    /// A statement has gathered writes of so many bytes, and will hand them over at its end.
+    /// A statement holds writes of so many bytes in memory, and will hand them over at its end.
     ///
     /// # Errors
-    /// `54000` or `53200` if they are too many already.
+    /// `53200` if the node's transactions hold too much.
     fn will_write(&self, _bytes: usize) -> Result<(), SqlError> {
         Ok(())
     }

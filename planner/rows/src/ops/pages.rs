@@ -252,8 +252,8 @@ mod tests {
             self.view()
         }
 
-        fn is_written_since(&self, _: &[u8]) -> bool {
-            false
+        fn is_written_since(&self, _: &[u8]) -> SqlResult<bool> {
+            Ok(false)
         }
 
         fn view(&self) -> Arc<dyn KvTxn> {

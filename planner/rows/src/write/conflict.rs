@@ -122,18 +122,18 @@ impl Writer {
         }
         for proposed in all {
             let keys = self.arbiter_keys(&proposed);
-            let is_claimed = keys.iter().any(|(_, key)| {
-                pending.claimed.contains(*key)
-                    && (!pending.is_eager || obstacles.contains_key(*key))
-            });
-            let obstacle = keys
-                .iter()
-                .filter(|(_, key)| !pending.writes.deletes(key))
-                .find_map(|(_, key)| obstacles.get(*key));
+            let (mut is_claimed, mut obstacle) = (false, None);
+            for (_, key) in &keys {
+                let row = obstacles.get(*key);
+                is_claimed |= (!pending.is_eager || row.is_some()) && pending.has_claimed(key)?;
+                if obstacle.is_none() && row.is_some() && !pending.deletes(key)? {
+                    obstacle = row;
+                }
+            }
             match obstacle {
                 None if !is_claimed => self.insert(proposed, frame, pending).await?,
                 _ if strength.is_none() => {}
-                Some(key) if !is_claimed && !pending.changed.contains(key) => {
+                Some(key) if !is_claimed && !pending.has_changed(key)? => {
                     let value = values.get(key).ok_or_else(|| self.missing_row(&proposed))?;
                     self.update_obstacle(&proposed, (key, value), frame, pending).await?;
                 }

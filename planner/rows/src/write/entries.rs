@@ -11,6 +11,9 @@ use quorate_types::keyenc::Datum;
 
 use super::Target;
 
+/// The approximate memory of a key in a set.
+pub(super) const KEY_BYTES: usize = 64;
+
 /// The writes of one statement.
 ///
 /// # Invariants
@@ -19,10 +22,10 @@ use super::Target;
 /// * No two rows of the statement insert the same unique key.
 #[derive(Debug, Default)]
 pub struct Writes {
-    deletes: HashSet<Bytes>,
-    puts: BTreeMap<Bytes, Bytes>,
+    pub(super) deletes: HashSet<Bytes>,
+    pub(super) puts: BTreeMap<Bytes, Bytes>,
     /// The unique keys that must be absent.
-    wanted: Vec<Bytes>,
+    pub(super) wanted: Vec<Bytes>,
     /// The unique keys that are removed, and the rows that lose a key which may be referenced.
     pub(super) removed: Vec<Bytes>,
     /// The size of the keys and values in `puts`.
@@ -120,10 +123,10 @@ pub fn entry_of(table: &TableDef, index: &IndexDef, row: &[Datum<'_>]) -> SqlRes
         is_plain,
         added: true,
     };
-    if left_out {
+    if left_out || index.state == IndexState::Loading {
         return Ok(empty);
     }
-    let added = index.state != IndexState::DeleteOnly;
+    let added = index.state.gets_entries();
     if index.inverted.is_some() {
         return Ok(Entry { terms: inverted::keys(table, index, &value_of)?, added, ..empty });
     }
@@ -160,14 +163,9 @@ impl Writes {
         Ok(())
     }
 
-    /// A lower bound of the memory that the writes take in a transaction.
+    /// The approximate memory of the writes.
     pub fn bytes(&self) -> usize {
-        self.bytes + self.puts.len().max(self.deletes.len()) * size_of::<(Bytes, Bytes)>()
-    }
-
-    /// Whether the statement removes a key.
-    pub fn deletes(&self, key: &Bytes) -> bool {
-        self.deletes.contains(key)
+        self.bytes + (self.puts.len() + self.deletes.len() + self.removed.len()) * KEY_BYTES
     }
 
     /// Deletes a row.

@@ -6,6 +6,7 @@
 //! * `events` records the checks and referential actions that the rows cause, and `actions` runs
 //!   them when the statement has buffered its writes. `foreign` and `unique` know the keys, and
 //!   `routing` the partitions of a parent; `claims` waits for the other writers of a key.
+//! * `overflow` moves the writes of a large statement to disk.
 //! * [`queue`] holds the checks that wait for the commit, and [`deferred`] runs them.
 
 mod actions;
@@ -15,6 +16,7 @@ pub mod deferred;
 pub mod entries;
 mod events;
 mod foreign;
+mod overflow;
 pub mod queue;
 mod routing;
 pub mod shape;
@@ -101,6 +103,10 @@ pub(crate) struct Pending {
     is_eager: bool,
     /// The unique keys that have been handed over, and that the view must not have.
     unchecked: Vec<Bytes>,
+    /// What has overflowed from the writes and the sets above.
+    spilled: quorate_spill::Spill,
+    /// The memory that the transaction knows of.
+    charged: usize,
 }
 
 fn duplicate(catalog: &CatalogSnapshot, key: &[u8]) -> SqlError {
@@ -130,9 +136,11 @@ impl Pending {
         }
         let mut writes = std::mem::take(&mut self.writes);
         self.writes.removed = std::mem::take(&mut writes.removed);
-        let (written, others): (Vec<_>, Vec<_>) =
-            writes.wanted().into_iter().partition(|key| run.txn.is_written_since(key));
-        self.unchecked.extend(others);
+        let mut written = Vec::new();
+        for key in writes.wanted() {
+            if run.txn.is_written_since(&key)? { &mut written } else { &mut self.unchecked }
+                .push(key);
+        }
         if !written.is_empty() {
             check_absent(&written, &*run.txn.live(), &run.catalog).await?;
         }
@@ -141,7 +149,7 @@ impl Pending {
 
     /// Refuses to change a row that a routine has changed since the statement read it.
     async fn check_untouched(&self, key: &[u8], verb: &str, run: &Run) -> SqlResult<()> {
-        if !self.is_eager || !run.txn.is_written_since(key) {
+        if !self.is_eager || !run.txn.is_written_since(key)? {
             return Ok(());
         }
         // An earlier row of the statement may have taken the key.
@@ -161,7 +169,7 @@ changes to other rows.";
             entries.iter().filter(|entry| entry.is_unique).filter_map(|entry| entry.pair.as_ref());
         keys.into_iter().try_for_each(|(key, _)| {
             // A routine may have freed the key again, so the transaction decides.
-            if self.claimed.insert(key.clone()) || self.is_eager {
+            if self.claim_key(key)? || self.is_eager {
                 Ok(())
             } else {
                 Err(duplicate(catalog, key))
@@ -172,14 +180,19 @@ changes to other rows.";
     /// Locks the unique keys that are removed, checks the new ones unless the commit may do that,
     /// and buffers the writes.
     pub async fn apply(mut self, run: &Run, must_check: bool) -> SqlResult<Events> {
+        let is_early = run.txn.locks_before_writing() || !run.txn.checks_at_commit();
+        // A routine may handle the error.
+        let checks = must_check || run.nesting.depth > 0 || is_early;
+        if !self.spilled.is_empty() {
+            Box::pin(self.apply_spilled(run, checks)).await?;
+            return Ok(self.events);
+        }
         let removed = std::mem::take(&mut self.writes.removed);
         if !removed.is_empty() && run.txn.locks_before_writing() {
             run.txn.lock(removed, RowLock::of_write(LockStrength::Update)).await?;
         }
         check_absent(&self.unchecked, &*run.txn, &run.catalog).await?;
-        // A routine may handle the error.
-        let is_early = run.txn.locks_before_writing() || !run.txn.checks_at_commit();
-        if must_check || run.nesting.depth > 0 || is_early {
+        if checks {
             let mut keys = self.writes.wanted();
             keys.retain(|key| !self.free.contains(key));
             check_absent(&keys, &*run.txn, &run.catalog).await?;

@@ -245,7 +245,7 @@ impl Writer {
         frame: &mut Frame,
         pending: &mut Pending,
     ) -> SqlResult<(u64, RowBuffer)> {
-        let (mut proposed, mut charged) = (Vec::new(), 0);
+        let mut proposed = Vec::new();
         while poll_fn(|cx| self.source.next(frame, cx)).await? {
             for number in 0..self.actions.len() {
                 if self.actions[number].condition.run(frame).await? {
@@ -256,10 +256,7 @@ impl Writer {
             if proposed.len() == if pending.is_eager { 1 } else { GETS_PER_REQUEST } {
                 Box::pin(self.upsert(std::mem::take(&mut proposed), frame, pending)).await?;
             }
-            if pending.writes.bytes() >= charged + (64 << 10) {
-                charged = pending.writes.bytes();
-                frame.run()?.txn.will_write(charged)?;
-            }
+            pending.bound_memory(frame.run()?)?;
         }
         if !proposed.is_empty() {
             Box::pin(self.upsert(proposed, frame, pending)).await?;
@@ -292,7 +289,7 @@ impl Writer {
             effect => {
                 let key = Bytes::copy_from_slice(frame[self.key].bytes()?);
                 // A join may return a row twice, or another part of the statement changed it.
-                if !pending.changed.insert(key.clone()) {
+                if !pending.change(&key)? {
                     return match self.command {
                         Command::Merge => Err(SqlError::new(
                             SqlState::CARDINALITY_VIOLATION,

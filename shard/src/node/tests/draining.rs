@@ -24,7 +24,7 @@ async fn a_node_that_drains_refuses_nobody_before_its_leads_have_moved() {
         cluster.make_call(vec![pb::RangeRequest { range: Some(range), body: Some(body) }])
     };
     // A lookup of an unknown transaction waits.
-    let lookup = pb::LookupRequest { txn: Some(cluster.txn(&key("b"))), wait_ms: 1500 };
+    let lookup = pb::LookupRequest { push_to: 0, txn: Some(cluster.txn(&key("b"))), wait_ms: 1500 };
     let waits = cluster.call(&leader, ask(Ask::Lookup(lookup)));
     let reads = async {
         loop {

@@ -154,6 +154,7 @@ impl Machine {
             }
             Command::Prepare(_)
             | Command::Commit(_)
+            | Command::Seal(_)
             | Command::Verdict(_)
             | Command::Close(_)
             | Command::Resolve(_)

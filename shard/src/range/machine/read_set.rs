@@ -25,6 +25,7 @@ pub(super) fn reads_untouched(command: &Command, touched: &BTreeSet<Bytes>) -> b
                 && c.writes.iter().all(|w| clean(&w.key))
                 && c.checks.iter().all(clean_span)
         }
+        Command::Seal(c) => anchor(&c.txn),
         Command::Verdict(c) => anchor(&c.txn) && c.resolve.iter().all(clean),
         Command::Close(c) => anchor(&c.txn) && clean(&c.key),
         Command::Resolve(c) => c.keys.iter().all(clean),

@@ -35,7 +35,9 @@ pub(super) fn read_locks(
     let mut found = Vec::new();
     iter.seek_first();
     while let Some((key, value)) = iter.item() {
-        let lock = Lock::decode(value).map_err(|e| e.to_string())?;
+        let mut lock = Lock::decode(value).map_err(|e| e.to_string())?;
+        // The parts of a range may not fit into memory, and the leader needs only their spans.
+        lock.part.iter_mut().for_each(|part| part.writes = Bytes::new());
         found.push((Bytes::copy_from_slice(key), lock));
         iter.next();
     }

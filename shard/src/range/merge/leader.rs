@@ -74,6 +74,9 @@ impl Replica {
         if self.safe_point() > Timestamp(request.safe_point_max) {
             return Err(errors::invalid("the range has given up moments that the other one keeps"));
         }
+        if self.core.lock().leader.as_ref().is_some_and(|leader| leader.has_parts()) {
+            return Err(errors::invalid("the range grows by a large transaction"));
+        }
         // Check the size before any request has to wait for the freeze.
         self.all_rows()?;
         let waiter = {

@@ -10,7 +10,7 @@ use super::*;
 async fn a_heartbeat_counts_without_a_lease() {
     let mut bench = Bench::new(None).await;
     let txn = meta(1, "a", bench.now());
-    let look = Ask::Lookup(pb::LookupRequest { txn: Some(txn.clone()), wait_ms: 0 });
+    let look = Ask::Lookup(pb::LookupRequest { push_to: 0, txn: Some(txn.clone()), wait_ms: 0 });
     let expired = |answer: Answer| match answer {
         Answer::Lookup(found) => found.expired,
         other => panic!("a look-up answered {other:?}"),

@@ -1,0 +1,129 @@
+//! Large transactions: their limits, and their commit in parts (rules B2 to B4 in
+//! docs/protocol.md). Index builds, rewrites and restores write their rows this way too.
+
+mod commit;
+mod parts;
+mod pushes;
+mod ranges;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use quorate_proto::{PARTS_FORMAT, pb};
+use quorate_txn::config::{PART_KEYS_MAX, WHOLE_BYTES_MAX, WHOLE_KEYS_MAX};
+use quorate_types::error::{SqlError, SqlResult, SqlState};
+
+use crate::errors;
+
+/// The most bytes that fit into one message and one log entry: the limit of a row, and of a whole
+/// transaction until the cluster has the format of parts.
+pub const ENTRY_BYTES_MAX: usize = 48 << 20;
+const _: () = assert!(ENTRY_BYTES_MAX <= quorate_proto::client::MESSAGE_BYTES_MAX / 4 * 3);
+
+/// The most bytes that a transaction may spill. Its record has to list the first key of each part.
+pub const SPILLED_BYTES_MAX: u64 = 64 << 30;
+
+/// The sizes at which a transaction counts as large. Simulations make them tiny.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// The memory at which the write buffer spills.
+    pub buffer_bytes: usize,
+    /// The most keys of a transaction that does not commit in parts.
+    pub whole_keys: usize,
+    /// The most keys of a part.
+    pub part_keys: usize,
+    /// A part of this size gets no more keys.
+    pub part_bytes: usize,
+    /// A commit splits a range when it has sent it so many bytes.
+    pub split_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            buffer_bytes: 16 << 20,
+            whole_keys: WHOLE_KEYS_MAX,
+            part_keys: PART_KEYS_MAX,
+            part_bytes: 256 << 10,
+            split_bytes: 64 << 20,
+        }
+    }
+}
+
+/// What a gateway knows about large transactions.
+#[derive(Debug, Default)]
+pub struct Large {
+    limits: Mutex<Limits>,
+    has_format: AtomicBool,
+}
+
+impl Large {
+    /// The limits.
+    pub fn limits(&self) -> Limits {
+        *self.limits.lock()
+    }
+
+    /// Sets the limits of future transactions.
+    pub fn set_limits(&self, limits: Limits) {
+        *self.limits.lock() = limits;
+    }
+
+    /// Notes a format that the cluster has.
+    pub fn note_format(&self, format: u32) {
+        self.has_format.fetch_or(format >= PARTS_FORMAT, Ordering::Relaxed);
+    }
+
+    /// Whether the cluster is known to have the format of parts.
+    pub fn has_format(&self) -> bool {
+        self.has_format.load(Ordering::Relaxed)
+    }
+
+    /// Whether a transaction should commit in parts.
+    pub fn is_large(&self, intent: &crate::intent::Intent) -> bool {
+        intent.spilled.is_some()
+            || intent.bytes > WHOLE_BYTES_MAX
+            || intent.writes.len() > self.limits().whole_keys
+    }
+}
+
+/// Makes the files of this process's transactions respect the reserve of its disk (rule S5).
+/// `shortage` is asked before so many bytes are written.
+pub fn guard_disk(shortage: impl Fn(u64) -> Option<pb::DiskFull> + Send + Sync + 'static) {
+    let check = move |bytes| shortage(bytes).map_or(Ok(()), |full| Err(errors::disk_full(&full)));
+    quorate_spill::guard_disk(Box::new(check));
+}
+
+fn too_large(message: String) -> SqlError {
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+}
+
+/// Checks the size of one write.
+pub(crate) fn check_row(bytes: usize) -> SqlResult<()> {
+    match bytes <= ENTRY_BYTES_MAX {
+        true => Ok(()),
+        false => Err(too_large(format!("a row is larger than {} MiB", ENTRY_BYTES_MAX >> 20))),
+    }
+}
+
+/// Checks the size of a transaction's files.
+pub(crate) fn check_spilled(bytes: u64) -> SqlResult<()> {
+    let message = || format!("the transaction writes more than {} GiB", SPILLED_BYTES_MAX >> 30);
+    match bytes <= SPILLED_BYTES_MAX {
+        true => Ok(()),
+        false => Err(too_large(message()).with_hint("Split it into several transactions.")),
+    }
+}
+
+/// Checks the size of a transaction that cannot commit in parts.
+pub(crate) fn check_whole(bytes: usize) -> SqlResult<()> {
+    let message =
+        || format!("the transaction writes and locks more than {} MiB", ENTRY_BYTES_MAX >> 20);
+    match bytes <= ENTRY_BYTES_MAX {
+        true => Ok(()),
+        false => Err(too_large(message())
+            .with_hint("Upgrade all nodes, or split it into several transactions.")),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,63 @@
+//! Cuts the sorted writes of a transaction into parts.
+
+use std::collections::BTreeMap;
+use std::iter::Peekable;
+
+use bytes::Bytes;
+use quorate_proto::pb;
+use quorate_txn::keys::{SYSTEM_TAG, table_and_index};
+use quorate_types::error::SqlResult;
+
+use super::Limits;
+use crate::intent::absorb;
+
+type Writes = Box<dyn Iterator<Item = SqlResult<pb::Write>> + Send>;
+
+/// The parts of a transaction, and the checks that its writes do not make needless.
+pub(super) struct Parts {
+    writes: Peekable<Writes>,
+    limits: Limits,
+    key_checks: BTreeMap<Bytes, Vec<pb::ReadCheck>>,
+    span_checks: Vec<pb::ReadCheck>,
+}
+
+/// The index of a key, or its class in the system keyspace. A part stays within one, so that it
+/// is in the way of few readers and goes with its index when that is dropped.
+fn home(key: &[u8]) -> (Option<(u64, u32)>, Option<u8>) {
+    (table_and_index(key), key.strip_prefix(&[SYSTEM_TAG]).and_then(|rest| rest.first().copied()))
+}
+
+impl Parts {
+    pub fn new(writes: Writes, checks: Vec<pb::ReadCheck>, limits: Limits) -> Self {
+        let (of_keys, span_checks): (Vec<_>, _) =
+            checks.into_iter().partition(|it| it.end.is_empty());
+        let mut key_checks = BTreeMap::<_, Vec<_>>::new();
+        for check in of_keys {
+            key_checks.entry(check.start.clone()).or_default().push(check);
+        }
+        Self { writes: writes.peekable(), limits, key_checks, span_checks }
+    }
+
+    /// The next part; empty after the last one.
+    pub fn next(&mut self) -> SqlResult<Vec<pb::Write>> {
+        let (mut part, mut bytes) = (Vec::<pb::Write>::new(), 0);
+        while part.len() < self.limits.part_keys && bytes < self.limits.part_bytes {
+            let belongs = |next: &SqlResult<pb::Write>| match (part.first(), next) {
+                (Some(first), Ok(next)) => home(&first.key) == home(&next.key),
+                _ => true,
+            };
+            let Some(mut write) = self.writes.next_if(belongs).transpose()? else { break };
+            for check in self.key_checks.remove(&write.key).unwrap_or_default() {
+                absorb(&mut write, &check);
+            }
+            bytes += write.key.len() + write.value.len();
+            part.push(write);
+        }
+        Ok(part)
+    }
+
+    /// The checks that are left after the last part.
+    pub fn into_checks(self) -> Vec<pb::ReadCheck> {
+        self.key_checks.into_values().flatten().chain(self.span_checks).collect()
+    }
+}

@@ -1,0 +1,74 @@
+//! Spill files against a map in memory.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::FileExt as _;
+
+use proptest::collection::{btree_map, vec};
+use proptest::prelude::*;
+use quorate_types::error::SqlState;
+
+use super::*;
+
+type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+
+fn add(spill: &mut Spill, run: &Model) {
+    let mut writer = RunWriter::new(run.len()).unwrap();
+    run.iter().for_each(|(key, records)| writer.push(key, records).unwrap());
+    spill.add(writer).unwrap();
+}
+
+fn key() -> impl Strategy<Value = Vec<u8>> {
+    vec(0u8..4, 0..4)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(40))]
+
+    #[test]
+    fn runs_read_like_one_map_while_they_are_merged(
+        runs in vec(btree_map(key(), vec(any::<u8>(), 1..20), 0..30), 1..90),
+        start in key(),
+        end in proptest::option::of(key()),
+    ) {
+        let (mut spill, mut model) = (Spill::default(), Model::new());
+        for run in runs {
+            add(&mut spill, &run);
+            run.into_iter().for_each(|(key, more)| model.entry(key).or_default().extend(more));
+            let expected = model.get(&start).cloned().unwrap_or_default();
+            prop_assert_eq!(spill.get(&start).unwrap(), expected);
+        }
+        for (key, records) in &model {
+            prop_assert_eq!(&spill.get(key).unwrap(), records);
+        }
+        model.retain(|key, _| *key >= start && end.as_ref().is_none_or(|end| key < end));
+        let mut expected: Vec<_> = model.into_iter().collect();
+        for reverse in [false, true] {
+            let entries = spill.entries(&start, end.as_deref(), reverse).map(Result::unwrap);
+            let found: Vec<_> = entries.map(|(key, all)| (key.to_vec(), all.to_vec())).collect();
+            prop_assert_eq!(&found, &expected);
+            expected.reverse();
+        }
+    }
+}
+
+#[test]
+fn the_number_of_runs_grows_with_the_logarithm_of_the_size() {
+    let (mut spill, mut most) = (Spill::default(), 0);
+    for number in 0..1_000u32 {
+        let keys = (0..10u32).map(|step| (step * 1_000 + number).to_be_bytes().to_vec());
+        add(&mut spill, &keys.map(|key| (key, vec![1])).collect());
+        most = most.max(spill.runs.len());
+    }
+    // Three full levels, each with the runs that arrive while its oldest ones are merged.
+    assert!(most <= 3 * (FAN_IN + FAN_IN / 2) + 1, "{most} runs");
+    assert_eq!(spill.entries(&[], None, false).count(), 10_000);
+}
+
+#[test]
+fn a_damaged_file_is_an_error() {
+    let mut spill = Spill::default();
+    add(&mut spill, &Model::from([(b"key".to_vec(), b"value".to_vec())]));
+    spill.runs[0].1.file().write_all_at(b"V", 11).unwrap();
+    assert_eq!(spill.get(b"key").unwrap_err().sqlstate, SqlState::DATA_CORRUPTED);
+    assert!(spill.entries(&[], None, false).next().unwrap().is_err());
+}
